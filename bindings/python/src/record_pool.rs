@@ -1,7 +1,8 @@
 //! Reuses the `Record` objects that a loop has finished with, as CPython's `zip` reuses its tuples.
 //!
 //! Allocating and freeing a Python object per record is the largest cost of a fast loop. An object is reused only while
-//! the pool holds its sole reference, so the application cannot observe the reuse.
+//! the pool holds its sole reference, so the application cannot observe the reuse unless it modifies the `Record` class,
+//! for example by adding `__del__`.
 #![allow(unsafe_code)]
 
 use std::cell::Cell;
