@@ -37,7 +37,7 @@ def python_blocks(page: Path) -> list[str]:
 EXAMPLES = {
     f"{page.stem}-{number}": block
     for page in sorted((REPOSITORY / "docs").glob("*.md"))
-    if page != MIGRATING
+    if page.name not in (MIGRATING.name, "getting-started.md")
     for number, block in enumerate(python_blocks(page))
 }
 
@@ -195,9 +195,11 @@ def test_poll_loop_with_retries_ends_cleanly(
     assert cluster.committed("billing", "orders") == committed
 
 
-def test_readme_retries_and_commits_only_processed_records(cluster: EmbeddedCluster, begun: list[Consumer]) -> None:
+def test_readme_retries_and_commits_only_processed_records(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer
+) -> None:
     [example] = [block for block in python_blocks(REPOSITORY / "README.md") if "max_retries" in block]
-    cluster.produce("orders", ["second"], partition=1)
+    cluster.produce("orders", ["first", "second"], partition=1)
     attempts: list[int] = []
 
     def process(record: Record) -> None:
@@ -205,8 +207,8 @@ def test_readme_retries_and_commits_only_processed_records(cluster: EmbeddedClus
         if attempts != [0, 0]:
             raise ConnectionError
 
-    with pytest.raises(cursus_consumer.HandlerFailedError):
-        run_example(example, process=process)
+    with pytest.raises(cursus_consumer.HandlerFailedError), make_consumer(group_id="billing") as consumer:
+        run_example(example, consumer=consumer, process=process)
     assert (attempts, cluster.committed("billing", "orders")) == ([0, 0, 1, 1, 1, 1], {1: 1})
 
 

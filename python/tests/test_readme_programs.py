@@ -1,21 +1,24 @@
-"""The first program of each language runs on both wire versions. Only the broker's address is replaced."""
+"""The manual's first programs run on both wire versions, and exit cleanly on a signal. Only addresses are replaced."""
 
 import os
 import re
+import signal
 import subprocess
 import sys
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
 from cursus_consumer.testing import EmbeddedCluster
+from support import TIMEOUT, line_of, start_python, until
 
 ROOT = Path(__file__).resolve().parents[2]
 ADDRESS = "127.0.0.1:9000"
 
 
-def first_program(language: str) -> str:
-    pages = "".join((ROOT / page).read_text("utf-8") for page in ("README.md", "node/README.md", "c/README.md"))
-    blocks: list[str] = re.findall(rf"^```{language}\n(.*?)^```", pages, re.DOTALL | re.MULTILINE)
+def first_program(page: str, language: str) -> str:
+    text = (ROOT / page).read_text("utf-8")
+    blocks: list[str] = re.findall(rf"^```{language}\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
     return next(block for block in blocks if ADDRESS in block)
 
 
@@ -32,19 +35,69 @@ def command(language: str, source: str, folder: Path) -> list[str]:
     return [str(folder / "first")]
 
 
+def members(cluster: EmbeddedCluster, name: str) -> list[str]:
+    group = cluster.group(name)
+    assert group is not None
+    return list(group.members)
+
+
 @pytest.mark.parametrize("wire_version", [1, 2])
-@pytest.mark.parametrize("language", ["python", "js", "c", "cpp"])
-def test_the_first_program_prints_the_records(cluster: EmbeddedCluster, language: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("page", "language"),
+    [
+        ("README.md", "python"),
+        ("README.md", "js"),
+        ("README.md", "cpp"),
+        ("node/README.md", "js"),
+        ("c/README.md", "c"),
+    ],
+)
+def test_the_first_program_prints_records_and_leaves_its_group_on_ctrl_c(
+    cluster: EmbeddedCluster, page: str, language: str, tmp_path: Path
+) -> None:
     # Enough records to fill the buffer of a program that does not flush its output.
     values = [f"order-{i}" for i in range(5000)]
     cluster.produce("orders", values, 0)
-    arguments = command(language, first_program(language).replace(ADDRESS, cluster.brokers[0]), tmp_path)
-    with subprocess.Popen(arguments, cwd=ROOT / "node", stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as program:
+    arguments = command(language, first_program(page, language).replace(ADDRESS, cluster.brokers[0]), tmp_path)
+    # Without a buffer, `communicate` continues exactly where `readline` stopped.
+    pipe = subprocess.PIPE
+    with subprocess.Popen(arguments, cwd=ROOT / "node", bufsize=0, stdout=pipe, stderr=pipe) as program:
         try:
             assert program.stdout is not None
             for value in values[:100]:
                 line = program.stdout.readline().decode()
                 # Node prints a Buffer in hexadecimal.
                 assert value in line or value.encode().hex(" ") in line
+            program.send_signal(signal.SIGINT)
+            rest, errors = program.communicate(timeout=TIMEOUT)
         finally:
             program.kill()
+    assert members(cluster, "billing") == []
+    assert (program.returncode, errors) == (0, b"")
+    assert cluster.committed("billing", "orders") == {0: 100 + len(rest.splitlines())}
+
+
+@pytest.mark.parametrize("wire_version", [1, 2])
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_the_first_service_is_ready_writes_dead_letters_and_stops(cluster: EmbeddedCluster, number: int) -> None:
+    cluster.create_topic("orders.failed", 1)
+    cluster.produce("orders", ["first", "", "third"], 0)
+    source = first_program("docs/getting-started.md", "python").replace(ADDRESS, cluster.brokers[0])
+    source = source.replace("8000), Readiness)", "0), Readiness); print(server.server_port)")
+    with start_python(f"sys.stdout.reconfigure(line_buffering=True)\n{source}") as service:
+        try:
+            probe = HTTPConnection("127.0.0.1", int(line_of(service)), timeout=TIMEOUT)
+            assert [line_of(service), line_of(service)] == ["0 0", "0 2"]
+
+            def is_ready() -> bool:
+                probe.request("GET", "/")
+                with probe.getresponse() as response:
+                    return response.status == 200
+
+            until(is_ready, "the service is ready")
+            service.send_signal(number)
+            service.communicate(timeout=TIMEOUT)
+        finally:
+            service.kill()
+    assert (service.returncode, members(cluster, "shipping")) == (0, [])
+    assert (cluster.committed("shipping", "orders"), cluster.end_offsets("orders.failed")) == ({0: 3}, {0: 1})
