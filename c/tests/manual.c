@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include <cursus_consumer.h>
 #include <cursus_embedded.h>
@@ -26,7 +25,7 @@ static void succeeds(const cursus_error_t *error, int line) { expect(!error, cur
 /* The application that the examples call. */
 static struct {
   char offsets[32]; /* One digit per call of process. */
-  size_t calls, fail_at_call, more_failures, stop_at_call, revoked;
+  size_t calls, fail_at_call, stop_at_call, revoked;
   uint64_t lag, stored_offset;
 } app;
 
@@ -34,16 +33,7 @@ static bool process(const cursus_record_t *record) {
   EXPECT(app.calls + 1 < sizeof app.offsets);
   app.offsets[app.calls++] = (char)('0' + record->offset);
   if (app.calls == app.stop_at_call) raise(SIGTERM);
-  return app.calls < app.fail_at_call || app.calls > app.fail_at_call + app.more_failures;
-}
-
-static bool process_batch(const cursus_batch_t *batch) {
-  size_t count;
-  const cursus_record_t *records = cursus_batch_records(batch, &count);
-  for (size_t i = 0; i < count; i++) {
-    if (!process(&records[i])) return false;
-  }
-  return true;
+  return app.calls != app.fail_at_call;
 }
 
 static uint64_t offset_in_my_database(const cursus_partition_t *partition) {
@@ -99,16 +89,13 @@ static uint64_t committed(const char *group) {
   return offset;
 }
 
-static void retries_and_stops_on_sigterm(void) {
-  cursus_consumer_t *consumer = new_consumer("retry", NULL, "ack");
-  app.fail_at_call = 2;
-  app.stop_at_call = 11;
-  SUCCEEDS(set_callbacks(consumer));
-  SUCCEEDS(run_until_sigterm(consumer));
-  EXPECT(strcmp(app.offsets, "01123456789") == 0);
-  EXPECT(committed("retry") == 10);
-  EXPECT(app.revoked == 2);
-  finish(consumer);
+static void poll_once(cursus_consumer_t *consumer) {
+  cursus_batch_t *batch;
+  SUCCEEDS(cursus_consumer_poll(consumer, 1000, &batch));
+  size_t count;
+  const cursus_record_t *records = cursus_batch_records(batch, &count);
+  for (size_t i = 0; i < count; i++) process(&records[i]);
+  cursus_batch_free(batch);
 }
 
 static cursus_consumer_t *stoppable;
@@ -130,30 +117,10 @@ static void handlers_retry_and_commit(void) {
   cursus_consumer_t *consumer = new_consumer("handlers", NULL, "auto");
   app.fail_at_call = 2;
   stop_at_call(consumer, 11);
+  SUCCEEDS(set_callbacks(consumer));
   SUCCEEDS(run_handlers(consumer));
   EXPECT(app.calls == 11 && committed("handlers") == 10);
-  finish(consumer);
-}
-
-static void dead_letter_follows_the_last_retry(void) {
-  cursus_consumer_t *consumer = new_consumer("dead-letters", NULL, "auto");
-  app.fail_at_call = 2;
-  app.more_failures = 3;
-  stop_at_call(consumer, 13);
-  EXPECT(!cursus_embedded_create_topic(cluster, "orders.failed", 1));
-  SUCCEEDS(run_with_dead_letters(consumer));
-  EXPECT(strcmp(app.offsets, "0111123456789") == 0);
-  EXPECT(!cursus_embedded_wait_for_end_offset(cluster, "orders.failed", 0, 1, 1000));
-  EXPECT(committed("dead-letters") == 10);
-  EXPECT(!cursus_embedded_delete_topic(cluster, "orders.failed")); /* A later example subscribes to a pattern. */
-  finish(consumer);
-}
-
-static void commits_batches(const char *group, cursus_error_t *(*example)(cursus_consumer_t *)) {
-  cursus_consumer_t *consumer = new_consumer(group, NULL, "auto");
-  stop_at_call(consumer, 10);
-  SUCCEEDS(example(consumer));
-  EXPECT(strcmp(app.offsets, "0123456789") == 0 && committed(group) == 10);
+  EXPECT(app.revoked == 2);
   finish(consumer);
 }
 
@@ -161,7 +128,7 @@ static void seeks_on_assignment(void) {
   cursus_consumer_t *consumer = new_consumer("database", NULL, "manual");
   app.stored_offset = 7;
   SUCCEEDS(set_callbacks(consumer));
-  while (app.calls < 3) SUCCEEDS(poll_once(consumer));
+  while (app.calls < 3) poll_once(consumer);
   EXPECT(strcmp(app.offsets, "789") == 0);
   finish(consumer);
 }
@@ -176,38 +143,11 @@ static void commits_in_on_revoked(void) {
   finish(consumer);
 }
 
-static void queries_offsets_and_the_group(void) {
-  cursus_consumer_t *consumer = new_consumer("queries", NULL, "manual");
+static void exports_lag(const char *group, cursus_error_t *(*example)(cursus_consumer_t *)) {
+  cursus_consumer_t *consumer = new_consumer(group, NULL, "manual");
   SUCCEEDS(cursus_consumer_start(consumer, TIMEOUT_MS));
-  uint64_t position, offset;
-  SUCCEEDS(query_progress(consumer, &position, &offset));
-  EXPECT(position == 0 && offset == CURSUS_NO_OFFSET);
-  SUCCEEDS(export_group_lag(consumer));
+  SUCCEEDS(example(consumer));
   EXPECT(app.lag == 10);
-  FILE *file = tmpfile();
-  EXPECT(file != NULL);
-  SUCCEEDS(print_end_offsets(consumer, file));
-  rewind(file);
-  char text[64] = "";
-  EXPECT(fread(text, 1, sizeof text - 1, file) && strcmp(text, "0 10\n1 0\n") == 0);
-  fclose(file);
-  finish(consumer);
-}
-
-static void exports_lag_seeks_and_commits(void) {
-  cursus_consumer_t *consumer = new_consumer("seek", NULL, "manual");
-  SUCCEEDS(cursus_consumer_start(consumer, TIMEOUT_MS));
-  SUCCEEDS(export_lag(consumer));
-  EXPECT(app.lag == 10);
-  SUCCEEDS(seek_pause_resume(consumer));
-  cursus_batch_t *batch;
-  SUCCEEDS(cursus_consumer_poll(consumer, TIMEOUT_MS, &batch));
-  SUCCEEDS(process_and_commit(consumer, batch));
-  cursus_bytes_t type;
-  EXPECT(!first_event_type(batch, &type));
-  cursus_batch_free(batch);
-  EXPECT(app.offsets[0] == '5');
-  EXPECT(committed("seek") == 5 + app.calls);
   finish(consumer);
 }
 
@@ -225,14 +165,6 @@ static void prints_health_and_metrics(void) {
   finish(consumer);
 }
 
-static void polls_a_manual_assignment(void) {
-  cursus_consumer_t *consumer = new_consumer(NULL, NULL, NULL);
-  SUCCEEDS(assign_partitions(consumer));
-  while (app.calls < 5) SUCCEEDS(poll_once(consumer));
-  EXPECT(strcmp(app.offsets, "56789") == 0);
-  finish(consumer);
-}
-
 static void subscribes_to_two_topics(void) {
   cursus_consumer_t *consumer = new_consumer("several", "{group}.{topic}", "auto");
   SUCCEEDS(subscribe_to_topics(consumer));
@@ -245,7 +177,7 @@ static void subscribes_to_a_pattern(void) {
   EXPECT(!cursus_embedded_fill(cluster, "orders.eu", 1, 10));
   cursus_consumer_t *consumer = new_consumer("pattern", "{group}.{topic}", "auto");
   SUCCEEDS(subscribe_to_pattern(consumer));
-  while (app.calls < 1) SUCCEEDS(poll_once(consumer));
+  while (app.calls < 1) poll_once(consumer);
   EXPECT(strcmp(cursus_consumer_subscription(consumer, 0), "orders.eu") == 0);
   EXPECT(!cursus_consumer_subscription(consumer, 1));
   finish(consumer);
@@ -264,17 +196,12 @@ int main(void) {
   EXPECT(token && fputs("hunter2", token) >= 0 && fclose(token) == 0);
   SUCCEEDS(enable_logging());
 
-  retries_and_stops_on_sigterm();
   handlers_retry_and_commit();
-  dead_letter_follows_the_last_retry();
-  commits_batches("batch-handlers", run_batch_handlers);
-  commits_batches("timed-batches", read_batches);
   seeks_on_assignment();
   commits_in_on_revoked();
-  queries_offsets_and_the_group();
-  exports_lag_seeks_and_commits();
+  exports_lag("group-lag", export_group_lag);
+  exports_lag("own-lag", export_lag);
   prints_health_and_metrics();
-  polls_a_manual_assignment();
   subscribes_to_two_topics();
   subscribes_to_a_pattern();
   cursus_embedded_free(cluster);

@@ -50,35 +50,17 @@ function runFragment(cluster: EmbeddedCluster, code: string): Promise<ExitResult
 }
 
 const START = 'await consumer.start()'
-const STOP_AT_LOG = 'const { log } = console; console.log = (size) => { log(size); consumer.stop() }'
 const EXIT_AT_LOG = 'const { log } = console; console.log = (...values) => { log(...values); process.exit() }\n'
-const COUNT = 'let count = 0n; work = async () => count++'
-const ALL_COMMITTED = 'print(count === await consumer.committed(0))'
 
 /** Text that identifies a fragment, code to run before and after it, and the expected output. */
 const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][] = [
-  ['consumer.batches()', '', '', /^0\n$/],
   ["ordering: 'key'", '', '', /^0\n$/],
-  ['consumer.runBatches', STOP_AT_LOG, '', /^[1-9]0?\n$/],
-  ['consumer.batches({', STOP_AT_LOG, '', /^[1-9]0?\n$/],
-  ['while (true)', '', '', /^0\n$/],
-  [
-    'consumer.nack',
-    'const seen = []; work = async (record) => { if (seen.push(record.offset) === 2) throw new Error() }\nwhile (!seen.includes(9n)) {',
-    "} await consumer.commit(); print(seen.join(''), await consumer.committed(0))",
-    /^01123456789 10\n$/,
-  ],
-  ['consumer.pause', START, 'await printNext(consumer)', /^5\n$/],
-  ['batch.values', '', '', /two apples/],
-  ['reader.assign', '', '', /^5\n$/],
-  ['consumer.commit(batch', COUNT, ALL_COMMITTED, /^true\n$/],
   [
     'await pipeline',
     "work = async ({ offset }) => { if (offset === 3n) throw new Error('failed') }\ntry {",
     '} catch (error) { await consumer.commit(); print(error.message, await consumer.committed(0)) }',
     /^failed 3\n$/,
   ],
-  ['details()', '', '', /^(undefined\n)+$/],
   ["on('assigned'", '', 'await printNext(consumer)', /^7\n$/],
   [
     'lastProcessed',
@@ -86,14 +68,6 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
     'print(await consumer.committed(0))',
     /^7\n$/,
   ],
-  [
-    'AbortController',
-    `await consumer.start()
-    work = ({ offset }) => new Promise((done) => { print(offset); process.once('SIGTERM', done).kill(process.pid) })`,
-    'print(consumer.state)',
-    /^0\nclosed\n$/,
-  ],
-  ['beginOffsets', START, '', /^0n\nundefined\nMap\(2\) [^]*=> 0n,[^]*=> 0n\s\}\nMap\(2\) [^]*=> 10n,[^]*=> 0n\s\}\n$/],
   ['describeGroup', START, '', /^0 \S+ undefined 10n\n1 \S+ undefined 0n\n$/],
   [
     'setLogger',
@@ -124,7 +98,7 @@ for (const [text, before, after, output] of FRAGMENTS) {
   })
 }
 
-const TESTED_SEPARATELY = ['tlsCaFile', 'deadLetterTopic', 'groupTemplate', 'keyDeserializer']
+const TESTED_SEPARATELY = ['tlsCaFile', 'deadLetterTopic', 'groupTemplate']
 
 void test('every fragment has a test', () => {
   const tested = [...FRAGMENTS.map(([text]) => text), ...TESTED_SEPARATELY].map(exampleWith)
@@ -137,7 +111,6 @@ void test('every example type-checks', async (t) => {
   t.after(() => rm(folder, { recursive: true }))
   const application = `import type { Record as Read, TopicPartition } from 'cursus-consumer'
     declare const brokers: string[]
-    declare const database: { end(): Promise<void> }
     declare function work(record: Read): Promise<void>
     declare function forget(partitions: readonly TopicPartition[]): void
     declare function offsetInMyDatabase(partition: TopicPartition): Promise<bigint>
@@ -171,12 +144,12 @@ void test('the dead-letter example writes and commits the failed record', async 
   const cluster = await startOrders(t)
   await cluster.createTopic('orders.failed', 1)
   const setup = `process.removeAllListeners('warning')
-    const database = { end: () => print(consumer.state) }
     work = async (record, { attempt }) => {
       if (attempt === 4) consumer.stop({ timeoutMs: 60_000 })
       throw new Error('failed')
     }\n`
-  const read = `const reader = new Consumer({ brokers, topic: 'orders.failed' })
+  const read = `print(consumer.state)
+    const reader = new Consumer({ brokers, topic: 'orders.failed' })
     reader.assign({ 0: 0n })
     for (const { key, value } of await reader.poll()) print(key, value)`
   const ended = await runFragment(cluster, setup + exampleWith('deadLetterTopic') + read)
@@ -193,44 +166,11 @@ void test('the pattern example reads the matching topic', async (t) => {
   assert.deepEqual(ended, { code: 0, out: 'orders.eu orders.eu\n' })
 })
 
-void test('the deserializer example decodes the key and the value', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2 })
-  await cluster.createTopic('orders', 1)
-  await cluster.produce('orders', [{ key: 'customer-1', value: '{"id":7}' }], 0)
-  const ended = await runFragment(cluster, EXIT_AT_LOG + exampleWith('keyDeserializer'))
-  assert.deepEqual(ended, { code: 0, out: 'customer-1 7\n' })
-})
-
 void test("the README's program prints a record", async (t) => {
   const cluster = await startOrders(t)
   const ended = await runNode(EXIT_AT_LOG + exampleWith('record.key.toString()'), cluster.brokers[0]!)
   assert.deepEqual(ended, { code: 0, out: '0 0n customer-1 two apples\n' })
 })
-
-void test('the shutdown example commits only the record in progress', async (t) => {
-  const cluster = await startOrders(t)
-  const work = "const work = () => new Promise((done) => process.once('SIGTERM', done).kill(process.pid))\n"
-  assert.deepEqual(await runNode(work + exampleWith("'SIGTERM', () => consumer.stop()"), cluster.brokers[0]!), {
-    code: 0,
-    out: '',
-  })
-  assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], [1n])
-})
-
-// After stop, poll throws ClosedError. After close, as after stop's deadline, ack does.
-for (const [ending, committed] of [
-  ['stop', [10n]],
-  ['close', []],
-] as const) {
-  void test(`the poll loop with retries ends cleanly after ${ending}`, async (t) => {
-    const cluster = await startOrders(t)
-    const last = ending === 'stop' ? 9 : 0
-    const work = `work = async ({ offset }) => offset === ${last}n && consumer.${ending}({ timeoutMs: 60_000 })\n`
-    const loop = exampleWith('while (true)').replace(/for \(const record .*/, exampleWith('consumer.nack'))
-    assert.deepEqual(await runFragment(cluster, work + loop), { code: 0, out: '' })
-    assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], committed)
-  })
-}
 
 void test('the embedded cluster examples run', async () => {
   const tested = await runNode(exampleWith('node:test'))

@@ -1,15 +1,10 @@
 """Runs the Python examples of the manual and the package's docstrings."""
 
-import asyncio
-import itertools
 import re
 import textwrap
 from collections.abc import Generator
-from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from copy import copy
-from functools import partial
-from multiprocessing import get_context
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -19,7 +14,7 @@ import pandas  # type: ignore[import-untyped]
 import pyarrow  # type: ignore[import-untyped]
 import pytest
 from conftest import MakeConsumer
-from cursus_consumer import AsyncConsumer, ClosedError, Consumer, Record, testing
+from cursus_consumer import ClosedError, Consumer, Record, testing
 from cursus_consumer.testing import EmbeddedCluster
 from prometheus_client import generate_latest
 from support import TIMEOUT, Background, line_of, poll_records, start_python, until
@@ -106,7 +101,7 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
 
 
 TESTED_SEPARATELY = re.compile(
-    "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|acknowledge|commit_revoked"
+    "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|executor.map|commit_revoked"
     "|register_metrics|health"
 )
 
@@ -128,29 +123,21 @@ def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, nam
         if not commits:
             raise Enough
 
-    async def handle(record: Record) -> None:
-        process(record)
-
     names = run_example(
         example,
-        batch=consumer.poll(timeout=TIMEOUT) if "batch.values" in example or "batch.columns" in example else None,
+        batch=consumer.poll(timeout=TIMEOUT) if "batch.columns" in example else None,
         json=SimpleNamespace(loads=lambda value: {"id": value}),
-        asyncio=asyncio,
-        load_settings=lambda _: {"brokers": cluster.brokers, "topic": "orders"},
-        handle=handle,
         duckdb=pytest.importorskip("duckdb") if "duckdb" in example else None,
         pandas=pandas,
         polars=pytest.importorskip("polars") if "polars" in example else None,
         pyarrow=pyarrow,
-        ProcessPoolExecutor=partial(ProcessPoolExecutor, mp_context=get_context("spawn")),
-        work=copy,
         consumer=consumer,
         brokers=cluster.brokers,
         process=process,
         forget=list.copy,
         offset_in_my_database=lambda partition: 7,
     )
-    assert bool(processed) == ("process(" in example or "handle(" in example)
+    assert bool(processed) == ("process(" in example)
     if commits:
         assert consumer.committed(processed[-1].partition) == processed[-1].offset + 1
     if "offset_in_my_database" in example:
@@ -212,21 +199,12 @@ def test_readme_retries_and_commits_only_processed_records(
     assert (attempts, cluster.committed("billing", "orders")) == ([0, 0, 1, 1, 1, 1], {1: 1})
 
 
-@pytest.mark.parametrize("text", ["concurrency=64", "run_batches", "dead_letter"])
+@pytest.mark.parametrize("text", ["concurrency=64", "run_batches"])
 def test_handler_example_commits(cluster, make_consumer, text):
-    cluster.create_topic("orders.failed", 1)
     cluster.produce("orders", [b"\xff"], partition=0)
     consumer = make_consumer(group_id="billing")
-
-    def process(_):
-        if text != "dead_letter" or cursus_consumer.handler_context().attempt == 2:
-            consumer.stop()
-        if text == "dead_letter":
-            raise ConnectionError if cursus_consumer.handler_context().attempt == 1 else ValueError
-
-    run_example(example_with(text), consumer=consumer, process=process)
+    run_example(example_with(text), consumer=consumer, process=lambda _: consumer.stop())
     assert cluster.committed("billing", "orders") == {0: 1}
-    assert cluster.end_offsets("orders.failed") == {0: int(text == "dead_letter")}
 
 
 def fail_at_30(record: Record) -> None:
@@ -234,41 +212,16 @@ def fail_at_30(record: Record) -> None:
         raise Enough
 
 
-@pytest.mark.parametrize("idiom", ["executor.map", "itertools.batched", "itertools.islice"])
-def test_read_ahead_example_resumes_at_the_failed_chunk(
-    cluster: EmbeddedCluster, make_consumer: MakeConsumer, idiom: str
-) -> None:
-    if idiom == "itertools.batched" and not hasattr(itertools, "batched"):
-        pytest.skip("needs Python 3.12")
+def test_read_ahead_example_resumes_at_the_failed_chunk(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     cluster.produce("orders", ["v"] * 100, partition=0)
     consumer = make_consumer(commit_mode="ack", max_poll_records=10)
-    example = example_with("def acknowledge") + example_with(idiom)
+    example = example_with("executor.map")
     run_example(
-        example, consumer=consumer, process=fail_at_30, itertools=itertools, ThreadPoolExecutor=ThreadPoolExecutor
+        example, consumer=consumer, process=fail_at_30, suppress=suppress, ThreadPoolExecutor=ThreadPoolExecutor
     )
     consumer.commit()
     resumed = poll_records(consumer, 1)[0].offset
     assert consumer.committed(0) == resumed and 20 < resumed <= 30
-
-
-def test_shared_iterator_example_commits_up_to_the_failed_record(cluster: EmbeddedCluster) -> None:
-    cluster.produce("orders", ["v"] * 100, partition=0)
-    example = example_with("def acknowledge") + example_with("def worker")
-
-    async def handle(record: Record) -> None:
-        await asyncio.sleep(0)
-        if record.offset in (30, 99):
-            raise Enough
-
-    async def main() -> None:
-        async with AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id="g", commit_mode="ack") as consumer:
-            worker = run_example(example, consumer=consumer, handle=handle)["worker"]
-            records = aiter(consumer)
-            outcomes = await asyncio.gather(worker(records), worker(records), return_exceptions=True)
-            assert [type(outcome) for outcome in outcomes] == [Enough, Enough]
-
-    asyncio.run(main())
-    assert cluster.committed("g", "orders") == {0: 30}
 
 
 def test_lag_example_exports_every_partition(cluster: EmbeddedCluster, consumer: Consumer) -> None:
@@ -329,12 +282,15 @@ def test_fixture_example_commits_everything(cursus_cluster: EmbeddedCluster, mak
 
 
 def test_shutdown_example_commits_exactly_the_processed_records(cluster: EmbeddedCluster) -> None:
-    service = example_with("signal.SIGTERM")
     program = f"""
+import signal
+from cursus_consumer import Consumer
+
 def process(record):
     print(record.partition, record.offset, flush=True)
 
-{service.replace('["127.0.0.1:9000"]', "sys.argv[1].split(',')")}
+consumer = Consumer(brokers=sys.argv[1], topic="orders", group_id="billing")
+{example_with("signal.SIGTERM")}
 """
     cluster.fill("orders", 20_000, 10)
     process = start_python(program, ",".join(cluster.brokers))

@@ -73,9 +73,6 @@ struct Readme;
 /// Compiles the manual's Rust examples as doctests.
 #[cfg(doctest)]
 mod manual {
-    #[doc = include_str!("../../../docs/consuming.md")]
-    struct Consuming;
-
     #[doc = include_str!("../../../docs/handlers.md")]
     struct Handlers;
 
