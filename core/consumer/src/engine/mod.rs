@@ -347,6 +347,7 @@ impl Engine {
         self.shutdown = Some(Shutdown::new(deadline, self.sessions.values().any(Session::has_eager_peers)));
         self.each_session(|session| {
             drop(session.fetches.stop(None));
+            session.report_unreached_commits();
             session.auto_commit();
         });
     }

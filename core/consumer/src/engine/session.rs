@@ -279,6 +279,19 @@ impl Session {
         }
     }
 
+    /// Reports, at the start of a close, the partitions that cannot be committed because their logs were truncated.
+    pub(super) fn report_unreached_commits(&self) {
+        let partitions = self.cx.delivery.assignment.of_topic(&self.member.topic);
+        self.cx.health.abandon(partitions.iter().filter_map(|(name, state)| {
+            let committed = state.unreached_commit()?;
+            Some(format!(
+                "committing {name}: offset {committed} was committed before its log was truncated. The next owner may \
+                 skip the records from {} up to that offset; replay them with another group",
+                state.position
+            ))
+        }));
+    }
+
     /// Abandons the remaining commits and leaves the group.
     pub(super) fn close(&mut self) {
         let (pending, mut carried) = (self.committer.abandon(), self.member.handover.take_carried());

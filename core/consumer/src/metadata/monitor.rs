@@ -163,11 +163,8 @@ impl LogMonitor {
     /// Reports a failure, and returns true, if the partition's position has gone back below an offset that was
     /// committed for lost records. Brokers reject commits until the position reaches that offset again.
     pub(crate) fn report_uncommittable(&self, partition: &TopicPartition) -> bool {
-        let Some(state) = self.cx.delivery.assignment.get(partition) else { return false };
-        let Some(committed) = state.committed.filter(|offset| state.fetched < *offset && *offset <= state.lost_commit)
-        else {
-            return false;
-        };
+        let state = self.cx.delivery.assignment.get(partition);
+        let Some(committed) = state.and_then(|state| state.unreached_commit()) else { return false };
         let (group, policy) = (&self.group, self.cx.settings.spelled("auto_offset_reset"));
         let reason = format!(
             "group {group} has committed {partition} up to {committed}, beyond the end of its log, because the broker has lost \

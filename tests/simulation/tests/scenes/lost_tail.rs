@@ -304,6 +304,22 @@ fn commits_below_the_offset_that_was_committed_for_the_lost_records_succeed() {
 }
 
 #[test]
+fn closing_below_the_offset_that_was_committed_for_the_lost_records_is_reported() {
+    for (end, reports) in [(55, 1), (65, 0)] {
+        play_all(async |scene, settings| {
+            let consumer = caught_up(scene, settings).await;
+            scene.cluster.lose_tail("t", 0, 50).unwrap();
+            produce(scene, "new", 50..end);
+            assert_eq!(poll(&consumer, 5).await, values("new", 50..end));
+            consumer.close(None).await;
+            let given_up = consumer.statistics().given_up;
+            assert_eq!(given_up.len(), reports, "{given_up:?}");
+            assert!(given_up.iter().all(|note| note.contains("offset 60") && note.contains("from 55")), "{given_up:?}");
+        });
+    }
+}
+
+#[test]
 fn acknowledging_a_lost_record_does_not_finish_the_one_that_replaces_it() {
     play(config(1, WireVersion::V2), async |scene| {
         scene.cluster.create_topic("t", 1).unwrap();

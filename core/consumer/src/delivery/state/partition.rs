@@ -148,6 +148,13 @@ pub(crate) struct PartitionSnapshot {
     pub(crate) revoking: bool,
 }
 
+impl PartitionSnapshot {
+    /// The committed offset, if it covers lost records and the position has not reached it again.
+    pub(crate) fn unreached_commit(&self) -> Option<u64> {
+        self.committed.filter(|offset| self.fetched < *offset && *offset <= self.lost_commit)
+    }
+}
+
 /// The start offset and the committed offset of a newly assigned partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Start {
