@@ -61,4 +61,4 @@ def test_a_stop_logs_the_finished_records_that_will_repeat(
     finally:
         may_finish.set()
     run.result()
-    assert "in progress: 1, finished: up to 6" in consumer.stats().given_up[0]
+    assert "in progress: 1, finished: at most 6" in consumer.stats().given_up[0]

@@ -186,7 +186,7 @@ impl Inner {
         (self.rule().reports_each_record() && open + finished > 0).then(|| {
             let first = progress.first_unfinished();
             format!(
-                "{partition} will be redelivered from offset {first} (in progress: {open}, finished: up to {finished})"
+                "{partition} will be redelivered from offset {first} (in progress: {open}, finished: at most {finished})"
             )
         })
     }
