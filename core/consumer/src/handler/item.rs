@@ -60,6 +60,8 @@ pub(super) struct Item {
     /// The last handler call started after a stop.
     pub(super) follows_stop: bool,
     pub(super) failed: Option<Box<Failed>>,
+    /// The id of the partition's streak of failures in which the handler first failed on this item.
+    pub(super) streak: Option<u32>,
     split: Option<Box<Split>>,
 }
 
@@ -74,6 +76,7 @@ impl Item {
             follows_timeout: false,
             follows_stop: false,
             failed: None,
+            streak: None,
             split: None,
         }
     }

@@ -102,6 +102,61 @@ fn a_cluster_that_is_short_of_replicas_is_waited_for_and_the_consumer_is_not_rea
     });
 }
 
+/// Runs 64 concurrent calls of up to 50 ms, in each ordering, with and without retries. With `fails_fast`, a bad record
+/// takes no time. `check` receives the run.
+fn play_concurrently(
+    is_bad: fn(u64) -> bool,
+    fails_fast: bool,
+    check: impl AsyncFn(&Scene, JoinHandle<Result<(), HandlerError<Failure>>>) + Copy,
+) {
+    for ordering in [Ordering::Partition, Ordering::Key, Ordering::None] {
+        for retries in [0, 3] {
+            play(config(WireVersion::V2), async |scene| {
+                fill(scene, 1, 1_000);
+                let handle = move |record: Record| async move {
+                    let offset = record.offset();
+                    if !(fails_fast && is_bad(offset)) {
+                        sleep(Duration::from_millis(1 + offset * 37 % 50)).await;
+                    }
+                    if is_bad(offset) { Err(Failure::new("bad")) } else { Ok(()) }
+                };
+                let options = options().ordering(ordering).concurrency(64).max_retries(retries);
+                let consumer = scene.consumer(&[]);
+                let run = tokio::spawn(async move { consumer.run_with(options, Handler::records(handle)).await });
+                check(scene, run).await;
+            });
+        }
+    }
+}
+
+#[test]
+fn scattered_bad_records_are_not_consecutive_failures_although_they_end_together() {
+    let rules: [(fn(u64) -> bool, u64); 2] = [(|offset| offset % 50 == 0, 20), (|offset| offset % 3 == 0, 334)];
+    for (is_bad, count) in rules {
+        for fails_fast in [false, true] {
+            play_concurrently(is_bad, fails_fast, async |scene, run| {
+                sleep(600 * SECOND).await;
+                assert!(!run.is_finished());
+                assert_eq!((letters(scene), committed(scene)), (count, vec![1_000]));
+            });
+        }
+    }
+}
+
+#[test]
+fn a_handler_that_breaks_ends_the_run_after_a_few_rounds_of_concurrent_calls() {
+    let rules: [fn(u64) -> bool; 2] = [|_| true, |offset| offset >= 300];
+    for is_bad in rules {
+        for fails_fast in [false, true] {
+            play_concurrently(is_bad, fails_fast, async |scene, run| {
+                sleep(600 * SECOND).await;
+                assert!(run.is_finished() && (10..=4 * 64).contains(&letters(scene)), "{} letters", letters(scene));
+                assert!(matches!(run.await.unwrap(), Err(HandlerError::Failed { .. })));
+            });
+        }
+    }
+}
+
 #[test]
 fn a_missing_permission_is_fatal_before_any_call() {
     for version in WireVersion::ALL {

@@ -41,6 +41,7 @@ impl Scheduler {
             let handler_cause = previous.map(|failed| failed.cause).unwrap_or_default();
             return self.end_run(item, Ending::CallbackFailed { handler_cause }, view);
         }
+        self.streaks.on_failure(&mut item);
         let item = self.try_again(item, failure.retry, view)?;
         self.give_up(item, view)
     }
@@ -70,12 +71,10 @@ impl Scheduler {
         if !self.policy.has_failure_callback && self.policy.dead_letter_topic.is_none() {
             return self.end_run(item, Ending::NoRetryLeft, view);
         }
-        if let Some(limit) = self.policy.max_consecutive_failures {
-            let count = self.consecutive_failures.entry(item.partition().clone()).or_default();
-            if *count >= limit {
-                return self.end_run(item, Ending::Limit(limit), view);
-            }
-            *count += 1;
+        if let Some(limit) = self.policy.max_consecutive_failures
+            && self.streaks.on_final_failure(&item, &self.slots) >= limit
+        {
+            return self.end_run(item, Ending::Limit(limit), view);
         }
         if self.policy.has_failure_callback {
             item.action = Action::Report;

@@ -10,12 +10,12 @@ use super::item::{Action, Item};
 use super::letters::Write;
 use super::reports::{FailureLog, Report};
 use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, Slots};
-use super::{Failure, Policy, partition::PartitionQueue};
+use super::{Failure, Policy, partition::PartitionQueue, streaks::Streaks};
 use crate::batch::{AssignmentEpoch, MemberInfo};
 use crate::dead_letters::loop_error;
 use crate::delivery::{HandlerView, HeldPartition, Lease, Version, stop_work_at};
 use crate::error::{Error, ErrorKind, Result};
-use crate::{shared::Shared, types::TopicPartition};
+use crate::shared::Shared;
 
 mod failures;
 
@@ -106,8 +106,7 @@ pub(super) struct Scheduler {
     awaits_topic_check: bool,
     /// The requests for the dead-letter topic that the background task has yet to send.
     writes: Vec<Write>,
-    /// Per partition, how many records or batches have failed their last attempt since the handler last succeeded.
-    consecutive_failures: BTreeMap<TopicPartition, u32>,
+    streaks: Streaks,
     log: FailureLog,
 }
 
@@ -129,7 +128,7 @@ impl Scheduler {
             failure: None,
             is_detached: false,
             writes: Vec::new(),
-            consecutive_failures: BTreeMap::new(),
+            streaks: Streaks::default(),
             log: FailureLog::default(),
         }
     }
@@ -457,7 +456,7 @@ impl Scheduler {
         let Some(lease) = &work.lease else { return };
         view.revoke_leases(Some(item.epoch()));
         let Some(last) = work.claimed.checked_sub(1) else { return };
-        self.consecutive_failures.remove(item.partition());
+        self.streaks.on_success(item);
         item.slices = Arc::new([lease.record(last).to_slice()]);
         if let Some(queue) = self.queues.get_mut(&item.epoch()) {
             queue.remove_leased(item, work.claimed);
@@ -475,7 +474,7 @@ impl Scheduler {
             _ if item.action == Action::Fail => self.put_back(item, None, view),
             Outcome::Succeeded if item.action == Action::Report => self.dead_letter(item, view),
             Outcome::Succeeded => {
-                self.consecutive_failures.remove(item.partition());
+                self.streaks.on_success(&item);
                 if let Some(queue) = self.queues.get_mut(&item.epoch()) {
                     queue.complete(item, view, self.now);
                 }
