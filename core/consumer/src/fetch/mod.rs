@@ -8,6 +8,7 @@ mod fetcher;
 mod fingerprints;
 mod history;
 mod manager;
+mod mismatch;
 mod mode;
 mod partition;
 mod polling;

@@ -10,7 +10,8 @@ use cursus_wire::{command::Consume, extended::Fenced};
 use futures_util::TryFutureExt;
 use tokio::time::{Instant, sleep};
 
-use super::fetcher::{End, Fallback, Fetcher, wrong_partition};
+use super::fetcher::{End, Fallback, Fetcher};
+use super::mismatch::wrong_partition;
 use crate::delivery::Reservation;
 use crate::transport::{Conditions, Connection, Lease, RequestError, first_response};
 

@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use cursus_wire::{Meaning, command::Stream as Request, extended::Fenced, reply::StreamFrame};
 use tokio::time::{Duration, Instant, timeout};
 
-use super::fetcher::{End, Fetcher, wrong_partition};
+use super::fetcher::{End, Fetcher};
+use super::mismatch::wrong_partition;
 use crate::transport::{RequestError, StreamPermit};
 
 /// This many full frames in a row indicate a backlog, which fetch requests drain faster: a broker streams at most half as

@@ -9,7 +9,7 @@ use cursus_wire::command::{Consume, Isolation, ListOffsets};
 use cursus_wire::{Group, Meaning, Member, reply::Bounds};
 use tokio::time::Duration;
 
-use super::{fingerprints::Fingerprint, history::SharedHistory};
+use super::{fingerprints::Fingerprint, history::SharedHistory, mismatch::wrong_partition};
 use crate::{address::Address, context::Context, settings::Reset, transport::RequestError, types::TopicPartition};
 
 #[derive(Debug)]
@@ -147,7 +147,12 @@ impl Verifier {
             wait_ms: None,
         };
         let connection = self.cx.probes.get(&self.cx.pool, &self.leader, &self.partition);
-        match connection.call(&request, Duration::ZERO).await {
+        let result = connection.call(&request, Duration::ZERO).await;
+        if let Some(problem) = result.as_ref().ok().and_then(|reply| wrong_partition(&self.partition, &reply.0)) {
+            connection.poison();
+            return Err(RequestError::Corrupt(format!("{}: {problem}", self.leader)));
+        }
+        match result {
             Ok(reply) if reply.0.is_empty() => Ok(Found::PastEnd),
             Ok(reply) if reply.0.offset(0) == offset => Ok(Found::Record(Fingerprint::of(&reply.0, 0))),
             Ok(_) => Ok(Found::Unreadable),
