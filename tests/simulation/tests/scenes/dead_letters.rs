@@ -102,10 +102,13 @@ fn a_cluster_that_is_short_of_replicas_is_waited_for_and_the_consumer_is_not_rea
     });
 }
 
+/// Selects the bad records by offset.
+type IsBad = fn(u64) -> bool;
+
 /// Runs 64 concurrent calls of up to 50 ms, in each ordering, with and without retries. With `fails_fast`, a bad record
 /// takes no time. `check` receives the run.
 fn play_concurrently(
-    is_bad: fn(u64) -> bool,
+    is_bad: IsBad,
     fails_fast: bool,
     check: impl AsyncFn(&Scene, JoinHandle<Result<(), HandlerError<Failure>>>) + Copy,
 ) {
@@ -131,7 +134,7 @@ fn play_concurrently(
 
 #[test]
 fn scattered_bad_records_are_not_consecutive_failures_although_they_end_together() {
-    let rules: [(fn(u64) -> bool, u64); 2] = [(|offset| offset % 50 == 0, 20), (|offset| offset % 3 == 0, 334)];
+    let rules: [(IsBad, u64); 2] = [(|offset| offset % 50 == 0, 20), (|offset| offset % 3 == 0, 334)];
     for (is_bad, count) in rules {
         for fails_fast in [false, true] {
             play_concurrently(is_bad, fails_fast, async |scene, run| {
@@ -145,7 +148,7 @@ fn scattered_bad_records_are_not_consecutive_failures_although_they_end_together
 
 #[test]
 fn a_handler_that_breaks_ends_the_run_after_a_few_rounds_of_concurrent_calls() {
-    let rules: [fn(u64) -> bool; 2] = [|_| true, |offset| offset >= 300];
+    let rules: [IsBad; 2] = [|_| true, |offset| offset >= 300];
     for is_bad in rules {
         for fails_fast in [false, true] {
             play_concurrently(is_bad, fails_fast, async |scene, run| {
