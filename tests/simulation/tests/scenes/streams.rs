@@ -43,9 +43,13 @@ fn burst(mode: &str, count: usize, size: usize) -> Duration {
         sleep(10 * SECOND).await;
         scene.cluster.fill("t", count as u64, size).unwrap();
         let time = read(&consumer, count).await;
-        scene.cluster.clear_requests();
         sleep(10 * SECOND).await;
-        assert_eq!(received(scene, "STREAM"), usize::from(mode != "polling"), "a consumer that has caught up streams");
+        scene.cluster.clear_requests();
+        scene.cluster.fill("t", 1, size).unwrap();
+        read(&consumer, 1).await;
+        sleep(10 * SECOND).await;
+        let streams = received(scene, "CONSUME") == 0;
+        assert_eq!(streams, mode != "polling", "{mode}, {size} bytes: a consumer that has caught up streams");
         time
     })
 }
