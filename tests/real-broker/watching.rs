@@ -7,6 +7,13 @@ use crate::fixture::Fixture;
 
 const REFRESH: (&str, u64) = ("metadata_refresh_ms", 300);
 
+/// Closes a consumer that has read 20 records of a log whose committed offset is higher.
+async fn close_below_the_committed_offset(consumer: &Consumer) {
+    within_timeout("close", consumer.close(None)).await;
+    let given_up = consumer.statistics().given_up;
+    assert!(given_up.len() == 1 && given_up[0].contains("may skip the records from 20"), "{given_up:?}");
+}
+
 /// Waits until the consumer's last error contains all of `words`.
 async fn reports(consumer: &Consumer, words: &[&str]) {
     until(&format!("an error that contains {words:?}"), consumer, |consumer| {
@@ -27,7 +34,7 @@ async fn a_commit_beyond_the_end_is_reported_and_reset() {
     read(&consumer, &mut seen, 20).await;
     seen.assert_exactly(0, 0..20);
     reports(&consumer, &["up to 500, beyond the end", "another group"]).await;
-    closed(&consumer).await;
+    close_below_the_committed_offset(&consumer).await;
 }
 
 async fn a_recreated_topic_is_read_from_its_start() {
@@ -50,7 +57,11 @@ async fn a_recreated_topic_is_read_from_its_start() {
     again.assert_exactly(0, 0..20);
     // Wire v2 deletes the offsets with the topic.
     assert_eq!(consumer.statistics().log_truncations, u64::from(!fixture.is_v2()));
-    closed(&consumer).await;
+    if fixture.is_v2() {
+        closed(&consumer).await;
+    } else {
+        close_below_the_committed_offset(&consumer).await;
+    }
 }
 
 async fn unassigned_new_partitions_are_reported() {
