@@ -23,9 +23,9 @@ export interface HandlerContext {
   readonly attempt: number
   /**
    * Aborts if the call is cancelled, after which it no longer counts as a success. Pass it on to `fetch` and similar
-   * functions. Its `reason` is `TimedOutError` after the handler timeout, `RebalancingError` if the partition was lost,
-   * `ClosedError` if the consumer closes or a graceful stop is nearly out of time, and `InvalidStateError` if the run
-   * ended early, for example because a listener failed.
+   * functions. Its `reason` is an `AbortError`, whose `cause` is `TimedOutError` after the handler timeout,
+   * `RebalancingError` if the partition was lost, `ClosedError` if the consumer closes or a graceful stop is nearly out
+   * of time, and `InvalidStateError` if the run ended early, for example because a listener failed.
    */
   readonly signal: AbortSignal
 }

@@ -75,7 +75,9 @@ class CallContext implements HandlerContext {
     return (this.#controller ??= new AbortController()).signal
   }
 
-  static abort(context: CallContext, reason: CursusError): void {
+  /** The signal's reason is an `AbortError`, because handlers recognise a cancellation by that name. */
+  static abort(context: CallContext, cause: CursusError): void {
+    const reason = Object.assign(new DOMException(cause.message, 'AbortError'), { cause })
     context.#controller ??= new AbortController()
     context.#controller.abort(reason)
   }

@@ -98,7 +98,7 @@ void test('a run that ends early says so to the calls that it aborts', async (t)
   const run = consumer.run(
     async ({ offset }, { signal }) => {
       if (offset === 1n) return (function* () {})()
-      signal.addEventListener('abort', () => (reason = signal.reason as unknown))
+      signal.addEventListener('abort', () => (reason = (signal.reason as Error).cause))
       return once(signal, 'abort')
     },
     { ordering: 'none' },

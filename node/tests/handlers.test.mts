@@ -112,7 +112,7 @@ void test('a timeout aborts each attempt, and becomes the cause', async (t) => {
   const error = await failureOf(consumer.run(hang, { handlerTimeoutMs: 200, maxRetries: 1, retryBackoffMs: 1 }))
   assert.ok(error.cause instanceof TimedOutError)
   assert.deepEqual([signals.size, error.attempts], [2, 2])
-  for (const { reason } of signals) assert.ok(reason instanceof TimedOutError, String(reason))
+  for (const { reason } of signals) assert.ok((reason as Error).cause instanceof TimedOutError, String(reason))
   const onFailure = (_: unknown, cause: unknown) => Promise.reject(new Error('callback failed', { cause }))
   const { cause } = await failureOf(consumer.run(hang, { handlerTimeoutMs: 200, onFailure }))
   assert.ok(cause instanceof Error && cause.cause instanceof TimedOutError)
@@ -132,7 +132,7 @@ void test('losing a partition aborts only the call in progress, and the run cont
     contexts.slice(0, 3).map(({ signal }) => signal.aborted),
     [false, true, false],
   )
-  assert.ok(contexts[1]!.signal.reason instanceof RebalancingError)
+  assert.ok((contexts[1]!.signal.reason as Error).cause instanceof RebalancingError)
   assert.deepEqual(events.slice(0, 3), ['assigned', 'lost', 'assigned'])
   assert.equal(await committed(cluster), 2)
 })
@@ -148,7 +148,9 @@ void test('close abandons a stuck handler, whose signal is aborted on first use'
   })
   await started.promise
   await Promise.all([consumer.close(), run])
-  assert.ok(contexts[1]!.signal.reason instanceof ClosedError)
+  const reason = contexts[1]!.signal.reason as unknown
+  assert.ok(reason instanceof DOMException && reason.name === 'AbortError')
+  assert.ok(reason.cause instanceof ClosedError)
   release.resolve()
   assert.equal(await committed(cluster), 1)
   assert.equal(contexts.length, 2)
