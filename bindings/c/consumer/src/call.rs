@@ -22,7 +22,7 @@ pub struct cursus_call_t {
     retry: Mutex<Retry>,
 }
 
-/// What the application has said about retrying a failed call.
+/// The retry behaviour that the handler has requested for a failed call.
 #[derive(Default)]
 enum Retry {
     #[default]

@@ -1,7 +1,7 @@
-//! Recognises a cooperative group that the broker has disabled for good, because partitions were added to its topic.
+//! Recognises a cooperative group that the broker has disabled permanently, because partitions were added to its topic.
 //!
-//! Only the first request after that change is told the cause. All others get `coordinator_not_available`, which is also
-//! routine while the coordinator stores a membership change.
+//! The broker returns the cause only to the first request after that change. All others get `coordinator_not_available`,
+//! which is also routine while the coordinator stores a membership change.
 
 use cursus_wire::{BrokerError, Group, Topic};
 use tokio::time::{Duration, sleep};

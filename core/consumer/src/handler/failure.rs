@@ -1,4 +1,4 @@
-//! What a handler says about its failure: the cause, and whether to retry.
+//! A handler's classification of a failed call: the cause, and whether to retry.
 
 use std::any::{Any, type_name};
 use std::{fmt, time::Duration};

@@ -40,7 +40,7 @@ pub(super) struct Failed {
     pub(super) ending: Ending,
 }
 
-/// What is left of a failed batch that was split.
+/// The remaining parts of a failed batch that was split.
 #[derive(Debug, Clone, Default)]
 struct Split {
     /// The parts that follow the current one, last first. The lane stays occupied until they are finished too.

@@ -17,7 +17,7 @@ const STANDALONE: &str = "standalone";
 
 pub(crate) struct Routes {
     map: AddressMap,
-    /// What each standalone broker advertises, by the address at which it responded.
+    /// The advertised address of each standalone broker, by the address at which it responded.
     standalone: Mutex<BTreeMap<Address, Address>>,
 }
 

@@ -54,8 +54,8 @@ impl TransactionCoordinator {
         Self { network, brokers, id, sent: 0, address: None, connection: None, version, is_standalone: false }
     }
 
-    /// Whether the error refuses `acks=all` for good. Brokers flag it as retryable, but a standalone broker never gains
-    /// a replica.
+    /// Whether the broker refuses `acks=all` permanently. It flags the error as retryable, but a standalone broker never
+    /// gains a replica.
     pub(super) fn refuses_acks_all(&self, error: &BrokerError) -> bool {
         self.is_standalone && error.code == "insufficient_in_sync_replicas"
     }
