@@ -9,7 +9,7 @@
 #include <stdint.h>
 
 /** The version of this header. */
-#define CURSUS_VERSION "0.1.0"
+#define CURSUS_VERSION "0.2.0"
 
 /** The timeout value that blocks indefinitely. */
 #define CURSUS_WAIT_FOREVER (-1)
@@ -366,7 +366,7 @@ extern "C" {
 #endif // __cplusplus
 
 /**
- * Return the version of the loaded library, such as "0.1.0", as a static string. `CURSUS_VERSION`
+ * Return the version of the loaded library, such as "0.2.0", as a static string. `CURSUS_VERSION`
  * is the version of the header.
  */
 const char *cursus_version(void);

@@ -4,7 +4,7 @@ use std::ffi::CStr;
 
 use cursus_c_pointers::Text;
 
-/// Return the version of the loaded library, such as "0.1.0", as a static string. `CURSUS_VERSION` is the version of
+/// Return the version of the loaded library, such as "0.2.0", as a static string. `CURSUS_VERSION` is the version of
 /// the header.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_version() -> Text<'static> {
