@@ -9,6 +9,8 @@ import { measure, options } from './meter.mjs'
 // An empty poll of this length fails the benchmark.
 const POLL_TIMEOUT = 10_000
 const [CONCURRENCY, DELAY] = [256, 10]
+const EMPTY_CONCURRENCY = 64
+const HANDLER_TIMEOUT = 30_000
 
 /** Take the next batch. */
 async function poll(consumer) {
@@ -31,6 +33,10 @@ const programs = {
   /** Poll, and only count the records. */
   async batches(consumer, records) {
     while (records > 0) records -= (await poll(consumer)).length
+  },
+  /** The same, with up to 100,000 records per poll. */
+  async large(consumer, records) {
+    await programs.batches(consumer, records)
   },
   /** Poll, and take all values at once. */
   async values(consumer, records) {
@@ -55,12 +61,40 @@ const programs = {
       if (--records === 0) break
     }
   },
+  /** The same, and acknowledge each record. */
+  async ack(consumer, records) {
+    for await (const record of consumer) {
+      record.value
+      consumer.ack(record)
+      if (--records === 0) break
+    }
+  },
+  /** Iterate over the consumer, and parse every value as JSON. */
+  async parse(consumer, records) {
+    for await (const record of consumer) {
+      JSON.parse(record.value.toString())
+      if (--records === 0) break
+    }
+  },
   /** Run a handler that only reads the value. */
-  async handler(consumer, records) {
-    await consumer.run(async (record) => {
+  async handler(consumer, records, options = {}) {
+    const handle = async (record) => {
       record.value
       if (--records === 0) void consumer.stop()
-    })
+    }
+    await consumer.run(handle, options)
+  },
+  /** The same, with a handler timeout. */
+  async timeout(consumer, records) {
+    await programs.handler(consumer, records, { handlerTimeoutMs: HANDLER_TIMEOUT })
+  },
+  /** The same, ordered by key. */
+  async key(consumer, records) {
+    await programs.handler(consumer, records, { ordering: 'key', concurrency: EMPTY_CONCURRENCY })
+  },
+  /** The same, in any order. */
+  async unordered(consumer, records) {
+    await programs.handler(consumer, records, { ordering: 'none', concurrency: EMPTY_CONCURRENCY })
   },
   /** The same, with a scrape at the start and then every second. */
   async metrics(consumer, records) {
@@ -84,16 +118,26 @@ const programs = {
   },
 }
 
+/** The settings of the programs that need their own. */
+const settings = {
+  large: { maxPollRecords: 100_000 },
+  iterate: { enableAutoCommit: true },
+  parse: { enableAutoCommit: true },
+  ack: { commitMode: 'ack' },
+}
+
 const { brokers, topic, records, batch = 8192, group, program } = options()
 const consumer = new Consumer({
   brokers,
   topic,
   groupId: group,
-  enableAutoCommit: program === 'iterate',
   fetchBatchSize: Number(batch),
+  ...(settings[program] ?? { enableAutoCommit: false }),
 })
 const registry = program === 'metrics' && (await register(consumer))
-const left = Number(records) - (await poll(consumer)).length
+const first = await poll(consumer)
+if (program === 'ack') consumer.ack(first)
+const left = Number(records) - first.length
 const stop = measure(left)
 await programs[program](consumer, left)
 stop()
