@@ -22,4 +22,4 @@ demo: dev $(VENV)/.demo ## Show a consumer group surviving rebalances and broker
 	@$(BIN)/python demo $(if $(BROKERS),--brokers '$(BROKERS)') $(if $(TOPIC),--topic '$(TOPIC)') \
 		$(if $(GROUP),--group '$(GROUP)') $(if $(filter 1,$(COMMIT)),--commit)
 
-include make/tools.mk make/dev.mk make/test.mk make/lint.mk make/release.mk make/deep.mk docs/docs.mk
+include make/tools.mk make/dev.mk make/test.mk make/lint.mk make/release.mk make/publish.mk make/deep.mk docs/docs.mk

@@ -1,6 +1,6 @@
 # Benchmarks, and the test suites that are too slow for CI.
 
-.PHONY: bench instructions deep check-monitoring simulate explore pythons faults sanitize fuzz soak mutants
+.PHONY: bench instructions deep release-check check-monitoring simulate explore pythons faults sanitize fuzz soak mutants
 
 target/c/bench-poll: bench/poll.c c
 	@$(call CC_WITH_CURSUS,$<,$@)
@@ -38,6 +38,9 @@ deep: ## Run all of the long test suites; takes most of a day
 	$(MAKE) soak
 	$(MAKE) mutants
 
+release-check: ## Run a sample of each long suite on Wire v2, and print a summary; meant to take under 90 minutes on two cores
+	scripts/release_check.sh
+
 target/c/metrics: c/examples/metrics.c c/examples/probes.h dev-c
 	@$(call CC_WITH_CURSUS,-pthread $<,$@)
 
@@ -56,11 +59,15 @@ pythons: dev wheel ## Test the portable wheels under every supported Python on t
 faults: ## Inject known bugs into a copy of the engine and check that tests catch them; FAULTS='name ...' selects patches from tests/faults
 	@$(PYTHON) scripts/faults.py $(FAULTS)
 
-sanitize: c $(VENV)/.test ## Run the C tests under sanitizers and valgrind, and with clang; installs those tools
-	c/tests/sanitize.sh
+SANITIZERS ?= address thread undefined clang valgrind
+
+# ASan and TSan build libraries of their own.
+sanitize: $(if $(filter-out address thread,$(SANITIZERS)),c) $(VENV)/.test ## Run the C tests under sanitizers and valgrind, and with clang; installs those tools; SANITIZERS='address thread' selects some
+	c/tests/sanitize.sh $(SANITIZERS)
 
 # The corpus starts from recorded broker traffic and is kept in target/fuzz. Failing inputs go to tests/fuzzing/found, which the tests replay.
-fuzz: target/tools/bin/cargo-fuzz ## Fuzz the parsers and the C API; SECONDS=60 per target, FUZZ='replies requests settings c' selects targets; needs nightly Rust
+fuzz: target/tools/bin/cargo-fuzz ## Fuzz the parsers and the C API; SECONDS=60 per target, FUZZ='replies requests settings c' selects targets; installs nightly Rust
+	rustup toolchain list | grep -q ^nightly || rustup toolchain install nightly --profile minimal
 	mkdir -p tests/fuzzing/found && cargo run --quiet --locked -p cursus-fuzzing --bin seeds target/fuzz/seeds
 	export CARGO_PROFILE_RELEASE_LTO=off PATH="$(CURDIR)/target/tools/bin:$$PATH" && \
 	for target in $(or $(FUZZ),replies requests settings c); do \

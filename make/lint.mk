@@ -1,6 +1,6 @@
 # Static checks. Linters and formatters cover source and tests; type checkers cover source only.
 
-.PHONY: lint lint-rust lint-python lint-node lint-c lint-api audit
+.PHONY: lint lint-rust lint-python lint-node lint-c lint-api lint-workflows check-minimum-rust audit
 
 C_FILES = $(foreach folder,c/examples c/tests c/tests/* include include/* bench demo tests/install,$(wildcard $(addprefix $(folder)/*.,c cpp hpp))) c/examples/probes.h
 PYTHON_SOURCE := python/cursus_consumer examples demo bench scripts
@@ -32,6 +32,16 @@ lint-c: dev-c $(VENV)/.lint
 
 lint-api: dev-node $(VENV)/.lint ## Check that the Rust, Python and TypeScript APIs are backward compatible with the released ones
 	$(BIN)/python scripts/check_api.py
+
+# Not part of `make lint`, because pip, npm and cargo cannot install a current actionlint from their registries alone.
+lint-workflows: ## Check the GitHub Actions workflows; needs actionlint on PATH
+	actionlint
+
+MINIMUM_RUST = $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+
+check-minimum-rust: $(VENV)/pyvenv.cfg ## Check that the oldest supported Rust accepts the workspace; installs that version
+	rustup toolchain install $(MINIMUM_RUST) --profile minimal --no-self-update
+	$(PYO3) cargo +$(MINIMUM_RUST) check $(WORKSPACE) --target-dir target/minimum-rust
 
 audit: $(VENV)/pyvenv.cfg node/node_modules/.ready target/tools/bin/cargo-deny ## Check dependencies for vulnerabilities, licences, duplicates and sources
 	target/tools/bin/cargo-deny check

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the C tests under ASan, TSan, UBSan and valgrind, and compiled by clang. For ASan and TSan it also instruments the
-# libraries and Rust's standard library. `make sanitize` calls it after `make c`.
+# libraries and Rust's standard library. `make sanitize` calls it with the checks to run.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 root=$PWD
@@ -45,21 +45,35 @@ instrumented() {
 # A forked child leaks the memory of its parent's threads, and TSan does not support starting threads after a fork.
 forks="in_a_fork|in_the_middle|outlives_main"
 
-instrumented address asan
-EXCEPT="|$forks" run address
-ASAN_OPTIONS=detect_leaks=0 run address --tests-regex "$forks"
-
-instrumented thread tsan
-TSAN_OPTIONS="suppressions=$root/c/tests/thread.supp" EXCEPT="|$forks" run thread
-
-build undefined "$root/target/c" -DCMAKE_CXX_FLAGS="-fsanitize=undefined -fno-sanitize-recover=all"
-run undefined
-
-build clang "$root/target/c" -DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++
-run clang
-
-# Only definite leaks count, because the runtime's threads live until exit. The wrong cases exit midway, so they are excluded.
-build valgrind "$root/target/c" \
-    "-DCMAKE_CROSSCOMPILING_EMULATOR=valgrind;--quiet;--error-exitcode=9;--leak-check=full;--errors-for-leak-kinds=definite;--show-leak-kinds=definite;--suppressions=$root/c/tests/valgrind.supp"
-# One case allows half a second between polls, which is too short under valgrind.
-EXCEPT="|$forks|wrong|a-poll-may-wait-longer" run valgrind
+for check in "${@:?name the checks to run}"; do
+    case $check in
+    address)
+        instrumented address asan
+        EXCEPT="|$forks" run address
+        ASAN_OPTIONS=detect_leaks=0 run address --tests-regex "$forks"
+        ;;
+    thread)
+        instrumented thread tsan
+        TSAN_OPTIONS="suppressions=$root/c/tests/thread.supp" EXCEPT="|$forks" run thread
+        ;;
+    undefined)
+        build undefined "$root/target/c" -DCMAKE_CXX_FLAGS="-fsanitize=undefined -fno-sanitize-recover=all"
+        run undefined
+        ;;
+    clang)
+        build clang "$root/target/c" -DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++
+        run clang
+        ;;
+    valgrind)
+        # Only definite leaks count, because the runtime's threads live until exit. The wrong cases exit midway, so they are excluded.
+        build valgrind "$root/target/c" \
+            "-DCMAKE_CROSSCOMPILING_EMULATOR=valgrind;--quiet;--error-exitcode=9;--leak-check=full;--errors-for-leak-kinds=definite;--show-leak-kinds=definite;--suppressions=$root/c/tests/valgrind.supp"
+        # One case allows half a second between polls, which is too short under valgrind.
+        EXCEPT="|$forks|wrong|a-poll-may-wait-longer" run valgrind
+        ;;
+    *)
+        echo "unknown check '$check': choose from address, thread, undefined, clang and valgrind" >&2
+        exit 2
+        ;;
+    esac
+done

@@ -1,0 +1,10 @@
+name: Set up
+description: Selects Python and Node. The runners have Rust, CMake and a C++ compiler, and make installs the other tools.
+runs:
+  using: composite
+  steps:
+    - uses: actions/setup-python@v6
+      with: { python-version: "3.11" }
+    # Trusted publishing needs npm 11.5.1 or later, which comes with Node 24.
+    - uses: actions/setup-node@v6
+      with: { node-version: 24, package-manager-cache: false }

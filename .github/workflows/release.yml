@@ -1,0 +1,58 @@
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  ci:
+    uses: ./.github/workflows/ci.yml
+
+  build:
+    runs-on: ubuntu-latest
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v6
+        with: { persist-credentials: false }
+      - uses: ./.github/actions/setup
+      - run: make check-tag TAG="$GITHUB_REF_NAME"
+      - run: make check-install
+      - uses: actions/upload-artifact@v6
+        with: { name: dist, path: target/dist, if-no-files-found: error }
+
+  # One job for each destination, so that a failed one can be repeated alone.
+  publish:
+    needs: [ci, build]
+    strategy:
+      fail-fast: false
+      matrix:
+        destination: [pypi, npm]
+    runs-on: ubuntu-latest
+    environment: release
+    permissions:
+      contents: read
+      id-token: write
+    steps:
+      - uses: actions/checkout@v6
+        with: { persist-credentials: false }
+      - uses: ./.github/actions/setup
+      - uses: actions/download-artifact@v7
+        with: { name: dist, path: target/dist }
+      - run: make publish-${{ matrix.destination }}
+
+  github-release:
+    needs: publish
+    runs-on: ubuntu-latest
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v6
+        with: { persist-credentials: false }
+      - uses: actions/download-artifact@v7
+        with: { name: dist, path: target/dist }
+      - run: make publish-github
+        env:
+          GH_TOKEN: ${{ github.token }}
