@@ -34,10 +34,6 @@ const programs = {
   async batches(consumer, records) {
     while (records > 0) records -= (await poll(consumer)).length
   },
-  /** The same, with up to 100,000 records per poll. */
-  async large(consumer, records) {
-    await programs.batches(consumer, records)
-  },
   /** Poll, and take all values at once. */
   async values(consumer, records) {
     while (records > 0) records -= (await poll(consumer)).values().length
@@ -101,6 +97,14 @@ const programs = {
     setInterval(() => registry.metrics(), 1000).unref()
     await Promise.all([registry.metrics(), programs.handler(consumer, records)])
   },
+  /** Run a handler that only counts batches of 100,000 records. */
+  async large(consumer, records) {
+    const handle = (batch) => {
+      records -= batch.length
+      if (records <= 0) void consumer.stop()
+    }
+    await consumer.runBatches(handle, { maxRecords: 100_000, maxWaitMs: 1000 })
+  },
   /** Run a handler that waits, ordered by key. */
   async slow(consumer, records) {
     const handle = async () => {
@@ -120,7 +124,7 @@ const programs = {
 
 /** The settings of the programs that need their own. */
 const settings = {
-  large: { maxPollRecords: 100_000 },
+  large: { enableAutoCommit: false, maxBufferedBytes: 512 << 20 },
   iterate: { enableAutoCommit: true },
   parse: { enableAutoCommit: true },
   ack: { commitMode: 'ack' },
