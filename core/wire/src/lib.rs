@@ -9,6 +9,7 @@
 
 mod address;
 pub mod batch;
+mod batch_types;
 pub mod binary;
 pub mod command;
 pub mod compression;

@@ -2,24 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::{MAGIC, Record, SMALLEST_RECORD};
-
-/// The batch header, which precedes the records.
-#[derive(Debug, Clone, Copy)]
-pub struct Head<'a> {
-    /// The topic's name.
-    pub topic: &'a str,
-    /// The partition's number.
-    pub partition: u32,
-    /// The producer's `acks` setting. In a fetched batch it is always `1`.
-    pub acks: &'a str,
-    /// Whether the producer wants idempotence.
-    pub idempotent: bool,
-    /// The sequence numbers of the first and the last record.
-    pub sequences: (u64, u64),
-    /// How many records follow.
-    pub count: u32,
-}
+use super::{Head, MAGIC, Record, SMALLEST_RECORD};
 
 /// Appends a batch header. Panics if a value does not fit its field.
 pub fn put_head(out: &mut BytesMut, head: &Head<'_>) {

@@ -16,13 +16,14 @@ mod scan;
 use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use thiserror::Error;
 
+use crate::binary::batch::Scanned;
 use crate::binary::record::Indexed;
 use crate::{WireVersion, binary};
 
+pub use crate::batch_types::{CorruptBatch, Head};
 pub use crate::record::{MarkedPayload, Payload, Record, RecordDetails};
-pub use encode::{Head, encode, encoded_length, fits, put_head, put_record};
+pub use encode::{encode, encoded_length, fits, put_head, put_record};
 
 /// The first two bytes of a batch. They are invalid UTF-8, so no text reply starts with them.
 pub const MAGIC: [u8; 2] = [0xBA, 0x7C];
@@ -30,41 +31,18 @@ pub const MAGIC: [u8; 2] = [0xBA, 0x7C];
 /// The size of a Wire v1 record whose variable fields are all empty. Wire v2 records can be smaller.
 pub const SMALLEST_RECORD: usize = 48;
 
-/// The error for a batch that cannot be decoded.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("a record batch of {length} bytes is corrupt at byte {at}: {problem}")]
-pub struct CorruptBatch {
-    /// The byte position of the problem in the frame body.
-    pub at: usize,
-    /// The length of the frame body in bytes.
-    pub length: usize,
-    /// A description of the problem.
-    pub problem: String,
-}
-
-/// The start of [`CorruptBatch::problem`] for an unknown record version. The version number follows.
-pub(crate) const UNKNOWN_VERSION: &str = "unknown record version ";
-
-impl CorruptBatch {
-    /// Returns the record version if the batch failed to decode because this client does not know that version.
-    /// Fetching the batch again cannot help in that case.
-    pub fn unknown_version(&self) -> Option<u16> {
-        self.problem.strip_prefix(UNKNOWN_VERSION)?.parse().ok()
-    }
-}
-
 /// A decoded batch: the frame's body and an index over it.
 #[derive(Debug, Clone)]
 pub struct RecordBatch {
-    pub(crate) frame: Bytes,
-    pub(crate) layout: WireVersion,
-    pub(crate) topic: Range<usize>,
-    pub(crate) acks: Range<usize>,
-    pub(crate) partition: u32,
-    pub(crate) idempotent: bool,
+    frame: Bytes,
+    layout: WireVersion,
+    topic: Range<usize>,
+    acks: Range<usize>,
+    partition: u32,
+    idempotent: bool,
     /// The byte position in `frame` of each record's offset field. A frame has at most 64 MiB, so 32 bits suffice.
-    pub(crate) index: Vec<u32>,
-    pub(crate) largest: usize,
+    index: Vec<u32>,
+    largest: usize,
 }
 
 impl RecordBatch {
@@ -108,11 +86,11 @@ impl RecordBatch {
     }
 
     fn scan(frame: Bytes, is_fetched: bool) -> Result<Self, CorruptBatch> {
-        if frame.starts_with(&binary::batch::MAGIC) {
-            binary::batch::scan(&frame, is_fetched)
-        } else {
-            scan::scan(frame, is_fetched)
+        if !frame.starts_with(&binary::batch::MAGIC) {
+            return scan::scan(frame, is_fetched);
         }
+        let Scanned { topic, acks, partition, idempotent, index, largest } = binary::batch::scan(&frame, is_fetched)?;
+        Ok(Self { frame, layout: WireVersion::V2, topic, acks, partition, idempotent, index, largest })
     }
 
     /// The wire version in which the batch is encoded.

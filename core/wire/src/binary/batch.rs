@@ -1,9 +1,11 @@
-//! Encoding and indexing of batches. [`RecordBatch::parse`] is the way to read one.
+//! Encoding and indexing of batches. [`RecordBatch::parse`](crate::RecordBatch::parse) is the way to read one.
 //!
 //! ```text
 //! "CBV2" · version u16 · flags u16 · topic str · partition i32 · acks str · first sequence u64 · last sequence u64
 //!   · count u32 · records
 //! ```
+
+use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -11,8 +13,8 @@ use super::frame::MAX_PAYLOAD;
 use super::primitives::{Reader, ensure, put_str};
 use super::record::{self, Entry, Indexed, RecordVersion};
 use super::{CodecError, VERSION};
-use crate::WireVersion;
-use crate::batch::{CorruptBatch, Head, RecordBatch, RecordDetails, UNKNOWN_VERSION};
+use crate::batch_types::{CorruptBatch, Head, UNKNOWN_VERSION};
+use crate::record::RecordDetails;
 
 /// The first four bytes of a batch.
 pub const MAGIC: [u8; 4] = *b"CBV2";
@@ -53,15 +55,27 @@ pub fn encode(
     out.freeze()
 }
 
+/// The header fields and the index of a valid batch. Ranges and positions refer to its frame.
+pub(crate) struct Scanned {
+    pub(crate) topic: Range<usize>,
+    pub(crate) acks: Range<usize>,
+    pub(crate) partition: u32,
+    pub(crate) idempotent: bool,
+    /// The position of each record's offset field.
+    pub(crate) index: Vec<u32>,
+    /// The encoded size of the largest record.
+    pub(crate) largest: usize,
+}
+
 /// Validates and indexes a batch that starts with [`MAGIC`]. A fetched batch must have strictly increasing offsets. A
 /// producer's batch (`is_fetched` is false) has no offsets yet, and its records may have only the transaction states,
 /// markers and control types that brokers accept.
-pub(crate) fn scan(frame: &Bytes, is_fetched: bool) -> Result<RecordBatch, CorruptBatch> {
+pub(crate) fn scan(frame: &Bytes, is_fetched: bool) -> Result<Scanned, CorruptBatch> {
     let mut location = CorruptBatch { at: 0, length: frame.len(), problem: String::new() };
     index(frame, is_fetched, &mut location).map_err(|CodecError(problem)| CorruptBatch { problem, ..location })
 }
 
-fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result<RecordBatch, CodecError> {
+fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result<Scanned, CodecError> {
     ensure!(frame.len() <= MAX_PAYLOAD, "it exceeds the limit of {MAX_PAYLOAD} bytes");
     let position = |reader: &Reader<'_>| frame.len() - reader.0.len();
     let mut reader = Reader(&frame[MAGIC.len()..]);
@@ -116,8 +130,7 @@ fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result
     }
     location.at = position(&reader);
     reader.finish()?;
-    let (layout, partition, idempotent) = (WireVersion::V2, partition.unsigned_abs(), flags == 1);
-    Ok(RecordBatch { frame: frame.clone(), layout, topic, acks, partition, idempotent, index, largest })
+    Ok(Scanned { topic, acks, partition: partition.unsigned_abs(), idempotent: flags == 1, index, largest })
 }
 
 /// A fast path for consecutive records that have the same version, presence bits (the flags for optional fields), topic

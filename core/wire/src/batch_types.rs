@@ -1,0 +1,43 @@
+//! The header and the decoding error of a batch, which both wire versions share.
+
+use thiserror::Error;
+
+/// The batch header, which precedes the records.
+#[derive(Debug, Clone, Copy)]
+pub struct Head<'a> {
+    /// The topic's name.
+    pub topic: &'a str,
+    /// The partition's number.
+    pub partition: u32,
+    /// The producer's `acks` setting. In a fetched batch it is always `1`.
+    pub acks: &'a str,
+    /// Whether the producer wants idempotence.
+    pub idempotent: bool,
+    /// The sequence numbers of the first and the last record.
+    pub sequences: (u64, u64),
+    /// How many records follow.
+    pub count: u32,
+}
+
+/// The error for a batch that cannot be decoded.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("a record batch of {length} bytes is corrupt at byte {at}: {problem}")]
+pub struct CorruptBatch {
+    /// The byte position of the problem in the frame body.
+    pub at: usize,
+    /// The length of the frame body in bytes.
+    pub length: usize,
+    /// A description of the problem.
+    pub problem: String,
+}
+
+/// The start of [`CorruptBatch::problem`] for an unknown record version. The version number follows.
+pub(crate) const UNKNOWN_VERSION: &str = "unknown record version ";
+
+impl CorruptBatch {
+    /// Returns the record version if the batch failed to decode because this client does not know that version.
+    /// Fetching the batch again cannot help in that case.
+    pub fn unknown_version(&self) -> Option<u16> {
+        self.problem.strip_prefix(UNKNOWN_VERSION)?.parse().ok()
+    }
+}
