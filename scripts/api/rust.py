@@ -14,8 +14,8 @@ from . import ROOT
 CRATES = ("cursus_assignment", "cursus_consumer", "cursus_embedded", "cursus_net", "cursus_wire")
 MODULE_PATH = re.compile(r"\b(?:[a-z_][a-z0-9_]*::)+(?=[A-Z])")
 ITEM_PATH = re.compile(r"cursus_\w+(?:::\w+)*")
-# Negative impls and unstable traits are not promises.
-IGNORED = re.compile(r"^impl.*(!\w+|Freeze|UnsafeUnpin|StructuralPartialEq) for ")
+# Negative impls, unstable traits and the command line's hidden module are not promises.
+IGNORED = re.compile(r"^impl.*(!\w+|Freeze|UnsafeUnpin|StructuralPartialEq|TrivialClone) for |cursus_consumer::admin")
 
 
 def snapshot(checkout: Path, folder: Path) -> None:
@@ -23,7 +23,8 @@ def snapshot(checkout: Path, folder: Path) -> None:
     subprocess.run(["cargo", "build", "--locked", "--workspace", "--bin", "cursus-list-api"], cwd=ROOT, check=True)
     rustdoc = {
         "RUSTDOC": str(Path(__file__).with_name("rustdoc-json")),
-        "RUSTDOCFLAGS": "-Zunstable-options --output-format json",
+        # Deprecated names are hidden.
+        "RUSTDOCFLAGS": "-Zunstable-options --output-format json --document-hidden-items",
     }
     packages = [f"--package={crate.replace('_', '-')}" for crate in CRATES]
     command = ["cargo", "doc", "--locked", "--no-deps", "--lib", *packages]

@@ -49,7 +49,9 @@ pub mod statistics;
 mod transport;
 mod types;
 
-pub use batch::{Batch, Batching, Record, RecordRef, RecordView};
+pub use batch::{Batch, Batching, Record, RecordView};
+#[doc(hidden)]
+pub use consumer::aliases::RecordRef;
 pub use consumer::{
     Batches, Cause, Commit, Consumer, Handler, HandlerError, HealthReport, Records, RunError, Worker, driver,
 };

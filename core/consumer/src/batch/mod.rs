@@ -24,7 +24,7 @@ pub(crate) use batching::MAX_DURATION;
 pub(crate) use frame::{AssignmentEpoch, FencedOffsets, Frame, Slice};
 pub use part::{FramePart, Origin, RecordLayout};
 pub(crate) use record::check_offset;
-pub use record::{Record, RecordRef, RecordView};
+pub use record::{Record, RecordView};
 
 /// The consumer id of records that the application constructs. No real consumer has this id.
 pub(crate) const BY_HAND: u64 = 0;

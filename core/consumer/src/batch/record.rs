@@ -19,9 +19,6 @@ pub struct RecordView<'a> {
     record: MarkedPayload<'a>,
 }
 
-/// An earlier name of [`RecordView`].
-pub type RecordRef<'a> = RecordView<'a>;
-
 impl<'a> RecordView<'a> {
     #[inline(always)]
     pub(super) fn new(slice: &'a Slice, index: usize) -> Self {

@@ -16,13 +16,14 @@ use crate::handler::{Policy, RunOptions};
 use crate::types::Iteration;
 
 pub use crate::batch::{FramePart, Origin, RecordLayout};
-pub use crate::delivery::{
-    Changed, IteratorState, IteratorState as Iterating, Lease, RebalanceEvent, RebalanceEvent as Telling, WakeUp,
-};
+pub use crate::delivery::{Changed, IteratorState, Lease, RebalanceEvent, WakeUp};
 pub use crate::handler::{Action, Job, Run, RunEvent};
-pub use WaitGuard as Attending;
 pub use cursus_wire::batch::SMALLEST_RECORD;
 pub use tokio_util::sync::CancellationToken;
+
+// Deprecated names. `#[deprecated]` has no effect on a re-export.
+#[doc(hidden)]
+pub use self::{IteratorState as Iterating, RebalanceEvent as Telling, WaitGuard as Attending};
 
 /// Splits a batch into groups of consecutive records from the same fetch response (frame), for bindings that read the
 /// response's memory directly.

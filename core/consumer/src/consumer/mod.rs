@@ -18,7 +18,7 @@ use crate::settings::Settings;
 use crate::types::{State, TopicPartition, listed};
 use crate::{environment::Environment, shared::Shared};
 
-mod aliases;
+pub(crate) mod aliases;
 mod commit;
 pub mod driver;
 mod handler;

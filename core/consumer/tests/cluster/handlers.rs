@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::common::*;
-use cursus_consumer::driver::Iterating;
+use cursus_consumer::driver::IteratorState;
 use cursus_consumer::{Commit, Consumer, Environment, ErrorKind, Record, RunError, State, Worker};
 use cursus_embedded::Cluster;
 use tokio::sync::Notify;
@@ -303,8 +303,8 @@ async fn polls_and_a_second_run_are_rejected_while_handlers_run() {
     wait_until("the run", &consumer, |c| c.driver().begin_poll(None).is_err()).await;
     for error in [
         consumer.poll(Some(Duration::ZERO)).await.map(drop).unwrap_err(),
-        consumer.driver().try_next_record(&Iterating::default()).map(drop).unwrap_err(),
-        consumer.driver().try_next_batch(&Iterating::default()).map(drop).unwrap_err(),
+        consumer.driver().try_next_record(&IteratorState::default()).map(drop).unwrap_err(),
+        consumer.driver().try_next_batch(&IteratorState::default()).map(drop).unwrap_err(),
     ] {
         assert_eq!(error.kind(), ErrorKind::InvalidState, "{error}");
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::common::*;
 use bytes::Bytes;
-use cursus_consumer::driver::Iterating;
+use cursus_consumer::driver::IteratorState;
 use cursus_consumer::{ErrorKind, Iteration, State};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -138,8 +138,8 @@ async fn poll_continues_where_a_dropped_iterator_stopped() {
     offsets.extend(batch.iter().map(|record| record.offset()));
     assert_eq!(offsets, (0..100).collect::<Vec<_>>());
     closed(&consumer).await;
-    assert!(matches!(consumer.driver().try_next_record(&Iterating::default()), Ok(Iteration::End)));
-    assert!(matches!(consumer.driver().try_next_batch(&Iterating::default()), Ok(Iteration::End)));
+    assert!(matches!(consumer.driver().try_next_record(&IteratorState::default()), Ok(Iteration::End)));
+    assert!(matches!(consumer.driver().try_next_batch(&IteratorState::default()), Ok(Iteration::End)));
 }
 
 #[tokio::test]
@@ -255,7 +255,7 @@ async fn iteration_during_a_poll_is_rejected_with_auto_commit() {
     let cluster = cluster_with(1, 1, 10).await;
     let consumer = consumer_with(&cluster, &[("enable_auto_commit", true.into())]);
     fetched(&cluster, &consumer).await;
-    let (open, iteration) = (consumer.driver().begin_poll(None).unwrap(), Iterating::default());
+    let (open, iteration) = (consumer.driver().begin_poll(None).unwrap(), IteratorState::default());
     assert_eq!(consumer.driver().try_next_record(&iteration).expect_err("overlapping").kind(), ErrorKind::InvalidState);
     assert_eq!(consumer.driver().try_next_batch(&iteration).expect_err("overlapping").kind(), ErrorKind::InvalidState);
     drop(open);

@@ -1,5 +1,7 @@
 //! Uses the Rust API of version 0.1.0 with exhaustive literals and matches, and by its original names. If this file stops
 //! compiling, the change breaks existing programs: add a new type instead of editing the test.
+// Those programs may deny warnings.
+#![deny(deprecated)]
 
 use cursus_consumer::driver::{Attending, Iterating, Telling};
 use cursus_consumer::{Commit, Iteration};
