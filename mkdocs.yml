@@ -58,6 +58,7 @@ nav:
       - Statistics: docs/statistics.md
       - docs/command-line.md
       - Embedded cluster: docs/embedded.md
+      - docs/control-commands.md
       - docs/abi.md
   - Internals:
       - docs/internals/architecture.md

@@ -167,7 +167,7 @@ cursus_embedded_error_t *cursus_embedded_committed(cursus_embedded_t *cluster,
                                                    uint64_t *offset);
 
 /**
- * Run any control command listed in docs/embedded.md. `arguments` is a JSON object or NULL. The
+ * Run any control command in docs/control-commands.md. `arguments` is a JSON object or NULL. The
  * JSON result is stored in `answer`, which may be NULL. Free the result with
  * `cursus_embedded_text_free`.
  */

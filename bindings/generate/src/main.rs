@@ -24,7 +24,7 @@ const NOTICE: &str = "Generated from the core's tables by `make generate`. Do no
 /// A function that returns the contents of one generated file, given the repository root.
 type Generator = fn(&Path) -> String;
 
-const FILES: [(&str, Generator); 20] = [
+const FILES: [(&str, Generator); 21] = [
     ("bindings/c/consumer/src/generated/details.rs", |_| details::c()),
     ("include/cursus/details.hpp", |_| details::cpp()),
     ("node/src/details.ts", |_| details::node()),
@@ -34,6 +34,7 @@ const FILES: [(&str, Generator); 20] = [
     ("bindings/c/consumer/src/generated/setters.rs", |_| c::setters()),
     ("bindings/c/consumer/src/generated/statistics.rs", |_| c::statistics()),
     ("docs/settings.md", |_| pages::settings()),
+    ("docs/control-commands.md", |_| pages::control_commands()),
     ("docs/errors.md", |_| pages::errors()),
     ("docs/statistics.md", |_| pages::statistics()),
     ("node/src/cluster.ts", |_| cluster::node()),

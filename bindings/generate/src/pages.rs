@@ -1,4 +1,4 @@
-//! Generates the Markdown reference pages for settings, errors and statistics.
+//! Generates the Markdown reference pages for settings, errors, statistics and control commands.
 
 use std::fmt::Write as _;
 
@@ -6,6 +6,7 @@ use cursus_consumer::error::ERRORS;
 use cursus_consumer::metrics::METRICS;
 use cursus_consumer::settings::{Kind, SETTINGS};
 use cursus_consumer::statistics::{Kind as StatisticKind, PARTITION_STATISTICS, STATISTICS, Statistic};
+use cursus_embedded::control_port::{Argument, TABLE};
 
 use crate::{NOTICE, paragraph};
 
@@ -68,6 +69,21 @@ pub(crate) fn errors() -> String {
             yes(row.fatal),
             cell(&paragraph(row.doc))
         );
+    }
+    page
+}
+
+pub(crate) fn control_commands() -> String {
+    let mut page = page(
+        "Control commands",
+        "These control the [embedded cluster](embedded.md#commands). Arguments in brackets are optional: `broker` defaults to all \
+         brokers, `address` to the broker's own, and `times` to 1. A command returns `true` unless a result is described.",
+    );
+    page.push_str("\n| Command | Arguments | Description |\n|---|---|---|\n");
+    let name = |it: &Argument| if it.is_optional() { format!("[`{}`]", it.name) } else { format!("`{}`", it.name) };
+    for command in TABLE {
+        let arguments = Vec::from_iter(command.arguments.iter().map(name)).join(", ");
+        let _ = writeln!(page, "| `{}` | {arguments} | {} |", command.name, cell(command.about));
     }
     page
 }

@@ -75,9 +75,6 @@ struct Readme;
 /// Compiles the manual's Rust examples as doctests.
 #[cfg(doctest)]
 mod manual {
-    #[doc = include_str!("../../../docs/handlers.md")]
-    struct Handlers;
-
     #[doc = include_str!("../../../docs/languages.md")]
     struct Languages;
 

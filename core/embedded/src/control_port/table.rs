@@ -137,7 +137,7 @@ macro_rules! waiting {
     };
 }
 
-/// All control commands, in the order of `docs/embedded.md`.
+/// All control commands, in the order of `docs/control-commands.md`.
 pub const TABLE: &[Command] = &[
     Command {
         name: "commands",

@@ -442,24 +442,6 @@ async fn every_command_runs_and_validates_its_arguments() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn documentation_lists_every_command() {
-    let served = Served::new(1).await;
-    let mut table = String::from("| `do` | Arguments | |\n|---|---|---|\n");
-    for command in served.connect().await.ok(json!({"do": "commands"})).await.as_array().unwrap() {
-        let arguments = command["arguments"].as_array().unwrap().iter().map(|argument| {
-            let name = argument["name"].as_str().unwrap();
-            if argument["optional"] == true { format!("[`{name}`]") } else { format!("`{name}`") }
-        });
-        let arguments = arguments.collect::<Vec<_>>().join(", ");
-        let (name, about) = (command["name"].as_str().unwrap(), command["about"].as_str().unwrap());
-        table.push_str(&format!("| `{name}` | {arguments} | {about} |\n"));
-    }
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/embedded.md");
-    let text = std::fs::read_to_string(&page).unwrap();
-    assert!(text.contains(&table), "{} must have this table:\n\n{table}", page.display());
-}
-
 #[tokio::test]
 async fn control_port_works_over_tcp() {
     let cluster = Cluster::start(Options { brokers: 1, ..Options::default() }).await.unwrap();
