@@ -32,7 +32,10 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with: { persist-credentials: false }
-      - run: make test-core
+      - uses: ./.github/actions/setup
+      - run: command -v make || choco install make
+        shell: bash
+      - run: make test-windows
         shell: bash
 
   lint:
