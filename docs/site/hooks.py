@@ -6,13 +6,15 @@ from pathlib import Path
 
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files, InclusionLevel
+from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = ("*.md", "[a-z]*/README.md", "tests/*/README.md", "docs/*.md", "docs/*.svg", "docs/internals/*.md")
 EXAMPLES = ("examples/*", "node/examples/*", "c/examples/*")
-LEXERS = {".py": "python", ".mjs": "js", ".c": "c", ".cpp": "cpp", ".rs": "rust", ".yml": "yaml"}
+LEXERS = {".py": "python", ".mjs": "js", ".c": "c", ".h": "c", ".cpp": "cpp", ".rs": "rust", ".yml": "yaml"}
 TABS = {"python": "Python", "js": "Node", "c": "C", "cpp": "C++", "rust": "Rust"}
 CODE_BLOCK = rf"^```({'|'.join(TABS)})\n(?:(?!```).*\n)*```\n*"
+INCLUDED_FILES = r"^<!-- include -->\n(?:- .*\n?)+"
 
 
 def find(patterns: tuple[str, ...]) -> list[Path]:
@@ -40,8 +42,16 @@ def as_tabs(adjacent: re.Match[str]) -> str:
     return "".join(f'=== "{TABS[block[1]]}"\n\n{textwrap.indent(block[0], "    ")}' for block in blocks)
 
 
-def on_page_markdown(markdown: str, **_: object) -> str:
-    """Drop rustdoc attributes, point example links at their pages, and group code blocks into tabs."""
+def as_code_blocks(links: str, folder: Path) -> str:
+    """Return the files that a list links to, relative to `folder`, as adjacent code blocks."""
+    paths = [folder / target for target in re.findall(r"\]\((.+)\)", links)]
+    return "".join(f"```{LEXERS[path.suffix]}\n{path.read_text(encoding='utf-8')}```\n\n" for path in paths)
+
+
+def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
+    """Include example files, drop rustdoc attributes, point example links at their pages, and group code into tabs."""
+    folder = (ROOT / page.file.src_uri).parent
+    markdown = re.sub(INCLUDED_FILES, lambda links: as_code_blocks(links[0], folder), markdown, flags=re.MULTILINE)
     markdown = markdown.replace("```rust,no_run", "```rust")
     markdown = re.sub(r"\]\(([\w./]*examples/\w+\.\w+)\)", r"](\1.md)", markdown)
     return re.sub(rf"(?:{CODE_BLOCK}){{2,}}", as_tabs, markdown, flags=re.MULTILINE)

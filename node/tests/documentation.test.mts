@@ -29,7 +29,7 @@ function exampleWith(text: string): string {
 
 /** Starts a cluster with ten records in partition 0 of `orders`, and none in partition 1. */
 async function startOrders(t: TestContext): Promise<EmbeddedCluster> {
-  const cluster = await startCluster(t, { wireVersion: 2, cooperativeGroups: true })
+  const cluster = await startCluster(t, { wireVersion: 2 })
   await cluster.createTopic('orders', 2)
   await cluster.produce(
     'orders',
@@ -44,12 +44,11 @@ function runFragment(cluster: EmbeddedCluster, code: string): Promise<ExitResult
     const consumer = new Consumer({ brokers, topic: 'orders', groupId: 'billing', commitMode: '${code.includes('.ack(') ? 'ack' : 'manual'}' })
     const print = (...values) => console.log(values.join(' '))
     const printNext = async (reader) => print((await reader.poll()).at(0).offset)
-    const forget = () => {}, setGauge = print, offsetInMyDatabase = async () => 7n
+    const forget = () => {}, offsetInMyDatabase = async () => 7n
     let work = async (record) => { print(record.offset); process.exit() }\n`
   return runNode(`${IMPORTS}${setup}${code}\nprocess.exit()`, cluster.brokers[0]!)
 }
 
-const START = 'await consumer.start()'
 const EXIT_AT_LOG = 'const { log } = console; console.log = (...values) => { log(...values); process.exit() }\n'
 
 /** Text that identifies a fragment, code to run before and after it, and the expected output. */
@@ -63,20 +62,11 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
   ],
   ["on('assigned'", '', 'await printNext(consumer)', /^7\n$/],
   [
-    'lastProcessed',
-    'work = async ({ offset }) => offset === 6n && member.stop({ timeoutMs: 60_000 })',
-    'print(await consumer.committed(0))',
-    /^7\n$/,
-  ],
-  ['describeGroup', START, '', /^0 \S+ undefined 10n\n1 \S+ undefined 0n\n$/],
-  [
     'setLogger',
     'console.info = (line) => { print(line); process.exit() }',
     'while (true) await consumer.poll()',
     /billing/,
   ],
-  ['setGauge', START, '', /^orders 0 10\norders 1 0\n$/],
-  ['consumer.health', '', '', /^true false .+\n$/],
   ['registerMetrics', "import { register } from 'prom-client'", 'print(await register.metrics())', /_live\{.*\} 1\n/],
   [
     'instrument(',
@@ -87,7 +77,6 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
     'await reader.forceFlush()',
     /messaging\.process\.duration\.count/,
   ],
-  ['Batch.from', '', 'print(batch.at(0).offset)', /^7\n$/],
 ]
 
 for (const [text, before, after, output] of FRAGMENTS) {
@@ -98,7 +87,7 @@ for (const [text, before, after, output] of FRAGMENTS) {
   })
 }
 
-const TESTED_SEPARATELY = ['tlsCaFile', 'deadLetterTopic', 'groupTemplate']
+const TESTED_SEPARATELY = ['tlsCaFile', 'deadLetterTopic']
 
 void test('every fragment has a test', () => {
   const tested = [...FRAGMENTS.map(([text]) => text), ...TESTED_SEPARATELY].map(exampleWith)
@@ -113,8 +102,7 @@ void test('every example type-checks', async (t) => {
     declare const brokers: string[]
     declare function work(record: Read): Promise<void>
     declare function forget(partitions: readonly TopicPartition[]): void
-    declare function offsetInMyDatabase(partition: TopicPartition): Promise<bigint>
-    declare function setGauge(topic: string, partition: number, value: number): void\n`
+    declare function offsetInMyDatabase(partition: TopicPartition): Promise<bigint>\n`
   const files = await Promise.all(
     blocks.map(async (block, i) => {
       const setup = isProgram(block) ? '' : `${IMPORTS}declare const consumer: Consumer\n`
@@ -155,15 +143,6 @@ void test('the dead-letter example writes and commits the failed record', async 
   const ended = await runFragment(cluster, setup + exampleWith('deadLetterTopic') + read)
   assert.deepEqual(ended, { code: 0, out: 'closed\ncustomer-1 two apples\n' })
   assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], [1n])
-})
-
-void test('the pattern example reads the matching topic', async (t) => {
-  const cluster = await startOrders(t)
-  await cluster.createTopic('orders.eu', 1)
-  await cluster.produce('orders.eu', [{ value: 'one pear' }], 0)
-  const read = 'for await (const { topic } of several) { print(topic, several.subscription()); break }'
-  const ended = await runFragment(cluster, exampleWith('groupTemplate') + read)
-  assert.deepEqual(ended, { code: 0, out: 'orders.eu orders.eu\n' })
 })
 
 void test("the README's program prints a record", async (t) => {

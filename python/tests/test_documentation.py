@@ -14,13 +14,12 @@ import pandas  # type: ignore[import-untyped]
 import pyarrow  # type: ignore[import-untyped]
 import pytest
 from conftest import MakeConsumer
-from cursus_consumer import ClosedError, Consumer, Record, testing
+from cursus_consumer import Consumer, Record, testing
 from cursus_consumer.testing import EmbeddedCluster
 from prometheus_client import generate_latest
 from support import TIMEOUT, Background, line_of, poll_records, start_python, until
 
 REPOSITORY = Path(__file__).parent.parent.parent
-MIGRATING = REPOSITORY / "docs" / "migrating.md"
 README = REPOSITORY / "python" / "README.md"
 
 
@@ -32,7 +31,6 @@ def python_blocks(page: Path) -> list[str]:
 EXAMPLES = {
     f"{page.stem}-{number}": block
     for page in sorted((REPOSITORY / "docs").glob("*.md"))
-    if page.name not in (MIGRATING.name, "getting-started.md")
     for number, block in enumerate(python_blocks(page))
 }
 
@@ -70,16 +68,6 @@ def test_the_first_example_reads(begun: list[Consumer], capfd: pytest.CaptureFix
     begun[0].close()
     running.result()
     assert capfd.readouterr().out == "1 0 b'hello'\n"
-
-
-@pytest.mark.parametrize("example", [it for it in python_blocks(MIGRATING) if it.startswith("# after")])
-def test_migration_example_reads(begun: list[Consumer], example: str) -> None:
-    printed: list[object] = []
-    running = Background(lambda: exec(example, {"print": lambda *values: printed.append(values)}))
-    until(lambda: "hello" in str(printed), "the example reads")
-    begun[0].close()
-    with suppress(ClosedError):
-        running.result()
 
 
 class Enough(Exception):

@@ -5,12 +5,11 @@ import re
 import signal
 import subprocess
 import sys
-from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT, line_of, start_python, until
+from support import TIMEOUT
 
 ROOT = Path(__file__).resolve().parents[2]
 ADDRESS = "127.0.0.1:9000"
@@ -75,29 +74,3 @@ def test_the_first_program_prints_records_and_leaves_its_group_on_ctrl_c(
     assert members(cluster, "billing") == []
     assert (program.returncode, errors) == (0, b"")
     assert cluster.committed("billing", "orders") == {0: 100 + len(rest.splitlines())}
-
-
-@pytest.mark.parametrize("wire_version", [1, 2])
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_the_first_service_is_ready_writes_dead_letters_and_stops(cluster: EmbeddedCluster, number: int) -> None:
-    cluster.create_topic("orders.failed", 1)
-    cluster.produce("orders", ["first", "", "third"], 0)
-    source = first_program("docs/getting-started.md", "python").replace(ADDRESS, cluster.brokers[0])
-    source = source.replace("8000), Readiness)", "0), Readiness); print(server.server_port)")
-    with start_python(f"sys.stdout.reconfigure(line_buffering=True)\n{source}") as service:
-        try:
-            probe = HTTPConnection("127.0.0.1", int(line_of(service)), timeout=TIMEOUT)
-            assert [line_of(service), line_of(service)] == ["0 0", "0 2"]
-
-            def is_ready() -> bool:
-                probe.request("GET", "/")
-                with probe.getresponse() as response:
-                    return response.status == 200
-
-            until(is_ready, "the service is ready")
-            service.send_signal(number)
-            service.communicate(timeout=TIMEOUT)
-        finally:
-            service.kill()
-    assert (service.returncode, members(cluster, "shipping")) == (0, [])
-    assert (cluster.committed("shipping", "orders"), cluster.end_offsets("orders.failed")) == ({0: 3}, {0: 1})
