@@ -324,8 +324,8 @@ export class Consumer<K = Buffer, V = Buffer>
    * @throws {InvalidArgumentError} for a record of another consumer.
    */
   ack(records: Records): void {
-    if (records instanceof Record) this.#native.ack(records._chunk.index, records._i)
-    else this.#native.ackBatch(spansOf(records))
+    if (!(records instanceof Record)) this.#native.ackBatch(spansOf(records))
+    else if (!this.#driver.tryAck(records)) this.#native.ack(records._chunk.index, records._i)
   }
 
   /**

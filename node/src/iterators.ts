@@ -82,6 +82,7 @@ abstract class PollIterator<T> implements AsyncIterableIterator<T> {
 export class RecordIterator<K, V> extends PollIterator<Record<K, V>> {
   #chunk: Chunk | undefined
   readonly #claim = this.poller.claimFunction()
+  readonly #ack = this.poller.ackFunction()
 
   override next(): Promise<IteratorResult<Record<K, V>, undefined>> {
     const index = this.isReady() ? this.#claim() : -1
@@ -91,7 +92,7 @@ export class RecordIterator<K, V> extends PollIterator<Record<K, V>> {
 
   protected override readonly build = (found: number | 'records'): Record<K, V> => {
     if (found !== 'records') return new Record(this.#chunk!, found)
-    this.#chunk = this.driver.chunk(this.poller.take())
+    this.#chunk = this.driver.loopChunk(this.poller.take(), this.#ack)
     return new Record(this.#chunk, 0)
   }
 }

@@ -11,7 +11,7 @@ import type { Deserializers } from './deserializers.js'
 import type { native } from './engine.js'
 import { type KeepAlive, noop, settlesBy, shouldYield, yieldToEventLoop } from './eventloop.js'
 import { partitions, type TopicPartition } from './partition.js'
-import { Batch, type BatchOwner, Chunk } from './records.js'
+import { Batch, type BatchOwner, Chunk, type Record } from './records.js'
 import { DeferredWorkError, isLazy, mayHoldWork } from './results.js'
 import type { State } from './state.js'
 
@@ -50,6 +50,8 @@ export class PollDriver {
    * has returned.
    */
   #remainingEvents: (() => native.Poller) | undefined
+  /** The chunk that a record loop took last, and that loop's function to acknowledge its records. */
+  #loop: { chunk: Chunk; ack: (index: number) => number } | undefined
   /** A weak reference to the consumer for its batches, which must not keep it from being garbage collected. */
   readonly weak: WeakRef<Consumer>
 
@@ -74,6 +76,17 @@ export class PollDriver {
   /** Wraps the addon's index buffer and data buffer in a `Chunk` that uses this consumer's deserializers. */
   chunk(buffers: readonly Buffer[]): Chunk {
     return new Chunk(buffers[0]!, buffers[1]!, this.#deserializers)
+  }
+
+  /** Like `chunk`, for a record loop. `tryAck` passes this chunk's records to `ack`, until a loop takes another. */
+  loopChunk(buffers: readonly Buffer[], ack: (index: number) => number): Chunk {
+    this.#loop = { chunk: this.chunk(buffers), ack }
+    return this.#loop.chunk
+  }
+
+  /** Acknowledges a loop's record without the engine's lock, if that is possible. Returns whether it did. */
+  tryAck(record: Record<unknown, unknown>): boolean {
+    return record._chunk === this.#loop?.chunk && this.#loop.ack(record._i) === 1
   }
 
   /**
@@ -104,7 +117,7 @@ export class PollDriver {
         signal?.throwIfAborted()
         // Throw the deferred error of an earlier listener, unless the consumer is closed. A closed consumer must first
         // deliver its remaining rebalance events, and `close` throws the error afterwards.
-        if (this.#consumer.state !== 'closed') this.#throwLateError()
+        if (this.#lateErrors.length > 0 && this.#consumer.state !== 'closed') this.#throwLateError()
         const found = poller.next()
         this.#begin()
         if (found === 'rebalance') {

@@ -24,7 +24,7 @@ pub struct Poller {
     step: StepState,
     /// When iterating record by record: the records of a fetch response from the start of the last chunk (the group of
     /// records that was last copied to JavaScript), and how many of them that chunk contains.
-    last_chunk: Option<(FramePart, usize)>,
+    last_chunk: Rc<RefCell<Option<(FramePart, usize)>>>,
     lease: Rc<RefCell<Option<ChunkLease>>>,
 }
 
@@ -46,7 +46,7 @@ impl ChunkLease {
 
 impl From<CommonPoller> for Poller {
     fn from(poller: CommonPoller) -> Self {
-        Self { poller, step: StepState::default(), last_chunk: None, lease: Rc::default() }
+        Self { poller, step: StepState::default(), last_chunk: Rc::default(), lease: Rc::default() }
     }
 }
 
@@ -54,7 +54,8 @@ impl Poller {
     /// If `record` is in the chunk that was last copied to JavaScript, returns the index range from that record to the
     /// end of the chunk.
     fn indexes_from(&self, record: &Record) -> Option<Range<usize>> {
-        let (part, count) = self.last_chunk.as_ref()?;
+        let last_chunk = self.last_chunk.borrow();
+        let (part, count) = last_chunk.as_ref()?;
         Some(part.find(record)?..*count).filter(|indexes| !indexes.is_empty())
     }
 
@@ -93,6 +94,18 @@ impl Poller {
         fast_function(env, move |_| lease.borrow_mut().as_mut().and_then(ChunkLease::claim).map_or(-1, |i| i as i32))
     }
 
+    /// Creates the fast path of `Consumer.ack`: a function that acknowledges the record with a given index in the chunk
+    /// that was last copied to JavaScript, and returns 1. It returns 0 if the caller must use `Consumer.ack`.
+    #[napi(ts_return_type = "(index: number) => number")]
+    pub fn ack_function<'env>(&self, env: &'env Env) -> napi::Result<FastFunction<'env>> {
+        // The consumer keeps this function, which must not keep the frame of an abandoned loop in memory.
+        let last_chunk = Rc::downgrade(&self.last_chunk);
+        fast_function(env, move |index| {
+            let Some(last_chunk) = last_chunk.upgrade() else { return 0 };
+            last_chunk.borrow().as_ref().is_some_and(|(part, _)| part.try_ack(index as usize)).into()
+        })
+    }
+
     /// Copies the dequeued records to JavaScript in chunks, and returns each chunk's index buffer and data buffer. When
     /// iterating record by record, there is one chunk: the dequeued record, and the records after it in the same fetch
     /// response, up to `READ_AHEAD` in total.
@@ -106,7 +119,7 @@ impl Poller {
                 let part = FramePart::from_on(&record);
                 let last_chunk = records::chunk(env, &part, 0..READ_AHEAD);
                 let (buffers, count) = last_chunk.inspect_err(|_| driver.requeue_record(&record))?;
-                self.last_chunk = Some((part, count));
+                self.last_chunk.replace(Some((part, count)));
                 self.renew_lease();
                 Ok(buffers)
             }
@@ -152,7 +165,7 @@ impl Poller {
     #[napi]
     pub fn cancel(&mut self) {
         self.step.cancel();
-        self.last_chunk = None;
+        self.last_chunk.take();
         self.lease.take();
         self.poller.cancel();
     }

@@ -98,6 +98,13 @@ impl FramePart {
         found.then(|| record.index - self.slice.records.start)
     }
 
+    /// Acknowledges delivered record `i` without the delivery lock, which works if records are acknowledged in order.
+    /// After `false`, call [`Consumer::ack`](crate::Consumer::ack), which also reports any error.
+    #[inline]
+    pub fn try_ack(&self, i: usize) -> bool {
+        i < self.len() && self.slice.frame.acks.advance(self.slice.records.start + i)
+    }
+
     /// Returns the identity of the consumer and assignment that these records were read under, which is needed to
     /// commit copies of them.
     pub fn origin(&self) -> Origin {
@@ -160,6 +167,7 @@ impl FramePart {
     }
 
     /// The encoded bytes of record `i`, within [`memory`](Self::memory). Panics if `i` is out of range.
+    #[inline]
     pub fn encoded(&self, i: usize) -> &[u8] {
         assert!(i < self.len(), "record index {i} is out of range for {} records", self.len());
         self.slice.frame.batch.encoded(self.slice.records.start + i)
