@@ -75,11 +75,13 @@ const SETTLERS = Symbol.for('cursus-consumer.settlers')
 const shared = native as { [SETTLERS]?: Map<number, (settled: Settled) => void> }
 const settlers = (shared[SETTLERS] ??= new Map())
 
-native.connect(toError as (description: unknown) => Error, (promise, ok, value: unknown) => {
+function settlePromise(promise: number, ok: boolean, value: unknown): void {
   const settle = settlers.get(promise)
   settlers.delete(promise)
   settle?.({ ok, value })
-})
+}
+
+native.connect(toError as (description: unknown) => Error, settlePromise, Buffer.allocUnsafeSlow.bind(Buffer))
 
 /**
  * Waits for the result of the asynchronous addon call that returned this promise id.

@@ -60,15 +60,11 @@ export class Chunk {
     readonly bytes: Buffer,
     readonly deserializers: Deserializers<unknown, unknown> | undefined,
   ) {
-    // `BigUint64Array` needs 8-byte alignment, which a buffer from Node's pool may lack. Copy the index in that case.
-    if (index.byteOffset % 8 !== 0) this.index = index = Buffer.from(new Uint8Array(index).buffer)
     this.words = new Uint32Array(index.buffer, index.byteOffset, index.length >> 2)
     this.longs = new BigUint64Array(index.buffer, index.byteOffset, index.length >> 3)
     // Transferring one value's `ArrayBuffer` to another thread would empty the other records that share it, so mark it
-    // as untransferable. Skip external buffers (memory that the addon allocated), which are untransferable already.
-    // Marking one gives it a detach key, which makes Node 24 and later abort when they detach the buffer at exit.
-    const isExternal = (this.words[5]! & 1) === 1
-    if (!isExternal) markAsUntransferable(bytes.buffer)
+    // as untransferable.
+    markAsUntransferable(bytes.buffer)
     this.#memory = bytes.buffer
     this.#start = bytes.byteOffset
     this.length = this.words[0]!

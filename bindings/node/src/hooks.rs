@@ -1,7 +1,6 @@
-//! The bridge from engine threads to JavaScript: resolving or rejecting promises, and constructing errors.
+//! The bridge from engine threads to JavaScript: resolving or rejecting promises, and constructing errors and buffers.
 //!
-//! Each worker thread loads the addon separately and registers its own JavaScript callbacks (hooks) for these two
-//! tasks.
+//! Each worker thread loads the addon separately and registers its own JavaScript callbacks (hooks) for these tasks.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -11,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use cursus_bindings_common::{guard, guard_async, runtime};
 use cursus_consumer::{Error, Result};
 use futures_util::future::{Either, select};
-use napi::bindgen_prelude::{FnArgs, Function, FunctionRef, Unknown};
+use napi::bindgen_prelude::{BufferSlice, FnArgs, Function, FunctionRef, Unknown};
 use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
 use napi::{Env, Status};
 use napi_derive::napi;
@@ -30,15 +29,21 @@ type Settle = ThreadsafeFunction<Settled, (), FnArgs<(f64, bool, OwnedValue)>, S
 struct Hooks {
     error: FunctionRef<OwnedValue, Unknown<'static>>,
     settle: Arc<Settle>,
+    allocate: FunctionRef<u32, BufferSlice<'static>>,
 }
 
 /// Registers the TypeScript layer's callbacks. Call it before any other function of the addon. `error` builds an error
-/// from its description, and `settle` receives the result for a promise id.
-#[napi(ts_args_type = "error: (description: any) => Error, settle: (promise: number, ok: boolean, value: any) => void")]
+/// from its description, `settle` receives the result for a promise id, and `allocate` returns a new buffer that shares
+/// its memory with no other.
+#[napi(
+    ts_args_type = "error: (description: any) => Error, settle: (promise: number, ok: boolean, value: any) => void, \
+                       allocate: (size: number) => Buffer"
+)]
 pub fn connect(
     env: &Env,
     error: Function<'_, OwnedValue, Unknown<'static>>,
     settle: Function<'_, FnArgs<(f64, bool, OwnedValue)>, ()>,
+    allocate: Function<'_, u32, BufferSlice<'static>>,
 ) -> napi::Result<()> {
     let settle =
         settle.build_threadsafe_function::<Settled>().weak::<true>().callee_handled::<false>().build_callback(
@@ -48,7 +53,7 @@ pub fn connect(
                 Ok(FnArgs::from((promise, ok, result.unwrap_or_else(|error| error))))
             },
         )?;
-    let hooks = Hooks { error: error.create_ref()?, settle: Arc::new(settle) };
+    let hooks = Hooks { error: error.create_ref()?, settle: Arc::new(settle), allocate: allocate.create_ref()? };
     env.set_instance_data(hooks, (), |_| ())
 }
 
@@ -61,6 +66,11 @@ fn hooks(env: &Env) -> napi::Result<&'static mut Hooks> {
 pub(crate) fn js_error(env: &Env, error: impl Into<OwnedValue>) -> napi::Error {
     let built = hooks(env).and_then(|hooks| hooks.error.borrow_back(env)?.call(error.into()));
     built.map_or_else(|failure| failure, Into::into)
+}
+
+/// Returns a new JavaScript buffer with unspecified contents, all of which the caller must overwrite.
+pub(crate) fn allocate(env: &Env, size: usize) -> napi::Result<BufferSlice<'_>> {
+    hooks(env)?.allocate.borrow_back(env)?.call(size as u32)
 }
 
 /// Runs a non-blocking engine call, converting errors and panics to exceptions.

@@ -8,8 +8,7 @@
 //! The index is in native byte order, and `node/src/records.ts` reads it:
 //!
 //! ```text
-//! records u32 · parts u32 · topic length u32 · group length u32 · member length u32 · flags u32 · generation u64
-//!   flags: bit 0 is set if the data is an external buffer; bits 8 to 15 are the wire version
+//! records u32 · parts u32 · topic length u32 · group length u32 · member length u32 · wire version u32 · generation u64
 //! per part: consumer id u64 · assignment epoch u64 · seek epoch u64 · partition u32 · end record index u32
 //! per record: offset u64 · key start u32 · value start u32 · value end u32 · part u31, control u1
 //!   · position of the value in the envelopes u32 · envelope end u32
@@ -32,7 +31,7 @@ use napi::bindgen_prelude::{BigInt, Buffer, BufferSlice, Object};
 use napi_derive::napi;
 
 use crate::arguments::{self, PartitionArg};
-use crate::hooks::enter;
+use crate::hooks::{allocate, enter};
 
 /// The size limit of a chunk. Its last record may exceed the limit. A JavaScript record keeps its whole chunk in
 /// memory.
@@ -48,136 +47,170 @@ const PART: usize = 32;
 const RECORD: usize = 32;
 const CONTROL: u32 = 1 << 31;
 
-/// A chunk under construction: records of one topic, to be passed to JavaScript as an index and a data buffer.
-#[derive(Default)]
-struct Chunk {
-    index: Vec<u8>,
-    parts: Vec<u8>,
-    records: Vec<u8>,
-    bytes: Vec<u8>,
-    envelopes: Vec<u8>,
-    wire_version: u8,
-    topic: Option<TopicPartition>,
+/// Records of one topic, to be passed to JavaScript as an index and a data buffer. `add` only measures them, so that
+/// `buffers` can copy each byte straight to its place.
+struct Chunk<'a> {
+    parts: Vec<Part<'a>>,
+    /// Each record's layout and end in its frame.
+    records: Vec<(RecordLayout, usize)>,
+    data_bytes: usize,
+    envelope_bytes: usize,
 }
 
-impl Chunk {
-    /// Appends up to `limit` records of `part`, starting at index `from`, and returns how many it appended. Returns 0
-    /// if the chunk is full or has another topic or wire version.
-    fn add(&mut self, part: &FramePart, from: usize, limit: usize) -> usize {
-        if self.topic.as_ref().is_some_and(|partition| {
-            partition.topic != part.partition().topic || self.wire_version != part.wire_version()
-        }) {
-            return 0;
-        }
-        let end = part.len().min(from.saturating_add(limit));
-        let memory = part.memory();
-        let number = (self.parts.len() / PART) as u32;
-        let mut i = from;
-        self.records.reserve(RECORD * (end - from));
-        let end_of = |i: usize| part.encoded(i).as_ptr_range().end.addr() - memory.as_ptr().addr();
-        // The position in the fetch response up to which the records have been copied.
-        let mut copied = end_of(from) - part.encoded(from).len();
-        self.bytes.reserve((end_of(end - 1) - copied).min(MAX_CHUNK_BYTES));
-        // `tail` is the number of encoded bytes after the previous record's value. They are not in `envelopes` yet,
-        // because they are copied together with the adjacent bytes before the next record's value.
-        let mut tail = 0;
-        while i < end && self.bytes.len() + self.envelopes.len() + tail < MAX_CHUNK_BYTES {
-            let RecordLayout { offset, key, value, is_control, .. } = part.layout(i);
-            self.envelopes.extend_from_slice(&memory[copied..value.start]);
-            (copied, tail) = (value.end, end_of(i) - value.end);
-            let (start, gap) = (self.bytes.len(), self.envelopes.len());
-            let flags = (number | if is_control { CONTROL } else { 0 }) as usize;
-            let words = [start, start + key.len(), start + key.len() + value.len(), flags, gap, gap + tail];
-            let mut entry = [0; RECORD];
-            entry[..8].copy_from_slice(&offset.to_ne_bytes());
-            for (slot, word) in entry[8..].chunks_exact_mut(4).zip(words) {
-                // A frame has at most 64 MiB, so positions fit in a `u32`.
-                slot.copy_from_slice(&(word as u32).to_ne_bytes());
-            }
-            self.records.extend_from_slice(&entry);
-            if !key.is_empty() {
-                self.bytes.extend_from_slice(&memory[key]);
-            }
-            self.bytes.extend_from_slice(&memory[value]);
-            i += 1;
-        }
-        self.envelopes.extend_from_slice(&memory[copied..copied + tail]);
-        if i > from {
-            for number in <[u64; 3]>::from(part.origin()) {
-                self.parts.extend_from_slice(&number.to_ne_bytes());
-            }
-            self.parts.extend_from_slice(&part.partition().partition.to_ne_bytes());
-            self.parts.extend_from_slice(&((self.records.len() / RECORD) as u32).to_ne_bytes());
-            self.wire_version = part.wire_version();
-            self.topic.get_or_insert_with(|| part.partition().clone());
-        }
-        i - from
-    }
-
-    /// Moves the index and the data into JavaScript buffers, and resets the chunk.
-    fn buffers<'env>(&mut self, env: &'env Env, batch: Option<&Batch>) -> napi::Result<[BufferSlice<'env>; 2]> {
-        let topic = self.topic.as_ref().map_or("", |partition| partition.topic.as_str());
-        let member = batch.and_then(Batch::group_metadata);
-        let (group, name) = member.map_or(("", ""), |member| (&*member.group, &*member.member));
-        let with_tokens = batch.and_then(Batch::ownership).map(|tokens| format!("{name}\n{tokens}"));
-        let name = with_tokens.as_deref().unwrap_or(name);
-        let length = HEAD + self.parts.len() + self.records.len() + topic.len() + group.len() + name.len();
-        let index = &mut self.index;
-        index.reserve(length + self.envelopes.len());
-        let (records, parts) = (self.records.len() / RECORD, self.parts.len() / PART);
-        let flags = usize::from(self.bytes.len() >= MIN_EXTERNAL_BYTES) | usize::from(self.wire_version) << 8;
-        for count in [records, parts, topic.len(), group.len(), name.len(), flags] {
-            index.extend_from_slice(&(count as u32).to_ne_bytes());
-        }
-        index.extend_from_slice(&member.map_or(0, |member| member.generation).to_ne_bytes());
-        for section in [&self.parts[..], &self.records, topic.as_bytes(), group.as_bytes(), name.as_bytes()] {
-            index.extend_from_slice(section);
-        }
-        index.append(&mut self.envelopes);
-        self.envelopes.shrink_to(2 * MAX_CHUNK_BYTES);
-        self.parts.clear();
-        self.records.clear();
-        self.topic = None;
-        Ok([into_buffer(env, &mut self.index)?, into_buffer(env, &mut self.bytes)?])
-    }
-}
-
-/// The size from which a vector's allocation is handed to JavaScript as an external buffer. For smaller ones, it is
-/// cheaper to copy the bytes and reuse the vector.
-const MIN_EXTERNAL_BYTES: usize = 128 << 10;
-
-/// Moves or copies the bytes into a JavaScript buffer, leaving the vector empty.
-fn into_buffer<'env>(env: &'env Env, bytes: &mut Vec<u8>) -> napi::Result<BufferSlice<'env>> {
-    if bytes.len() >= MIN_EXTERNAL_BYTES {
-        return BufferSlice::from_data(env, std::mem::take(bytes));
-    }
-    let copied = BufferSlice::copy_from(env, &*bytes);
-    bytes.clear();
-    copied
+/// Consecutive records of a chunk that come from one frame.
+struct Part<'a> {
+    source: &'a FramePart,
+    /// The position of the first record in the frame.
+    start: usize,
+    /// The indexes of the records in the chunk.
+    records: Range<usize>,
 }
 
 thread_local! {
-    /// An empty chunk that each conversion of records on this thread reuses, to avoid allocations.
-    static SCRATCH: Cell<Chunk> = Cell::default();
+    /// The allocation of `Chunk::records`, which each conversion on this thread reuses because it is still in the cache.
+    static SCRATCH: Cell<Vec<(RecordLayout, usize)>> = Cell::default();
+}
+
+impl<'a> Chunk<'a> {
+    fn new() -> Self {
+        Self { parts: Vec::new(), records: SCRATCH.take(), data_bytes: 0, envelope_bytes: 0 }
+    }
+
+    /// Appends up to `limit` records of `source`, starting at index `from`, and returns how many it appended. Returns 0
+    /// if the chunk is full or has another topic or wire version.
+    fn add(&mut self, source: &'a FramePart, from: usize, limit: usize) -> usize {
+        if self.parts.first().is_some_and(|first| {
+            first.source.partition().topic != source.partition().topic
+                || first.source.wire_version() != source.wire_version()
+        }) {
+            return 0;
+        }
+        let start = source.encoded(from).as_ptr().addr() - source.memory().as_ptr().addr();
+        let (first, mut end) = (self.records.len(), start);
+        for i in (from..source.len()).take(limit) {
+            if self.data_bytes + self.envelope_bytes >= MAX_CHUNK_BYTES {
+                break;
+            }
+            let (layout, encoded_bytes) = (source.layout(i), source.encoded(i).len());
+            self.data_bytes += layout.key.len() + layout.value.len();
+            self.envelope_bytes += encoded_bytes - layout.value.len();
+            end += encoded_bytes;
+            self.records.push((layout, end));
+        }
+        let records = first..self.records.len();
+        if !records.is_empty() {
+            self.parts.push(Part { source, start, records: records.clone() });
+        }
+        records.len()
+    }
+
+    /// Copies the records, of which there must be at least one, to a new index buffer and a new data buffer.
+    fn buffers<'env>(mut self, env: &'env Env, batch: Option<&Batch>) -> napi::Result<[BufferSlice<'env>; 2]> {
+        let topic = self.parts[0].source.partition().topic.as_str();
+        let member = batch.and_then(Batch::group_metadata);
+        let (group, name) = member.map_or(("", ""), |member| (&*member.group, &*member.member));
+        let with_tokens = batch.and_then(Batch::ownership).map(|tokens| format!("{name}\n{tokens}"));
+        let names = [topic, group, with_tokens.as_deref().unwrap_or(name)];
+        let (head_bytes, entry_bytes) = (HEAD + PART * self.parts.len(), RECORD * self.records.len());
+        let name_bytes = names.iter().map(|name| name.len()).sum();
+        let mut index = allocate(env, head_bytes + entry_bytes + name_bytes + self.envelope_bytes)?;
+        let mut data = allocate(env, self.data_bytes)?;
+
+        let (head, rest) = index.split_at_mut(head_bytes);
+        let (entries, rest) = rest.split_at_mut(entry_bytes);
+        let (text, envelopes) = rest.split_at_mut(name_bytes);
+        self.write_head(Writer::new(head), names, member.map_or(0, |member| member.generation));
+        let mut text = Writer::new(text);
+        for name in names {
+            text.put(name.as_bytes());
+        }
+        self.write_records(Writer::new(entries), Writer::new(envelopes), Writer::new(&mut data));
+
+        self.records.clear();
+        SCRATCH.set(self.records);
+        Ok([index, data])
+    }
+
+    fn write_head(&self, mut head: Writer<'_>, names: [&str; 3], generation: u64) {
+        head.put_words([self.records.len(), self.parts.len()]);
+        head.put_words(names.map(str::len));
+        head.put_words([self.parts[0].source.wire_version().into()]);
+        head.put(&generation.to_ne_bytes());
+        for Part { source, records, .. } in &self.parts {
+            for number in <[u64; 3]>::from(source.origin()) {
+                head.put(&number.to_ne_bytes());
+            }
+            head.put_words([source.partition().partition as usize, records.end]);
+        }
+    }
+
+    fn write_records(&self, mut entries: Writer<'_>, mut envelopes: Writer<'_>, mut data: Writer<'_>) {
+        for (number, part) in self.parts.iter().enumerate() {
+            let memory = part.source.memory();
+            // The bytes after the previous value. They are copied together with the adjacent ones before the next.
+            let mut tail = part.start..part.start;
+            for (RecordLayout { offset, key, value, is_control, .. }, end) in &self.records[part.records.clone()] {
+                envelopes.put(&memory[tail.start..value.start]);
+                tail = value.end..*end;
+                let key_start = data.written;
+                if !key.is_empty() {
+                    data.put(&memory[key.clone()]);
+                }
+                data.put(&memory[value.clone()]);
+                let flags = number | if *is_control { CONTROL as usize } else { 0 };
+                let gap = envelopes.written;
+                entries.put(&offset.to_ne_bytes());
+                entries.put_words([key_start, key_start + key.len(), data.written, flags, gap, gap + tail.len()]);
+            }
+            envelopes.put(&memory[tail]);
+        }
+        debug_assert!([entries, envelopes, data].iter().all(|writer| writer.written == writer.bytes.len()));
+    }
+}
+
+/// Fills a slice from its start.
+struct Writer<'a> {
+    bytes: &'a mut [u8],
+    written: usize,
+}
+
+impl<'a> Writer<'a> {
+    fn new(bytes: &'a mut [u8]) -> Self {
+        Self { bytes, written: 0 }
+    }
+
+    #[inline]
+    fn put(&mut self, bytes: &[u8]) {
+        self.bytes[self.written..][..bytes.len()].copy_from_slice(bytes);
+        self.written += bytes.len();
+    }
+
+    /// Writes each number as a `u32`, which suffices because a frame has at most 64 MiB.
+    #[inline]
+    fn put_words<const N: usize>(&mut self, words: [usize; N]) {
+        self.put(words.map(|word| (word as u32).to_ne_bytes()).as_flattened());
+    }
 }
 
 /// Converts a batch to chunks, returned as alternating index and data buffers.
 pub(crate) fn buffers<'env>(env: &'env Env, batch: &Batch) -> napi::Result<Vec<BufferSlice<'env>>> {
+    let parts: Vec<_> = cursus_consumer::driver::parts(batch).collect();
     let mut all = Vec::new();
-    let mut chunk = SCRATCH.take();
-    for part in cursus_consumer::driver::parts(batch) {
+    let mut chunk = Chunk::new();
+    for part in &parts {
         let mut at = 0;
         while at < part.len() {
-            match chunk.add(&part, at, usize::MAX) {
-                0 => all.extend(chunk.buffers(env, Some(batch))?),
-                added => at += added,
+            let added = chunk.add(part, at, usize::MAX);
+            if added == 0 {
+                all.extend(chunk.buffers(env, Some(batch))?);
+                chunk = Chunk::new();
             }
+            at += added;
         }
     }
     if !batch.is_empty() {
         all.extend(chunk.buffers(env, Some(batch))?);
     }
-    SCRATCH.set(chunk);
     Ok(all)
 }
 
@@ -187,11 +220,9 @@ pub(crate) fn chunk<'env>(
     part: &FramePart,
     range: Range<usize>,
 ) -> napi::Result<(Vec<BufferSlice<'env>>, usize)> {
-    let mut chunk = SCRATCH.take();
+    let mut chunk = Chunk::new();
     let count = chunk.add(part, range.start, range.len());
-    let buffers = chunk.buffers(env, None)?;
-    SCRATCH.set(chunk);
-    Ok((buffers.into(), count))
+    Ok((chunk.buffers(env, None)?.into(), count))
 }
 
 /// A reference to a record: the index buffer of its chunk, and the record's position in that chunk.
@@ -247,7 +278,7 @@ impl<'a> Entry<'a> {
                 origin: Origin::from([long(part)?, long(part + 8)?, long(part + 16)?]),
                 partition: arguments::partition(str::from_utf8(topic).ok()?, word(part + 24)? as u32).ok()?,
                 offset: long(at)?,
-                wire_version: (word(20)? >> 8) as u8,
+                wire_version: word(20)? as u8,
                 before_value: envelopes.get(start..gap)?,
                 after_value: envelopes.get(gap..word(at + 28)?)?,
             })

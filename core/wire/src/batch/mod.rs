@@ -237,6 +237,7 @@ impl RecordBatch {
     }
 
     /// Returns the encoded bytes of record `i`.
+    #[inline]
     pub fn encoded(&self, i: usize) -> &[u8] {
         &self.frame[self.start_of(i)..self.start_of(i + 1)]
     }
@@ -256,6 +257,7 @@ impl RecordBatch {
     }
 
     /// The position of the first byte of record `i`, or the end of the frame if `i` is the number of records.
+    #[inline]
     fn start_of(&self, i: usize) -> usize {
         let before_offset = match self.layout {
             WireVersion::V1 => 0,
