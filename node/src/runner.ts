@@ -40,6 +40,8 @@ const FAIL = -5
  */
 const INDEX_BITS = 8
 
+const SCOPES_PER_REFILL = 32
+
 export type Item = Record<unknown, unknown> | Batch<unknown, unknown>
 
 /** The application's functions that a run calls. */
@@ -55,11 +57,22 @@ export type CallbackWrapper = <T extends Item>(callbacks: Callbacks<T>) => Callb
 export const callbackWrappers = new WeakMap<object, CallbackWrapper>()
 
 /**
- * Calls a handler in a copy of the current async context. Before Node 24, `AsyncLocalStorage.enterWith` modifies the
- * current resource, so calls cannot share one.
+ * Copies of the async context in which this object was created, one for each handler call. Before Node 24,
+ * `AsyncLocalStorage.enterWith` modifies the current resource, so calls cannot share one.
  */
-function callInCopiedContext<T>(handler: Handler<T>, item: T, context: HandlerContext): unknown {
-  return new AsyncResource('CursusHandler').runInAsyncScope(handler, undefined, item, context)
+class AsyncScopes {
+  readonly #original = new AsyncResource('CursusRun')
+  readonly #unused: AsyncResource[] = []
+
+  take(): AsyncResource {
+    if (this.#unused.length === 0) this.#original.runInAsyncScope(this.#refill, this)
+    return this.#unused.pop()!
+  }
+
+  /** Entering the original costs more than copying it, so make many copies at a time. */
+  #refill(): void {
+    for (let i = 0; i < SCOPES_PER_REFILL; i++) this.#unused.push(new AsyncResource('CursusHandler'))
+  }
 }
 
 /**
@@ -91,7 +104,7 @@ export class Runner<T extends Item> {
   /** The chunks of records that were copied from the addon, at the indexes that its chunk cache chose. */
   readonly #chunks: Chunk[] = []
   /** The async context of the caller of `run`. That of a job will not do, because other code can modify it. */
-  readonly #caller = new AsyncResource('CursusRun')
+  readonly #scopes = new AsyncScopes()
   #failure: HandlerFailedErrorOptions | undefined
   /** The error that ended the run early: from a rebalance listener, from the addon, or a `DeferredWorkError`. */
   #interruption: { error: unknown } | undefined
@@ -167,7 +180,7 @@ export class Runner<T extends Item> {
       const callback = action === REPORT ? report : handler
       try {
         // Await even a synchronous handler's result, so that concurrent jobs take turns.
-        const result = await this.#caller.runInAsyncScope(callInCopiedContext<T>, undefined, callback, item, context)
+        const result = await this.#scopes.take().runInAsyncScope(callback, undefined, item, context)
         if (mayHoldWork(result)) await complete(result)
         outcome = SUCCEEDED
       } catch (error) {
