@@ -1,7 +1,10 @@
 //! One socket and its codec: writes request frames and reads response frames.
 
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -16,6 +19,7 @@ use super::buffer_pool::BufferPool;
 use super::codec::{Codec, Correlation, Head, Response, parse};
 use super::handshake::{Handshake, HandshakeError};
 use super::liveness::Liveness;
+use super::outbox::Outbox;
 use crate::health::Health;
 
 /// Whether the peer closed the connection. A close with unread data arrives as a reset.
@@ -24,12 +28,22 @@ fn is_closed_by_peer(error: &io::Error) -> bool {
     matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe)
 }
 
+/// Waits for bytes, and writes the outbox meanwhile.
+async fn read(socket: &mut Box<dyn Socket>, outbox: &mut Outbox, buffer: &mut impl BufMut) -> io::Result<usize> {
+    poll_fn(|context| {
+        outbox.send(socket, context)?;
+        pin!(socket.read_buf(buffer)).poll(context)
+    })
+    .await
+}
+
 /// A connection to a broker. Its read methods are cancel safe: a partly read frame is kept in this struct for the next
 /// call.
 pub(crate) struct FramedSocket {
     pub(super) socket: Box<dyn Socket>,
     codec: Box<dyn Codec>,
     last_request_id: u64,
+    outbox: Outbox,
     /// Bytes read ahead, so that one read can return many small frames.
     read_ahead: BytesMut,
     stage: usize,
@@ -76,6 +90,7 @@ impl FramedSocket {
             socket,
             codec,
             last_request_id: 0,
+            outbox: Outbox::default(),
             read_ahead: BytesMut::with_capacity(READ_AHEAD),
             stage: READ_AHEAD,
             head: None,
@@ -103,6 +118,19 @@ impl FramedSocket {
         self.socket.write_all(frame).await?;
         // Flush, because a TLS stream buffers what is written to it.
         self.socket.flush().await
+    }
+
+    /// Writes as much of a frame as the socket accepts at once. The rest is written while responses are read.
+    pub(super) async fn enqueue(&mut self, frame: Bytes) -> io::Result<()> {
+        self.outbox.push(frame);
+        poll_fn(|context| Poll::Ready(self.outbox.send(&mut self.socket, context))).await
+    }
+
+    /// Ends the connection in an orderly way, unless that would wait for a broker that is not reading.
+    pub(super) async fn shut_down(&mut self) {
+        if !self.outbox.is_blocked() {
+            let _ = timeout(self.request_timeout, self.socket.shutdown()).await;
+        }
     }
 
     pub(super) fn reduce_read_ahead(&mut self) {
@@ -170,6 +198,7 @@ impl FramedSocket {
     /// When a request that was written at `written` times out: `timeout` after the write or the connection's last
     /// activity, whichever is later. `None` while reading is paused.
     pub(super) fn deadline(&self, written: Instant, timeout: Duration) -> Option<Instant> {
+        let written = written.max(self.outbox.last_progress.unwrap_or(written));
         self.paused_since.is_none().then(|| self.last_activity.max(written) + timeout)
     }
 
@@ -239,7 +268,7 @@ impl FramedSocket {
 
     async fn stage(&mut self) -> io::Result<()> {
         self.read_ahead.reserve(self.stage);
-        if self.socket.read_buf(&mut self.read_ahead).await? == 0 {
+        if read(&mut self.socket, &mut self.outbox, &mut self.read_ahead).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         self.has_received = true;
@@ -260,7 +289,7 @@ impl FramedSocket {
             if missing == 0 {
                 break;
             }
-            if self.socket.read_buf(&mut payload.limit(missing)).await? == 0 {
+            if read(&mut self.socket, &mut self.outbox, &mut payload.limit(missing)).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
             self.record_activity();

@@ -9,9 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cursus_net::BoxFuture;
-use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::DropGuard;
 
 use super::codec::{Correlation, Response};
@@ -186,43 +185,46 @@ impl RequestQueue {
                 // The last handle is gone and no caller awaits a response, so close the connection. Fire-and-forget
                 // requests, such as a dropped consumer's LEAVE_GROUP, have been answered by now; closing earlier could
                 // make the broker cancel them.
-                let _ = connection.socket.shutdown().await;
+                connection.shut_down().await;
                 return End::Unused;
             }
-            let late = self.pending.front().and_then(|oldest| connection.deadline(oldest.written, oldest.timeout));
+            let late = self.deadline(connection);
             tokio::select! {
-                            biased;
-                            received = receive(connection, &mut self.pending) => match received {
-                                Ok(Received::Nothing) => {}
-                                // Drop this response: an earlier one turned out to be corrupt, so the connection is
-                                // about to close.
-                                Ok(_) if dead.load(Ordering::Acquire) => {}
-                                Ok(Received::Response(index, response)) => {
-                                    let responder = self.pending.remove(index).and_then(|pending| pending.responder);
-            if let Some(Err(Ok(late))) = responder.map(|responder| responder.send(Ok(response))) { context.report_late_error(late);
-                                    }
-                                }
-                                Ok(Received::Unsolicited) => {
-                                    let reason = "the broker sent a reply to no request";
-                                    context.health.unsolicited(&format!("{address}: {reason}"));
-                                    return End::Failed(reason.to_owned());
-                                }
-                                Err(error) => return End::from_error(connection, &error),
-                            },
-                            call = self.calls.recv(), if self.open => match call {
-                                Some(call) => self.waiting.push_back(call),
-                                None => self.open = false,
-                            },
-                            () = sleep_until(late.unwrap_or_else(Instant::now)), if late.is_some() => {
-                                let oldest = self.pending.front().and_then(|oldest| connection.deadline(oldest.written, oldest.timeout));
-                                // Check the oldest request's deadline again, because arriving bytes or backpressure may
-                                // have postponed it since this timer was set.
-                                if oldest.is_some_and(|late| late <= Instant::now()) {
-                                    return End::Failed("timed out waiting for a response".to_owned());
-                                }
-                            }
+                biased;
+                received = receive(connection, &mut self.pending) => match received {
+                    Ok(Received::Nothing) => {}
+                    // Drop this response: an earlier one turned out to be corrupt, so the connection is about to close.
+                    Ok(_) if dead.load(Ordering::Acquire) => {}
+                    Ok(Received::Response(index, response)) => {
+                        let responder = self.pending.remove(index).and_then(|pending| pending.responder);
+                        if let Some(Err(Ok(late))) = responder.map(|responder| responder.send(Ok(response))) {
+                            context.report_late_error(late);
                         }
+                    }
+                    Ok(Received::Unsolicited) => {
+                        let reason = "the broker sent a reply to no request";
+                        context.health.unsolicited(&format!("{address}: {reason}"));
+                        return End::Failed(reason.to_owned());
+                    }
+                    Err(error) => return End::from_error(connection, &error),
+                },
+                call = self.calls.recv(), if self.open => match call {
+                    Some(call) => self.waiting.push_back(call),
+                    None => self.open = false,
+                },
+                () = sleep_until(late.unwrap_or_else(Instant::now)), if late.is_some() => {
+                    // Check the oldest request's deadline again, because arriving bytes or backpressure may have
+                    // postponed it since this timer was set.
+                    if self.deadline(connection).is_some_and(|late| late <= Instant::now()) {
+                        return End::Failed("timed out waiting for a response".to_owned());
+                    }
+                }
+            }
         }
+    }
+
+    fn deadline(&self, connection: &FramedSocket) -> Option<Instant> {
+        self.pending.front().and_then(|oldest| connection.deadline(oldest.written, oldest.timeout))
     }
 
     /// Whether the last `MAX_CANCELLED` requests in flight were all cancelled before the broker answered. Further
@@ -259,15 +261,7 @@ impl RequestQueue {
             admission,
             responder: call.responder,
         });
-        match timeout(call.timeout, connection.write(&frame)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => return Err(End::from_error(connection, &error)),
-            Err(_) => return Err(End::Failed("timed out writing the request".to_owned())),
-        }
-        if let Some(pending) = self.pending.back_mut() {
-            pending.written = Instant::now();
-        }
-        Ok(())
+        connection.enqueue(frame).await.map_err(|error| End::from_error(connection, &error))
     }
 }
 

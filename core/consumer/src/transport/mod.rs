@@ -14,6 +14,7 @@ mod handshake;
 mod hedge;
 mod in_flight;
 mod liveness;
+mod outbox;
 mod pool;
 mod probes;
 mod request;
