@@ -7,8 +7,8 @@ use cursus_wire::{
 };
 use tokio::time::{Duration, Instant};
 
-use super::sizing::FetchSizer;
 use super::verifier::{Truncation, Verdict, Verifier};
+use super::{idle::IdleWatch, sizing::FetchSizer};
 use crate::delivery::{Delivery, Reservation, Stale};
 use crate::transport::{Lease, RequestError};
 use crate::{batch::AssignmentEpoch, health::Health, types::TopicPartition};
@@ -84,6 +84,7 @@ pub(super) struct Fetcher {
     pub(crate) request_timeout: Duration,
     pub(crate) hedge_delay: Duration,
     pub(crate) sizer: FetchSizer,
+    pub(crate) idle: Arc<IdleWatch>,
     /// Stop with [`End::Restart`] after the first successful fetch.
     pub(crate) once: bool,
     /// From this time on, a fetcher that sends fetch requests stops with [`End::CaughtUp`], so that a stream can take

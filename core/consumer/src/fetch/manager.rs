@@ -8,7 +8,7 @@ use futures_util::{FutureExt, future::BoxFuture, future::join_all};
 use tokio::time::{Duration, sleep, timeout};
 
 use super::partition::{Exit, PartitionFetch, Retry, Sender};
-use super::{history::SharedHistory, sizing::FetchSizer, verifier::Truncation};
+use super::{history::SharedHistory, idle::IdleWatch, sizing::FetchSizer, verifier::Truncation};
 use crate::context::{Context, Scheduler};
 use crate::delivery::{PartitionSnapshot, Start};
 use crate::error::{Error, ErrorKind, Result};
@@ -74,6 +74,7 @@ pub(crate) struct FetchManager {
     awaiting_metadata: BTreeSet<TopicPartition>,
     /// The topic's recently observed record size in bytes. It is kept across assignments to size the first fetches.
     record_bytes: Arc<AtomicU64>,
+    idle: Arc<IdleWatch>,
     /// The history of each partition that has ever been assigned. A rebalance often comes with the crash that truncates
     /// a log.
     histories: BTreeMap<u32, SharedHistory>,
@@ -82,7 +83,8 @@ pub(crate) struct FetchManager {
 impl FetchManager {
     pub(crate) fn new(cx: Arc<Context>, topic: Topic, scheduler: Scheduler<Response>) -> Self {
         let (entries, due, awaiting_metadata, record_bytes, histories) = Default::default();
-        Self { cx, scheduler, topic, entries, due, awaiting_metadata, record_bytes, histories }
+        let idle = Arc::new(IdleWatch::new(topic.clone()));
+        Self { cx, scheduler, topic, entries, due, awaiting_metadata, record_bytes, idle, histories }
     }
 
     fn entry(&mut self, partition: &TopicPartition, epoch: AssignmentEpoch) -> Option<&mut Entry> {
@@ -98,7 +100,8 @@ impl FetchManager {
         let sizer = FetchSizer::new(records, bytes, Arc::clone(&self.record_bytes)).among(added.len());
         for (partition, state) in added {
             let history = self.histories.entry(partition.partition).or_default().clone();
-            let fetch = PartitionFetch::new(self.cx.clone(), partition.clone(), sizer.clone(), history);
+            let fetch =
+                PartitionFetch::new(self.cx.clone(), partition.clone(), sizer.clone(), self.idle.clone(), history);
             let (epoch, is_unresolved) = (state.epoch, unresolved.contains(&partition.partition));
             let entry = Entry { epoch, fetch, is_unresolved, is_resolving: false, is_restart_scheduled: false };
             self.entries.insert(partition.clone(), entry);
@@ -196,6 +199,7 @@ impl FetchManager {
         sender: Sender<'_>,
         resolver: impl Fn() -> OffsetResolver,
     ) {
+        self.idle.set_partition_counts(self.entries.len(), metadata.leaders.count());
         while let Some(partition) = self.due.pop_first() {
             let Some(state) = self.cx.delivery.assignment.get(&partition).filter(|state| !state.revoking) else {
                 continue;

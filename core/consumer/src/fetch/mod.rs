@@ -7,6 +7,7 @@
 mod fetcher;
 mod fingerprints;
 mod history;
+mod idle;
 mod manager;
 mod mismatch;
 mod mode;

@@ -11,7 +11,7 @@ use tracing::Instrument;
 
 use super::fetcher::{End, Fallback, Fetcher};
 use super::verifier::{Truncation, Verifier};
-use super::{history::SharedHistory, mode::Mode, polling, sizing::FetchSizer, streaming};
+use super::{history::SharedHistory, idle::IdleWatch, mode::Mode, polling, sizing::FetchSizer, streaming};
 use crate::error::{Error, ErrorKind, Result};
 use crate::protocol::{Fencing, StreamEnd, scratch_group};
 use crate::{address::Address, backoff::Backoff, context::Context, delivery::PartitionSnapshot};
@@ -71,6 +71,7 @@ pub(super) struct PartitionFetch {
     cx: Arc<Context>,
     partition: TopicPartition,
     sizer: FetchSizer,
+    idle: Arc<IdleWatch>,
     mode: Mode,
     pub(super) history: SharedHistory,
     leader: Option<Address>,
@@ -85,10 +86,29 @@ pub(super) struct PartitionFetch {
 }
 
 impl PartitionFetch {
-    pub(super) fn new(cx: Arc<Context>, partition: TopicPartition, sizer: FetchSizer, history: SharedHistory) -> Self {
+    pub(super) fn new(
+        cx: Arc<Context>,
+        partition: TopicPartition,
+        sizer: FetchSizer,
+        idle: Arc<IdleWatch>,
+        history: SharedHistory,
+    ) -> Self {
         let mode = Mode::new(!cx.settings.is_catching_up());
         let (leader, task, aborted, failures) = Default::default();
-        Self { cx, partition, sizer, mode, history, leader, task, aborted, run: 0, started: Instant::now(), failures }
+        Self {
+            cx,
+            partition,
+            sizer,
+            idle,
+            mode,
+            history,
+            leader,
+            task,
+            aborted,
+            run: 0,
+            started: Instant::now(),
+            failures,
+        }
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -194,6 +214,7 @@ impl PartitionFetch {
             request_timeout: settings.request_timeout(),
             hedge_delay: settings.hedge_delay(),
             sizer: self.sizer.clone(),
+            idle: Arc::clone(&self.idle),
             once: mode.needs_one_fetch,
             switch_after,
             fallback,

@@ -110,9 +110,13 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: Lease) -> End {
             (cursor, delay) = (next, FIRST_DELAY);
         } else if wait.is_zero() || sent.elapsed() < wait / 2 {
             // The fetch was no long poll, or the broker returned early. Back off to avoid a busy loop.
-            sleep(delay).await;
-            let longest = if may_wait { fetcher.wait.min(SHORT_POLL_INTERVAL) } else { fetcher.wait };
-            delay = (delay * 2).min(longest.max(FIRST_DELAY));
+            let longest = if may_wait { fetcher.wait.min(SHORT_POLL_INTERVAL) } else { fetcher.wait }.max(FIRST_DELAY);
+            if delay == longest && !may_wait {
+                fetcher.idle.wait(&lease.connection, fetcher.partition.partition, fetcher.position, delay).await;
+            } else {
+                sleep(delay).await;
+            }
+            delay = (delay * 2).min(longest);
         }
     }
 }
