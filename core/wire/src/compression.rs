@@ -5,7 +5,7 @@ use std::io::{self, Read, Write as _};
 
 use serde::Deserialize;
 
-use crate::frame::MAX_BODY;
+use crate::{frame::MAX_BODY, lz4};
 
 /// A compression format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
@@ -85,11 +85,8 @@ impl Compression {
             Self::Gzip => read_all(flate2::bufread::MultiGzDecoder::new(compressed), limit, body),
             Self::Snappy if compressed.starts_with(XERIAL) => read_xerial(compressed, limit, body),
             Self::Snappy => read_block(compressed, limit, body),
-            Self::Lz4 => {
-                let header = smaller_lz4_header(compressed, limit.max(compressed.len()));
-                let header = header.as_ref().map_or(&[][..], |header| header);
-                read_all(lz4_flex::frame::FrameDecoder::new(header.chain(&compressed[header.len()..])), limit, body)
-            }
+            Self::Lz4 if lz4::decompress(compressed, limit, body)? => Ok(()),
+            Self::Lz4 => Err(too_long(limit)),
         }
     }
 }
@@ -107,19 +104,6 @@ fn read_all(mut from: impl Read, limit: usize, body: &mut Vec<u8>) -> io::Result
     // At the limit, try to read one more byte. That detects an oversized body, and makes the decoder verify the
     // checksum at the end of a body that fits exactly.
     if body.len() == limit && from.read(&mut [0])? > 0 { Err(too_long(limit)) } else { Ok(()) }
-}
-
-/// Rewrites an LZ4 frame header to declare the smallest block size that holds `length` bytes. This saves memory:
-/// brokers declare 4 MiB blocks for every frame, and the decoder allocates two buffers of the declared size. Returns
-/// `None` if no smaller size fits, or if the header is invalid or has optional fields.
-fn smaller_lz4_header(frame: &[u8], length: usize) -> Option<[u8; 7]> {
-    const OPTIONAL_FIELDS: u8 = 0b1001;
-    let checksum = |descriptor: [u8; 2]| (twox_hash::XxHash32::oneshot(0, &descriptor) >> 8) as u8;
-    let mut header @ [.., flags, declared, sum] = *frame.first_chunk::<7>()?;
-    // LZ4's block size codes 4 to 7 stand for 64 KiB, 256 KiB, 1 MiB and 4 MiB.
-    let block_size = (4..(declared >> 4) & 7).find(|code| length <= 1 << (8 + 2 * code))? << 4;
-    header[5..].copy_from_slice(&[block_size, checksum([flags, block_size])]);
-    (flags & OPTIONAL_FIELDS == 0 && sum == checksum([flags, declared])).then_some(header)
 }
 
 /// Decompresses a snappy block and appends it to `body`. The declared length is untrusted, so it is checked before

@@ -19,6 +19,7 @@ pub mod extended;
 mod fields;
 pub mod frame;
 mod hash;
+mod lz4;
 mod member;
 pub mod name;
 pub mod publish;
