@@ -236,7 +236,7 @@ export class Consumer<K = Buffer, V = Buffer>
    * Wait for records from the assigned partitions and return them as a batch.
    *
    * The batch has at most `maxRecords` records and is empty on timeout. With `enableAutoCommit`, this call marks the
-   * previous batch as processed, even if your code failed to process it. To receive those records again, `seek` back
+   * previous batch as processed, even if your code failed to process it. To receive those records again, call `nack`
    * before you poll, or use `for await`, which redelivers after an error.
    *
    * Rejects with `RebalancingError` once after each rebalance, and with `MaxPollIntervalError` once if polls were more

@@ -512,7 +512,7 @@ class Consumer(BaseConsumer[_K, _V]):
 
         The batch has at most `max_records` records, and never more than `max_poll_records`. It is empty on timeout.
         With `enable_auto_commit`, this call marks the previous batch as processed, even if your code failed on it. In
-        that case `seek` back first, or use iteration, which redelivers after an exception.
+        that case call `nack` first, or use iteration, which redelivers after an exception.
 
         Raises `RebalancingError` once after each rebalance, and `MaxPollIntervalError` once if polls were more than
         `max_poll_interval_ms` apart. Poll again to continue. Unreachable brokers raise nothing: the batch is empty, and
