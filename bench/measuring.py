@@ -5,7 +5,7 @@ import json
 import os
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import median
@@ -13,7 +13,6 @@ from uuid import uuid4
 
 HERE = Path(__file__).resolve().parent
 TOPIC = "orders"
-COMPRESSIONS = ("gzip", "snappy", "lz4")
 
 
 @dataclass
@@ -77,12 +76,17 @@ def cluster(
 
 
 @contextmanager
-def keyed(records: int, wire_version: int) -> Iterator[list[str]]:
-    """Run a cluster with 10,000 keys in 4 partitions, and yield the options to read them."""
-    with cluster(built(), 3, 1, [], wire_version) as brokers:
-        options = [f"--brokers={brokers}", "--topic=keyed", f"--records={records}"]
-        publish(built(), [*options, "--partitions=4", "--keys=10000"])
+def filled_cluster(brokers: int, partitions: int, records: int, size: int, wire_version: int) -> Iterator[list[str]]:
+    """Run a cluster whose records have 10,000 keys and JSON values, and yield the options to read them."""
+    with cluster(built(), brokers, partitions, [], wire_version) as addresses:
+        options = [f"--brokers={addresses}", f"--topic={TOPIC}", f"--records={records}"]
+        publish(built(), [*options, f"--partitions={partitions}", f"--size={size}", "--keys=10000"])
         yield options
+
+
+def keyed(records: int, wire_version: int) -> AbstractContextManager[list[str]]:
+    """Run the cluster for slow handlers, which has 4 partitions."""
+    return filled_cluster(3, 4, records, 100, wire_version)
 
 
 @contextmanager

@@ -1,6 +1,8 @@
 /* Reads a topic once from C, and prints the same measurements as the Rust programs. */
 
 #include <inttypes.h>
+#include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -48,15 +50,82 @@ static unsigned look(const cursus_batch_t *batch) {
   return seen;
 }
 
+/* Polls, and in the programs other than "batches" looks at each record. "ack" also acknowledges each. */
+static unsigned loop(cursus_consumer_t *consumer, const char *program, uint64_t records) {
+  bool touches = strcmp(program, "batches") != 0, acknowledges = strcmp(program, "ack") == 0;
+  unsigned seen = 0;
+  for (uint64_t read = 0; read < records;) {
+    cursus_batch_t *batch = poll(consumer);
+    size_t count = cursus_batch_count(batch);
+    if (touches) seen += look(batch);
+    for (size_t i = 0; acknowledges && i < count; i++) check(cursus_consumer_ack(consumer, batch, i));
+    read += count;
+    cursus_batch_free(batch);
+  }
+  return seen;
+}
+
+/* The records that the handlers have yet to receive. */
+static atomic_uint_fast64_t left;
+
+static bool count_down(cursus_consumer_t *consumer, uint64_t records) {
+  if (atomic_fetch_sub(&left, records) == records) cursus_consumer_stop(consumer, POLL_TIMEOUT);
+  return true;
+}
+
+static bool handle(const cursus_record_t *record, cursus_call_t *call, void *consumer) {
+  (void)record, (void)call;
+  return count_down(consumer, 1);
+}
+
+static bool handle_batch(const cursus_batch_t *batch, cursus_call_t *call, void *consumer) {
+  (void)call;
+  return count_down(consumer, cursus_batch_count(batch));
+}
+
+static void *work(void *run) {
+  check(cursus_run_work(run));
+  return NULL;
+}
+
+/* Runs an empty handler: on 64 threads by key or unordered, and otherwise on one. */
+static void run_handler(cursus_consumer_t *consumer, const char *program, uint64_t records) {
+  cursus_run_options_t *options = cursus_run_options_new();
+  pthread_t threads[64];
+  size_t count = 1;
+  if (strcmp(program, "timeout") == 0) cursus_run_options_set_handler_timeout_ms(options, 30000);
+  if (strcmp(program, "key") == 0 || strcmp(program, "unordered") == 0) {
+    count = 64;
+    cursus_run_options_set_concurrency(options, count);
+    cursus_run_options_set_ordering(options, strcmp(program, "key") == 0 ? "key" : "none");
+  }
+  cursus_run_t *run;
+  left = records;
+  if (strcmp(program, "large") == 0) {
+    cursus_run_options_set_max_records(options, 100000);
+    cursus_run_options_set_max_wait_ms(options, 200);
+    check(cursus_run_new_batches(consumer, options, handle_batch, NULL, consumer, &run));
+  } else {
+    check(cursus_run_new(consumer, options, handle, NULL, consumer, &run));
+  }
+  for (size_t i = 0; i < count; i++) pthread_create(&threads[i], NULL, work, run);
+  for (size_t i = 0; i < count; i++) pthread_join(threads[i], NULL);
+  cursus_run_free(run);
+  cursus_run_options_free(options);
+}
+
 static double seconds(struct timeval time) { return (double)time.tv_sec + (double)time.tv_usec / 1e6; }
 
 int main(int count, char **arguments) {
-  bool touch = count > 1 && strcmp(arguments[1], "values") == 0;
+  const char *program = count > 1 ? arguments[1] : "batches";
+  bool is_loop = strcmp(program, "batches") == 0 || strcmp(program, "values") == 0 || strcmp(program, "ack") == 0;
   cursus_settings_t *settings = cursus_settings_new();
   cursus_settings_set_brokers(settings, option(arguments, "--brokers"));
   cursus_settings_set_topic(settings, option(arguments, "--topic"));
   cursus_settings_set_group_id(settings, option(arguments, "--group"));
   cursus_settings_set_enable_auto_commit(settings, false);
+  if (strcmp(program, "ack") == 0) cursus_settings_set_commit_mode(settings, "ack");
+  if (strcmp(program, "large") == 0) cursus_settings_set_max_buffered_bytes(settings, 512 << 20);
   cursus_settings_set_fetch_batch_size(settings, strtoull(option(arguments, "--batch"), NULL, 10));
   cursus_consumer_t *consumer;
   check(cursus_consumer_new(settings, &consumer));
@@ -65,17 +134,17 @@ int main(int count, char **arguments) {
   /* Start after the first batch, to exclude connecting and joining. */
   cursus_batch_t *first = poll(consumer);
   uint64_t records = strtoull(option(arguments, "--records"), NULL, 10) - cursus_batch_count(first);
+  if (!is_loop || strcmp(program, "ack") == 0) check(cursus_consumer_ack_batch(consumer, first));
   cursus_batch_free(first);
   struct rusage before, now;
   struct timeval begun, ended;
   getrusage(RUSAGE_SELF, &before);
   gettimeofday(&begun, NULL);
   unsigned seen = 0;
-  for (uint64_t read = 0; read < records;) {
-    cursus_batch_t *batch = poll(consumer);
-    if (touch) seen += look(batch);
-    read += cursus_batch_count(batch);
-    cursus_batch_free(batch);
+  if (is_loop) {
+    seen = loop(consumer, program, records);
+  } else {
+    run_handler(consumer, program, records);
   }
   gettimeofday(&ended, NULL);
   getrusage(RUSAGE_SELF, &now);

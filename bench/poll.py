@@ -8,6 +8,7 @@ import resource
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
 from typing import Any
 
 from cursus_consumer import AsyncConsumer, Batch, Consumer, Record
@@ -15,6 +16,22 @@ from cursus_consumer import AsyncConsumer, Batch, Consumer, Record
 # An empty poll of this length fails the benchmark.
 POLL_TIMEOUT = 10.0
 CONCURRENCY, DELAY = 256, 0.01
+# The options of each empty handler.
+HANDLERS: dict[str, Any] = {
+    "handler": {},
+    "timeout": {"handler_timeout": 30},
+    "key": {"ordering": "key", "concurrency": 64},
+    "unordered": {"ordering": "none", "concurrency": 64},
+}
+# The last batch of each partition is incomplete, so the measured time includes one wait.
+LARGE: Any = {"max_records": 100_000, "max_wait": 0.2}
+SETTINGS: dict[str, Any] = {
+    "iterate": {"enable_auto_commit": True},
+    "parse": {"enable_auto_commit": True},
+    "ack": {"commit_mode": "ack"},
+    "large": {"commit_mode": "ack", "max_buffered_bytes": 512 << 20},
+    **{name: {"commit_mode": "ack"} for name in [*HANDLERS, "slow"]},
+}
 
 
 class Meter:
@@ -85,7 +102,38 @@ def iterate(consumer: Consumer, records: int) -> None:
             break
 
 
-def handler(consumer: Consumer, records: int) -> None:
+def ack(consumer: Consumer, records: int) -> None:
+    """Iterate over the consumer, and read and acknowledge every record."""
+    for record in consumer:
+        _ = record.value
+        consumer.ack(record)
+        records -= 1
+        if not records:
+            break
+
+
+def parse(consumer: Consumer, records: int) -> None:
+    """Iterate over the consumer, and parse every value."""
+    for record in consumer:
+        json.loads(record.value)
+        records -= 1
+        if not records:
+            break
+
+
+def large(consumer: Consumer, records: int) -> None:
+    """Run a handler that only counts the records of large batches."""
+    sizes = []
+
+    def handle(batch: Batch) -> None:
+        sizes.append(len(batch))
+        if sum(sizes) == records:
+            consumer.stop()
+
+    consumer.run_batches(handle, **LARGE)
+
+
+def handler(options: Any, consumer: Consumer, records: int) -> None:
     """Run a handler that only reads the value."""
     countdown = itertools.count(records - 1, -1)
 
@@ -94,16 +142,7 @@ def handler(consumer: Consumer, records: int) -> None:
         if not next(countdown):
             consumer.stop()
 
-    consumer.run(handle)
-
-
-async def polls(consumer: AsyncConsumer, records: int) -> None:
-    """Poll on an event loop, and take every record's value."""
-    while records > 0:
-        batch = await consumer.poll(timeout=POLL_TIMEOUT)
-        for record in batch:
-            _ = record.value
-        records -= len(batch)
+    consumer.run(handle, **options)
 
 
 async def loop(consumer: AsyncConsumer, records: int) -> None:
@@ -115,7 +154,38 @@ async def loop(consumer: AsyncConsumer, records: int) -> None:
             break
 
 
-async def async_handler(consumer: AsyncConsumer, records: int) -> None:
+async def async_ack(consumer: AsyncConsumer, records: int) -> None:
+    """Iterate on an event loop, and acknowledge every record."""
+    async for record in consumer:
+        _ = record.value
+        consumer.ack(record)
+        records -= 1
+        if not records:
+            break
+
+
+async def async_parse(consumer: AsyncConsumer, records: int) -> None:
+    """Iterate on an event loop, and parse every value."""
+    async for record in consumer:
+        json.loads(record.value)
+        records -= 1
+        if not records:
+            break
+
+
+async def async_large(consumer: AsyncConsumer, records: int) -> None:
+    """Run a coroutine handler that only counts the records of large batches."""
+
+    async def handle(batch: Batch) -> None:
+        nonlocal records
+        records -= len(batch)
+        if not records:
+            consumer.stop()
+
+    await consumer.run_batches(handle, **LARGE)
+
+
+async def async_handler(options: Any, consumer: AsyncConsumer, records: int) -> None:
     """Run a coroutine handler that only reads the value."""
 
     async def handle(record: Record) -> None:
@@ -125,7 +195,7 @@ async def async_handler(consumer: AsyncConsumer, records: int) -> None:
         if not records:
             consumer.stop()
 
-    await consumer.run(handle)
+    await consumer.run(handle, **options)
 
 
 async def slow(consumer: AsyncConsumer, records: int) -> None:
@@ -153,12 +223,21 @@ async def tasks(_: AsyncConsumer, records: int) -> None:
 
 
 ASYNC: dict[str, Callable[[AsyncConsumer, int], Awaitable[None]]] = {
-    "async-records": polls,
     "async-iterate": loop,
-    "async-handler": async_handler,
+    "async-ack": async_ack,
+    "async-parse": async_parse,
+    "async-large": async_large,
+    **{f"async-{name}": partial(async_handler, options) for name, options in HANDLERS.items()},
     "slow": slow,
     "tasks": tasks,
 }
+
+
+def finish_first(consumer: Consumer | AsyncConsumer, batch: Batch, settings: Any) -> int:
+    """Finish the first batch, which is not measured, so that no run repeats it. Return its size."""
+    if settings.get("commit_mode") == "ack":
+        consumer.ack(batch)
+    return len(batch)
 
 
 async def delays(found: list[float]) -> None:
@@ -172,7 +251,7 @@ async def delays(found: list[float]) -> None:
 async def measure(program: Callable[[AsyncConsumer, int], Awaitable[None]], records: int, settings: Any) -> Any:
     """Measure an asyncio program and the event loop's delay."""
     async with AsyncConsumer(**settings) as consumer:
-        left = records - len(await consumer.poll(timeout=POLL_TIMEOUT))
+        left = records - finish_first(consumer, await consumer.poll(timeout=POLL_TIMEOUT), settings)
         found: list[float] = []
         meter, beside = Meter(), asyncio.create_task(delays(found))
         await program(consumer, left)
@@ -187,7 +266,10 @@ PROGRAMS: dict[str, Callable[[Consumer, int], None]] = {
     "values": values,
     "records": one_by_one,
     "iterate": iterate,
-    "handler": handler,
+    "ack": ack,
+    "parse": parse,
+    "large": large,
+    **{name: partial(handler, options) for name, options in HANDLERS.items()},
 }
 
 
@@ -227,16 +309,17 @@ def main() -> None:
         "brokers": arguments.brokers.split(","),
         "topic": arguments.topic,
         "group_id": arguments.group,
-        "enable_auto_commit": arguments.program.endswith("iterate"),
+        "enable_auto_commit": False,
         "fetch_batch_size": arguments.batch,
         "max_poll_records": arguments.most,
+        **SETTINGS.get(arguments.program.removeprefix("async-"), {}),
     }
     if arguments.program in ASYNC:
         print(json.dumps(asyncio.run(measure(ASYNC[arguments.program], arguments.records, settings))))
         return
     with Consumer(**settings) as consumer:
         scrapes = scraper(consumer) if arguments.metrics else None
-        left = arguments.records - len(poll(consumer))
+        left = arguments.records - finish_first(consumer, poll(consumer), settings)
         meter = Meter()
         if scrapes:
             scrapes.start()

@@ -16,172 +16,66 @@ from pathlib import Path
 from statistics import median
 from uuid import uuid4
 
+import readers
 from measuring import (
-    COMPRESSIONS,
     HERE,
     TOPIC,
     Program,
     add_wire_version,
     built,
     cluster,
+    filled_cluster,
     keyed,
-    peers,
-    process,
     publish,
     ratios,
+    result_of,
+    spread,
 )
 
-# The programs, by their name in the table.
-ENGINE = {"engine, batches": ["engine"], "engine, every key and value": ["engine", "--touch"]}
-C = {"C, batches": "batches", "C, every key and value": "values"}
-PYTHON = {
-    "Python, batches": ["batches"],
-    "Python, Arrow columns": ["arrow"],
-    "Python, Arrow columns of 2,000": ["arrow", "--most=2000"],
-    "Python, batch.values()": ["values"],
-    "Python, record by record": ["records"],
-    "Python, for record in consumer": ["iterate"],
-    "asyncio, record by record": ["async-records"],
-    "asyncio, async for record": ["async-iterate"],
-    "Python, empty handler": ["handler"],
-    "Python, empty handler, metrics": ["handler", "--metrics"],
-    "asyncio, empty handler": ["async-handler"],
-}
-NODE = {
-    "Node, batches": "batches",
-    "Node, batch.values('latin1')": "texts",
-    "Node, batch.values()": "values",
-    "Node, record by record": "records",
-    "Node, for await record": "iterate",
-    "Node, empty handler": "handler",
-    "Node, empty handler, metrics": "metrics",
-}
 SLOW_RECORDS = 76_800
-# Kafka clients read 100-byte records from librdkafka's mock cluster, up to its retention limit.
-RDKAFKA = HERE / "rdkafka"
-RDKAFKA_RECORDS = 100_000
-CONFLUENT, NODE_RDKAFKA = "confluent-kafka-python", "node-rdkafka"
-BESIDE = [
-    ("Python, Arrow columns", "engine, batches"),
-    ("Python, Arrow columns of 2,000", "engine, batches"),
-    ("Python, batch.values()", "engine, batches"),
-    ("Python, record by record", CONFLUENT),
-    ("Python, for record in consumer", CONFLUENT),
-    ("asyncio, record by record", "Python, record by record"),
-    ("asyncio, async for record", "Python, for record in consumer"),
-    ("Node, record by record", NODE_RDKAFKA),
-    ("Node, for await record", NODE_RDKAFKA),
-    ("Node, record by record", "plain JavaScript"),
-    ("Node, for await record", "plain JavaScript"),
-    ("asyncio, async for record", CONFLUENT),
-    ("Rust, empty handler", "Rust, record loop"),
-    ("Python, empty handler", "Python, for record in consumer"),
-    ("asyncio, empty handler", "asyncio, async for record"),
-    ("Node, empty handler", "Node, for await record"),
-    *((f"{name}, empty handler, metrics", f"{name}, empty handler") for name in ("Rust", "Python", "Node")),
-    *((f"{name}, 10 ms handler", f"{name}, 10 ms tasks") for name in ("Rust", "asyncio", "Node")),
-]
-
-
-def programs(binaries: Path, wire_version: int) -> list[Program]:
-    """List the programs, starting with the bare loop."""
-    rust = str(binaries / "cursus-bench")
-    found = [
-        Program("bare loop", [rust, "bare"], in_group=False),
-        *(Program(name, [rust, *arguments]) for name, arguments in ENGINE.items()),
-        Program("Rust, record loop", [rust, "handlers", "iterate"]),
-        Program("Rust, empty handler", [rust, "handlers", "handler"]),
-        Program("Rust, empty handler, metrics", [rust, "handlers", "metrics"]),
-    ]
-    # Wire v1 never compresses responses.
-    if wire_version == 2:
-        found += [Program(f"engine, {name}", [rust, "engine", f"--set=compression={name}"]) for name in COMPRESSIONS]
-    in_c = HERE.parent / "target/c/bench-poll"
-    if in_c.exists():
-        found += [Program(name, [str(in_c), what]) for name, what in C.items()]
-    else:
-        print("skipping C: not built (make target/c/bench-poll)\n")
-    if importlib.util.find_spec("cursus_consumer") is None:
-        print(f"skipping Python: cursus_consumer is not installed for {sys.executable} (make python)\n")
-    else:
-        python = [sys.executable, str(HERE / "poll.py")]
-        found += [Program(name, [*python, *what]) for name, what in PYTHON.items()]
-    if (HERE.parent / "node/dist").exists():
-        found += [Program(name, ["node", str(HERE / "poll.mjs"), what]) for name, what in NODE.items()]
-        found.append(Program("plain JavaScript", ["node", str(HERE / "reader.mjs")], in_group=False))
-    else:
-        print("skipping Node: not built (make node)\n")
-    return found + [Program(name, command) for name, command in peers().items()]
-
-
-def slow(found: list[Program], options: list[str]) -> list[Program]:
-    """List the 10 ms handlers and their baselines, for the asynchronous languages that are built."""
-    return [
-        Program(program.name.replace("empty handler", name), [*program.command[:-1], workload], elsewhere=options)
-        for program in found
-        if re.fullmatch("(Rust|asyncio|Node), empty handler", program.name)
-        for name, workload in (("10 ms handler", "slow"), ("10 ms tasks", "tasks"))
-    ]
-
-
-@contextmanager
-def rdkafka(size: int) -> Iterator[list[Program]]:
-    """Run librdkafka's mock cluster, and yield the Kafka clients that are installed."""
-    clients = {
-        CONFLUENT: [sys.executable, str(RDKAFKA / "consume.py")],
-        NODE_RDKAFKA: ["node", str(RDKAFKA / "poll.cjs")],
-    }
-    if importlib.util.find_spec("confluent_kafka") is None:
-        print("skipping the Kafka clients: confluent-kafka is not installed (pip install -r bench/requirements.txt)\n")
-        yield []
-        return
-    if not (RDKAFKA / "node_modules").exists():
-        print("skipping node-rdkafka: not installed (npm ci in bench/rdkafka, some minutes)\n")
-        del clients[NODE_RDKAFKA]
-    with process([sys.executable, str(RDKAFKA / "cluster.py"), TOPIC, str(RDKAFKA_RECORDS), str(size)]) as ready:
-        brokers = ",".join(ready["brokers"])
-        options = [f"--brokers={brokers}", f"--topic={TOPIC}", f"--records={RDKAFKA_RECORDS}"]
-        yield [Program(name, command, elsewhere=options) for name, command in clients.items()]
+IDLE_PARTITIONS = 2_000
+IDLE = f"engine, idle on {IDLE_PARTITIONS:,} partitions"
 
 
 @contextmanager
 def filled(arguments: argparse.Namespace, binaries: Path) -> Iterator[list[str]]:
     """Provide a filled topic, on an embedded cluster or on the given brokers."""
-    rest = [f"--records={arguments.records}", f"--batch={arguments.batch}"]
+    batch = f"--batch={arguments.batch}"
     if arguments.on is None:
-        produced = [(arguments.records, arguments.size)]
-        with cluster(binaries, arguments.brokers, arguments.partitions, produced, arguments.wire_version) as brokers:
-            yield [f"--brokers={brokers}", f"--topic={TOPIC}", *rest]
+        layout = arguments.brokers, arguments.partitions, arguments.records, arguments.size, arguments.wire_version
+        with filled_cluster(*layout) as options:
+            yield [*options, batch]
         return
-    where = [f"--brokers={arguments.on}", f"--topic=bench-{uuid4()}"]
-    size = [f"--partitions={arguments.partitions}", f"--size={arguments.size}"]
-    publish(binaries, [*where, *rest, *size])
-    yield [*where, *rest]
+    options = [f"--brokers={arguments.on}", f"--topic=bench-{uuid4()}", f"--records={arguments.records}"]
+    publish(binaries, [*options, f"--partitions={arguments.partitions}", f"--size={arguments.size}", "--keys=10000"])
+    yield [*options, batch]
 
 
-def beside(tree: Path) -> list[Program]:
-    """Find the same programs in another checkout, where `make bench` has built them."""
-    rust, python = (
-        str(tree / "target/release/cursus-bench"),
-        [str(tree / ".venv/bin/python"), str(tree / "bench/poll.py")],
-    )
-    found = [Program(name, [rust, *arguments]) for name, arguments in ENGINE.items()]
-    found += [Program(name, [*python, *what]) for name, what in PYTHON.items() if "handler" not in name]
-    missing = [program.command[0] for program in found if not Path(program.command[0]).exists()]
-    if missing:
-        raise SystemExit(f"{missing[0]} is missing: run `make bench` in {tree} first")
-    return found
+def idle(arguments: argparse.Namespace, binaries: Path) -> str:
+    """Measure the CPU use of a consumer that has many partitions and no records, in this checkout and the other."""
+    folders = [binaries, *([arguments.beside.resolve() / "target/release"] if arguments.beside else [])]
+    shares: list[list[float]] = [[] for _ in folders]
+    with cluster(binaries, arguments.brokers, IDLE_PARTITIONS, [], arguments.wire_version) as brokers:
+        for _ in range(arguments.rounds):
+            for folder, found in zip(folders, shares, strict=True):
+                options = [f"--brokers={brokers}", f"--topic={TOPIC}", f"--group=idle-{uuid4()}", "--seconds=10"]
+                found.append(100 * result_of([str(folder / "cursus-bench"), "latency", *options])["cores"])
+    lines = [f"{IDLE}, % of one core: {spread(shares[0])}"]
+    for other in shares[1:]:
+        relative = [here / there for here, there in zip(shares[0], other, strict=True)]
+        lines.append(f"the other checkout: {spread(other)}   ratio: {spread(relative)}")
+    return "\n".join(lines)
 
 
 def table(measured: list[Program], others: list[Program]) -> str:
     """Lay out the medians."""
-    width, bare = 34, measured[0]
+    width, bare = 36, measured[0]
     lines = [f"{'':<{width}}{'records/s':>12}{'of bare':>9}{'':21}{'of bare':>8}{'':10}CPU/record"]
     for program in measured:
         rate, cost = median(program.rates), median(program.costs)
         lines.append(f"{program.name:<{width}}{rate:>12,.0f} {ratios(program, bare):<55}{cost * 1e9:>8.1f} ns")
     by_name = {program.name: program for program in measured}
-    pairs = [(by_name[name], by_name[other]) for name, other in BESIDE if name in by_name and other in by_name]
+    pairs = [(by_name[name], by_name[other]) for name, other in readers.PAIRS if name in by_name and other in by_name]
     pairs += [(by_name[other.name], other) for other in others if other.name in by_name]
     if pairs:
         lines.append(f"\n{'paired comparisons':<65}{'records/s':>9}{'':20}CPU/record")
@@ -204,7 +98,7 @@ def draw(measured: list[Program], title: str, path: Path) -> None:
     # Make the SVG reproducible.
     plt.rcParams.update({"svg.hashsalt": "cursus", "font.size": 8})
     bare, names = measured[0], [program.name for program in measured]
-    figure, both = plt.subplots(1, 2, figsize=(9, 0.28 * len(names) + 0.9), sharey=True, layout="constrained")
+    figure, both = plt.subplots(1, 2, figsize=(9, 0.2 * len(names) + 0.9), sharey=True, layout="constrained")
     shown = (("records per second", "rates"), ("processor time per record", "costs"))
     for axes, (label, what) in zip(both, shown, strict=True):
         of_bare = [median(getattr(program, what)) / median(getattr(bare, what)) for program in measured]
@@ -252,12 +146,18 @@ def main() -> None:
     )
     print(f"{title}; medians of {arguments.rounds} rounds; {os.cpu_count()} processors\n")
     with ExitStack() as stack:
-        measured = programs(binaries, arguments.wire_version)
-        others = beside(arguments.beside.resolve()) if arguments.beside else []
+        measured = readers.programs(HERE.parent, binaries, sys.executable)
+        others = readers.beside(arguments.beside.resolve()) if arguments.beside else []
         options = stack.enter_context(filled(arguments, binaries))
         if arguments.on is None:
-            measured += stack.enter_context(rdkafka(arguments.size))
-            measured += slow(measured, stack.enter_context(keyed(SLOW_RECORDS, arguments.wire_version)))
+            measured += stack.enter_context(readers.rdkafka(arguments.size))
+            measured += readers.slow(measured, stack.enter_context(keyed(SLOW_RECORDS, arguments.wire_version)))
+        # Wire v1 never compresses responses.
+        if arguments.on is None and arguments.wire_version == 2:
+            layout = arguments.records // 2, arguments.size, arguments.partitions
+            measured += stack.enter_context(readers.precompressed(*layout, arguments.only))
+        if arguments.size < 100:
+            measured = [program for program in measured if "JSON" not in program.name]
         measured = [measured[0], *(program for program in measured[1:] if re.search(arguments.only, program.name))]
         # The first read of freshly written memory is slower.
         Program("warm-up", measured[0].command, in_group=False).measure(options)
@@ -269,9 +169,15 @@ def main() -> None:
                 # Alternate the order, because the first run affects the second.
                 for each in pair if number % 2 == 0 else reversed(pair):
                     each.measure(options)
-    print(table(measured, others))
+    print(table(measured, others), flush=True)
+    if arguments.on is None and re.search(arguments.only, IDLE):
+        print(f"\n{idle(arguments, binaries)}")
     if arguments.chart:
-        draw([program for program in measured if "10 ms" not in program.name], title, arguments.chart)
+        draw(
+            [program for program in measured if not re.search("10 ms|metrics|precompressed", program.name)],
+            title,
+            arguments.chart,
+        )
 
 
 if __name__ == "__main__":

@@ -1,11 +1,8 @@
 #!/usr/bin/env python3
-"""Compare the wire versions and the compressions in one run. Needs only the Rust binaries.
+"""Compare the wire versions in one run. Needs only the Rust binaries.
 
 One cluster per version holds the same records. Every program reads its whole topic once per round, and alternate rounds
 run in reverse order. Figures are medians. A ratio is the median of the per-round ratios, followed by their range.
-
-The cluster compresses each response on demand, which limits the rate of the compression rows: compare their CPU time,
-which is the client's alone. The values are mostly padding and compress better than real data.
 """
 
 import argparse
@@ -13,7 +10,7 @@ import os
 from pathlib import Path
 from statistics import median
 
-from measuring import COMPRESSIONS, TOPIC, Program, built, cluster, ratios
+from measuring import TOPIC, Program, built, cluster, ratios
 
 ENGINE = {"batches": ["engine"], "every key and value": ["engine", "--touch"]}
 
@@ -25,9 +22,8 @@ def rows(v2: list[str], v1: list[str], other_binary: Path | None) -> list[Row]:
     """List the programs in running order, given the options that select each cluster."""
     binary = str(built() / "cursus-bench")
     bare = Program("v2 bare loop", [binary, "bare", *v2], in_group=False)
-    variants = ENGINE | {name: ["engine", f"--set=compression={name}"] for name in COMPRESSIONS}
     found = [(bare, bare)]
-    found += [(Program(f"v2 engine, {name}", [binary, *words, *v2]), bare) for name, words in variants.items()]
+    found += [(Program(f"v2 engine, {name}", [binary, *words, *v2]), bare) for name, words in ENGINE.items()]
     bare = Program("v1 bare loop", [binary, "bare", *v1], in_group=False)
     found.append((bare, bare))
     for name, words in ENGINE.items():

@@ -3,7 +3,7 @@
 .PHONY: bench instructions deep release-check check-monitoring simulate explore pythons faults sanitize fuzz soak mutants
 
 target/c/bench-poll: bench/poll.c c
-	@$(call CC_WITH_CURSUS,$<,$@)
+	@$(call CC_WITH_CURSUS,-pthread $<,$@)
 
 # WHAT=wire, groups and stuck need only the Rust binaries and the standard library.
 RUST_ONLY = $(filter wire groups stuck,$(WHAT))

@@ -42,6 +42,22 @@ pub(crate) fn run(source: &Source, depth: u32) -> Result<Measured> {
     meter.stop(read - start)
 }
 
+/// A fetch that starts at offset 0, and then continues wherever the connection's last one ended.
+pub(crate) fn request(topic: &Topic, partition: u32, max_records: u32) -> Result<Consume> {
+    Ok(Consume {
+        topic: topic.clone(),
+        partition,
+        offset: 0,
+        member: Member::new("bare")?,
+        // This group never commits, so reading starts at the requested offset.
+        group: Some(Group::new("bare")?),
+        generation: None,
+        isolation: None,
+        batch: Some(max_records),
+        wait_ms: None,
+    })
+}
+
 struct Fetcher {
     connection: Connection,
     /// The broker keeps a cursor for the connection, so every request is the same.
@@ -53,18 +69,7 @@ struct Fetcher {
 
 impl Fetcher {
     fn new(connection: Connection, topic: &Topic, partition: u32, max_records: u32) -> Result<Self> {
-        let consume = Consume {
-            topic: topic.clone(),
-            partition,
-            offset: 0,
-            member: Member::new("bare")?,
-            // This group never commits, so reading starts at the requested offset.
-            group: Some(Group::new("bare")?),
-            generation: None,
-            isolation: None,
-            batch: Some(max_records),
-            wait_ms: None,
-        };
+        let consume = request(topic, partition, max_records)?;
         let (magic, empty): (&[u8], _) = match connection.version {
             WireVersion::V1 => (&batch::MAGIC, batch::encode(topic.as_str(), partition, "1", false, &[])),
             WireVersion::V2 => (

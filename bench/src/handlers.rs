@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use clap::ValueEnum;
-use cursus_consumer::{Consumer, Environment, Handler, Ordering, RunOptions, Settings};
+use cursus_consumer::{Batch, Batching, Consumer, Environment, Handler, Ordering, Record, RunOptions, Settings};
 use tokio::{runtime::Builder, sync::Notify, task::JoinSet, time::sleep};
 
 use crate::Result;
@@ -13,15 +13,33 @@ use crate::meter::{Measured, Meter};
 
 const CONCURRENCY: usize = 256;
 const DELAY: Duration = Duration::from_millis(10);
+const LARGE_BATCH: usize = 100_000;
+/// The last batch of each partition is incomplete, so the measured time includes this wait once.
+const LARGE_WAIT: Duration = Duration::from_millis(200);
+
+static HANDLED: AtomicU64 = AtomicU64::new(0);
+static DONE: Notify = Notify::const_new();
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Workload {
     /// The record loop.
     Iterate,
+    /// The same in `ack` mode, acknowledging each record.
+    Ack,
+    /// The record loop, parsing each value.
+    Parse,
     /// A handler that only reads the value.
     Handler,
     /// The same, while another thread scrapes the metrics.
     Metrics,
+    /// The empty handler with a timeout.
+    Timeout,
+    /// The empty handler, 64 at a time, ordered by key.
+    Key,
+    /// The empty handler, 64 at a time, in any order.
+    Unordered,
+    /// An empty handler for batches of 100,000 records.
+    Large,
     /// A handler that waits 10 ms, 256 at a time, ordered by key.
     Slow,
     /// The same waits without a consumer.
@@ -30,19 +48,43 @@ pub(crate) enum Workload {
     Stuck,
 }
 
+impl Workload {
+    pub(crate) fn settings(self) -> Vec<String> {
+        match self {
+            Self::Ack => vec!["commit_mode=ack".into()],
+            Self::Large => vec![format!("max_buffered_bytes={}", 512 << 20)],
+            _ => vec!["enable_auto_commit=true".into()],
+        }
+    }
+
+    fn options(self) -> RunOptions {
+        let options = RunOptions::default();
+        match self {
+            Self::Timeout => options.handler_timeout(Duration::from_secs(30)),
+            Self::Key => options.ordering(Ordering::Key).concurrency(64),
+            Self::Unordered => options.ordering(Ordering::None).concurrency(64),
+            Self::Slow | Self::Stuck => options.ordering(Ordering::Key).concurrency(CONCURRENCY),
+            _ => options,
+        }
+    }
+}
+
 pub(crate) fn run(settings: Settings, records: u64, workload: Workload) -> Result<Measured> {
     // As in the other languages, the engine and the application have one thread each.
     let engine = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let consumer = Consumer::new(settings, Environment::on(engine.handle().clone()));
     Builder::new_current_thread().enable_all().build()?.block_on(async {
         let left =
-            if workload == Workload::Tasks { records } else { records - consumer.poll(None).await?.len() as u64 };
+            if workload == Workload::Tasks { records } else { records - first_batch(&consumer, workload).await? };
         let meter = Meter::start()?;
         if workload == Workload::Metrics {
             scrape(consumer.clone());
         }
         let count = match workload {
-            Workload::Iterate => iterate(&consumer, left).await?,
+            Workload::Iterate => iterate(&consumer, left, |_| Ok(())).await?,
+            Workload::Ack => iterate(&consumer, left, |record| Ok(consumer.ack(record)?)).await?,
+            Workload::Parse => iterate(&consumer, left, parse).await?,
+            Workload::Large => large_batches(&consumer, left).await?,
             Workload::Tasks => tasks(left).await,
             _ => handle(&consumer, left, workload).await?,
         };
@@ -50,6 +92,15 @@ pub(crate) fn run(settings: Settings, records: u64, workload: Workload) -> Resul
         consumer.close(None).await;
         measured
     })
+}
+
+/// Finishes the first batch, which is not measured, and returns its size.
+async fn first_batch(consumer: &Consumer, workload: Workload) -> Result<u64> {
+    let batch = consumer.poll(None).await?;
+    if matches!(workload, Workload::Ack | Workload::Large) {
+        consumer.ack_batch(&batch)?;
+    }
+    Ok(batch.len() as u64)
 }
 
 /// Formats the metrics immediately and then every second, until the process exits.
@@ -62,12 +113,37 @@ fn scrape(consumer: Consumer) {
     });
 }
 
-async fn iterate(consumer: &Consumer, count: u64) -> Result<u64> {
+async fn iterate(consumer: &Consumer, count: u64, process: impl Fn(&Record) -> Result<()>) -> Result<u64> {
     let mut records = consumer.records();
     for _ in 0..count {
-        black_box(records.next().await?.ok_or("the consumer was closed")?.value());
+        let record = records.next().await?.ok_or("the consumer was closed")?;
+        black_box(record.value());
+        process(&record)?;
     }
     Ok(count)
+}
+
+fn parse(record: &Record) -> Result<()> {
+    black_box(serde_json::from_slice::<serde_json::Value>(record.value())?);
+    Ok(())
+}
+
+async fn large_batches(consumer: &Consumer, count: u64) -> Result<u64> {
+    let handler = Handler::batches(Batching::new(LARGE_BATCH, LARGE_WAIT)?, move |batch: Batch| async move {
+        on_handled(batch.len() as u64, count);
+        Ok::<_, std::convert::Infallible>(())
+    });
+    tokio::select! {
+        result = consumer.run_with(RunOptions::default(), handler) => result?,
+        () = DONE.notified() => {}
+    }
+    Ok(count)
+}
+
+fn on_handled(records: u64, count: u64) {
+    if HANDLED.fetch_add(records, Relaxed) + records == count {
+        DONE.notify_one();
+    }
 }
 
 async fn tasks(count: u64) -> u64 {
@@ -81,23 +157,15 @@ async fn tasks(count: u64) -> u64 {
 }
 
 async fn handle(consumer: &Consumer, count: u64, workload: Workload) -> Result<u64> {
-    static HANDLED: AtomicU64 = AtomicU64::new(0);
-    static DONE: Notify = Notify::const_new();
     let handler = Handler::records(move |record| async move {
         match workload {
             Workload::Slow => sleep(DELAY).await,
             Workload::Stuck if record.key() == b"0" => std::future::pending().await,
             _ => _ = black_box(record.value()),
         }
-        if HANDLED.fetch_add(1, Relaxed) + 1 == count {
-            DONE.notify_one();
-        }
+        on_handled(1, count);
         Ok::<_, std::convert::Infallible>(())
     });
-    let options = match workload {
-        Workload::Handler | Workload::Metrics => RunOptions::default(),
-        _ => RunOptions::default().ordering(Ordering::Key).concurrency(CONCURRENCY),
-    };
     let stalled = async {
         let mut last = None;
         while last.replace(HANDLED.load(Relaxed)) != last {
@@ -105,7 +173,7 @@ async fn handle(consumer: &Consumer, count: u64, workload: Workload) -> Result<u
         }
     };
     tokio::select! {
-        result = consumer.run_with(options, handler) => result?,
+        result = consumer.run_with(workload.options(), handler) => result?,
         () = DONE.notified() => {}
         () = stalled, if workload == Workload::Stuck => {}
     }

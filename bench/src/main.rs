@@ -10,7 +10,9 @@ mod handlers;
 mod latency;
 mod members;
 mod meter;
+mod precompressed;
 mod publish;
+mod values;
 mod worker;
 
 use std::time::Duration;
@@ -103,6 +105,12 @@ enum Program {
         #[arg(long = "set", value_name = "NAME=VALUE")]
         settings: Vec<String>,
     },
+    /// Serves the topic of one broker in frames that are compressed in advance, and prints the address.
+    Precompressed {
+        format: precompressed::Format,
+        #[command(flatten)]
+        source: Source,
+    },
     /// Creates a topic and writes records to it.
     Publish {
         #[command(flatten)]
@@ -142,11 +150,9 @@ struct Source {
 fn main() -> Result<()> {
     let measured = match Arguments::parse().program {
         Program::Bare { source, depth } => bare::run(&source, depth)?,
-        Program::Handlers { workload, source, group } => handlers::run(
-            engine::settings(&source, &group, &["enable_auto_commit=true".into()])?,
-            source.records,
-            workload,
-        )?,
+        Program::Handlers { workload, source, group } => {
+            handlers::run(engine::settings(&source, &group, &workload.settings())?, source.records, workload)?
+        }
         Program::Latency { source, group, settings, seconds } => {
             let settings = engine::settings(&source, &group, &settings)?;
             println!("{}", latency::run(settings, Duration::from_secs(seconds))?);
@@ -160,6 +166,7 @@ fn main() -> Result<()> {
             println!("{}", serde_json::to_string(&worker::run(engine::settings(&source, &group, &settings)?)?)?);
             return Ok(());
         }
+        Program::Precompressed { format, source } => return precompressed::run(&source, format),
         Program::Publish { source, partitions, size, rate, keys } => {
             let topic = Topic::new(&source.topic)?;
             return publish::run(&source.brokers, &topic, partitions, source.records, size, rate, keys);

@@ -1,4 +1,4 @@
-//! Fills a topic, optionally at a fixed rate. Each value starts with its send time.
+//! Fills a topic with JSON values. At a fixed rate, each value starts with its send time instead.
 
 use std::io::{Write as _, copy, sink};
 use std::thread::{sleep, spawn};
@@ -11,6 +11,7 @@ use cursus_wire::{Record, Reply as _, Topic};
 
 use crate::Result;
 use crate::connection::Connection;
+use crate::values::order;
 
 /// Maximum records per request.
 const AT_ONCE: u64 = 1_000;
@@ -40,7 +41,6 @@ pub(crate) fn run(
         }
     }
     let begun = Instant::now();
-    let mut value = vec![b'v'; size.max(8)];
     let (random, stride) = (SplitMix::seeded(1), u64::from(partitions));
     let (mut sent, mut turn) = (0, 0);
     while sent < records {
@@ -49,12 +49,18 @@ pub(crate) fn run(
             let due = Duration::from_secs_f64(sent as f64 / rate as f64);
             sleep(due.saturating_sub(begun.elapsed()));
         }
-        value[..8].copy_from_slice(&now().to_be_bytes());
-        let record = Record { producer_id: b"bench", value: &value, ..Default::default() };
+        let mut values: Vec<_> = (0..count).map(|_| order(&random, size)).collect();
+        if rate.is_some() {
+            values[0].splice(..size.min(8), now().to_be_bytes());
+        }
         // Each key belongs to one partition.
         let draw = |keys: u64| (random.below(keys.div_ceil(stride)) * stride + u64::from(turn)).to_string();
         let drawn: Vec<_> = (0..count).map(|_| keys.map(draw).unwrap_or_default()).collect();
-        let batch: Vec<_> = drawn.iter().map(|key| Record { key: key.as_bytes(), ..record }).collect();
+        let batch: Vec<_> = drawn
+            .iter()
+            .zip(&values)
+            .map(|(key, value)| Record { producer_id: b"bench", key: key.as_bytes(), value, ..Default::default() })
+            .collect();
         let at = turn as usize % leaders.len();
         let request = leaders[at].encode_batch(topic, turn, &batch)?;
         match rate {
