@@ -1621,7 +1621,7 @@ void cursus_run_options_set_handler_timeout_ms(cursus_run_options_t *options,
  * records that includes later ones that have finished. If that record is stuck, the partition's
  * delivery stops at this limit.
  *
- * The maximum is 50,000. The default is 1,000 with "partition" ordering and 10,000 otherwise, or
+ * The maximum is 4,000,000. The default is 1,000 with "partition" ordering and 10,000 otherwise, or
  * more if the batch size or the concurrency needs it.
  */
 void cursus_run_options_set_max_pending(cursus_run_options_t *options,

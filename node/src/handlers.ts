@@ -62,7 +62,7 @@ export interface RunOptions<T> extends StopOptions {
   readonly handlerTimeoutMs?: number | undefined
   /**
    * How far handlers may run ahead of a partition's first unfinished record, as a number of records that includes later
-   * ones that have finished. At most 50,000. By default 1,000 with partition ordering and 10,000 otherwise, or more if
+   * ones that have finished. At most 4,000,000. By default 1,000 with partition ordering and 10,000 otherwise, or more if
    * the batch size or the concurrency needs it.
    */
   readonly maxPending?: number | undefined

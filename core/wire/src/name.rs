@@ -4,6 +4,7 @@
 //! could inject an argument or a command. These types reject such names. They also reject commas and brackets, which
 //! delimit lists in replies.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
 
@@ -110,8 +111,23 @@ fn check(kind: &'static str, value: &str, rule: &'static str) -> Result<(), Inva
 macro_rules! names {
     ($($(#[$doc:meta])* $name:ident = $kind:literal, $rule:ident;)*) => {$(
         $(#[$doc])*
-        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, PartialEq, Eq, Hash)]
         pub struct $name(Arc<str>);
+
+        impl Ord for $name {
+            /// Most lookups in a map of partitions compare clones of one name, which needs no look at the text.
+            #[inline]
+            fn cmp(&self, other: &Self) -> Ordering {
+                if Arc::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { self.0.cmp(&other.0) }
+            }
+        }
+
+        impl PartialOrd for $name {
+            #[inline]
+            fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+                Some(self.cmp(other))
+            }
+        }
 
         impl $name {
             /// Validates a name.

@@ -29,7 +29,7 @@ class RunOptions(TypedDict, total=False):
     max_pending: int
     """How many records handlers may run ahead in a partition, counted from its first unfinished record.
 
-    Later records that have finished count too. At most 50,000. Default: 1,000 with partition ordering and 10,000
+    Later records that have finished count too. At most 4,000,000. Default: 1,000 with partition ordering and 10,000
     otherwise, or more if the batch size or the concurrency needs it.
     """
     dead_letter_topic: str | None

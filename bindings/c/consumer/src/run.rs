@@ -145,10 +145,12 @@ impl cursus_run_t {
                 }
                 Action::Exit => return Ok(()),
             };
-            call.job.get()?.suspend();
             // Run log and commit callbacks between handler calls too. A job keeps its thread for as long as records are
             // waiting, so there may be no idle thread to run them.
-            self.run_callback(|| self.shared.run_queued_callbacks());
+            if self.shared.has_queued_callbacks() {
+                call.job.get()?.suspend();
+                self.run_callback(|| self.shared.run_queued_callbacks());
+            }
             self.shared.apply_stop()?;
             action = if succeeded {
                 call.job.get_mut()?.finish(true)

@@ -118,7 +118,7 @@ pub extern "C" fn cursus_run_options_set_handler_timeout_ms(options: Option<&cur
 /// Limit how far handlers may run ahead of a partition's first unfinished record, as a number of records that includes
 /// later ones that have finished. If that record is stuck, the partition's delivery stops at this limit.
 ///
-/// The maximum is 50,000. The default is 1,000 with "partition" ordering and 10,000 otherwise, or more if the batch
+/// The maximum is 4,000,000. The default is 1,000 with "partition" ordering and 10,000 otherwise, or more if the batch
 /// size or the concurrency needs it.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_pending(options: Option<&cursus_run_options_t>, value: usize) {

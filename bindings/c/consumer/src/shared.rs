@@ -74,6 +74,10 @@ impl Shared {
         self.stop.apply(&self.client)
     }
 
+    pub(crate) fn has_queued_callbacks(&self) -> bool {
+        !self.commit_callbacks.is_empty() || logging::current().is_some_and(|log| log.has_pending())
+    }
+
     /// Delivers the queued log messages, then runs the queued commit callbacks. Leaves the remaining commit callbacks
     /// queued once a callback has called [`cursus_return_early`].
     pub(crate) fn run_queued_callbacks(&self) {
@@ -155,7 +159,7 @@ impl Shared {
         wake_up.arm();
         // A commit callback or log message may have been queued just before `clear`, which erased its signal. If so,
         // make the descriptor readable again.
-        if !self.commit_callbacks.is_empty() || logging::current().is_some_and(|log| log.has_pending()) {
+        if self.has_queued_callbacks() {
             event.signal();
         }
     }

@@ -1,8 +1,9 @@
 //! Sorts the dequeued records of one partition into lanes: queues, by key or for the whole partition, that are handled
 //! in order. Unless ordering is off, a lane has at most one item (record or batch) running or waiting for a retry.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hasher};
+use std::sync::Arc;
 
 use tokio::time::{Duration, Instant};
 
@@ -35,6 +36,17 @@ impl Lane {
         front.records.start = records.end;
         Some(Slice { records, ..front.clone() })
     }
+
+    /// Like `pop`, for any number of frames.
+    fn pop_item(&mut self, max: usize, limit: u64) -> Option<Arc<[Slice]>> {
+        let first = self.pop(max, limit)?;
+        let mut left = max - first.records.len();
+        if left == 0 {
+            return Some(Arc::new([first]));
+        }
+        let others = std::iter::from_fn(|| self.pop(left, limit).inspect(|slice| left -= slice.records.len()));
+        Some(std::iter::once(first).chain(others).collect())
+    }
 }
 
 enum Ready {
@@ -48,7 +60,10 @@ pub(super) struct Lanes {
     /// The number of lanes (ordered queues) that keys are hashed into. It is small with batching: a batch comes from
     /// one lane, and a lane with a single key would rarely fill one.
     lane_count: u64,
-    lanes: BTreeMap<u64, Lane>,
+    lanes: HashMap<u64, Lane>,
+    /// With key ordering, the records that are in no lane yet. Without batching they stay here while anything is ready,
+    /// which has a lower offset. That keeps the maps about as small as the number of running calls.
+    unsorted: VecDeque<Slice>,
     /// The lanes and retries that can start, by the offset of their first record. The lowest offset goes first, which
     /// lets the committed offset advance.
     ready: BTreeMap<u64, Ready>,
@@ -64,7 +79,8 @@ impl Lanes {
             ordering: policy.options.ordering,
             batching: policy.batching.unwrap_or(Batching { max_records: 1, max_wait: Duration::ZERO }),
             lane_count: policy.batching.map_or(u64::MAX, |_| policy.options.concurrency as u64),
-            lanes: BTreeMap::new(),
+            lanes: HashMap::new(),
+            unsorted: VecDeque::new(),
             ready: BTreeMap::new(),
             filling: BTreeSet::new(),
             retries: BTreeMap::new(),
@@ -80,13 +96,30 @@ impl Lanes {
         if self.ordering != Ordering::Key {
             return self.push_to(0, slice, now);
         }
-        for index in slice.records.clone() {
-            // Use another hash than the producer's partitioner, which would send all keys of a partition to the same
-            // few lanes.
-            let mut hasher = DefaultHasher::new();
-            hasher.write(slice.frame.batch.marked_payload(index).payload.key);
-            self.push_to(hasher.finish() % self.lane_count, Slice { records: index..index + 1, ..slice.clone() }, now);
+        self.unsorted.push_back(slice);
+        self.sort(now);
+    }
+
+    fn sort(&mut self, now: Instant) {
+        while (self.ready.is_empty() || self.batching.max_records > 1)
+            && let Some(front) = self.unsorted.front_mut()
+        {
+            let index = front.records.start;
+            let record = front.with_records(index..index + 1);
+            front.records.start += 1;
+            if front.records.is_empty() {
+                self.unsorted.pop_front();
+            }
+            self.push_to(self.lane_of(&record), record, now);
         }
+    }
+
+    fn lane_of(&self, record: &Slice) -> u64 {
+        // Use another hash than the producer's partitioner, which would send all keys of a partition to the same few
+        // lanes.
+        let mut hasher = DefaultHasher::new();
+        hasher.write(record.frame.batch.marked_payload(record.records.start).payload.key);
+        hasher.finish() % self.lane_count
     }
 
     fn push_to(&mut self, id: u64, slice: Slice, now: Instant) {
@@ -119,31 +152,73 @@ impl Lanes {
         self.ready.keys().next().copied()
     }
 
+    pub(super) fn has_incomplete_batch(&self) -> bool {
+        !self.filling.is_empty()
+    }
+
     /// Takes the ready record or batch with the lowest offset, which the caller has checked to be below `limit`. A
     /// newly formed batch contains only offsets below `limit`.
     pub(super) fn take(&mut self, limit: u64, now: Instant) -> Option<Item> {
-        let id = match self.ready.pop_first()?.1 {
-            Ready::Lane(id) => id,
-            Ready::Again(item) => return Some(*item),
+        let item = match self.ready.pop_first()?.1 {
+            Ready::Lane(id) => {
+                let slices = self.lanes.get_mut(&id)?.pop_item(self.batching.max_records, limit)?;
+                if self.ordering == Ordering::None {
+                    self.schedule(id, now);
+                }
+                Item::new(id, slices)
+            }
+            Ready::Again(item) => *item,
         };
-        let (lane, mut left) = (self.lanes.get_mut(&id)?, self.batching.max_records);
-        let slices =
-            std::iter::from_fn(|| lane.pop(left, limit).inspect(|slice| left -= slice.records.len())).collect();
-        if self.ordering == Ordering::None {
-            self.schedule(id, now);
-        }
-        Some(Item::new(id, slices))
+        self.sort(now);
+        Some(item)
     }
 
-    /// Up to `max` of the records that are queued after `item` in the same lane, without removing them.
+    /// Up to `max` of the records that follow `item`, the only one that is running, without removing them. Returns `None`
+    /// if a record has been put back, because it may lie before them.
     pub(super) fn peek(&self, item: &Item, max: usize) -> Option<Slice> {
-        let (front, _) = self.lanes.get(&item.lane)?.queue.front().filter(|_| max > 0)?;
-        Some(Slice { records: front.records.start..front.records.end.min(front.records.start + max), ..front.clone() })
+        if !self.retries.is_empty() || self.ready.values().any(|ready| matches!(ready, Ready::Again(_))) {
+            return None;
+        }
+        let (next, start) = if self.ordering == Ordering::Key {
+            // The first few are in lanes already, unless they have been handled.
+            let (next, start) = (self.unsorted.front()?, item.slices[0].records.end);
+            let sorted: usize = self.lanes.values().map(|lane| lane.len).sum();
+            (next.shares_frame(&item.slices[0]) && start + sorted == next.records.start).then_some((next, start))?
+        } else {
+            let (next, _) = self.lanes.get(&item.lane)?.queue.front()?;
+            (next, next.records.start)
+        };
+        Some(next.with_records(start..next.records.end.min(start + max)))
     }
 
-    /// Removes the records that a handler task has taken from the result of [`peek`](Self::peek).
-    pub(super) fn skip(&mut self, item: &Item, count: usize) {
-        self.lanes.get_mut(&item.lane).and_then(|lane| lane.pop(count, u64::MAX));
+    /// Removes the first `count` records, which a job has taken from the result of [`peek`](Self::peek). Its item, which
+    /// now has the last of them, moves to that record's lane.
+    pub(super) fn skip(&mut self, item: &mut Item, mut count: usize, now: Instant) {
+        if self.ordering != Ordering::Key {
+            self.lanes.get_mut(&item.lane).and_then(|lane| lane.pop(count, u64::MAX));
+            self.ready.clear();
+            if self.ordering == Ordering::None {
+                self.schedule(item.lane, now);
+            }
+            return;
+        }
+        let mut sorted: Vec<_> = self.lanes.drain().flat_map(|(_, lane)| lane.queue).map(|(slice, _)| slice).collect();
+        sorted.sort_by_key(Slice::first_offset);
+        sorted.into_iter().rev().for_each(|slice| self.unsorted.push_front(slice));
+        while count > 0
+            && let Some(front) = self.unsorted.front_mut()
+        {
+            let skipped = count.min(front.records.len());
+            front.records.start += skipped;
+            count -= skipped;
+            if front.records.is_empty() {
+                self.unsorted.pop_front();
+            }
+        }
+        item.lane = self.lane_of(&item.slices[0]);
+        self.lanes.insert(item.lane, Lane { is_scheduled: true, ..Lane::default() });
+        self.ready.clear();
+        self.sort(now);
     }
 
     pub(super) fn complete(&mut self, item: &Item, now: Instant) {
@@ -164,6 +239,7 @@ impl Lanes {
     /// Discards all records that wait for their first call, and the requeued items that `keep` rejects. The lanes of
     /// running calls and kept items stay occupied.
     pub(super) fn discard_queued(&mut self, keep: impl Fn(&mut Item) -> bool) {
+        self.unsorted.clear();
         let mut idle: Vec<_> = std::mem::take(&mut self.filling).into_iter().map(|(_, id)| id).collect();
         idle.extend(self.retries.extract_if(.., |_, item| !keep(item)).map(|(_, item)| item.lane));
         for (offset, mut ready) in std::mem::take(&mut self.ready) {

@@ -15,6 +15,7 @@ mod reports;
 mod run;
 mod scheduler;
 mod slots;
+mod solo;
 mod streaks;
 mod window;
 

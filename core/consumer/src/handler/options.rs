@@ -11,9 +11,8 @@ use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::{Settings, Spelling};
 
-/// The upper limit of `max_pending`. It must stay below the number of separate open ranges that a partition's progress
-/// can track (`MAX_RANGES`).
-const MAX_PENDING: usize = 50_000;
+/// The upper limit of `max_pending`: four of the largest batches.
+const MAX_PENDING: usize = 4_000_000;
 
 const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(10);
 
@@ -113,7 +112,7 @@ impl RunOptions {
     }
 
     /// Limits how many records of a partition may be pending, counted from its first unfinished record and including
-    /// later ones that have finished. The maximum is 50,000. The default is 1,000 with partition ordering and 10,000
+    /// later ones that have finished. The maximum is 4,000,000. The default is 1,000 with partition ordering and 10,000
     /// otherwise, or more if the batch size or the concurrency needs it.
     pub fn max_pending(self, records: usize) -> Self {
         Self { max_pending: Some(records), ..self }
@@ -215,7 +214,7 @@ impl Policy {
             has_failure_callback: false,
             dead_letter_topic: None,
             max_consecutive_failures: None,
-            max_pending: MAX_PENDING.min(settings.max_poll_records() as usize),
+            max_pending: settings.max_poll_records() as usize,
             abandons_calls: false,
             pauses_queued_records: false,
             keeps_jobs_on_partition: true,
@@ -239,11 +238,14 @@ impl Policy {
         }
     }
 
-    /// Whether a handler task may take consecutive records without locking the scheduler for each one.
+    /// Whether every job may take consecutive records without locking the scheduler for each one.
     pub(super) fn allows_leases(&self) -> bool {
-        self.options.ordering == Ordering::Partition
-            && self.batching.is_none()
-            && self.options.handler_timeout.is_none()
+        self.options.ordering == Ordering::Partition && self.batching.is_none()
+    }
+
+    /// Whether a job may do that only while it runs [solo](super::solo).
+    pub(super) fn allows_solo(&self) -> bool {
+        self.options.ordering != Ordering::Partition && self.batching.is_none()
     }
 }
 

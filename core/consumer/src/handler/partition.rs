@@ -47,6 +47,8 @@ pub(super) struct PartitionQueue {
     /// The number of records or batches that jobs have taken and not returned, or that are in `letters`.
     running: usize,
     drain: Option<Drain>,
+    /// An incomplete batch has been delivered before its time, because the window was full.
+    pub(super) has_cut_batch: bool,
     /// The partition is in the scheduler's round-robin queue.
     pub(super) is_listed: bool,
 }
@@ -66,6 +68,7 @@ impl PartitionQueue {
             is_blocked: false,
             running: 0,
             drain: None,
+            has_cut_batch: false,
             is_listed: false,
         }
     }
@@ -143,16 +146,19 @@ impl PartitionQueue {
         Some(item)
     }
 
-    /// The records after `item` that its job may take without locking: at most `max`, and none during a drain.
+    /// The records after `item` that its job may take without locking: at most `max`, and none during a drain. Taking
+    /// one finishes all earlier records, so the partition must have no other call in progress.
     pub(super) fn leasable(&self, item: &Item, max: usize) -> Option<Slice> {
-        self.lanes.peek(item, max).filter(|_| self.drain.is_none() && self.is_source_of(item))
+        let is_allowed = max > 0 && self.running == 1 && self.drain.is_none() && self.is_source_of(item);
+        is_allowed.then(|| self.lanes.peek(item, max)).flatten()
     }
 
-    /// Removes the records that a job has taken from the result of [`leasable`](Self::leasable). `last` is the last one.
-    pub(super) fn remove_leased(&mut self, last: &Item, count: usize) {
-        if self.is_source_of(last) {
-            self.lanes.skip(last, count);
-        }
+    /// Removes the records that a job has taken from the result of [`leasable`](Self::leasable). `last` has the last one,
+    /// which takes the place of the job's first record.
+    pub(super) fn remove_leased(&mut self, last: &mut Item, count: usize, now: Instant) {
+        // A seek has already discarded the queued copies.
+        let count = if self.is_source_of(last) { count } else { 0 };
+        self.lanes.skip(last, count, now);
     }
 
     /// Finishes a record or batch that was handled or dead-lettered. The next part of a split batch takes its place.
@@ -231,6 +237,7 @@ impl PartitionQueue {
         let throttle_at = self.throttle_if_stalled(view, now);
         // If the window is full and no call is running or ready, the incomplete batches cannot grow, so deliver them now.
         let flushes = self.full_since.is_some() && self.running == 0 && self.lanes.first_ready().is_none();
+        self.has_cut_batch |= flushes && self.lanes.has_incomplete_batch();
         self.lanes.expire(now, flushes);
         self.lanes.next_deadline().into_iter().chain(throttle_at).min()
     }

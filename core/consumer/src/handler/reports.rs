@@ -4,7 +4,7 @@ use tokio::time::{Duration, Instant};
 
 use super::item::{Ending, Item};
 use crate::error::{Error, ErrorKind};
-use crate::{health::Health, settings::Settings};
+use crate::{health::Health, settings::Settings, types::TopicPartition};
 
 /// At most one failure is logged in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -127,6 +127,17 @@ pub(super) fn run_error(item: &Item, ending: &Ending, settings: &Settings) -> Er
         ),
     };
     Error::new(ErrorKind::HandlerFailed, message)
+}
+
+/// Explains why batches are smaller than the application has asked for.
+pub(super) fn batch_cut(partition: &TopicPartition, settings: &Settings) {
+    let [records, pending, bytes] = ["max_records", "max_pending", "max_buffered_bytes"].map(|it| settings.spelled(it));
+    tracing::info!(
+        target: "cursus_consumer::reading",
+        "a batch of {partition} has fewer than {records} records, because the partition has reached {pending} or its share \
+         of {bytes} ({}): raise them for larger batches",
+        settings.max_buffered_bytes()
+    );
 }
 
 pub(super) fn timeout_message(timeout: Duration, settings: &Settings) -> String {

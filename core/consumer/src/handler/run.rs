@@ -232,7 +232,7 @@ impl Job {
             self.work.suspended_at.get_or_init(Instant::now);
         }
         if self.run.handler_timeout.is_some() {
-            self.run.with(|scheduler, _| scheduler.suspend(self.id));
+            self.run.with(|scheduler, view| scheduler.suspend(self.id, view));
         }
     }
 

@@ -7,7 +7,7 @@ use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::item::{Action, Item};
-use crate::delivery::Activity;
+use crate::delivery::{Activity, Lease};
 
 /// How long a call has to return after a timeout or close has cancelled it. After that it is abandoned: the scheduler
 /// continues without waiting for it.
@@ -39,13 +39,25 @@ impl Cancellation {
     }
 }
 
+/// How fast a job's recent calls were.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Speed {
+    /// The most records that its lease may have.
+    pub(super) lease_length: usize,
+    /// See [`Solo::on_return`](super::solo::Solo::on_return).
+    pub(super) short_calls: u32,
+}
+
 /// The scheduler's state for one `Job`, a thread or task that calls handlers.
 pub(super) struct Slot {
     pub(super) item: Item,
     pub(super) since: Instant,
     /// When the handler timeout expires or, once the job is cancelled, when to stop waiting for it.
     pub(super) deadline: Option<Instant>,
-    pub(super) lease_length: usize,
+    /// The records after `item` that the job may take without locking. Until the lease ends, `item` and `deadline` may
+    /// belong to a call that has long returned.
+    pub(super) lease: Option<Lease>,
+    pub(super) speed: Speed,
     pub(super) cancellation: Cancellation,
 }
 
@@ -70,7 +82,8 @@ impl Slot {
 
 #[derive(Default)]
 pub(super) struct Slots {
-    slots: BTreeMap<u64, Slot>,
+    /// Boxed, because every call removes and inserts one, which moves its neighbours.
+    slots: BTreeMap<u64, Box<Slot>>,
     /// The cancelled jobs that the application has yet to interrupt.
     cancellations: VecDeque<u64>,
     /// The cancelled jobs that have lost their slot because they did not return.
@@ -83,7 +96,11 @@ impl Slots {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Slot> {
-        self.slots.values()
+        self.slots.values().map(Box::as_ref)
+    }
+
+    pub(super) fn with_leases(&self) -> Vec<u64> {
+        self.slots.iter().filter(|(_, slot)| slot.lease.is_some()).map(|(job, _)| *job).collect()
     }
 
     pub(super) fn abandoned_count(&self) -> usize {
@@ -94,21 +111,18 @@ impl Slots {
         self.iter().filter_map(|slot| slot.deadline).min()
     }
 
-    pub(super) fn insert(&mut self, job: u64, slot: Slot) {
+    pub(super) fn insert(&mut self, job: u64, slot: Box<Slot>) {
         self.slots.insert(job, slot);
     }
 
     /// Frees the slot of a job whose call has returned. Returns `None` if the job was abandoned or the run aborted.
-    pub(super) fn remove(&mut self, job: u64) -> Option<Slot> {
+    pub(super) fn remove(&mut self, job: u64) -> Option<Box<Slot>> {
         self.abandoned.remove(&job);
         self.slots.remove(&job)
     }
 
-    /// Stops the handler timeout of a job while it is between handler calls. A cancelled job keeps its deadline.
-    pub(super) fn suspend(&mut self, job: u64) {
-        if let Some(slot) = self.slots.get_mut(&job).filter(|slot| !slot.is_cancelled()) {
-            slot.deadline = None;
-        }
+    pub(super) fn get_mut(&mut self, job: u64) -> Option<&mut Slot> {
+        self.slots.get_mut(&job).map(Box::as_mut)
     }
 
     /// Cancels the selected jobs, to be abandoned at `abandon_at` at the latest if that is given.
@@ -152,7 +166,7 @@ impl Slots {
                 );
             }
             self.abandoned.insert(job);
-            overdue.push(slot);
+            overdue.push(*slot);
         }
         overdue
     }

@@ -50,7 +50,7 @@ fn spawn(consumer: &Consumer, options: RunOptions, finished: &Finished, millis: 
     tokio::spawn(async move { consumer.run_with(options, handler).await });
 }
 
-async fn next_job(consumer: &Consumer, run: &Run) -> Job {
+pub(crate) async fn next_job(consumer: &Consumer, run: &Run) -> Job {
     loop {
         let changed = consumer.driver().changed();
         match run.try_next().unwrap() {

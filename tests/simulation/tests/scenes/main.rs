@@ -2,8 +2,10 @@
 
 mod beyond;
 mod dead_letters;
+mod fast_handlers;
 mod half_open;
 mod handlers;
+mod idle;
 mod lost_tail;
 mod rolling;
 mod sessions;

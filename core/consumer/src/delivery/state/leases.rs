@@ -12,12 +12,20 @@ use crate::batch::{FramePart, Record, Slice};
 /// The cursor value of a revoked lease. It exceeds every record index, and later failed claims cannot make it overflow.
 const REVOKED: usize = usize::MAX / 2;
 
+#[derive(Debug, Default)]
+struct Cursor {
+    /// The index of the next record to claim, or at least `REVOKED`.
+    next: AtomicUsize,
+    /// How many records had been claimed when the lease was revoked. It is accessed only under the delivery lock.
+    claimed: AtomicUsize,
+}
+
 /// Buffered records that an iterator can take with one atomic operation each. See
 /// [`Driver::lease`](crate::driver::Driver::lease).
 #[derive(Debug, Clone)]
 pub struct Lease {
     part: FramePart,
-    cursor: Arc<AtomicUsize>,
+    cursor: Arc<Cursor>,
 }
 
 impl Lease {
@@ -25,7 +33,7 @@ impl Lease {
     /// the lease is used up or revoked; get the next record from `Driver::try_next_record` then.
     #[inline]
     pub fn claim(&self) -> Option<usize> {
-        let index = self.cursor.fetch_add(1, Ordering::AcqRel);
+        let index = self.cursor.next.fetch_add(1, Ordering::AcqRel);
         (index < self.part.len()).then_some(index)
     }
 
@@ -46,6 +54,11 @@ impl Lease {
     pub fn record(&self, index: usize) -> Record {
         self.part.record(index)
     }
+
+    /// How many records were claimed from a lease that has been revoked.
+    pub(crate) fn claimed(&self) -> usize {
+        self.cursor.claimed.load(Ordering::Relaxed)
+    }
 }
 
 /// The user of a `Lease`.
@@ -61,19 +74,20 @@ pub(crate) enum Holder {
 pub(crate) struct Grant {
     pub(crate) slice: Slice,
     pub(super) holder: Holder,
-    cursor: Arc<AtomicUsize>,
+    cursor: Arc<Cursor>,
 }
 
 impl Grant {
     pub(crate) fn new(consumer: u64, holder: Holder, slice: Slice) -> (Self, Lease) {
-        let cursor = Arc::<AtomicUsize>::default();
+        let cursor = Arc::<Cursor>::default();
         let lease = Lease { part: FramePart::new(consumer, slice.clone()), cursor: cursor.clone() };
         (Self { slice, holder, cursor }, lease)
     }
 
     /// Ends the lease. Returns the records that were taken from it, if there are any.
     pub(super) fn revoke(mut self) -> Option<Slice> {
-        let claimed = self.cursor.swap(REVOKED, Ordering::AcqRel).min(self.slice.records.len());
+        let claimed = self.cursor.next.swap(REVOKED, Ordering::AcqRel).min(self.slice.records.len());
+        self.cursor.claimed.store(claimed, Ordering::Relaxed);
         self.slice.records.end = self.slice.records.start + claimed;
         (claimed > 0).then_some(self.slice)
     }

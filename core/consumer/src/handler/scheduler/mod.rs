@@ -8,9 +8,9 @@ use tokio::time::{Duration, Instant};
 
 use super::item::{Action, Item};
 use super::letters::Write;
-use super::reports::{FailureLog, Report};
-use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, Slots};
-use super::{Failure, Policy, partition::PartitionQueue, streaks::Streaks};
+use super::reports::{self, FailureLog, Report};
+use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, Slots, Speed};
+use super::{Failure, Policy, partition::PartitionQueue, solo::Solo, streaks::Streaks};
 use crate::batch::{AssignmentEpoch, MemberInfo};
 use crate::dead_letters::loop_error;
 use crate::delivery::{HandlerView, HeldPartition, Lease, Version, stop_work_at};
@@ -31,6 +31,12 @@ const DRAIN_SHARE: f64 = 0.9;
 /// locking. A slower task gets no lease, so that partitions take turns.
 const FAST: Duration = Duration::from_millis(1);
 const MAX_LEASE: usize = 256;
+
+/// Calls that take their record from a lease do not read the clock. Instead, the scheduler ends the lease after this share
+/// of the handler timeout, or `MAX_LEASE_TIME` if that is shorter, and times the call that it then finds running. So
+/// that call may time out this much late, but never early.
+const LEASE_SHARE: u32 = 16;
+const MAX_LEASE_TIME: Duration = Duration::from_millis(100);
 
 /// The record or batch that a `Job` is working on.
 #[derive(Debug)]
@@ -91,9 +97,14 @@ pub(super) struct Scheduler {
     /// The partition queues that may have a record or batch ready to start, in round-robin order.
     runnable: VecDeque<AssignmentEpoch>,
     slots: Slots,
+    solo: Solo,
     last_job: u64,
-    /// When the earliest pending timer expires.
+    /// When the earliest pending timer expires, apart from those of leases, which need no look at every queue.
     wake_at: Option<Instant>,
+    /// When all leases must end, so that the handler timeout applies to the calls that have come from them.
+    leases_end_at: Option<Instant>,
+    /// The background task will check the deadline of `solo` without being woken.
+    is_solo_timed: bool,
     /// A call of `next_event` found nothing, so its caller must be woken when there is an event.
     is_awaited: bool,
     /// The result of the run. Once it is set, no further record is started, and the run ends when the last job has
@@ -106,6 +117,7 @@ pub(super) struct Scheduler {
     awaits_topic_check: bool,
     /// The requests for the dead-letter topic that the background task has yet to send.
     writes: Vec<Write>,
+    has_reported_cut: bool,
     streaks: Streaks,
     log: FailureLog,
 }
@@ -121,13 +133,17 @@ impl Scheduler {
             queues: BTreeMap::new(),
             runnable: VecDeque::new(),
             slots: Slots::default(),
+            solo: Solo::default(),
             last_job: 0,
             wake_at: None,
+            leases_end_at: None,
+            is_solo_timed: false,
             is_awaited: false,
             result: None,
             failure: None,
             is_detached: false,
             writes: Vec::new(),
+            has_reported_cut: false,
             streaks: Streaks::default(),
             log: FailureLog::default(),
         }
@@ -253,6 +269,9 @@ impl Scheduler {
             self.queues.remove(&epoch);
             return;
         }
+        if queue.has_cut_batch && !std::mem::replace(&mut self.has_reported_cut, true) {
+            reports::batch_cut(&queue.name, &self.shared.settings);
+        }
         if queue.has_ready() && !queue.is_listed {
             queue.is_listed = true;
             self.runnable.push_back(epoch);
@@ -276,6 +295,13 @@ impl Scheduler {
         if self.is_detached {
             return Wait::End;
         }
+        if self.solo.deadline().is_some_and(|deadline| deadline <= self.now) {
+            self.end_leases(view);
+            self.solo.end();
+        }
+        if self.leases_end_at.take_if(|time| *time <= self.now).is_some() {
+            self.end_leases(view);
+        }
         let changed = if self.wake_at.is_some_and(|at| at <= self.now) {
             self.wake_at = None;
             self.expire_jobs(view);
@@ -286,12 +312,18 @@ impl Scheduler {
         for epoch in changed {
             self.advance(epoch, view);
         }
-        self.wake_at.map_or(Wait::Change, Wait::Timer)
+        self.is_solo_timed = self.solo.is_running();
+        [self.wake_at, self.leases_end_at, self.solo.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
+            .map_or(Wait::Change, Wait::Timer)
     }
 
     /// Abandons the cancelled calls that have not returned in time, and cancels those that have timed out.
     fn expire_jobs(&mut self, view: &mut HandlerView<'_>) {
         let now = self.now;
+        self.end_leases(view);
         for slot in self.slots.abandon_overdue(now) {
             let epoch = slot.item.epoch();
             slot.record_calls(1, now, view.activity());
@@ -308,6 +340,23 @@ impl Scheduler {
             self.fail(Error::new(ErrorKind::InvalidState, message), view);
         }
         self.cancel(|slot| slot.is_due(now), CancelReason::TimedOut, CANCEL_GRACE, view);
+    }
+
+    /// Ends all leases, and starts the handler timeout of the calls that took their record from one.
+    fn end_leases(&mut self, view: &mut HandlerView<'_>) {
+        for job in self.slots.with_leases() {
+            let Some(mut slot) = self.slots.remove(job) else { continue };
+            let returned = self.end_lease(&mut slot, view);
+            if returned > 0 && !slot.is_cancelled() {
+                slot.record_calls(returned, self.now, view.activity());
+                slot.since = self.now;
+                slot.deadline =
+                    slot.deadline.and(self.policy.options.handler_timeout).map(|timeout| self.now + timeout);
+            }
+            let epoch = slot.item.epoch();
+            self.slots.insert(job, slot);
+            self.advance(epoch, view);
+        }
     }
 
     fn cancel(
@@ -347,7 +396,8 @@ impl Scheduler {
     }
 
     fn has_free_slot(&self) -> bool {
-        self.result.is_none() && !self.awaits_topic_check && self.slots.len() < self.policy.options.concurrency
+        let is_open = self.result.is_none() && !self.awaits_topic_check && !self.solo.is_running();
+        is_open && self.slots.len() < self.policy.options.concurrency
     }
 
     pub(super) fn next_cancellation(&mut self) -> Option<u64> {
@@ -368,13 +418,19 @@ impl Scheduler {
         };
         self.last_job += 1;
         let (job, cancellation) = (self.last_job, Cancellation::default());
-        let work = self.start(job, cancellation.clone(), item, 0, view);
-        self.suspend(job);
+        let work = self.start(job, cancellation.clone(), item, Speed::default(), view);
+        self.suspend(job, view);
         Some(Event::Start(job, cancellation, work))
     }
 
-    pub(super) fn suspend(&mut self, job: u64) {
-        self.slots.suspend(job);
+    /// Stops the handler timeout of a job while it is between handler calls. A cancelled job keeps its deadline.
+    pub(super) fn suspend(&mut self, job: u64, view: &mut HandlerView<'_>) {
+        let Some(slot) = self.slots.get_mut(job).filter(|slot| !slot.is_cancelled()) else { return };
+        slot.deadline = None;
+        // The next call must take the lock, which starts the timeout again.
+        if slot.lease.is_some() {
+            view.revoke_leases(Some(slot.item.epoch()));
+        }
     }
 
     /// Takes a ready record or batch from the partition queue `only` if that is given, and otherwise from the next
@@ -385,8 +441,11 @@ impl Scheduler {
             return None;
         }
         loop {
-            let index = only.map_or(Some(0), |only| self.runnable.iter().rposition(|epoch| *epoch == only))?;
-            let Some(queue) = self.queues.get_mut(&self.runnable.remove(index)?) else { continue };
+            let epoch = match only {
+                Some(only) => self.runnable.remove(self.runnable.iter().rposition(|epoch| *epoch == only)?)?,
+                None => self.runnable.pop_front()?,
+            };
+            let Some(queue) = self.queues.get_mut(&epoch) else { continue };
             queue.is_listed = false;
             if let Some(item) = queue.take(view, self.now) {
                 return Some(item);
@@ -399,7 +458,7 @@ impl Scheduler {
         job: u64,
         cancellation: Cancellation,
         mut item: Item,
-        lease_length: usize,
+        speed: Speed,
         view: &mut HandlerView<'_>,
     ) -> Work {
         item.follows_stop = view.stop_deadline().is_some();
@@ -410,11 +469,20 @@ impl Scheduler {
         let deadline = timeout.map(|timeout| self.now + timeout);
         self.wake_by(deadline, view);
         self.advance(item.epoch(), view);
-        let queue = self.queues.get(&item.epoch()).filter(|_| self.policy.allows_leases() && item.is_first_call());
-        let lease = queue.and_then(|queue| queue.leasable(&item, lease_length)).map(|slice| view.lease(slice));
+        let is_solo = self.solo.on_start(job, self.now);
+        if is_solo && !std::mem::replace(&mut self.is_solo_timed, true) {
+            view.notify();
+        }
+        let may_lease = (is_solo || self.policy.allows_leases()) && item.is_first_call();
+        let queue = may_lease.then(|| self.queues.get(&item.epoch())).flatten();
+        let lease = queue.and_then(|queue| queue.leasable(&item, speed.lease_length)).map(|slice| view.lease(slice));
+        if let Some(timeout) = timeout.filter(|_| lease.is_some() && self.leases_end_at.is_none()) {
+            self.leases_end_at = Some(self.now + MAX_LEASE_TIME.min(timeout / LEASE_SHARE));
+            view.notify();
+        }
         let member = self.policy.batching.and_then(|_| view.member(item.partition()));
-        let slot = Slot { item: item.clone(), since: self.now, deadline, lease_length, cancellation };
-        self.slots.insert(job, slot);
+        let slot = Slot { item: item.clone(), since: self.now, deadline, lease: lease.clone(), speed, cancellation };
+        self.slots.insert(job, Box::new(slot));
         Work { item, member, lease, claimed: 0, suspended_at: OnceLock::new() }
     }
 
@@ -428,16 +496,19 @@ impl Scheduler {
     ) -> Option<Work> {
         let mut slot = self.slots.remove(job)?;
         let (epoch, was_called) = (slot.item.epoch(), outcome != Outcome::NotStarted);
-        let end = work.suspended_at.get().filter(|_| !was_called).unwrap_or(&self.now);
-        slot.record_calls(work.claimed + usize::from(was_called), *end, view.activity());
+        let end = *work.suspended_at.get().filter(|_| !was_called).unwrap_or(&self.now);
+        let calls = self.end_lease(&mut slot, view) + usize::from(was_called);
+        slot.record_calls(calls, end, view.activity());
+        if self.policy.allows_solo() {
+            self.solo.on_return(job, calls as u32, end - slot.since, &mut slot.speed.short_calls, self.now);
+        }
         view.set_running(self.slots.len() + 1, was_called, self.now);
-        self.end_lease(&mut slot.item, work, view);
 
         let cancelled = slot.cancellation.reason();
         let outcome = cancelled.filter(|_| was_called).map_or(outcome, Outcome::cancelled);
         if let Some(failed) = self.settle(slot.item, outcome, view) {
             // This same job must run the failure callback or fail the run, because only it holds the handler's error.
-            return Some(self.start(job, slot.cancellation, failed, 0, view));
+            return Some(self.start(job, slot.cancellation, failed, Speed::default(), view));
         }
         self.advance(epoch, view);
 
@@ -447,20 +518,25 @@ impl Scheduler {
             return None;
         }
         let next = self.take(self.policy.keeps_jobs_on_partition.then_some(epoch), view)?;
-        let lease_length = if self.now - slot.since < FAST { MAX_LEASE.min(slot.lease_length * 4 + 1) } else { 0 };
-        Some(self.start(job, slot.cancellation, next, lease_length, view))
+        let lease_length =
+            if self.now < slot.since + FAST { MAX_LEASE.min(slot.speed.lease_length * 4 + 1) } else { 0 };
+        Some(self.start(job, slot.cancellation, next, Speed { lease_length, ..slot.speed }, view))
     }
 
-    /// Ends a job's lease, and replaces `item` with the last record that the job took from it.
-    fn end_lease(&mut self, item: &mut Item, work: &Work, view: &mut HandlerView<'_>) {
-        let Some(lease) = &work.lease else { return };
+    /// Ends a job's lease, and replaces its item with the last record that the job took from it. Returns how many it took,
+    /// which is also the number of calls that have returned meanwhile.
+    fn end_lease(&mut self, slot: &mut Slot, view: &mut HandlerView<'_>) -> usize {
+        let Some(lease) = slot.lease.take() else { return 0 };
+        let item = &mut slot.item;
         view.revoke_leases(Some(item.epoch()));
-        let Some(last) = work.claimed.checked_sub(1) else { return };
+        let claimed = lease.claimed();
+        let Some(last) = claimed.checked_sub(1) else { return 0 };
         self.streaks.on_success(item);
         item.slices = Arc::new([lease.record(last).to_slice()]);
         if let Some(queue) = self.queues.get_mut(&item.epoch()) {
-            queue.remove_leased(item, work.claimed);
+            queue.remove_leased(item, claimed, self.now);
         }
+        claimed
     }
 
     /// Applies the outcome of a call to its record or batch. Returns the item if it has failed its last attempt, and

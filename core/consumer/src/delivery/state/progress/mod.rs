@@ -4,10 +4,13 @@
 //! application) or finished. Only the first two are stored, so offsets without a record never block a commit. The
 //! position, the offset to commit and the work that a stop or revocation waits for are all derived from them.
 
+mod ranges;
+
 use std::ops::Range;
 
-use rangemap::{RangeMap, RangeSet};
 use tokio::time::{Duration, Instant};
+
+use ranges::Ranges;
 
 /// The most open ranges to track. Every control record adds one, so they would grow without limit if the application
 /// never finished a record.
@@ -26,9 +29,9 @@ pub(crate) struct Progress {
     start: u64,
     /// The offset after the records that have left the buffer.
     next: u64,
-    queued: RangeSet<u64>,
+    queued: Ranges,
     /// The open records, with the time of their delivery.
-    open: RangeMap<u64, Instant>,
+    open: Ranges<Instant>,
     /// `open` exceeded `MAX_RANGES` and was merged into one range, which includes offsets that nothing will finish.
     has_overflowed: bool,
     /// The offset after the highest finished record.
@@ -44,9 +47,9 @@ pub(crate) struct Progress {
     /// offset on. The entries are in ascending order of both values.
     voided: Vec<(u64, u64)>,
     /// The records on which the last run failed, which the application may skip, with the seek epoch of the failed copies.
-    failed: RangeMap<u64, u64>,
+    failed: Ranges<u64>,
     /// The records that the application has skipped. Unlike other finished records, a rewind does not repeat them.
-    skipped: RangeSet<u64>,
+    skipped: Ranges,
 }
 
 impl Progress {
@@ -64,7 +67,7 @@ impl Progress {
 
     /// The first offset that the application has not received.
     pub(crate) fn position(&self) -> u64 {
-        self.queued.first().map_or(self.next, |queued| queued.start)
+        self.queued.first().map_or(self.next, |(queued, ())| queued.start)
     }
 
     /// The offset after the records that have left the buffer.
@@ -74,7 +77,7 @@ impl Progress {
 
     /// The offset after the highest record that is open or finished.
     pub(crate) fn delivered_end(&self) -> u64 {
-        self.open.last_range_value().map_or(0, |(open, _)| open.end).max(self.finished_end)
+        self.open.last().map_or(0, |(open, _)| open.end).max(self.finished_end)
     }
 
     /// Whether a seek to `offset` passes every record that the application may have seen. Only such a seek shows the
@@ -105,20 +108,20 @@ impl Progress {
     }
 
     pub(crate) fn first_open(&self) -> Option<u64> {
-        self.open.first_range_value().map(|(open, _)| open.start)
+        self.open.first().map(|(open, _)| open.start)
     }
 
     /// The offset and delivery time of the record that has been open for the longest time.
     pub(crate) fn oldest_open(&self) -> Option<(u64, Instant)> {
-        self.open.iter().map(|(open, since)| (open.start, *since)).min_by_key(|(_, since)| *since)
+        self.open.iter().map(|(open, since)| (open.start, since)).min_by_key(|(_, since)| *since)
     }
 
     pub(crate) fn is_open(&self, offset: u64) -> bool {
-        self.open.contains_key(&offset)
+        self.open.get(offset).is_some()
     }
 
     pub(crate) fn is_queued(&self, offset: u64) -> bool {
-        self.queued.contains(&offset)
+        self.queued.get(offset).is_some()
     }
 
     pub(crate) fn open_count(&self) -> u64 {
@@ -128,7 +131,7 @@ impl Progress {
     /// The number of offsets that are finished, but that no commit can cover because an earlier one is not.
     pub(crate) fn uncommittable_count(&self) -> u64 {
         let end = self.finished_end;
-        let unfinished = self.queued.iter().chain(self.open.iter().map(|(open, _)| open));
+        let unfinished = self.queued.iter().map(|(queued, ())| queued).chain(self.open.iter().map(|(open, _)| open));
         let holes: u64 = unfinished.map(|range| range.end.min(end).saturating_sub(range.start)).sum();
         end.saturating_sub(self.first_unfinished() + holes)
     }
@@ -146,18 +149,18 @@ impl Progress {
 
     /// Whether the last run failed on the copy of this record that was fetched in `seek_epoch`.
     pub(crate) fn has_failed(&self, offset: u64, seek_epoch: u64) -> bool {
-        self.failed.get(&offset) == Some(&seek_epoch)
+        self.failed.get(offset).is_some_and(|(_, epoch)| epoch == seek_epoch)
     }
 
     /// The parts of `offsets` that the application has not skipped.
     pub(super) fn unskipped(&self, offsets: &Range<u64>) -> Vec<Range<u64>> {
-        self.skipped.gaps(offsets).collect()
+        self.skipped.gaps(offsets.clone())
     }
 
     /// Records that consecutive records have left the buffer to wait for a handler.
     pub(super) fn enqueue(&mut self, offsets: Range<u64>) {
         if let Some(new) = self.dequeue(&offsets) {
-            self.queued.insert(new);
+            self.queued.insert(new, ());
         }
     }
 
@@ -167,15 +170,13 @@ impl Progress {
         self.reached = self.reached.max(offsets.end);
         self.reached_before_seek = 0;
         let since = self.timestamp(now);
-        if !self.queued.is_empty() {
-            for queued in self.queued.overlapping(&offsets) {
-                self.open.insert(intersection(queued, &offsets), since);
-            }
-            self.queued.remove(offsets.clone());
+        for queued in self.queued.within(offsets.clone()) {
+            self.open.insert(queued, since);
         }
-        if let Some(new) = self.dequeue(&offsets) {
-            self.open.insert(new, since);
-        }
+        self.queued.remove(offsets.clone());
+        // Handlers receive only queued records, whose number `max_pending` limits.
+        let Some(new) = self.dequeue(&offsets) else { return };
+        self.open.insert(new, since);
         if self.open.len() > MAX_RANGES {
             self.merge_open();
         }
@@ -190,9 +191,9 @@ impl Progress {
     }
 
     fn timestamp(&self, now: Instant) -> Instant {
-        let ends = self.open.first_range_value().zip(self.open.last_range_value());
+        let ends = self.open.first().zip(self.open.last());
         match ends {
-            Some(((_, first), (_, last))) if now - *last < RESOLUTION.max((now - *first) / 64) => *last,
+            Some(((_, first), (_, last))) if now - last < RESOLUTION.max((now - first) / 64) => last,
             _ => now,
         }
     }
@@ -207,8 +208,8 @@ impl Progress {
 
     /// Queues the open ones of these records again, because the application did not get to process them.
     pub(crate) fn put_back(&mut self, offsets: Range<u64>) {
-        for (open, _) in self.open.overlapping(&offsets) {
-            self.queued.insert(intersection(open, &offsets));
+        for open in self.open.within(offsets.clone()) {
+            self.queued.insert(open, ());
         }
         self.open.remove(offsets);
     }
@@ -263,16 +264,12 @@ impl Progress {
 
     /// Forgets the open records below `offset`, so that they no longer block commits.
     pub(crate) fn write_off(&mut self, offset: u64) {
-        if offset > 0 {
-            self.open.remove(0..offset);
-        }
+        self.open.remove(0..offset);
     }
 
     /// Forgets queued records that were to be fetched again, because the log no longer has them.
     pub(crate) fn forget_deleted(&mut self, offsets: Range<u64>) {
-        if !offsets.is_empty() {
-            self.queued.remove(offsets);
-        }
+        self.queued.remove(offsets);
     }
 
     /// Moves forward to `offset`, because the log or the group has no unprocessed record before it.
@@ -330,16 +327,14 @@ impl Progress {
 
     /// Finishes a record whether or not it has left the buffer, and keeps it finished through rewinds.
     pub(super) fn skip(&mut self, offset: u64) {
-        self.skipped.insert(offset..offset + 1);
+        self.skipped.insert(offset..offset + 1, ());
         self.finish(offset..offset + 1);
         self.resume_after_skipped();
     }
 
     /// Forgets that these records were skipped, because they are committed or a seek asks for them again.
     pub(super) fn forget_skipped(&mut self, offsets: Range<u64>) {
-        if !offsets.is_empty() {
-            self.skipped.remove(offsets);
-        }
+        self.skipped.remove(offsets);
     }
 
     /// Forgets the skips and failures from `offset` on, because other records have those offsets now.
@@ -355,15 +350,11 @@ impl Progress {
     }
 
     fn pass_skipped(&mut self) {
-        if let Some(skipped) = self.skipped.get(&self.next) {
+        if let Some((skipped, ())) = self.skipped.get(self.next) {
             self.next = skipped.end;
             self.finished_end = skipped.end;
         }
     }
-}
-
-fn intersection(a: &Range<u64>, b: &Range<u64>) -> Range<u64> {
-    a.start.max(b.start)..a.end.min(b.end)
 }
 
 #[cfg(test)]

@@ -1,0 +1,198 @@
+//! The guarantees of handlers that are fast enough to take records without the lock, and of very large batches.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use cursus_consumer::driver::Action;
+use cursus_consumer::net::{Randomness as _, SplitMix};
+use cursus_consumer::{Batch, Batching, Cause, Commit, Handler, HandlerError, Ordering, Record, RunOptions};
+use cursus_embedded::{ClusterConfig, Options, WireVersion};
+use cursus_simulation::{Scene, play};
+use tokio::time::{Instant, sleep};
+
+use crate::handlers::next_job;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[test]
+fn a_call_after_many_fast_ones_times_out_neither_early_nor_much_later() {
+    for (timeout, slack) in [(SECOND / 10, SECOND / 100), (30 * SECOND, SECOND / 9)] {
+        for stuck in [1, 2, 7, 200, 256, 257, 700] {
+            play(Options::default(), async |scene| {
+                scene.cluster.create_topic("t", 1).unwrap();
+                scene.cluster.fill("t", 1_000, 10).unwrap();
+                let (consumer, calls) = (scene.consumer(&[]), Arc::new(Mutex::new(Vec::new())));
+                let handler = Handler::records({
+                    let calls = calls.clone();
+                    move |record: Record| {
+                        calls.lock().unwrap().push((record.offset(), Instant::now()));
+                        async move {
+                            if record.offset() == stuck {
+                                std::future::pending::<()>().await;
+                            }
+                            Ok::<_, ()>(())
+                        }
+                    }
+                });
+                let result = consumer.run_with(RunOptions::default().handler_timeout(timeout), handler).await;
+                let Err(HandlerError::Failed { records, cause: Cause::TimedOut(_), .. }) = result else {
+                    panic!("{result:?}");
+                };
+                let calls = calls.lock().unwrap().clone();
+                assert!(calls.iter().map(|(offset, _)| *offset).eq(0..=stuck));
+                let took = calls[stuck as usize].1.elapsed();
+                assert!((timeout..timeout + slack).contains(&took), "offset {stuck} timed out after {took:?}");
+                assert_eq!(records.get(0).unwrap().offset(), stuck);
+                assert_eq!(consumer.statistics().handler_seconds.count(), stuck + 1);
+                consumer.close(None).await;
+                assert_eq!(scene.cluster.committed("g", "t")[&0], stuck);
+            });
+        }
+    }
+}
+
+#[test]
+fn slow_calls_after_fast_ones_each_get_the_whole_timeout() {
+    play(Options::default(), async |scene| {
+        scene.cluster.create_topic("t", 60).unwrap();
+        scene.cluster.fill("t", 60 * 200, 10).unwrap();
+        let consumer = scene.consumer(&[]);
+        let handler = Handler::records(|record: Record| async move {
+            if record.offset() % 50 > 45 {
+                sleep(SECOND - SECOND / 100).await;
+            }
+            Ok::<_, ()>(())
+        });
+        let run = consumer.run_with(RunOptions::default().handler_timeout(SECOND), handler);
+        let stop = async {
+            sleep(120 * SECOND).await;
+            consumer.stop(None);
+        };
+        tokio::join!(run, stop).0.unwrap();
+        assert_eq!(scene.cluster.committed("g", "t").into_values().collect::<Vec<_>>(), [200; 60]);
+    });
+}
+
+#[test]
+fn a_batch_of_100_000_records_is_whole_and_committed_despite_a_gap_after_each() {
+    for ordering in [Ordering::Partition, Ordering::Key, Ordering::None] {
+        play(Options::default(), async |scene| {
+            scene.cluster.create_topic("t", 1).unwrap();
+            for _ in 0..100_000 {
+                scene.cluster.produce("t", 0, [("k", "v")]).unwrap();
+                scene.cluster.append_marker("t", 0).unwrap();
+            }
+            let consumer = scene.consumer(&[("max_buffered_bytes", (256u64 << 20).into())]);
+            let handler = Handler::batches(Batching::new(100_000, 600 * SECOND).unwrap(), {
+                let consumer = consumer.clone();
+                move |batch: Batch| {
+                    consumer.stop(None);
+                    async move { if batch.len() == 100_000 { Ok(()) } else { Err(batch.len()) } }
+                }
+            });
+            consumer.run_with(RunOptions::default().ordering(ordering), handler).await.unwrap();
+            assert_eq!(scene.cluster.committed("g", "t")[&0], 199_999, "{ordering:?}");
+        });
+    }
+}
+
+/// Fills a topic in which a record's key is its offset modulo 7.
+fn fill_with_keys(scene: &Scene, partitions: u32, records: u64) {
+    scene.cluster.create_topic("t", partitions).unwrap();
+    for partition in 0..partitions {
+        scene.cluster.produce("t", partition, (0..records).map(|offset| ((offset % 7).to_string(), "v"))).unwrap();
+    }
+}
+
+#[test]
+fn one_job_takes_very_short_calls_until_one_blocks() {
+    for (ordering, partitions) in [(Ordering::Key, 1), (Ordering::Key, 60), (Ordering::None, 1), (Ordering::None, 60)] {
+        play(Options::default(), async |scene| {
+            fill_with_keys(scene, partitions, 1_000);
+            let consumer = scene.consumer(&[]);
+            let options = RunOptions::default().ordering(ordering).concurrency(8);
+            let run = consumer.driver().run(&options, None, false).unwrap();
+            let (mut job, mut leased) = (next_job(&consumer, &run).await, 0);
+            sleep(SECOND).await;
+            job.begin();
+            while job.record().offset() < 600 || job.leased().is_none() {
+                assert_eq!(job.finish(true), Action::Handle);
+                leased += u64::from(job.leased().is_some());
+            }
+            assert!(leased > 400, "only {leased} records were taken without the lock");
+
+            let (blocked, begun) = (job.record(), Instant::now());
+            let mut other = next_job(&consumer, &run).await;
+            assert!((4..=6).contains(&begun.elapsed().as_millis()), "{:?}", begun.elapsed());
+            let mut overtaking = Vec::new();
+            let mut action = other.begin();
+            while action == Action::Handle {
+                overtaking.extend(Some(other.record()).filter(|record| record.partition() == blocked.partition()));
+                // Stay too slow to go solo.
+                sleep(Duration::from_millis(1)).await;
+                action = other.finish(true);
+            }
+            let may_overtake = |offset: &u64| ordering == Ordering::None || offset % 7 != blocked.offset() % 7;
+            assert!(overtaking.iter().map(Record::offset).eq((blocked.offset() + 1..1_000).filter(may_overtake)));
+            consumer.commit(Commit::All, None).await.unwrap();
+            assert_eq!(scene.cluster.committed("g", "t")[&blocked.partition().partition], blocked.offset());
+        });
+    }
+}
+
+#[test]
+fn mostly_short_calls_keep_their_order_through_failures_timeouts_and_a_rebalance() {
+    for (seed, partitions) in (0..24).zip([1, 3, 30].into_iter().cycle()) {
+        let mut config = ClusterConfig::default();
+        (config.wire_version, config.cooperative_groups) = (WireVersion::V2, true);
+        play(config, async |scene| {
+            let (records, ordering) = (30_000 / u64::from(partitions), [Ordering::Key, Ordering::None][seed % 2]);
+            fill_with_keys(scene, partitions, records);
+            let finished = Arc::new(Mutex::new(BTreeMap::<_, Vec<u64>>::new()));
+            let random = Arc::new(SplitMix::seeded(seed as u64));
+            let member = async |delay: Duration| {
+                sleep(delay).await;
+                let settings = [("group_protocol", "cooperative".into()), ("heartbeat_interval_ms", 100u64.into())];
+                let (consumer, finished, random) = (scene.consumer(&settings), finished.clone(), random.clone());
+                let handler = Handler::records(move |record: Record| {
+                    let (finished, event) = (finished.clone(), random.below(1_500));
+                    async move {
+                        match event {
+                            0 => return Err(()),
+                            1 if seed % 4 < 2 => sleep(SECOND).await,
+                            2..=4 => sleep(Duration::from_millis(event * event * event * 3)).await,
+                            _ => {}
+                        }
+                        let lane = (record.partition().partition, record.key().to_vec());
+                        finished.lock().unwrap().entry(lane).or_default().push(record.offset());
+                        Ok(())
+                    }
+                });
+                let options = RunOptions::default().ordering(ordering).concurrency(4).max_pending(500).max_retries(9);
+                let run = consumer.run_with(options.handler_timeout(SECOND / 4), handler);
+                let stop = async {
+                    sleep(60 * SECOND).await;
+                    consumer.stop(None);
+                };
+                tokio::join!(run, stop).0.unwrap();
+            };
+            tokio::join!(member(Duration::ZERO), member(SECOND));
+
+            let finished = finished.lock().unwrap();
+            assert_eq!(finished.len(), 7 * partitions as usize);
+            for ((_, key), offsets) in finished.iter() {
+                // A revocation leaves a timed-out call and the records after it to the next owner, so those repeat.
+                let mut seen = BTreeSet::new();
+                let mut first_calls: Vec<_> = offsets.iter().copied().filter(|offset| seen.insert(*offset)).collect();
+                if ordering == Ordering::None {
+                    first_calls.sort_unstable();
+                }
+                assert!(first_calls.into_iter().eq((u64::from(key[0] - b'0')..records).step_by(7)), "seed {seed}");
+            }
+            let calls: usize = finished.values().map(Vec::len).sum();
+            assert!(calls <= 30_000 + 500 * partitions as usize / 2, "seed {seed}: {calls} calls succeeded");
+            assert!(scene.cluster.committed("g", "t").values().all(|offset| *offset == records), "seed {seed}");
+        });
+    }
+}
