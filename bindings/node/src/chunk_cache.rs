@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use cursus_consumer::Record;
-use cursus_consumer::driver::FramePart;
+use cursus_consumer::driver::{FramePart, RecordId};
 use napi::Env;
 use napi::bindgen_prelude::BufferSlice;
 use slab::Slab;
@@ -24,8 +24,8 @@ pub(crate) type Location = u32;
 
 #[derive(Default)]
 pub(crate) struct ChunkCache {
-    /// The cached fetch responses, keyed by the memory address of the value of their first record.
-    frames: BTreeMap<usize, CachedFrame>,
+    /// The cached fetch responses, keyed by their first record.
+    frames: BTreeMap<RecordId, CachedFrame>,
     chunks: Slab<CachedChunk>,
     bytes_since_sweep: usize,
 }
@@ -49,25 +49,18 @@ struct CachedChunk {
     undelivered: usize,
 }
 
-fn address(record: &Record) -> usize {
-    record.value().as_ptr().addr()
-}
-
 /// Finds the cached fetch response that contains a record. Returns its map key, its entry, and the record's index in
 /// that entry.
-fn find<'a>(
-    frames: &'a mut BTreeMap<usize, CachedFrame>,
-    record: &Record,
-) -> Option<(usize, &'a mut CachedFrame, usize)> {
-    let (key, frame) = frames.range_mut(..=address(record)).next_back()?;
-    let index = frame.part.find(record).filter(|index| *index < frame.len)?;
+fn find(frames: &mut BTreeMap<RecordId, CachedFrame>, record: RecordId) -> Option<(RecordId, &mut CachedFrame, usize)> {
+    let (key, frame) = frames.range_mut(..=record).next_back()?;
+    let index = record.distance_from(*key).filter(|index| *index < frame.len)?;
     Some((*key, frame, index))
 }
 
 impl ChunkCache {
     /// Returns the location of a record and counts it as delivered to a handler, or returns `None` if no chunk contains
     /// it. A chunk's slot is freed once all records of its window are delivered.
-    pub(crate) fn deliver(&mut self, record: &Record) -> Option<Location> {
+    pub(crate) fn deliver(&mut self, record: RecordId) -> Option<Location> {
         let (key, frame, index) = find(&mut self.frames, record)?;
         let (window, index) = (index / frame.window_len, index % frame.window_len);
         let slot = frame.slots[window]?;
@@ -94,10 +87,10 @@ impl ChunkCache {
         env: &'env Env,
         record: &Record,
     ) -> napi::Result<Option<(u32, Vec<BufferSlice<'env>>)>> {
-        if find(&mut self.frames, record).is_none() {
+        if find(&mut self.frames, record.into()).is_none() {
             self.insert(record);
         }
-        let Some((_, frame, index)) = find(&mut self.frames, record) else { return Ok(None) };
+        let Some((_, frame, index)) = find(&mut self.frames, record.into()) else { return Ok(None) };
         let window = index / frame.window_len;
         if frame.slots[window].is_some() {
             return Ok(None);
@@ -113,9 +106,9 @@ impl ChunkCache {
     fn insert(&mut self, record: &Record) {
         let part = FramePart::from_on(record);
         self.evict(&part);
-        let next = self.frames.range(address(record)..).next().map(|(_, frame)| &frame.part);
-        let covered = next.filter(|next| std::ptr::eq(next.memory(), part.memory())).map_or(0, FramePart::len);
-        let len = part.len() - covered;
+        let first = RecordId::from(record);
+        let next = self.frames.range(first..).next();
+        let len = next.and_then(|(next, _)| next.distance_from(first)).unwrap_or(part.len());
         let bytes = part.encoded(len - 1).as_ptr_range().end.addr() - part.encoded(0).as_ptr().addr();
         let mean_record_bytes = bytes / len;
         // Aim for only half of `MAX_CHUNK_BYTES`, so that a window of larger than average records still fits in a
@@ -124,7 +117,7 @@ impl ChunkCache {
         let slots = vec![None; len.div_ceil(window_len)];
         let frame =
             CachedFrame { part, len, undelivered: len, mean_record_bytes, window_len, slots, used_since_sweep: true };
-        self.frames.insert(address(record), frame);
+        self.frames.insert(first, frame);
     }
 
     /// Evicts the cached fetch responses that belong to the same partition as `current`, but to a different assignment

@@ -22,7 +22,7 @@ pub(crate) use ack_cursor::AckCursor;
 pub use batching::Batching;
 pub(crate) use batching::MAX_DURATION;
 pub(crate) use frame::{AssignmentEpoch, FencedOffsets, Frame, Slice};
-pub use part::{FramePart, Origin, RecordLayout};
+pub use part::{FramePart, Origin, RecordId, RecordLayout};
 pub(crate) use record::check_offset;
 pub use record::{Record, RecordView};
 

@@ -1,5 +1,6 @@
 use std::fmt;
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::frame::{AssignmentEpoch, Slice};
 use super::{BY_HAND, Batch, Record, RecordView};
@@ -58,6 +59,35 @@ pub struct RecordLayout {
     pub is_control: bool,
 }
 
+/// Identifies a record for as long as its frame is in memory, without reading the record. The ids of a frame's records
+/// are adjacent and in offset order. A record has another id after a rebalance or seek.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RecordId {
+    /// The frame's address, the assignment epoch and the seek epoch.
+    frame: (usize, AssignmentEpoch, u64),
+    index: usize,
+}
+
+impl RecordId {
+    #[inline]
+    fn new(slice: &Slice, index: usize) -> Self {
+        Self { frame: (Arc::as_ptr(&slice.frame).addr(), slice.epoch, slice.seek_epoch), index }
+    }
+
+    /// Returns how many records after `first` this one is, or `None` if it is before it or in another frame.
+    #[inline]
+    pub fn distance_from(self, first: Self) -> Option<usize> {
+        self.index.checked_sub(first.index).filter(|_| self.frame == first.frame)
+    }
+}
+
+impl From<&Record> for RecordId {
+    #[inline]
+    fn from(record: &Record) -> Self {
+        Self::new(&record.slice, record.index)
+    }
+}
+
 impl Batch {
     /// Splits the batch into groups of consecutive records from the same fetch response.
     pub(crate) fn parts(&self) -> impl ExactSizeIterator<Item = FramePart> {
@@ -96,6 +126,12 @@ impl FramePart {
     pub fn find(&self, record: &Record) -> Option<usize> {
         let found = self.slice.shares_frame(&record.slice) && self.slice.records.contains(&record.index);
         found.then(|| record.index - self.slice.records.start)
+    }
+
+    /// Returns the id of record `i`.
+    #[inline]
+    pub fn id(&self, i: usize) -> RecordId {
+        RecordId::new(&self.slice, self.slice.records.start + i)
     }
 
     /// Acknowledges delivered record `i` without the delivery lock, which works if records are acknowledged in order.

@@ -15,7 +15,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::handler::{Policy, RunOptions};
 use crate::types::Iteration;
 
-pub use crate::batch::{FramePart, Origin, RecordLayout};
+pub use crate::batch::{FramePart, Origin, RecordId, RecordLayout};
 pub use crate::delivery::{Changed, IteratorState, Lease, RebalanceEvent, WakeUp};
 pub use crate::handler::{Action, Job, Run, RunEvent};
 pub use cursus_wire::batch::SMALLEST_RECORD;
