@@ -62,16 +62,21 @@ export const callbackWrappers = new WeakMap<object, CallbackWrapper>()
  */
 class AsyncScopes {
   readonly #original = new AsyncResource('CursusRun')
-  readonly #unused: AsyncResource[] = []
+  #copies: AsyncResource[] = []
+  #taken = 0
 
   take(): AsyncResource {
-    if (this.#unused.length === 0) this.#original.runInAsyncScope(this.#refill, this)
-    return this.#unused.pop()!
+    if (this.#taken === this.#copies.length) this.#original.runInAsyncScope(this.#refill, this)
+    return this.#copies[this.#taken++]!
   }
 
   /** Entering the original costs more than copying it, so make many copies at a time. */
   #refill(): void {
-    for (let i = 0; i < SCOPES_PER_REFILL; i++) this.#unused.push(new AsyncResource('CursusHandler'))
+    // A new array is in the young generation, where storing new objects needs no write barrier.
+    const copies = new Array<AsyncResource>(SCOPES_PER_REFILL)
+    for (let i = 0; i < copies.length; i++) copies[i] = new AsyncResource('CursusHandler')
+    this.#copies = copies
+    this.#taken = 0
   }
 }
 

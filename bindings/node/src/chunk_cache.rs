@@ -24,14 +24,21 @@ pub(crate) type Location = u32;
 
 #[derive(Default)]
 pub(crate) struct ChunkCache {
-    /// The cached fetch responses, keyed by their first record.
-    frames: BTreeMap<RecordId, CachedFrame>,
+    /// The cached fetch responses.
+    frames: Slab<CachedFrame>,
+    /// The key in `frames` of each fetch response, by its first record.
+    starts: BTreeMap<RecordId, usize>,
     chunks: Slab<CachedChunk>,
     bytes_since_sweep: usize,
 }
 
+/// Remembers the fetch response in which a job's last record was found. Its next record is usually in the same one.
+#[derive(Default)]
+pub(crate) struct Hint(usize);
+
 struct CachedFrame {
     part: FramePart,
+    first: RecordId,
     /// How many records from the start of `part` this entry covers. If `part` has more records, another entry already
     /// covered those when this one was created.
     len: usize,
@@ -49,19 +56,25 @@ struct CachedChunk {
     undelivered: usize,
 }
 
-/// Finds the cached fetch response that contains a record. Returns its map key, its entry, and the record's index in
-/// that entry.
-fn find(frames: &mut BTreeMap<RecordId, CachedFrame>, record: RecordId) -> Option<(RecordId, &mut CachedFrame, usize)> {
-    let (key, frame) = frames.range_mut(..=record).next_back()?;
-    let index = record.distance_from(*key).filter(|index| *index < frame.len)?;
-    Some((*key, frame, index))
-}
-
 impl ChunkCache {
+    /// Finds the cached fetch response that contains a record. Returns its key in `frames`, and the record's index.
+    #[inline]
+    fn find(&self, record: RecordId, hint: &Hint) -> Option<(usize, usize)> {
+        let find_in = |key: usize| {
+            let frame = self.frames.get(key)?;
+            let index = record.distance_from(frame.first)?;
+            (index < frame.len).then_some((key, index))
+        };
+        find_in(hint.0).or_else(|| find_in(*self.starts.range(..=record).next_back()?.1))
+    }
+
     /// Returns the location of a record and counts it as delivered to a handler, or returns `None` if no chunk contains
     /// it. A chunk's slot is freed once all records of its window are delivered.
-    pub(crate) fn deliver(&mut self, record: RecordId) -> Option<Location> {
-        let (key, frame, index) = find(&mut self.frames, record)?;
+    #[inline]
+    pub(crate) fn deliver(&mut self, record: RecordId, hint: &mut Hint) -> Option<Location> {
+        let (key, index) = self.find(record, hint)?;
+        *hint = Hint(key);
+        let frame = &mut self.frames[key];
         let (window, index) = (index / frame.window_len, index % frame.window_len);
         let slot = frame.slots[window]?;
         let chunk = Some(&mut self.chunks[slot]).filter(|chunk| index < chunk.len)?;
@@ -75,7 +88,8 @@ impl ChunkCache {
         frame.undelivered -= 1;
         if frame.undelivered == 0 {
             release(&mut self.chunks, frame);
-            self.frames.remove(&key);
+            self.starts.remove(&frame.first);
+            self.frames.remove(key);
         }
         Some((slot * READ_AHEAD + index) as Location)
     }
@@ -87,10 +101,8 @@ impl ChunkCache {
         env: &'env Env,
         record: &Record,
     ) -> napi::Result<Option<(u32, Vec<BufferSlice<'env>>)>> {
-        if find(&mut self.frames, record.into()).is_none() {
-            self.insert(record);
-        }
-        let Some((_, frame, index)) = find(&mut self.frames, record.into()) else { return Ok(None) };
+        let (key, index) = self.find(record.into(), &Hint::default()).unwrap_or_else(|| (self.insert(record), 0));
+        let frame = &mut self.frames[key];
         let window = index / frame.window_len;
         if frame.slots[window].is_some() {
             return Ok(None);
@@ -103,11 +115,12 @@ impl ChunkCache {
         Ok(Some((slot as u32, buffers)))
     }
 
-    fn insert(&mut self, record: &Record) {
+    /// Adds an entry that starts at `record`, and returns its key.
+    fn insert(&mut self, record: &Record) -> usize {
         let part = FramePart::from_on(record);
         self.evict(&part);
         let first = RecordId::from(record);
-        let next = self.frames.range(first..).next();
+        let next = self.starts.range(first..).next();
         let len = next.and_then(|(next, _)| next.distance_from(first)).unwrap_or(part.len());
         let bytes = part.encoded(len - 1).as_ptr_range().end.addr() - part.encoded(0).as_ptr().addr();
         let mean_record_bytes = bytes / len;
@@ -115,9 +128,19 @@ impl ChunkCache {
         // chunk.
         let window_len = (MAX_CHUNK_BYTES / 2 / mean_record_bytes).clamp(1, READ_AHEAD);
         let slots = vec![None; len.div_ceil(window_len)];
-        let frame =
-            CachedFrame { part, len, undelivered: len, mean_record_bytes, window_len, slots, used_since_sweep: true };
-        self.frames.insert(first, frame);
+        let frame = CachedFrame {
+            part,
+            first,
+            len,
+            undelivered: len,
+            mean_record_bytes,
+            window_len,
+            slots,
+            used_since_sweep: true,
+        };
+        let key = self.frames.insert(frame);
+        self.starts.insert(first, key);
+        key
     }
 
     /// Evicts the cached fetch responses that belong to the same partition as `current`, but to a different assignment
@@ -131,6 +154,7 @@ impl ChunkCache {
             let evict = is_stale || (sweep && !std::mem::take(&mut frame.used_since_sweep));
             if evict {
                 release(&mut self.chunks, frame);
+                self.starts.remove(&frame.first);
             }
             !evict
         });

@@ -14,7 +14,7 @@ use napi_derive::napi;
 use slab::Slab;
 
 use crate::arguments::FailureArg;
-use crate::chunk_cache::ChunkCache;
+use crate::chunk_cache::{ChunkCache, Hint};
 use crate::fast_call::{FastFunction, fast_function};
 use crate::hooks::enter;
 use crate::records;
@@ -51,14 +51,14 @@ pub struct Runner {
 /// `running`.
 #[derive(Default)]
 struct Jobs {
-    running: Slab<Job>,
+    running: Slab<(Job, Hint)>,
     cache: ChunkCache,
     has_batches: bool,
 }
 
 impl Jobs {
     fn advance(&mut self, slot: usize, outcome: u32) -> i32 {
-        let Some(job) = self.running.get_mut(slot) else { return EXIT };
+        let Some((job, hint)) = self.running.get_mut(slot) else { return EXIT };
         let action = match outcome {
             NOT_CALLED => job.begin(),
             SUCCEEDED | FAILED => job.finish(outcome == SUCCEEDED),
@@ -68,7 +68,7 @@ impl Jobs {
             // A retry gets a new copy of the record, because the failed attempt may have modified the cached one's
             // buffers.
             Action::Handle if self.has_batches || job.attempt() > 1 => HANDLE,
-            Action::Handle => self.cache.deliver(record_id(job)).map_or(LOAD, |location| location as i32),
+            Action::Handle => self.cache.deliver(record_id(job), hint).map_or(LOAD, |location| location as i32),
             Action::Report => REPORT,
             Action::Fail => FAIL,
             Action::Exit => {
@@ -116,9 +116,11 @@ impl Runner {
             let step = enter(env, || runner.step(&self.caller))?;
             let running = &mut self.jobs.borrow_mut().running;
             match step {
-                Step::Done(RunEvent::Start(job)) => return Ok(Either::A(running.insert(job) as i32)),
+                Step::Done(RunEvent::Start(job)) => {
+                    return Ok(Either::A(running.insert((job, Hint::default())) as i32));
+                }
                 Step::Done(RunEvent::Cancel(id)) => {
-                    if let Some((slot, _)) = running.iter().find(|(_, job)| job.id() == id) {
+                    if let Some((slot, _)) = running.iter().find(|(_, (job, _))| job.id() == id) {
                         return Ok(Either::A(!(slot as i32)));
                     }
                 }
@@ -146,7 +148,7 @@ impl Runner {
     /// timeout while the job yields to the event loop.
     #[napi(catch_unwind)]
     pub fn finish(&self, slot: u32, failure: Option<FailureArg>) {
-        if let Some(job) = self.jobs.borrow_mut().running.get_mut(slot as usize) {
+        if let Some((job, _)) = self.jobs.borrow_mut().running.get_mut(slot as usize) {
             match failure {
                 Some(failure) => job.fail(failure.into()),
                 None => job.finish(true),
@@ -161,14 +163,14 @@ impl Runner {
     #[napi(catch_unwind)]
     pub fn load<'env>(&self, env: &'env Env, slot: u32) -> napi::Result<Option<(u32, Vec<BufferSlice<'env>>)>> {
         let Jobs { running, cache, .. } = &mut *self.jobs.borrow_mut();
-        cache.load(env, &running[slot as usize].record())
+        cache.load(env, &running[slot as usize].0.record())
     }
 
     /// Copies a job's record or batch to new JavaScript buffers, bypassing the chunk cache.
     #[napi(catch_unwind)]
     pub fn copy<'env>(&self, env: &'env Env, slot: u32) -> napi::Result<Vec<BufferSlice<'env>>> {
         let jobs = self.jobs.borrow();
-        let job = &jobs.running[slot as usize];
+        let (job, _) = &jobs.running[slot as usize];
         if jobs.has_batches {
             return records::buffers(env, &job.batch());
         }
@@ -177,20 +179,20 @@ impl Runner {
 
     #[napi(catch_unwind)]
     pub fn attempt(&self, slot: u32) -> u32 {
-        self.jobs.borrow().running[slot as usize].attempt()
+        self.jobs.borrow().running[slot as usize].0.attempt()
     }
 
     /// If the job's last handler call timed out, returns the error as a plain object for the TypeScript layer's
     /// `toError`. Otherwise returns `undefined`.
     #[napi(catch_unwind, ts_return_type = "any")]
     pub fn timeout_error(&self, slot: u32) -> OwnedValue {
-        self.jobs.borrow().running[slot as usize].timeout_error().into()
+        self.jobs.borrow().running[slot as usize].0.timeout_error().into()
     }
 
     /// Like `timeoutError`, but returns why the job was cancelled.
     #[napi(catch_unwind, ts_return_type = "any")]
     pub fn cancellation_error(&self, slot: u32) -> OwnedValue {
-        self.jobs.borrow().running.get(slot as usize).and_then(Job::cancellation_error).into()
+        self.jobs.borrow().running.get(slot as usize).and_then(|(job, _)| job.cancellation_error()).into()
     }
 
     #[napi(ts_return_type = "['assigned' | 'revoked' | 'lost', [string, number][]]")]
