@@ -1512,10 +1512,22 @@ cursus_error_t *cursus_consumer_dispatch(cursus_consumer_t *consumer);
  * You can wait on the descriptor indefinitely, because "max_poll_interval_ms" counts only from when
  * it becomes readable. It stays readable until a poll returns no records. Poll with a timeout of 0
  * whenever it is readable or, if edge-triggered, until the batch is empty. Do not read, write or
- * close it: the consumer closes it when freed. Every call returns the same descriptor.
+ * close it: the consumer closes it when freed. Every call returns the same descriptor. On Windows
+ * this function fails: use `cursus_consumer_event_handle`.
  */
 cursus_error_t *cursus_consumer_event_fd(cursus_consumer_t *consumer,
                                          int32_t *fd);
+
+/**
+ * Get the Windows equivalent of `cursus_consumer_event_fd`: the `HANDLE` of a manual-reset event,
+ * for `WaitForMultipleObjects` or `RegisterWaitForSingleObject`. It is signalled whenever that
+ * descriptor would be readable. Starts the consumer.
+ *
+ * Do not set, reset or close the event: the consumer closes it when freed. On other systems this
+ * function fails.
+ */
+cursus_error_t *cursus_consumer_event_handle(cursus_consumer_t *consumer,
+                                             void **handle);
 
 /**
  * From inside a callback, make the enclosing poll or `cursus_iteration_next_*` call return without

@@ -97,7 +97,7 @@ public:
   void start(timeout limit = forever) { check(cursus_consumer_start(get(), limit.milliseconds())); }
 
   /** Waits for records. Returns an empty batch on timeout. */
-  batch poll(timeout limit = forever) { return poll_up_to(std::numeric_limits<std::size_t>::max(), limit); }
+  batch poll(timeout limit = forever) { return poll_up_to((std::numeric_limits<std::size_t>::max)(), limit); }
   /** Like `poll`, but returns at most `max_records` records. */
   batch poll_up_to(std::size_t max_records, timeout limit = forever) {
     cursus_batch_t *found = nullptr;
@@ -281,6 +281,12 @@ public:
     int fd;
     check(cursus_consumer_event_fd(get(), &fd));
     return fd;
+  }
+  /** On Windows, the `HANDLE` of an event that is signalled when a poll would make progress. */
+  void *event_handle() const {
+    void *handle;
+    check(cursus_consumer_event_handle(get(), &handle));
+    return handle;
   }
 
   /** Starts a graceful stop and returns immediately. It is async-signal-safe: see `cursus_consumer_stop`. */

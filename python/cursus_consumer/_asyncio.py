@@ -1,7 +1,6 @@
 """`AsyncConsumer`: the consumer for asyncio.
 
-It shares its native code with `Consumer` and differs only in how it waits. The engine signals completion through a file
-descriptor, so it needs no extra thread and works on any event loop with `add_reader`.
+It shares its native code with `Consumer` and differs only in how it waits.
 """
 
 import asyncio
@@ -15,6 +14,7 @@ from types import EllipsisType, TracebackType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, final, overload
 
 from cursus_consumer._callbacks import finish
+from cursus_consumer._completion import await_result
 from cursus_consumer._group import GroupDescription
 from cursus_consumer._handlers import RunOptions
 from cursus_consumer._handlers.tasks import TaskRun
@@ -37,24 +37,6 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 _NO_LEASE: Iterator[Any] = iter(())
-
-
-def _settle(ready: "asyncio.Future[None]") -> None:
-    if not ready.done():
-        ready.set_result(None)
-
-
-async def await_result(operation: AsyncResult[_T]) -> _T:
-    """Wait for a native operation, and return its result or raise its error."""
-    loop = asyncio.get_running_loop()
-    ready = loop.create_future()
-    with operation as fd:
-        loop.add_reader(fd, _settle, ready)
-        try:
-            await ready
-        finally:
-            loop.remove_reader(fd)
-        return operation.result()
 
 
 async def _yield_to_loop() -> None:
@@ -97,7 +79,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
             async for record in consumer:
                 await process(record)
 
-    It needs no extra thread, and works with uvloop and with several event loops in one process.
+    It works with uvloop and with several event loops in one process.
 
     Cancelling a poll loses no records. A cancelled `commit` or `close` continues in the background, and a failed commit
     is logged. Polling yields to the event loop every few milliseconds, even while records are buffered.

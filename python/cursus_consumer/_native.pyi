@@ -1,5 +1,6 @@
 """The native part of cursus_consumer. Import from `cursus_consumer` instead."""
 
+import sys
 from collections.abc import Awaitable, Callable, Collection, Generator, Iterable, Iterator, Mapping, Sequence
 from types import EllipsisType, TracebackType
 from typing import Any, Generic, Literal, SupportsIndex, final, overload
@@ -705,13 +706,20 @@ class AsyncCalls(Generic[_K, _V]):
 class AsyncResult(Generic[_T]):
     """A consumer operation, such as a commit, that runs in the background while asyncio awaits its result.
 
-    Entering `with` returns a file descriptor that becomes readable on completion. Leaving the block cancels the wait.
+    Entering `with` returns a file descriptor that becomes readable on completion or, on Windows, the number that
+    `_next_completed` returns then. Leaving the block cancels the wait.
     """
 
     def __enter__(self) -> int: ...
     def __exit__(self, *exception: type[BaseException] | BaseException | TracebackType | None) -> None: ...
+    def done(self) -> bool:
+        """Return whether the result is ready."""
+
     def result(self) -> _T:
         """Return the result or raise the error. Can be called only once."""
+
+if sys.platform == "win32":
+    def _next_completed() -> list[int]: ...
 
 @final
 class Poller(Generic[_T]):

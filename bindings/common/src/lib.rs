@@ -19,6 +19,8 @@ pub mod runtime;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod timeout;
+#[cfg(windows)]
+pub mod windows;
 
 pub use callbacks::Caller;
 pub use client::{Client, PartitionRef};

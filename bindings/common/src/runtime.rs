@@ -51,6 +51,9 @@ pub fn environment() -> Result<Environment> {
 }
 
 fn build() -> Result<Runtime> {
+    // The threads live as long as the process, so `FreeLibrary` must not unmap their code.
+    #[cfg(windows)]
+    crate::windows::pin_library();
     check_threads()?;
     Builder::new_multi_thread()
         .worker_threads(WORKERS)

@@ -1,6 +1,5 @@
-//! `AsyncResult`: an engine operation that an asyncio event loop awaits through a file descriptor.
+//! `AsyncResult`: an engine operation that an asyncio event loop awaits through a descriptor.
 
-use std::os::fd::AsRawFd as _;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cursus_bindings_common::FdFuture;
@@ -16,7 +15,8 @@ type Converter = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
 
 /// A consumer operation, such as a commit, that runs in the background while asyncio awaits its result.
 ///
-/// Entering `with` returns a file descriptor that becomes readable on completion. Leaving the block cancels the wait.
+/// Entering `with` returns a file descriptor that becomes readable on completion or, on Windows, the number that
+/// `_next_completed` returns then. Leaving the block cancels the wait.
 #[pyclass(frozen, generic, module = "cursus_consumer._native")]
 pub(crate) struct AsyncResult(Mutex<Option<FdFuture<Converter>>>);
 
@@ -46,8 +46,8 @@ impl AsyncResult {
 
 #[pymethods]
 impl AsyncResult {
-    fn __enter__(&self, py: Python<'_>) -> PyResult<i32> {
-        self.with_future(py, |future| Ok(future.file().as_raw_fd()))
+    fn __enter__(&self, py: Python<'_>) -> PyResult<i64> {
+        self.with_future(py, |future| Ok(future.descriptor()))
     }
 
     #[pyo3(signature = (*_exception), text_signature = "($self, *exception)")]
@@ -57,10 +57,23 @@ impl AsyncResult {
         drop(lock(&self.0).take());
     }
 
+    /// Return whether the result is ready.
+    fn done(&self, py: Python<'_>) -> PyResult<bool> {
+        self.with_future(py, |future| Ok(future.is_done()))
+    }
+
     /// Return the result or raise the error. Can be called only once.
     fn result(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         self.with_future(py, FdFuture::result)?(py)
     }
+}
+
+/// Block until operations have completed, and return their numbers.
+#[cfg(windows)]
+#[pyfunction]
+#[pyo3(name = "_next_completed")]
+pub(crate) fn next_completed(py: Python<'_>) -> Vec<i64> {
+    py.detach(cursus_bindings_common::future::completion::next_completed)
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

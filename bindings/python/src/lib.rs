@@ -47,6 +47,9 @@ mod _native {
     use pyo3::prelude::*;
     use pyo3::types::{PyMapping, PySequence};
 
+    #[cfg(windows)]
+    #[pymodule_export]
+    use crate::async_result::next_completed;
     #[cfg(feature = "testing")]
     #[pymodule_export]
     use crate::embedded::{EmbeddedCluster, Hold};

@@ -6,9 +6,12 @@ import sys
 from io import TextIOWrapper
 
 from cursus_consumer import CursusError, TimedOutError
-from cursus_consumer._cli import check, consume, lag, listing, replay
+from cursus_consumer._cli import check, console, consume, lag, listing, replay
 from cursus_consumer._cli.arguments import Arguments, parse
 from cursus_consumer._cli.output import CommandError, report
+
+SIGPIPE = 13
+"""The number of the Unix signal, which the `signal` module lacks on Windows."""
 
 
 def run(args: Arguments) -> None:
@@ -46,6 +49,7 @@ def main() -> int:
     if isinstance(sys.stdout, TextIOWrapper):
         # Escape characters that the terminal's encoding cannot represent.
         sys.stdout.reconfigure(errors="backslashreplace")
+    console.prepare()
     # Turn SIGTERM into SystemExit, so that the consumer closes normally and the printed records are committed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
     try:
@@ -54,12 +58,12 @@ def main() -> int:
         sys.stdout.flush()
     except KeyboardInterrupt:
         return 128 + signal.SIGINT
-    except BrokenPipeError:
+    except (CommandError, CursusError, OSError) as error:
+        if not console.is_broken_pipe(error):
+            report(describe(error, args.topic))
+            return 1
         # The reader, such as `head`, has exited. Send stdout to /dev/null, or Python's flush at exit would fail too.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         # For --check, status 0 means that the check passed, so do not return it if the output was cut off.
-        return 128 + signal.SIGPIPE if args.check else 0
-    except (CommandError, CursusError, OSError) as error:
-        report(describe(error, args.topic))
-        return 1
+        return 128 + SIGPIPE if args.check else 0
     return 0

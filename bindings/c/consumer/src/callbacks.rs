@@ -1,17 +1,19 @@
 //! Callback registration and event-loop integration. Callbacks run on the application thread that polls, dispatches or
 //! closes, never on an engine thread.
 
-use std::os::fd::AsRawFd as _;
+use std::ffi::c_void;
 use std::sync::PoisonError;
 use std::time::Duration;
 
 use cursus_bindings_common::Timeout;
 use cursus_c_pointers::{Out, Required as _, UserData};
+use cursus_consumer::{Error, ErrorKind, Result};
 
 use crate::consumer::cursus_consumer_t;
 use crate::errors::{cursus_error_t, ffi_result};
 use crate::logging;
 use crate::rebalance_callbacks::{RebalanceCallbacks, Slot, cursus_rebalance_callback_t};
+use crate::shared::Shared;
 
 fn listen(
     consumer: Option<&cursus_consumer_t>,
@@ -92,7 +94,7 @@ pub extern "C" fn cursus_consumer_dispatch(consumer: Option<&cursus_consumer_t>)
 /// You can wait on the descriptor indefinitely, because "max_poll_interval_ms" counts only from when it becomes
 /// readable. It stays readable until a poll returns no records. Poll with a timeout of 0 whenever it is readable or, if
 /// edge-triggered, until the batch is empty. Do not read, write or close it: the consumer closes it when freed. Every
-/// call returns the same descriptor.
+/// call returns the same descriptor. On Windows this function fails: use `cursus_consumer_event_handle`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_event_fd(
     consumer: Option<&cursus_consumer_t>,
@@ -100,7 +102,44 @@ pub extern "C" fn cursus_consumer_event_fd(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let fd = fd.required("fd")?;
-        fd.put(consumer.required("consumer")?.shared().event()?.read.as_raw_fd());
+        fd.put(event_fd(consumer.required("consumer")?.shared())?);
         Ok(())
     })
+}
+
+/// Get the Windows equivalent of `cursus_consumer_event_fd`: the `HANDLE` of a manual-reset event, for
+/// `WaitForMultipleObjects` or `RegisterWaitForSingleObject`. It is signalled whenever that descriptor would be
+/// readable. Starts the consumer.
+///
+/// Do not set, reset or close the event: the consumer closes it when freed. On other systems this function fails.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_event_handle(
+    consumer: Option<&cursus_consumer_t>,
+    handle: Out<'_, *mut c_void>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let handle = handle.required("handle")?;
+        handle.put(event_handle(consumer.required("consumer")?.shared())?);
+        Ok(())
+    })
+}
+
+#[cfg(unix)]
+fn event_fd(shared: &Shared) -> Result<i32> {
+    Ok(std::os::fd::AsRawFd::as_raw_fd(&shared.event()?.read))
+}
+
+#[cfg(windows)]
+fn event_fd(_: &Shared) -> Result<i32> {
+    Err(Error::new(ErrorKind::InvalidState, "Windows has no event file descriptor: use cursus_consumer_event_handle"))
+}
+
+#[cfg(unix)]
+fn event_handle(_: &Shared) -> Result<*mut c_void> {
+    Err(Error::new(ErrorKind::InvalidState, "only Windows has event handles: use cursus_consumer_event_fd"))
+}
+
+#[cfg(windows)]
+fn event_handle(shared: &Shared) -> Result<*mut c_void> {
+    Ok(shared.event()?.handle())
 }

@@ -16,6 +16,7 @@ mod commit;
 mod commit_callbacks;
 mod consumer;
 mod errors;
+#[cfg_attr(windows, path = "event_handle.rs")]
 mod event_fd;
 mod generated;
 mod group;
@@ -34,4 +35,5 @@ mod settings;
 mod shared;
 mod statistics;
 mod stop;
+mod stop_channel;
 mod version;

@@ -5,13 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
-use cursus_bindings_common::future::blocking::block_until;
 use cursus_bindings_common::{Client, Timeout, fork, runtime};
-use cursus_consumer::{Error, ErrorKind, Result};
-use tokio::net::unix::pipe::Receiver;
+use cursus_consumer::Result;
 use tokio::task::JoinHandle;
 
-use crate::event_fd::EventFd;
+use crate::stop_channel::{Sender, channel};
 
 /// The timeout value that means that no stop has been requested.
 const NOT_REQUESTED: u64 = u64::MAX;
@@ -34,11 +32,11 @@ impl Timeouts {
     }
 }
 
-/// A self-pipe, and the task that stops the consumer when `request` writes to the pipe.
+/// The task that stops the consumer, and the channel through which `request` wakes it.
 pub(crate) struct StopSignal {
     process: u32,
     timeouts: Arc<Timeouts>,
-    event: EventFd,
+    event: Sender,
     /// The number of `request` calls in progress. `drop` waits for them, because the stop can make another thread free
     /// the consumer before they have returned.
     callers: AtomicUsize,
@@ -49,17 +47,10 @@ pub(crate) struct StopSignal {
 impl StopSignal {
     pub(crate) fn new(client: &Arc<Client>) -> Result<Self> {
         let timeouts = Arc::new(Timeouts { requested: NOT_REQUESTED.into(), applied: NOT_REQUESTED.into() });
-        let event = EventFd::new()?;
-        // Registering the descriptor with Tokio must happen inside the runtime, so do it in a future.
-        let register = async { Receiver::from_owned_fd_unchecked(event.read.try_clone()?) };
-        let receiver =
-            block_until(register, Timeout::NEVER.deadline()).expect("there is no deadline").map_err(|error| {
-                Error::new(ErrorKind::Internal, format!("cannot register the stop file descriptor: {error}"))
-            })?;
+        let (event, receiver) = channel()?;
         let (client, pending) = (Arc::downgrade(client), Arc::clone(&timeouts));
         let task = runtime::handle()?.spawn(async move {
-            while receiver.readable().await.is_ok() {
-                while receiver.try_read(&mut [0; 64]).is_ok_and(|length| length > 0) {}
+            while receiver.signalled().await {
                 if client.upgrade().is_none_or(|client| pending.apply(&client).is_err()) {
                     return;
                 }

@@ -1,48 +1,51 @@
-//! A background task that signals completion through a file descriptor, so that an event loop can await it without a
-//! blocked thread or a call from an engine thread.
+//! A background task that signals completion through a descriptor, so that an event loop can await it without a call
+//! from an engine thread.
 
-use std::io::{self, PipeReader, Write as _};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cursus_consumer::{Error, ErrorKind, Result};
 use tokio::task::AbortHandle;
 
+use super::completion::{Receiver, channel};
 use crate::fork::ForkGuard;
 use crate::panic::guard_async;
 use crate::runtime;
 
-/// A spawned future with a pipe that becomes readable on completion. Dropping it cancels the future.
+/// A spawned future with a descriptor that signals its completion. Dropping it cancels the future.
 #[derive(Debug)]
 pub struct FdFuture<T> {
-    reader: Arc<PipeReader>,
+    receiver: Receiver,
     result: Arc<Mutex<Option<Result<T>>>>,
     task: ForkGuard<AbortHandle>,
 }
 
 impl<T: Send + 'static> FdFuture<T> {
-    /// Spawns the future that `begin` returns. If the pipe cannot be created, `begin` is not called.
+    /// Spawns the future that `begin` returns. If the descriptor cannot be created, `begin` is not called.
     pub fn spawn<F>(begin: impl FnOnce() -> Result<F>) -> Result<Self>
     where
         F: Future<Output = Result<T>> + Send + 'static,
     {
-        let (reader, mut writer) = io::pipe().map_err(|error| runtime::resource_exhausted("files", &error))?;
+        let (sender, receiver) = channel().map_err(|error| runtime::resource_exhausted("files", &error))?;
         let future = begin()?;
-        let (reader, result) = (Arc::new(reader), Arc::new(Mutex::new(None)));
-        let (keep_open, slot) = (Arc::clone(&reader), Arc::clone(&result));
+        let result = Arc::new(Mutex::new(None));
+        let slot = Arc::clone(&result);
         let task = runtime::handle()?.spawn(async move {
             let output = guard_async(future).await;
             *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(output);
-            // Write a byte instead of closing the pipe: a forked child may hold a copy of the write end, and the reader
-            // would then see no end of file. Keep the read end open until after the write, to avoid SIGPIPE.
-            let _ = writer.write_all(&[1]);
-            drop(keep_open);
+            sender.send();
         });
-        Ok(Self { reader, result, task: ForkGuard::new(task.abort_handle()) })
+        Ok(Self { receiver, result, task: ForkGuard::new(task.abort_handle()) })
     }
 
-    /// Returns the pipe to watch for readability.
-    pub fn file(&self) -> &PipeReader {
-        &self.reader
+    /// Returns a file descriptor that becomes readable on completion or, on Windows, the number that
+    /// `completion::next_completed` returns then.
+    pub fn descriptor(&self) -> i64 {
+        self.receiver.descriptor()
+    }
+
+    /// Returns true if the result is ready to be taken.
+    pub fn is_done(&self) -> bool {
+        self.result.lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
     /// Takes the result. Returns [`ErrorKind::InvalidState`] before completion and on a second call.
@@ -62,7 +65,6 @@ impl<T> Drop for FdFuture<T> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read as _;
     use std::sync::mpsc::channel;
 
     use tokio::sync::oneshot;
@@ -74,8 +76,10 @@ mod tests {
         let (send, receive) = oneshot::channel();
         let task = FdFuture::spawn(|| Ok(async move { Ok(receive.await.unwrap()) })).unwrap();
         assert_eq!(task.result().unwrap_err().kind(), ErrorKind::InvalidState);
+        assert!(!task.is_done());
         send.send(7).unwrap();
-        task.file().read_exact(&mut [0]).unwrap();
+        task.receiver.wait();
+        assert!(task.is_done());
         assert_eq!(task.result().unwrap(), 7);
         assert_eq!(task.result().unwrap_err().kind(), ErrorKind::InvalidState);
     }
