@@ -1,15 +1,22 @@
 # Builds the C libraries from source, for FetchContent and add_subdirectory. Defines the same targets as the installed packages:
-# cursus::consumer, cursus::consumer_static and cursus::embedded. The libraries are optimised in every build type.
+# cursus::consumer, cursus::embedded and, except on Windows, cursus::consumer_static. The libraries are optimised in every build type.
 cmake_minimum_required(VERSION 3.18)
 project(cursus_consumer LANGUAGES C)
-include(c/cmake/common.cmake)
 
-find_program(CURSUS_CARGO cargo HINTS $ENV{HOME}/.cargo/bin)
+find_program(CURSUS_CARGO cargo HINTS "$ENV{HOME}/.cargo/bin" "$ENV{USERPROFILE}/.cargo/bin")
 if(NOT CURSUS_CARGO)
   message(FATAL_ERROR "cargo was not found: install Rust from https://rustup.rs, or set CURSUS_CARGO")
 endif()
 set(CURSUS_CARGO_TARGET_DIR ${PROJECT_BINARY_DIR}/cargo CACHE PATH "Cargo's build directory")
 set(CURSUS_RUST_TARGET "$ENV{CARGO_BUILD_TARGET}" CACHE STRING "The Rust target triple; empty for the host")
+
+# Rust's target, not the C compiler, determines the name of a Windows import library.
+set(target ${CURSUS_RUST_TARGET})
+if(WIN32 AND NOT target)
+  execute_process(COMMAND ${CURSUS_CARGO} --version --verbose OUTPUT_VARIABLE target)
+endif()
+string(REGEX MATCH "windows-msvc" CURSUS_MSVC "${target}")
+include(c/cmake/common.cmake)
 
 set(built ${CURSUS_CARGO_TARGET_DIR}/release)
 set(cargo ${CURSUS_CARGO} build --release --locked --target-dir ${CURSUS_CARGO_TARGET_DIR})
@@ -28,13 +35,22 @@ endfunction()
 
 foreach(name consumer embedded)
   set(shared ${PROJECT_BINARY_DIR}/${cursus_${name}_soname})
+  set(import "")
+  if(CURSUS_WINDOWS)
+    set(import ${built}/${cursus_${name}_import})
+  endif()
   # Without MAKEFLAGS, cargo uses every core instead of looking for make's job server.
   add_custom_target(cursus_build_${name}
     COMMAND ${CMAKE_COMMAND} -E env --unset=MAKEFLAGS --unset=MFLAGS ${cargo} -p cursus-${name}-c
     COMMAND ${CMAKE_COMMAND} -E copy_if_different ${built}/${cursus_${name}_built} ${shared}
-    BYPRODUCTS ${shared} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR} USES_TERMINAL VERBATIM)
+    BYPRODUCTS ${shared} ${import} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR} USES_TERMINAL VERBATIM)
   cursus_import(${name} SHARED ${shared})
+  set_property(TARGET cursus::${name} PROPERTY IMPORTED_IMPLIB ${import})
 endforeach()
+
+if(CURSUS_WINDOWS)
+  return()
+endif()
 
 # Cargo writes both libraries together, so a changed shared library implies a changed archive.
 set(static ${PROJECT_BINARY_DIR}/libcursus_consumer.a)

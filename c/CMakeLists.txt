@@ -1,6 +1,7 @@
 # Installs the C libraries that cargo has built, with their headers, CMake packages and pkg-config files. `make install` runs it.
 cmake_minimum_required(VERSION 3.19)
 project(cursus_consumer LANGUAGES NONE)
+option(CURSUS_MSVC "The libraries are built for an MSVC target of Rust" ${CMAKE_HOST_WIN32})
 include(cmake/common.cmake)
 
 if(NOT DEFINED CMAKE_INSTALL_LIBDIR)
@@ -12,13 +13,26 @@ find_program(STRIP strip)
 set(CURSUS_BUILT ${CMAKE_CURRENT_SOURCE_DIR}/../target/release CACHE PATH "The folder with cargo's libraries")
 option(CURSUS_STATIC "Install the static library" ON)
 
+# Where the shared libraries go.
+set(kind LIB)
+if(CURSUS_WINDOWS)
+  set(kind BIN)
+  # A static library would work with only one compiler and C runtime.
+  set(CURSUS_STATIC OFF)
+  set(static_needs "")
+endif()
+
 foreach(library cursus_consumer cursus_embedded)
   set(file ${${library}_file})
-  install(PROGRAMS ${CURSUS_BUILT}/${${library}_built} DESTINATION ${CMAKE_INSTALL_LIBDIR} RENAME ${file})
+  install(PROGRAMS ${CURSUS_BUILT}/${${library}_built} DESTINATION ${CMAKE_INSTALL_${kind}DIR} RENAME ${file})
   # Debug information is nine tenths of a library's size.
   if(STRIP)
-    set(installed "\$ENV{DESTDIR}${CMAKE_INSTALL_FULL_LIBDIR}/${file}")
+    set(installed "\$ENV{DESTDIR}${CMAKE_INSTALL_FULL_${kind}DIR}/${file}")
     install(CODE "execute_process(COMMAND ${STRIP} -S \"${installed}\" COMMAND_ERROR_IS_FATAL ANY)")
+  endif()
+  if(CURSUS_WINDOWS)
+    install(FILES ${CURSUS_BUILT}/${${library}_import} DESTINATION ${CMAKE_INSTALL_LIBDIR} RENAME ${${library}_link})
+    continue()
   endif()
   set(names ${${library}_soname} ${${library}_link})
   list(REMOVE_ITEM names ${file})
@@ -45,7 +59,7 @@ file(RELATIVE_PATH to_headers ${pkgconfig} ${CMAKE_INSTALL_FULL_INCLUDEDIR})
 foreach(package cursus_consumer cursus_embedded)
   set(folder ${CMAKE_INSTALL_LIBDIR}/cmake/${package})
   configure_package_config_file(cmake/${package}-config.cmake.in ${package}-config.cmake
-    INSTALL_DESTINATION ${folder} PATH_VARS CMAKE_INSTALL_INCLUDEDIR CMAKE_INSTALL_LIBDIR)
+    INSTALL_DESTINATION ${folder} PATH_VARS CMAKE_INSTALL_BINDIR CMAKE_INSTALL_INCLUDEDIR CMAKE_INSTALL_LIBDIR)
   write_basic_package_version_file(${package}-config-version.cmake VERSION ${version} COMPATIBILITY AnyNewerVersion)
   install(FILES ${CMAKE_CURRENT_BINARY_DIR}/${package}-config.cmake ${CMAKE_CURRENT_BINARY_DIR}/${package}-config-version.cmake
     DESTINATION ${folder})

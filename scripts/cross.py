@@ -1,4 +1,4 @@
-"""Cross-compilation with zig, which has the headers and symbol lists of musl, macOS and every glibc version."""
+"""Cross-compilation with zig, which has the headers and symbols of musl, macOS, Windows and every glibc version."""
 
 import os
 import shlex
@@ -9,11 +9,15 @@ from pathlib import Path
 BIN = Path(sys.executable).parent
 GLIBC = "2.17"
 MACOS = "11.0"
+ZIG = {"gnu": f"linux-gnu.{GLIBC}", "musl": "linux-musl", "darwin": f"macos.{MACOS}-none", "windows": "windows-gnu"}
 
 UNWINDER_FUNCTIONS = (
     "Backtrace DeleteException FindEnclosingFunction GetCFA GetDataRelBase GetIP GetIPInfo GetLanguageSpecificData "
     "GetRegionStart GetTextRelBase RaiseException Resume SetGR SetIP"
 )
+
+# Zig ignores rustc's list of a DLL's exports in the form `-Wl,list.def`, but accepts it as an input file.
+PASS_EXPORTS = 'for it; do shift; case $it in -Wl,*.def) it=${it#-Wl,};; esac; set -- "$@" "$it"; done\n'
 
 
 def rustc(what: str) -> str:
@@ -35,9 +39,10 @@ class Toolchain:
         self.environment = os.environ | {"CARGO_ZIGBUILD_PYTHON_PATH": sys.executable}
 
         architecture, *_, system = target.split("-")
-        zig_system = {"gnu": f"linux-gnu.{GLIBC}", "musl": "linux-musl", "darwin": f"macos.{MACOS}-none"}[system]
+        if "windows" in target:
+            system = "windows"
         zig = (BIN / "cargo-zigbuild", "zig")
-        self.cc = self._wrap("cc", *zig, "cc", "--", "-fno-sanitize=all", "-target", f"{architecture}-{zig_system}")
+        self.cc = self._wrap("cc", *zig, "cc", "--", "-fno-sanitize=all", "-target", f"{architecture}-{ZIG[system]}")
         self.ar = self._wrap("ar", *zig, "ar", "--")
         llvm = Path(rustc("target-libdir")).with_name("bin")
         self.ld = self._wrap("ld", llvm / "rust-lld", "-flavor", "gnu")
@@ -50,19 +55,24 @@ class Toolchain:
         elif system == "musl":
             # The default, a static C library, rules out shared libraries.
             self.environment["RUSTFLAGS"] = "-C target-feature=-crt-static"
+        elif system == "windows":
+            # rustc runs dlltool to import from the DLLs of Windows and Python.
+            self.environment["RUSTFLAGS"] = f"-C dlltool={self._wrap('dlltool', *zig, 'dlltool', '--')}"
+            self._provide_libnode()
         else:
             self.environment["MACOSX_DEPLOYMENT_TARGET"] = MACOS
             link_options = self._link_frameworks()
         name = target.replace("-", "_")
+        linker = self._wrap("linker", self.cc, *link_options, prelude=PASS_EXPORTS if system == "windows" else "")
         self.environment |= {
             f"CC_{name}": str(self.cc),
             f"AR_{name}": str(self.ar),
-            f"CARGO_TARGET_{name.upper()}_LINKER": str(self._wrap("linker", self.cc, *link_options)),
+            f"CARGO_TARGET_{name.upper()}_LINKER": str(linker),
         }
 
-    def _wrap(self, name: str, *command: str | Path) -> Path:
+    def _wrap(self, name: str, *command: str | Path, prelude: str = "") -> Path:
         script = self._folder / name
-        script.write_text(f'#!/bin/sh\nexec {shlex.join(map(str, command))} "$@"\n')
+        script.write_text(f'#!/bin/sh\n{prelude}exec {shlex.join(map(str, command))} "$@"\n')
         script.chmod(0o755)
         return script
 
@@ -76,6 +86,12 @@ class Toolchain:
         options = ["-shared", "-nostdlib", "-Wl,-soname,libgcc_s.so.1"]
         subprocess.run([self.cc, *options, source, "-o", library], env=self.environment, check=True)
         return [str(library)]
+
+    def _provide_libnode(self) -> None:
+        """Give napi the library that it demands for MinGW. It is empty: the addon finds Node's symbols at run time."""
+        (self._folder / "libnode.dll").touch()
+        (self._folder / "libnode.a").write_text("!<arch>\n")
+        self.environment["LIBNODE_PATH"] = str(self._folder)
 
     def _link_frameworks(self) -> list[str]:
         """Without Apple's SDK, only name the frameworks, and let the loader resolve their symbols."""

@@ -15,7 +15,8 @@ from cross import BIN, GLIBC, Toolchain
 ROOT = Path(__file__).resolve().parent.parent
 BUILD = ROOT / "target/cross"
 MANIFEST = json.loads((ROOT / "node/package.json").read_text())
-TARGETS = [target for target in MANIFEST["napi"]["targets"] if "windows" not in target]
+# The MSVC target needs Microsoft's SDK. Libraries for the MinGW target load into the same programs.
+TARGETS = [target.replace("-msvc", "-gnu") for target in MANIFEST["napi"]["targets"]]
 # Free-threaded Python 3.14 has no stable ABI, so it needs a wheel of its own.
 FREE_THREADED = "python3.14t"
 
@@ -29,6 +30,13 @@ def run(*command: str | Path, cwd: Path = ROOT, env: dict[str, str] | None = Non
 def cargo_options(target: str) -> list[str]:
     """Return the options that cargo and maturin share."""
     return ["--release", "--locked", f"--target={target}", f"--target-dir={BUILD}"]
+
+
+def library_file(name: str, target: str) -> str:
+    """Return the file name that cargo gives a shared library."""
+    if "windows" in target:
+        return f"{name}.dll"
+    return f"lib{name}.{'so' if 'linux' in target else 'dylib'}"
 
 
 def build_wheels(target: str, tools: Toolchain, abi3_output: Path, free_threaded_output: Path) -> None:
@@ -47,8 +55,10 @@ def build_addon(target: str, tools: Toolchain, folder: Path) -> None:
     strip = "--config=profile.release.package.cursus-consumer-node.strip=true"
     environment = tools.environment | {"NAPI_TYPE_DEF_TMP_FOLDER": str(types)}
     run("cargo", "build", *cargo_options(target), strip, "-p", "cursus-consumer-node", env=environment)
-    library = built / f"libcursus_consumer_node.{'so' if 'linux' in target else 'dylib'}"
-    run("node", "node/scripts/package-addon.mjs", library, types, target, folder)
+    library = built / library_file("cursus_consumer_node", target)
+    # The loader chooses the addon by the compiler that built Node.
+    node_target = target.replace("windows-gnu", "windows-msvc")
+    run("node", "node/scripts/package-addon.mjs", library, types, node_target, folder)
 
 
 def build_c_archive(target: str, tools: Toolchain, output: Path) -> None:
@@ -64,13 +74,17 @@ def build_c_archive(target: str, tools: Toolchain, output: Path) -> None:
             "CMAKE_OBJCOPY": tools.objcopy,
             "CURSUS_BUILT": BUILD / target / "release",
             "CURSUS_MACH_O": "apple" in target,
+            "CURSUS_WINDOWS": "windows" in target,
             "STRIP": tools.strip,
         }
         run("cmake", "-S", "c", "-B", folder, *(f"-D{name}={value}" for name, value in variables.items()))
         run("cmake", "--install", folder, env=tools.environment)
         shutil.copy(ROOT / "LICENSE", prefix)
-        with tarfile.open(output / f"{prefix.name}.tar.gz", "w:gz", compresslevel=6) as archive:
-            archive.add(prefix, prefix.name)
+        if "windows" in target:
+            shutil.make_archive(str(output / prefix.name), "zip", folder, prefix.name)
+        else:
+            with tarfile.open(output / f"{prefix.name}.tar.gz", "w:gz", compresslevel=6) as archive:
+                archive.add(prefix, prefix.name)
 
 
 def pack_npm(addons: Path, output: Path) -> None:

@@ -4,13 +4,25 @@ file(STRINGS ${CMAKE_CURRENT_LIST_DIR}/../../Cargo.toml version REGEX "^version 
 string(REGEX REPLACE "^version = \"(.*)\"$" "\\1" version "${version}")
 
 option(CURSUS_MACH_O "The libraries are built for macOS" ${APPLE})
+option(CURSUS_WINDOWS "The libraries are built for Windows" ${WIN32})
 
 # The versions in the sonames, which each crate's build.rs sets. See docs/abi.md.
 set(cursus_consumer_abi 0.1)
 set(cursus_embedded_abi ${version})
 
 foreach(library cursus_consumer cursus_embedded)
-  if(CURSUS_MACH_O)
+  if(CURSUS_WINDOWS)
+    # The DLL keeps cargo's name, which its import library records.
+    set(${library}_built ${library}_c.dll)
+    set(${library}_file ${library}_c.dll)
+    set(${library}_soname ${library}_c.dll)
+    set(${library}_link ${library}.lib)
+    if(CURSUS_MSVC)
+      set(${library}_import ${library}_c.dll.lib)
+    else()
+      set(${library}_import lib${library}_c.dll.a)
+    endif()
+  elseif(CURSUS_MACH_O)
     set(${library}_built lib${library}_c.dylib)
     set(${library}_file lib${library}.${version}.dylib)
     set(${library}_soname lib${library}.${${library}_abi}.dylib)

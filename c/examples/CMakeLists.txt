@@ -9,6 +9,13 @@ find_package(cursus_consumer REQUIRED)
 add_executable(poll poll.c)
 target_link_libraries(poll cursus::consumer)
 
+# The other examples use POSIX threads, which MinGW has and MSVC lacks.
+if(MSVC)
+  return()
+elseif(WIN32)
+  link_libraries(ws2_32 pthread)
+endif()
+
 find_package(Threads REQUIRED)
 add_executable(service service.cpp)
 target_compile_features(service PRIVATE cxx_std_17)

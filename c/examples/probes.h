@@ -2,17 +2,26 @@
 
 #pragma once
 
-#include <arpa/inet.h>
-#include <netinet/in.h>
-#include <poll.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+#ifdef _WIN32
+#include <ws2tcpip.h>
+#define poll_sockets WSAPoll
+#define close_socket closesocket
+#else
+#include <arpa/inet.h>
+#include <netinet/in.h>
+#include <poll.h>
 #include <sys/socket.h>
 #include <sys/time.h>
 #include <unistd.h>
+#define poll_sockets poll
+#define close_socket close
+#endif
 
 #include <cursus_consumer.h>
 
@@ -32,7 +41,7 @@ static bool failed(cursus_error_t *error) {
 
 static bool write_all(int client, const char *text) {
   for (size_t sent = 0, length = strlen(text); sent < length;) {
-    ssize_t count = write(client, text + sent, length - sent);
+    ssize_t count = send(client, text + sent, length - sent, 0);
     if (count <= 0) return false;
     sent += (size_t)count;
   }
@@ -65,12 +74,16 @@ static void serve_health(cursus_consumer_t *consumer, int client, bool (*passes)
 }
 
 static void serve_request(cursus_consumer_t *consumer, int client) {
+#ifdef _WIN32
+  const DWORD timeout = 1000;
+#else
   const struct timeval timeout = {1, 0};
-  setsockopt(client, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
-  setsockopt(client, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
+#endif
+  setsockopt(client, SOL_SOCKET, SO_RCVTIMEO, (const char *)&timeout, sizeof timeout);
+  setsockopt(client, SOL_SOCKET, SO_SNDTIMEO, (const char *)&timeout, sizeof timeout);
   char request[8192] = "", path[32] = "";
   for (size_t length = 0; !strstr(request, "\r\n\r\n");) {
-    ssize_t count = read(client, request + length, sizeof request - 1 - length);
+    ssize_t count = recv(client, request + length, sizeof request - 1 - length, 0);
     if (count <= 0) return;
     length += (size_t)count;
   }
@@ -88,12 +101,13 @@ static void serve_request(cursus_consumer_t *consumer, int client) {
 
 static void *serve(void *argument) {
   const struct probes *server = (const struct probes *)argument;
-  struct pollfd incoming = {server->listener, POLLIN, 0};
+  struct pollfd incoming = {0, POLLIN, 0};
+  incoming.fd = server->listener;
   while (cursus_consumer_state(server->consumer) != CURSUS_STATE_CLOSED) {
-    int client = poll(&incoming, 1, 200) > 0 ? accept(incoming.fd, NULL, NULL) : -1;
+    int client = poll_sockets(&incoming, 1, 200) > 0 ? (int)accept(incoming.fd, NULL, NULL) : -1;
     if (client < 0) continue;
     serve_request(server->consumer, client);
-    close(client);
+    close_socket(client);
   }
   return NULL;
 }
@@ -106,8 +120,8 @@ static int listen_on(uint16_t port) {
   address.sin_port = htons(port);
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
   socklen_t size = sizeof address;
-  const int listener = socket(AF_INET, SOCK_STREAM, 0), on = 1;
-  if (listener < 0 || setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) ||
+  const int listener = (int)socket(AF_INET, SOCK_STREAM, 0), on = 1;
+  if (listener < 0 || setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, (const char *)&on, sizeof on) ||
       bind(listener, (struct sockaddr *)&address, size) || listen(listener, 16) ||
       getsockname(listener, (struct sockaddr *)&address, &size)) {
     perror("cannot listen on the port");
@@ -126,7 +140,12 @@ static bool probes_start(struct probes *server, cursus_consumer_t *consumer, con
     fprintf(stderr, "HTTP_PORT is \"%s\", but must be a number from 0 to 65535\n", port);
     return false;
   }
+#ifdef _WIN32
+  WSADATA winsock;
+  WSAStartup(MAKEWORD(2, 2), &winsock);
+#else
   signal(SIGPIPE, SIG_IGN);
+#endif
   server->consumer = consumer;
   server->listener = listen_on((uint16_t)number);
   return server->listener >= 0 && pthread_create(&server->thread, NULL, serve, server) == 0;
@@ -135,5 +154,5 @@ static bool probes_start(struct probes *server, cursus_consumer_t *consumer, con
 /* Waits for the server, which ends once the consumer is closed. */
 static void probes_join(struct probes *server) {
   pthread_join(server->thread, NULL);
-  close(server->listener);
+  close_socket(server->listener);
 }
