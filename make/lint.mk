@@ -2,9 +2,9 @@
 
 .PHONY: lint lint-rust lint-python lint-node lint-c lint-api lint-workflows check-minimum-rust audit
 
-C_FILES = $(foreach folder,c/examples c/tests c/tests/* include include/* bench demo tests/install,$(wildcard $(addprefix $(folder)/*.,c cpp hpp))) c/examples/probes.h
+C_FILES = $(foreach folder,c/examples c/tests c/tests/* include include/* bench demo tests/install tests/windows,$(wildcard $(addprefix $(folder)/*.,c cpp hpp))) c/examples/probes.h
 PYTHON_SOURCE := python/cursus_consumer examples demo bench scripts
-PYTHON_TESTS := python/tests tests/install tests/monitoring
+PYTHON_TESTS := python/tests tests/install tests/monitoring tests/windows
 
 lint: lint-rust lint-api lint-python lint-node lint-c docs-check ## Check formatting, lints, types, generated files and API compatibility
 

@@ -1,6 +1,6 @@
 # Fully optimised packages: local builds, installation and release artifacts.
 
-.PHONY: python node c install wheel dist check-install sbom
+.PHONY: python node c install wheel dist check-install check-windows test-windows sbom
 
 # `napi build` always passes --target to cargo. The Python and C builds do the same, so that the engine is compiled only once.
 HOST = $(shell rustc --print host-tuple)
@@ -41,6 +41,13 @@ dist: $(VENV)/.dist $(NODE_TOOLS) ## Build all release artifacts and their check
 
 check-install: dev-python dist $(VENV)/.test ## Install every package outside the checkout, from git and from target/dist, and run a consumer
 	$(BIN)/python -m pytest -v -rs -p no:asyncio tests/install $(ARGS)
+
+check-windows: TARGETS = x86_64-pc-windows-gnu
+check-windows: dist node/node_modules/.ready ## Build the Windows artifacts and test them under Wine; ARGS='python node c console' selects suites
+	$(BIN)/python tests/windows/run.py $(ARGS)
+
+test-windows: ## On Windows, build the packages from source and run the suites of check-windows
+	python tests/windows/run.py $(ARGS)
 
 # The tool writes a file beside every manifest. Wheels contain their own SBOM.
 sbom: target/tools/bin/cargo-cyclonedx ## Write a CycloneDX SBOM for each package to target/sbom

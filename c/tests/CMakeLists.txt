@@ -5,14 +5,15 @@ project(cursus_tests LANGUAGES C CXX)
 find_package(cursus_consumer REQUIRED)
 find_package(cursus_embedded REQUIRED)
 set(NLOHMANN_JSON "" CACHE PATH "Where nlohmann/json.hpp is")
-find_program(PKG_CONFIG NAMES pkgconf pkg-config REQUIRED)
 
 set(CMAKE_C_STANDARD 11)
 set(CMAKE_CXX_STANDARD 17)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
 find_package(Threads REQUIRED)
-add_compile_options(-Wall -Wextra -Wpedantic -Werror)
+if(NOT MSVC)
+  add_compile_options(-Wall -Wextra -Wpedantic -Werror)
+endif()
 link_libraries(cursus::consumer cursus::embedded Threads::Threads)
 enable_testing()
 
@@ -41,6 +42,9 @@ include_directories(${CMAKE_CURRENT_BINARY_DIR})
 # Each test runs in its own process.
 set(sources arguments.cpp embedded.cpp events.cpp handlers.cpp handover.cpp lifecycle.cpp monitoring.cpp polling.cpp
   processes.cpp protocols.cpp security.cpp stop.cpp versions.cpp)
+if(WIN32)
+  set(sources arguments.cpp events.cpp handlers.cpp polling.cpp security.cpp)
+endif()
 add_executable(tests main.cpp ${sources})
 add_library(layout OBJECT layout.c)
 
@@ -49,15 +53,26 @@ add_executable(unload unload.c)
 set_property(TARGET unload PROPERTY LINK_LIBRARIES ${CMAKE_DL_LIBS} ${RUNTIME_NEEDS})
 get_target_property(library cursus::consumer IMPORTED_LOCATION)
 add_test(NAME dlclose_keeps_library_threads_alive COMMAND unload ${library})
+
 foreach(source ${sources})
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${source})
   file(STRINGS ${source} lines REGEX "^TEST\\(")
+  if(WIN32)
+    list(FILTER lines EXCLUDE REGEX edge_triggered)
+  endif()
   foreach(line ${lines})
     string(REGEX REPLACE "^TEST\\((.*)\\).*$" "\\1" name "${line}")
     add_test(NAME ${name} COMMAND tests ${name})
     set_tests_properties(${name} PROPERTIES TIMEOUT 120)
   endforeach()
 endforeach()
+
+add_subdirectory(cases)
+
+# The rest needs Unix tools.
+if(WIN32)
+  return()
+endif()
 
 # Compile the headers in every supported standard.
 set(headers "#include <cursus_consumer.h>\n#include <cursus_embedded.h>\n")
@@ -93,5 +108,5 @@ file(MAKE_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/manual-files)
 add_test(NAME manual_examples_run COMMAND manual WORKING_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/manual-files)
 set_tests_properties(manual_examples_run PROPERTIES TIMEOUT 120)
 
-add_subdirectory(cases)
+find_program(PKG_CONFIG NAMES pkgconf pkg-config REQUIRED)
 add_subdirectory(installed)

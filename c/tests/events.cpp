@@ -1,19 +1,33 @@
 // The event file descriptor, callbacks and logs: all on the application's threads.
 
+#ifdef _WIN32
+#include <windows.h>
+#else
 #include <poll.h>
 #include <sys/epoll.h>
 #include <unistd.h>
+#endif
 
 #include <stdexcept>
 #include <thread>
 
 #include "test.hpp"
 
+#ifdef _WIN32
+static HANDLE event_of(const cursus::consumer &consumer) { return consumer.event_handle(); }
+
+static bool readable(HANDLE event, std::chrono::milliseconds within = 0ms) {
+  return WaitForSingleObject(event, static_cast<DWORD>(within.count())) == WAIT_OBJECT_0;
+}
+#else
+static int event_of(const cursus::consumer &consumer) { return consumer.event_fd(); }
+
 /** Returns true if the descriptor becomes readable within the time limit. */
 static bool readable(int fd, std::chrono::milliseconds within = 0ms) {
   pollfd waiting{fd, POLLIN, 0};
   return ::poll(&waiting, 1, static_cast<int>(within.count())) == 1;
 }
+#endif
 
 /** Polls without blocking until a batch is empty, and returns the number of records. */
 static std::size_t drain(cursus::consumer &consumer) {
@@ -22,11 +36,22 @@ static std::size_t drain(cursus::consumer &consumer) {
   return count;
 }
 
+TEST(event_function_of_another_system_names_the_right_one) {
+  cluster cluster;
+  cursus::consumer consumer(cluster.settings());
+#ifdef _WIN32
+  FAILS(CURSUS_ERR_INVALID_STATE, "use cursus_consumer_event_handle", consumer.event_fd());
+#else
+  FAILS(CURSUS_ERR_INVALID_STATE, "use cursus_consumer_event_fd", consumer.event_handle());
+#endif
+  EQUAL(consumer.state(), CURSUS_STATE_NEW);
+}
+
 TEST(the_event_fd_is_readable_until_a_poll_finds_nothing) {
   cluster cluster;
   cursus::consumer consumer(cluster.settings());
-  const int fd = consumer.event_fd();
-  EQUAL(consumer.event_fd(), fd);
+  const auto fd = event_of(consumer);
+  EQUAL(event_of(consumer), fd);
   for (int round = 0; round < 3; round++) {
     std::size_t seen = 0;
     while (round > 0 && seen < 100) {
@@ -42,6 +67,7 @@ TEST(the_event_fd_is_readable_until_a_poll_finds_nothing) {
   CHECK(readable(fd, time_limit));
 }
 
+#ifndef _WIN32
 TEST(edge_triggered_loop_is_woken_after_an_error) {
   cluster cluster;
   cursus::consumer consumer(cluster.settings());
@@ -66,6 +92,7 @@ TEST(edge_triggered_loop_is_woken_after_an_error) {
   joining.join();
   close(waiting);
 }
+#endif
 
 TEST(event_fd_signals_callbacks_and_close) {
   cluster cluster(1);
@@ -73,7 +100,7 @@ TEST(event_fd_signals_callbacks_and_close) {
   cursus::settings settings = cluster.settings();
   settings.set("enable_auto_commit", false);
   cursus::consumer consumer(settings);
-  const int fd = consumer.event_fd();
+  const auto fd = event_of(consumer);
   int assigned = 0, committed = 0;
   consumer.on_assigned([&](auto &) { assigned++; });
   cursus::batch batch;
@@ -183,7 +210,7 @@ TEST(log_callback_runs_on_the_waiting_thread) {
   });
   for (std::uint32_t broker = 0; broker < 3; broker++) cursus::check(cursus_embedded_kill_broker(cluster, broker));
   cursus::consumer consumer(cluster.settings());
-  const int fd = consumer.event_fd();
+  const auto fd = event_of(consumer);
   CHECK(readable(fd, time_limit));
   // No records arrive, so only log messages signal the descriptor. A non-blocking call delivers them.
   while (received.find("warn ") == std::string::npos) {

@@ -1,6 +1,7 @@
 // TLS, credentials, access lists and compression, and the errors for a wrong configuration.
 
 #include <filesystem>
+#include <random>
 
 #include "test.hpp"
 
@@ -9,11 +10,10 @@ namespace {
 class strict_cluster : public cluster {
 public:
   explicit strict_cluster(const char *certificate = nullptr) {
-    std::string name = (std::filesystem::temp_directory_path() / "cursus-XXXXXX").string();
-    CHECK(mkdtemp(name.data()));
-    folder = name;
+    folder = std::filesystem::temp_directory_path() / ("cursus-" + std::to_string(std::random_device()()));
+    CHECK(std::filesystem::create_directory(folder));
     fill(10);
-    cursus::check(cursus_embedded_use_tls(*this, folder.c_str(), certificate, "known"));
+    cursus::check(cursus_embedded_use_tls(*this, folder.string().c_str(), certificate, "known"));
     cursus::check(cursus_embedded_set_user(*this, "alice", "hunter2", nullptr));
     cursus::check(cursus_embedded_restrict_topic(*this, "t", "alice", "nobody"));
     cursus::check(cursus_embedded_use_compression(*this, "snappy"));
@@ -23,9 +23,9 @@ public:
   cursus::settings with(const char *token) const {
     cursus::settings settings = cluster::settings();
     cursus_settings_set_tls(settings.get(), true);
-    cursus_settings_set_tls_ca_file(settings.get(), (folder / "ca.pem").c_str());
-    cursus_settings_set_tls_cert_file(settings.get(), (folder / "client.pem").c_str());
-    cursus_settings_set_tls_key_file(settings.get(), (folder / "client.key").c_str());
+    cursus_settings_set_tls_ca_file(settings.get(), (folder / "ca.pem").string().c_str());
+    cursus_settings_set_tls_cert_file(settings.get(), (folder / "client.pem").string().c_str());
+    cursus_settings_set_tls_key_file(settings.get(), (folder / "client.key").string().c_str());
     cursus_settings_set_principal(settings.get(), "alice");
     cursus_settings_set_auth_token(settings.get(), token);
     cursus_settings_set_compression(settings.get(), "snappy");

@@ -5,10 +5,20 @@
 
 #define _POSIX_C_SOURCE 200809L
 
-#include <dlfcn.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
+
+#ifdef _WIN32
+#include <windows.h>
+#define dlopen(path, flags) LoadLibraryA(path)
+#define dlsym(library, name) (void *)(INT_PTR)GetProcAddress(library, name)
+#define dlerror() "cannot load the library"
+#define dlclose FreeLibrary
+#define nanosleep(time, rest) Sleep((time)->tv_nsec / 1000000)
+#else
+#include <dlfcn.h>
+#endif
 
 #include "../../include/cursus_consumer.h"
 

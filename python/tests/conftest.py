@@ -2,12 +2,13 @@
 
 import asyncio
 import gc
+import sys
 import uuid
 from collections.abc import Callable, Coroutine, Iterator
+from importlib import import_module
 from typing import Any
 
 import pytest
-import uvloop
 from cursus_consumer import Consumer
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT
@@ -17,6 +18,8 @@ pytest_plugins = ["pytester"]
 MakeConsumer = Callable[..., Consumer]
 Run = Callable[[Coroutine[Any, Any, None]], None]
 MakeCluster = Callable[..., EmbeddedCluster]
+
+OTHER_LOOP = "selector" if sys.platform == "win32" else "uvloop"
 
 
 @pytest.fixture
@@ -104,10 +107,14 @@ def standalone(make_consumer: MakeConsumer) -> Consumer:
     return make_consumer(standalone=True)
 
 
-@pytest.fixture(params=["asyncio", "uvloop"])
+def new_event_loop(kind: str) -> asyncio.AbstractEventLoop:
+    return asyncio.SelectorEventLoop() if kind == "selector" else import_module(kind).new_event_loop()
+
+
+@pytest.fixture(params=["asyncio", OTHER_LOOP])
 def run(request: pytest.FixtureRequest) -> Iterator[Run]:
     """Run a coroutine on each kind of event loop, and check that the loop reports no errors."""
-    loop = uvloop.new_event_loop() if request.param == "uvloop" else asyncio.new_event_loop()
+    loop = new_event_loop(request.param)
     messages: list[dict[str, Any]] = []
     loop.set_exception_handler(lambda _, context: messages.append(context))
     loop.set_debug(True)

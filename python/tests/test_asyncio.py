@@ -5,13 +5,12 @@ import gc
 import threading
 import weakref
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
-import uvloop
-from conftest import Run
+from conftest import OTHER_LOOP, Run, new_event_loop
 from cursus_consumer import (
     AsyncConsumer,
     ClosedError,
@@ -211,7 +210,8 @@ def test_busy_loop_yields_to_other_tasks(cluster: EmbeddedCluster, run: Run, con
 def test_consumer_can_move_between_event_loops(cluster: EmbeddedCluster, consumer: AsyncConsumer) -> None:
     cluster.produce("orders", ["a", "b"], partition=0)
     first = asyncio.run(consumer.poll(10.0, max_records=1))
-    second = uvloop.run(consumer.poll(10.0, max_records=1))
+    with closing(new_event_loop(OTHER_LOOP)) as loop:
+        second = loop.run_until_complete(consumer.poll(10.0, max_records=1))
     assert [record.value for record in (*first, *second)] == [b"a", b"b"]
     asyncio.run(consumer.close())
 

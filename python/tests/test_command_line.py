@@ -146,6 +146,7 @@ def test_a_topic_that_does_not_exist_is_an_error(run: Run) -> None:
     assert found.returncode == 1 and found.stderr == "there is no topic returns\n"
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="requires a Unix shell")
 @pytest.mark.parametrize("closed", [">&-", "2>&-", ">&- 2>&-"])
 def test_closed_stdout_is_silent(run: Run, cluster: EmbeddedCluster, closed: str) -> None:
     command = f'exec "$0" -m cursus_consumer orders --brokers {",".join(cluster.brokers)} {closed}'
@@ -169,6 +170,7 @@ def test_broken_pipe_is_silent(cluster: EmbeddedCluster) -> None:
     reading.stderr.close()
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="requires Unix signals; see tests/windows/test_console.py")
 @pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGTERM])
 def test_follow_commits_when_stopped_by_a_signal(cluster: EmbeddedCluster, ending: signal.Signals) -> None:
     reading = subprocess.Popen(

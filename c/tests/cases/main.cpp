@@ -18,7 +18,12 @@ struct failure {
 std::future<void> start(std::function<void()> what) {
   std::packaged_task<void()> task(std::move(what));
   auto running = task.get_future();
+#ifdef __MINGW32__
+  // With mingw-w64 10, a thread that is detached right after its creation may never run. Leak it instead.
+  new std::thread(std::move(task));
+#else
   std::thread(std::move(task)).detach();
+#endif
   return running;
 }
 
