@@ -362,3 +362,17 @@ for (const spans of [false, true]) {
     assert.equal(await committed(cluster), 1)
   })
 }
+
+void test('calls that block the thread starve no partition', async (t) => {
+  const cluster = await startCluster(t, { partitions: 3, records: 300 })
+  const consumer = consume(cluster, AUTO)
+  await consumer.start()
+  await cluster.waitFor(() => [...consumer.stats().partitions.values()].every(({ fetched }) => fetched === 100n))
+  const seen: number[] = []
+  await consumer.run(({ partition }) => {
+    // Use up the time slice, so that every call is followed by a yield to the event loop.
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3)
+    if (seen.push(partition) === 90) consumer.stop()
+  })
+  assert.deepEqual(new Set(seen.slice(70)), new Set([0, 1, 2]))
+})
