@@ -39,15 +39,6 @@ impl Cancellation {
     }
 }
 
-/// How fast a job's recent calls were.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Speed {
-    /// The most records that its lease may have.
-    pub(super) lease_length: usize,
-    /// See [`Solo::on_return`](super::solo::Solo::on_return).
-    pub(super) short_calls: u32,
-}
-
 /// The scheduler's state for one `Job`, a thread or task that calls handlers.
 pub(super) struct Slot {
     pub(super) item: Item,
@@ -57,7 +48,7 @@ pub(super) struct Slot {
     /// The records after `item` that the job may take without locking. Until the lease ends, `item` and `deadline` may
     /// belong to a call that has long returned.
     pub(super) lease: Option<Lease>,
-    pub(super) speed: Speed,
+    pub(super) lease_length: usize,
     pub(super) cancellation: Cancellation,
 }
 

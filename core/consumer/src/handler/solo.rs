@@ -5,9 +5,11 @@
 
 use tokio::time::{Duration, Instant};
 
-/// A job may go solo after `TRIAL_CALLS` consecutive calls within this time each, which includes their scheduling.
-const SHORT_CALL: Duration = Duration::from_micros(10);
-const TRIAL_CALLS: u32 = 64;
+/// A job may go solo after the run has made `TRIAL_CALLS` short calls in a row. A call's time includes its scheduling and,
+/// on an event loop, the turns of the other running jobs.
+const TRIAL_CALLS: u32 = 128;
+const SHORT_CALL: Duration = Duration::from_micros(6);
+const TURN: Duration = Duration::from_micros(4);
 
 /// The calls become concurrent again once they have fallen `MAX_DELAY` behind this pace. That is also the longest time for
 /// which one call can hold up records that are not ordered after it.
@@ -23,6 +25,7 @@ pub(super) struct Solo {
     delay: Option<Duration>,
     /// The job that is running solo, and when it must have returned to the scheduler.
     running: Option<(u64, Instant)>,
+    short_calls: u32,
     last_start: Option<Instant>,
 }
 
@@ -45,9 +48,9 @@ impl Solo {
         is_solo
     }
 
-    /// Records that a job has returned to the scheduler after `calls` calls, which together took `time`. `short_calls` is
-    /// the job's number of consecutive short calls.
-    pub(super) fn on_return(&mut self, job: u64, calls: u32, time: Duration, short_calls: &mut u32, now: Instant) {
+    /// Records that a job has returned to the scheduler after `calls` calls, which together took `time`. `jobs` counts it
+    /// and the other running ones.
+    pub(super) fn on_return(&mut self, job: u64, calls: u32, time: Duration, jobs: u32, now: Instant) {
         let was_solo = self.running.take_if(|(solo, _)| *solo == job).is_some();
         if calls == 0 {
             return;
@@ -56,9 +59,10 @@ impl Solo {
             let delay = self.delay.map(|delay| (delay + time).saturating_sub(PACE * calls));
             self.delay = delay.filter(|delay| *delay < MAX_DELAY);
         }
-        *short_calls = if time < SHORT_CALL * calls { short_calls.saturating_add(calls) } else { 0 };
+        let is_short = time < (SHORT_CALL + TURN * jobs) * calls;
+        self.short_calls = if is_short { self.short_calls.saturating_add(calls) } else { 0 };
         let may_start = self.delay.is_none() && self.last_start.is_none_or(|start| now >= start + START_INTERVAL);
-        if may_start && *short_calls >= TRIAL_CALLS {
+        if may_start && self.short_calls >= TRIAL_CALLS {
             self.delay = Some(Duration::ZERO);
             self.last_start = Some(now);
         }
@@ -68,5 +72,6 @@ impl Solo {
     pub(super) fn end(&mut self) {
         self.delay = None;
         self.running = None;
+        self.short_calls = 0;
     }
 }

@@ -9,7 +9,7 @@ use tokio::time::{Duration, Instant};
 use super::item::{Action, Item};
 use super::letters::Write;
 use super::reports::{self, FailureLog, Report};
-use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, Slots, Speed};
+use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, Slots};
 use super::{Failure, Policy, partition::PartitionQueue, solo::Solo, streaks::Streaks};
 use crate::batch::{AssignmentEpoch, MemberInfo};
 use crate::dead_letters::loop_error;
@@ -418,7 +418,7 @@ impl Scheduler {
         };
         self.last_job += 1;
         let (job, cancellation) = (self.last_job, Cancellation::default());
-        let work = self.start(job, cancellation.clone(), item, Speed::default(), view);
+        let work = self.start(job, cancellation.clone(), item, 0, view);
         self.suspend(job, view);
         Some(Event::Start(job, cancellation, work))
     }
@@ -458,7 +458,7 @@ impl Scheduler {
         job: u64,
         cancellation: Cancellation,
         mut item: Item,
-        speed: Speed,
+        lease_length: usize,
         view: &mut HandlerView<'_>,
     ) -> Work {
         item.follows_stop = view.stop_deadline().is_some();
@@ -475,13 +475,14 @@ impl Scheduler {
         }
         let may_lease = (is_solo || self.policy.allows_leases()) && item.is_first_call();
         let queue = may_lease.then(|| self.queues.get(&item.epoch())).flatten();
-        let lease = queue.and_then(|queue| queue.leasable(&item, speed.lease_length)).map(|slice| view.lease(slice));
+        let lease = queue.and_then(|queue| queue.leasable(&item, lease_length)).map(|slice| view.lease(slice));
         if let Some(timeout) = timeout.filter(|_| lease.is_some() && self.leases_end_at.is_none()) {
             self.leases_end_at = Some(self.now + MAX_LEASE_TIME.min(timeout / LEASE_SHARE));
             view.notify();
         }
         let member = self.policy.batching.and_then(|_| view.member(item.partition()));
-        let slot = Slot { item: item.clone(), since: self.now, deadline, lease: lease.clone(), speed, cancellation };
+        let slot =
+            Slot { item: item.clone(), since: self.now, deadline, lease: lease.clone(), lease_length, cancellation };
         self.slots.insert(job, Box::new(slot));
         Work { item, member, lease, claimed: 0, suspended_at: OnceLock::new() }
     }
@@ -500,7 +501,7 @@ impl Scheduler {
         let calls = self.end_lease(&mut slot, view) + usize::from(was_called);
         slot.record_calls(calls, end, view.activity());
         if self.policy.allows_solo() {
-            self.solo.on_return(job, calls as u32, end - slot.since, &mut slot.speed.short_calls, self.now);
+            self.solo.on_return(job, calls as u32, end - slot.since, self.slots.len() as u32 + 1, self.now);
         }
         view.set_running(self.slots.len() + 1, was_called, self.now);
 
@@ -508,7 +509,7 @@ impl Scheduler {
         let outcome = cancelled.filter(|_| was_called).map_or(outcome, Outcome::cancelled);
         if let Some(failed) = self.settle(slot.item, outcome, view) {
             // This same job must run the failure callback or fail the run, because only it holds the handler's error.
-            return Some(self.start(job, slot.cancellation, failed, Speed::default(), view));
+            return Some(self.start(job, slot.cancellation, failed, 0, view));
         }
         self.advance(epoch, view);
 
@@ -518,9 +519,8 @@ impl Scheduler {
             return None;
         }
         let next = self.take(self.policy.keeps_jobs_on_partition.then_some(epoch), view)?;
-        let lease_length =
-            if self.now < slot.since + FAST { MAX_LEASE.min(slot.speed.lease_length * 4 + 1) } else { 0 };
-        Some(self.start(job, slot.cancellation, next, Speed { lease_length, ..slot.speed }, view))
+        let lease_length = if self.now < slot.since + FAST { MAX_LEASE.min(slot.lease_length * 4 + 1) } else { 0 };
+        Some(self.start(job, slot.cancellation, next, lease_length, view))
     }
 
     /// Ends a job's lease, and replaces its item with the last record that the job took from it. Returns how many it took,
