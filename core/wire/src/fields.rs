@@ -108,7 +108,7 @@ impl<'a> Fields<'a> {
 /// Parses the word at `at`, and returns it with its end position.
 fn next_word(text: &str, at: usize) -> Result<(Word<'_>, usize), FieldError> {
     let rest = &text[at..];
-    let word = &rest[..rest.find(char::is_whitespace).unwrap_or(rest.len())];
+    let word = &rest[..word_length(rest)];
     let Some((key, plain)) = word.split_once('=') else {
         return Ok(((None, word.into()), at + word.len()));
     };
@@ -127,6 +127,14 @@ fn next_word(text: &str, at: usize) -> Result<(Word<'_>, usize), FieldError> {
         _ => (plain.into(), plain.len()),
     };
     Ok(((Some(key), value), start + length))
+}
+
+/// The number of bytes before the first whitespace.
+fn word_length(text: &str) -> usize {
+    // A list of offsets is one word of up to a megabyte. Without an early exit, a chunk is checked with vector instructions.
+    let is_printable = |chunk: &&[u8]| chunk.iter().fold(true, |all, byte| all & byte.is_ascii_graphic());
+    let start = text.as_bytes().chunks_exact(32).take_while(is_printable).count() * 32;
+    text[start..].find(char::is_whitespace).map_or(text.len(), |length| start + length)
 }
 
 /// Parses a numeric field.
@@ -229,6 +237,17 @@ mod tests {
         assert_eq!(fields.get("e").as_deref(), Some(""));
         let bare: Vec<_> = fields.words().flatten().filter(|(key, _)| key.is_none()).map(|(_, word)| word).collect();
         assert_eq!(bare, ["bare"]);
+    }
+
+    #[test]
+    fn a_word_of_any_length_ends_at_any_whitespace() {
+        for length in 0..100 {
+            for (middle, space) in [("", " "), ("é", "\n"), ("\u{7f}", "\u{a0}"), ("", "\u{2003}")] {
+                let word = format!("{}{middle}{}", "x".repeat(length), "y".repeat(length / 2));
+                assert_eq!(word_length(&word), word.len());
+                assert_eq!(word_length(&format!("{word}{space}{}", "z".repeat(40))), word.len());
+            }
+        }
     }
 
     #[test]

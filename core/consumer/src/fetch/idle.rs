@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use cursus_wire::{Topic, command::ListOffsets};
+use cursus_wire::{Topic, command::ListOffsets, reply::Bounds};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, WeakShared};
 use tokio::time::{Duration, Instant, sleep, timeout};
@@ -26,8 +26,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to use only fetches after a check has failed, for example because the consumer may not describe the topic.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// Waits for the interval, and returns the log end of each partition, or `None` if the request fails.
-type Check = BoxFuture<'static, Option<Arc<BTreeMap<u32, u64>>>>;
+/// Waits for the interval, and returns the bounds of the logs, or `None` if the request fails.
+type Check = BoxFuture<'static, Option<Arc<Vec<Bounds>>>>;
 
 #[derive(Default)]
 struct Leader {
@@ -56,11 +56,12 @@ impl IdleWatch {
     pub(super) async fn wait(&self, connection: &Connection, partition: u32, position: u64, interval: Duration) {
         for _ in 0..MIN_CHECKS + partition % (2 * MIN_CHECKS) {
             let Some(check) = self.next_check(connection, interval) else { return sleep(interval).await };
-            let Some(log_ends) = check.await else {
+            let Some(logs) = check.await else {
                 self.leaders().entry(connection.address().clone()).or_default().failed_at = Some(Instant::now());
                 return;
             };
-            if log_ends.get(&partition) != Some(&position) || connection.is_dead() {
+            let is_unchanged = |log: &Bounds| log.partition == partition && log.log_end == position;
+            if !logs.get(partition as usize).is_some_and(is_unchanged) || connection.is_dead() {
                 return;
             }
         }
@@ -92,6 +93,6 @@ fn log_ends(connection: Connection, topic: Topic, interval: Duration) -> Check {
         sleep(interval).await;
         let request = ListOffsets { topic, partition: None };
         let reply = timeout(CHECK_TIMEOUT, connection.call(&request, Duration::ZERO)).await.ok()?.ok()?;
-        Some(Arc::new(reply.partitions.iter().map(|bounds| (bounds.partition, bounds.log_end)).collect()))
+        Some(Arc::new(reply.partitions))
     })
 }

@@ -158,11 +158,12 @@ pub struct Offsets {
 impl Bounds {
     /// Parses `P<partition>:earliest=…:latest=…:leo=…:hwm=…`. The named fields may be in any order.
     fn parse(entry: &str) -> Option<Self> {
-        let mut parts = entry.split(':');
+        // The parts are too short for the search that a `char` pattern starts.
+        let mut parts = entry.split([':']);
         let partition = number("partition", parts.next()?.strip_prefix('P')?).ok()?;
         let [mut earliest, mut latest, mut log_end, mut high_watermark] = [None; 4];
         for part in parts {
-            let (key, value) = part.split_once('=')?;
+            let (key, value) = part.split_once(['='])?;
             let bound = match key {
                 "earliest" => &mut earliest,
                 "latest" => &mut latest,
