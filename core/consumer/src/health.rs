@@ -122,7 +122,9 @@ impl Health {
     /// `timeout` names the limit that it had.
     pub(crate) fn report_repeats(&self, cause: &str, timeout: &str, notes: Vec<String>) {
         for note in notes {
-            let note = format!("{cause} ended before all work was finished: {note}. If time ran out, raise {timeout}");
+            let note = format!(
+                "{cause} ended before all work was finished: {note}. Unless a handler failed meanwhile, raise {timeout}"
+            );
             tracing::warn!(target: "cursus_consumer::stalled", "{note}");
             let repeats = &mut self.status().repeats;
             repeats.push_back(note);
