@@ -64,6 +64,7 @@ CAUSES = [
     (ValueError("no amount"), 2, "ValueError: no amount"),
     (Malformed("no amount"), 1, "Malformed: no amount"),
     (chained(PermanentError(), KeyError("id")), 1, "PermanentError: KeyError: 'id'"),
+    (chained(Malformed("bad"), KeyError("id")), 1, "Malformed: bad; caused by KeyError: 'id'"),
     (Unprintable(), 2, "Unprintable"),
     (ValueError("a\udc80"), 2, "ValueError: a\ufffd"),
     (ValueError(f"{VALUE} {VALUE!r} {VALUE.encode()!r}"), 2, "ValueError: <value> '<value>' b'<value>'"),

@@ -22,8 +22,8 @@ def report_failure(job: Job, error: Exception) -> None:
     while isinstance(cause, _GROUP) and len(cause.exceptions) == 1:
         cause = cause.exceptions[0]
     text = _describe(cause)
-    if not cause.args and cause.__cause__ is not None:
-        text += f": {_describe(cause.__cause__)}"
+    if cause.__cause__ is not None:
+        text += ("; caused by " if cause.args else ": ") + _describe(cause.__cause__)
     # The engine removes a record's value from the text, but would not recognise it with escapes.
     if "\\" in text and (item := job.item) is not None:
         text = _hide_escaped_values(text, item)
