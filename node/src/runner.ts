@@ -9,13 +9,12 @@ import { AsyncResource } from 'node:async_hooks'
 
 import { type ErrorDescription, type native, toError } from './engine.js'
 import { type CursusError, InvalidStateError } from './errors.js'
-import { shouldYield } from './eventloop.js'
+import { shouldYield, yieldToEventLoop } from './eventloop.js'
 import { HandlerFailedError, type HandlerFailedErrorOptions, toFailure } from './failures.js'
 import type { Handler, HandlerContext, RunOptions } from './handlers.js'
 import type { PollDriver } from './poll.js'
 import { type Batch, type Chunk, Record } from './records.js'
 import { complete, DeferredWorkError, mayHoldWork } from './results.js'
-import { Turns } from './turns.js'
 
 // The outcome of a job's last handler call, as reported to the addon. These constants match
 // `bindings/node/src/runner.rs`.
@@ -111,7 +110,6 @@ export class Runner<T extends Item> {
   readonly #chunks: Chunk[] = []
   /** The async context of the caller of `run`. That of a job will not do, because other code can modify it. */
   readonly #scopes = new AsyncScopes()
-  readonly #turns = new Turns()
   #failure: HandlerFailedErrorOptions | undefined
   /** The error that ended the run early: from a rebalance listener, from the addon, or a `DeferredWorkError`. */
   #interruption: { error: unknown } | undefined
@@ -169,7 +167,7 @@ export class Runner<T extends Item> {
     let errors: { cause?: unknown; handlerError?: unknown } = {}
     const report: Handler<T> = (item, context) => onFailure!(item, errors.cause, context)
     for (;;) {
-      while (outcome === NOT_CALLED && shouldYield()) await this.#turns.next()
+      while (outcome === NOT_CALLED && shouldYield()) await yieldToEventLoop()
       const action = this.#nextAction(slot, outcome)
       if (action === EXIT) return
       const item = action >= 0 ? this.#cached(action) : this.#copy(slot)
