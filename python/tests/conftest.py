@@ -117,7 +117,8 @@ def run(request: pytest.FixtureRequest) -> Iterator[Run]:
     loop = new_event_loop(request.param)
     messages: list[dict[str, Any]] = []
     loop.set_exception_handler(lambda _, context: messages.append(context))
-    loop.set_debug(True)
+    # Under Wine, debug mode makes each turn of the loop take milliseconds.
+    loop.set_debug(sys.platform != "win32")
     yield lambda main: loop.run_until_complete(asyncio.wait_for(main, TIMEOUT))
     left = asyncio.all_tasks(loop)
     loop.run_until_complete(loop.shutdown_asyncgens())

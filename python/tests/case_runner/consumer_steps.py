@@ -92,12 +92,13 @@ class ConsumerSteps(CaseContext):
 
     def do_poll_nothing(self, step: Arguments) -> None:
         consumer, seconds = self.reader(step["consumer"]).consumer, step["timeout_ms"] / 1000
-        begun = time.monotonic()
+        # On Windows, `time.monotonic` is too coarse.
+        begun = time.perf_counter()
         try:
             batch = consumer.poll(timeout=seconds)
         except CursusError as error:
             raise Mismatch(f"poll failed: {error.code}: {error}") from error
-        duration = time.monotonic() - begun
+        duration = time.perf_counter() - begun
         if batch:
             raise Mismatch(f"poll returned {place(batch[0])}")
         if duration < seconds:
