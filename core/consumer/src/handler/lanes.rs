@@ -1,7 +1,7 @@
 //! Sorts the dequeued records of one partition into lanes: queues, by key or for the whole partition, that are handled
 //! in order. Unless ordering is off, a lane has at most one item (record or batch) running or waiting for a retry.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 
@@ -49,6 +49,9 @@ impl Lane {
     }
 }
 
+#[expect(clippy::disallowed_types, reason = "every call looks up a lane, and nothing depends on their order")]
+type LanesById = std::collections::HashMap<u64, Lane>;
+
 enum Ready {
     Lane(u64),
     Again(Box<Item>),
@@ -60,7 +63,7 @@ pub(super) struct Lanes {
     /// The number of lanes (ordered queues) that keys are hashed into. It is small with batching: a batch comes from
     /// one lane, and a lane with a single key would rarely fill one.
     lane_count: u64,
-    lanes: HashMap<u64, Lane>,
+    lanes: LanesById,
     /// With key ordering, the records that are in no lane yet. Without batching they stay here while anything is ready,
     /// which has a lower offset. That keeps the maps about as small as the number of running calls.
     unsorted: VecDeque<Slice>,
@@ -79,7 +82,7 @@ impl Lanes {
             ordering: policy.options.ordering,
             batching: policy.batching.unwrap_or(Batching { max_records: 1, max_wait: Duration::ZERO }),
             lane_count: policy.batching.map_or(u64::MAX, |_| policy.options.concurrency as u64),
-            lanes: HashMap::new(),
+            lanes: LanesById::new(),
             unsorted: VecDeque::new(),
             ready: BTreeMap::new(),
             filling: BTreeSet::new(),
