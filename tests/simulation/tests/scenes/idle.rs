@@ -13,7 +13,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// `fetch_wait_ms`, plus the round trips.
 const LATENCY: Duration = Duration::from_millis(600);
 
-fn with_idle_consumer(test: impl AsyncFn(&Scene, &Consumer)) {
+fn with_idle_consumer(test: impl AsyncFn(&Scene, &Consumer) + Copy) {
     for (version, is_cooperative) in [(WireVersion::V1, false), (WireVersion::V2, false), (WireVersion::V2, true)] {
         let mut config = ClusterConfig::default();
         (config.wire_version, config.cooperative_groups) = (version, is_cooperative);
