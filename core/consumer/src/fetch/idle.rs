@@ -92,7 +92,17 @@ fn log_ends(connection: Connection, topic: Topic, interval: Duration) -> Check {
     Box::pin(async move {
         sleep(interval).await;
         let request = ListOffsets { topic, partition: None };
-        let reply = timeout(CHECK_TIMEOUT, connection.call(&request, Duration::ZERO)).await.ok()?.ok()?;
-        Some(Arc::new(reply.partitions))
+        let problem = match timeout(CHECK_TIMEOUT, connection.call(&request, Duration::ZERO)).await {
+            Ok(Ok(reply)) => return Some(Arc::new(reply.partitions)),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("no response within {CHECK_TIMEOUT:?}"),
+        };
+        // The fetches continue, and report to `health` if they fail too.
+        tracing::info!(
+            target: "cursus_consumer::reading",
+            topic = %request.topic, broker = %connection.address(),
+            "the log ends are unavailable, so idle partitions are fetched one by one for {RETRY_DELAY:?}: {problem}"
+        );
+        None
     })
 }
