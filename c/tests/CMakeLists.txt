@@ -46,6 +46,8 @@ if(WIN32)
   set(sources arguments.cpp events.cpp handlers.cpp polling.cpp security.cpp)
 endif()
 add_executable(tests main.cpp ${sources})
+# Compiling the sources together parses the headers and instantiates their templates only once.
+set_target_properties(tests PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
 add_library(layout OBJECT layout.c)
 
 # A plugin host, which loads the library with dlopen instead of linking it.

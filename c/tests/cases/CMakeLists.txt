@@ -4,6 +4,7 @@ set(folder ${PROJECT_SOURCE_DIR}/../../tests/cases)
 find_package(Threads REQUIRED)
 add_executable(cases main.cpp cases.cpp context.cpp reader.cpp
   cluster_steps.cpp poll_steps.cpp consumer_steps.cpp handler_steps.cpp query_steps.cpp)
+set_target_properties(cases PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
 target_include_directories(cases SYSTEM PRIVATE ${NLOHMANN_JSON})
 target_compile_definitions(cases PRIVATE CASES="${folder}")
 target_link_libraries(cases PRIVATE Threads::Threads)

@@ -125,7 +125,7 @@ cursus::run_options options_of(const json &step) {
   return options;
 }
 
-void run(context &context, const json &step) {
+void run_handler(context &context, const json &step) {
   auto &reader = context.consumer(step["consumer"]);
   auto &consumer = reader.consumer;
   const auto options = options_of(step);
@@ -174,7 +174,7 @@ void dead_letters(context &context, const json &step) {
 }  // namespace
 
 const steps handler_steps = {
-    {"run", run},
+    {"run", run_handler},
     {"dead_letters", dead_letters},
     {"stop",
      [](context &context, const json &step) { stop(context.consumer(step["consumer"]).consumer, step, "timeout_ms"); }},

@@ -72,18 +72,18 @@ void group_metadata(context &context, const json &step) {
   for (const auto &[what, check] : step["is"].items()) context.compare("the " + what, found[what], check);
 }
 
-std::vector<std::uint32_t> partitions(const json &step) { return step["partitions"]; }
+std::vector<std::uint32_t> numbers(const json &step) { return step["partitions"]; }
 
 }  // namespace
 
 const steps query_steps = {
     {"committed", committed},
     {"begin_offsets", query_step([](const cursus::consumer &consumer, const json &step, cursus::timeout limit) {
-       return step.contains("partitions") ? consumer.begin_offsets(partitions(step), limit)
+       return step.contains("partitions") ? consumer.begin_offsets(numbers(step), limit)
                                           : consumer.begin_offsets(limit);
      })},
     {"end_offsets", query_step([](const cursus::consumer &consumer, const json &step, cursus::timeout limit) {
-       return step.contains("partitions") ? consumer.end_offsets(partitions(step), limit) : consumer.end_offsets(limit);
+       return step.contains("partitions") ? consumer.end_offsets(numbers(step), limit) : consumer.end_offsets(limit);
      })},
     {"lag", query_step([](const cursus::consumer &consumer, const json &, cursus::timeout limit) {
        return consumer.lag(limit);

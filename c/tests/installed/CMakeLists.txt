@@ -1,4 +1,4 @@
-# Builds the examples against the installation, with CMake and with pkg-config, in every supported standard, and runs them.
+# Builds the examples against the installation, with CMake and with pkg-config, and runs them.
 set(examples ${PROJECT_SOURCE_DIR}/../examples)
 set(programs poll service)
 if(CMAKE_SYSTEM_NAME STREQUAL Linux)
@@ -17,13 +17,18 @@ add_test(NAME examples.cmake COMMAND ${CMAKE_CTEST_COMMAND} --build-and-test ${e
 set(shared "$(${PKG_CONFIG} --cflags --libs cursus-consumer)")
 # Name the archive, because -l prefers the shared library.
 set(static "$(${PKG_CONFIG} --cflags --libs --static cursus-consumer | sed 's|-lcursus_consumer|${folder}/libcursus_consumer.a|')")
+# Linking statically is slow, so only the shared build covers every supported standard.
+set(shared_c "c99 c11 c17")
+set(shared_cxx "c++20 c++17")
+set(static_c c17)
+set(static_cxx c++17)
 foreach(kind shared static)
   add_test(NAME examples.${kind} COMMAND sh -ec "mkdir -p ${built}/${kind} && cd ${built}/${kind}
-    for standard in c99 c11 c17; do
+    for standard in ${${kind}_c}; do
       ${CMAKE_C_COMPILER} -std=$standard ${strict} ${examples}/poll.c ${${kind}} -o poll
       [ $(uname) != Linux ] || ${CMAKE_C_COMPILER} -std=$standard ${strict} ${examples}/epoll.c ${${kind}} -o epoll
     done
-    for standard in c++20 c++17; do
+    for standard in ${${kind}_cxx}; do
       ${CMAKE_CXX_COMPILER} -std=$standard ${strict} -pthread ${examples}/service.cpp ${${kind}} -o service
     done")
   set_tests_properties(examples.${kind} PROPERTIES ENVIRONMENT PKG_CONFIG_PATH=${folder}/pkgconfig)
