@@ -37,7 +37,7 @@ abstract class PollIterator<T> implements AsyncIterableIterator<T> {
       }
       this.driver.rejectReentrant(this.poller)
     } catch (error) {
-      if (this.#last === undefined) this.#cancel()
+      if (this.#last === undefined) this.cancel()
       return Promise.reject(error as Error)
     }
     this.#pending += 1
@@ -50,10 +50,10 @@ abstract class PollIterator<T> implements AsyncIterableIterator<T> {
     try {
       if (!this.#done && shouldYield()) await yieldToEventLoop()
       const found = await this.driver.next(this.poller, this.build)
-      if (found.done === true) this.#cancel()
+      if (found.done === true) this.cancel()
       return found
     } catch (error) {
-      this.#cancel()
+      this.cancel()
       throw error
     } finally {
       // If no other call is queued, clear `#last` before this one resolves, so that the next call of `next` can dequeue
@@ -63,11 +63,11 @@ abstract class PollIterator<T> implements AsyncIterableIterator<T> {
   }
 
   return(): Promise<IteratorResult<T, undefined>> {
-    this.#cancel()
+    this.cancel()
     return Promise.resolve({ done: true, value: undefined })
   }
 
-  #cancel(): void {
+  protected cancel(): void {
     this.#done = true
     this.poller.cancel()
     this.onEnd()
@@ -88,6 +88,11 @@ export class RecordIterator<K, V> extends PollIterator<Record<K, V>> {
     const index = this.isReady() ? this.#claim() : -1
     // Pass an object literal to `Promise.resolve`, because V8 can then skip checking it for a `then` method.
     return index < 0 ? super.next() : Promise.resolve({ done: false, value: new Record(this.#chunk!, index) })
+  }
+
+  protected override cancel(): void {
+    super.cancel()
+    this.driver.endLoop(this.#ack)
   }
 
   protected override readonly build = (found: number | 'records'): Record<K, V> => {

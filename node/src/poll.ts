@@ -84,6 +84,11 @@ export class PollDriver {
     return this.#loop.chunk
   }
 
+  /** Releases the last chunk of a record loop that has ended, unless another loop has taken one since. */
+  endLoop(ack: (index: number) => number): void {
+    if (this.#loop?.ack === ack) this.#loop = undefined
+  }
+
   /** Acknowledges a loop's record without the engine's lock, if that is possible. Returns whether it did. */
   tryAck(record: Record<unknown, unknown>): boolean {
     return record._chunk === this.#loop?.chunk && this.#loop.ack(record._i) === 1

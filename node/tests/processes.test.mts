@@ -196,6 +196,23 @@ void test('buffer views outlive their batch and consumer', async (t) => {
   assert.deepEqual(ended, { code: 0, out: 'true\n' })
 })
 
+void test('an open consumer does not keep the records of a loop that has ended', async (t) => {
+  const cluster = await startCluster(t, { records: 3 })
+  const ended = await runNode(
+    `${BEGIN}
+    const memory = await (async () => {
+      for await (const record of consumer) return new WeakRef(record.value.buffer)
+    })()
+    await new Promise((resolve) => setImmediate(resolve))
+    gc()
+    console.log(memory.deref() === undefined)
+    await consumer.close()`,
+    '--expose-gc',
+    String(cluster.brokers),
+  )
+  assert.deepEqual(ended, { code: 0, out: 'true\n' })
+})
+
 void test('the consumer does not use the libuv thread pool', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   process.env.UV_THREADPOOL_SIZE = '1'
