@@ -1,7 +1,9 @@
 """Hides the differences between Unix terminals and the Windows console."""
 
 import errno
+import os
 import signal
+import stat
 import sys
 
 if sys.platform == "win32":
@@ -29,6 +31,6 @@ else:
 def is_broken_pipe(error: Exception) -> bool:
     """Return whether the error means that the reader of the output has exited."""
     if sys.platform == "win32" and isinstance(error, OSError) and error.errno == errno.EINVAL:
-        # An invalid file name has the same code.
-        return error.filename is None
+        # An invalid file name and a failed write to a file or device have the same code.
+        return error.filename is None and stat.S_ISFIFO(os.fstat(sys.stdout.fileno()).st_mode)
     return isinstance(error, BrokenPipeError)
