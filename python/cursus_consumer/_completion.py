@@ -20,11 +20,13 @@ def _settle(ready: "asyncio.Future[None]") -> None:
 
 if sys.platform == "win32":
     from contextlib import suppress
+    from math import inf
     from threading import Lock, Thread
+    from weakref import WeakValueDictionary
 
     from cursus_consumer._native import _next_completed
 
-    _waiting: dict[int, "asyncio.Future[None]"] = {}
+    _waiting: "WeakValueDictionary[int, asyncio.Future[None]]" = WeakValueDictionary()
     _starting = Lock()
     _forwarder: Thread | None = None
 
@@ -54,12 +56,15 @@ if sys.platform == "win32":
         with operation as descriptor:
             _start_forwarder()
             _waiting[descriptor] = ready
+            # This timer never fires. Through it the loop keeps the waiting task alive, until the loop is closed.
+            reference = loop.call_later(inf, _settle, ready)
             try:
                 # The thread may have discarded the completion already. Await anyway, to let other tasks run.
                 if operation.done():
                     loop.call_soon(_settle, ready)
                 await ready
             finally:
+                reference.cancel()
                 _waiting.pop(descriptor, None)
             return operation.result()
 

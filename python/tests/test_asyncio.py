@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import threading
+import time
 import weakref
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
@@ -181,7 +182,7 @@ def test_waits_use_no_threads_and_leak_no_descriptors(
 
 
 def test_busy_loop_yields_to_other_tasks(cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer) -> None:
-    cluster.fill("orders", 200_000, 10)
+    cluster.produce("orders", ["a"] * 200, partition=0)
 
     async def main() -> None:
         turns = 0
@@ -193,16 +194,20 @@ def test_busy_loop_yields_to_other_tasks(cluster: EmbeddedCluster, run: Run, con
                 turns += 1
 
         async with consumer:
-            background, read = asyncio.create_task(others()), 0
-            async for _ in consumer:
-                read += 1
-                if read == 100_000:
+            await consumer.start()
+            # With every record buffered, no call below has to wait.
+            await until(lambda: sum(partition.fetched for partition in consumer.stats().partitions.values()) == 200)
+            background = asyncio.create_task(others())
+            async for record in consumer:
+                time.sleep(0.001)  # noqa: ASYNC251
+                if record.offset == 99:
                     break
             in_loop, turns = turns, 0
-            while read < 200_000:
-                read += len(await consumer.poll(max_records=20))
+            for _ in range(100):
+                assert len(await consumer.poll(max_records=1)) == 1
+                time.sleep(0.001)  # noqa: ASYNC251
             background.cancel()
-        assert in_loop > 10 and turns > 0, "nothing else ran"
+        assert in_loop > 10 and turns > 10, "nothing else ran"
 
     run(main())
 
@@ -526,6 +531,27 @@ def test_a_consumer_that_its_own_callback_refers_to_is_collected(cluster: Embedd
     run(main())
     gc.collect()
     assert gone[0]() is None
+
+
+def test_a_waiting_poll_lives_as_long_as_its_event_loop(cluster: EmbeddedCluster, consumer: AsyncConsumer) -> None:
+    async def start_polling() -> weakref.ref[asyncio.Task[Any]]:
+        await consumer.start()
+        await consumer.poll(0.0)
+        poll = asyncio.create_task(consumer.poll())
+        await until(lambda: poll._fut_waiter)
+        return weakref.ref(poll)
+
+    loop = asyncio.new_event_loop()
+    loop.set_exception_handler(lambda *_: None)
+    waiting = loop.run_until_complete(start_polling())
+    gc.collect()
+    assert waiting() is not None
+    loop.close()
+    gc.collect()
+    assert waiting() is None
+    cluster.produce("orders", ["a"], partition=0)
+    assert len(asyncio.run(consumer.poll(TIMEOUT))) == 1
+    asyncio.run(consumer.close())
 
 
 def test_exit_while_reading_is_silent(cluster: EmbeddedCluster) -> None:
