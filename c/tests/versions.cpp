@@ -1,6 +1,5 @@
 // Both wire versions: detection, statistics, the optional record fields, and the outage warning.
 
-#include <poll.h>
 #include <unistd.h>
 
 #include "test.hpp"
@@ -75,21 +74,22 @@ TEST(optional_fields_are_read_from_batches_copies_and_iterations) {
 static std::string stderr_during_outage(const bool &done) {
   cluster alive, dead;
   for (const unsigned broker : {0, 1, 2}) cursus::check(cursus_embedded_kill_broker(dead, broker));
-  int ends[2];
-  CHECK(pipe(ends) == 0);
+  // A pipe would never end under a sanitizer, whose symbolizer is a child process that inherits stderr.
+  std::FILE *file = std::tmpfile();
+  CHECK(file != nullptr);
   const int original = dup(STDERR_FILENO);
-  dup2(ends[1], STDERR_FILENO);
-  close(ends[1]);
+  dup2(fileno(file), STDERR_FILENO);
   {
     cursus::consumer healthy(alive.settings("healthy")), unreachable(dead.settings("unreachable"));
     healthy.start(time_limit);
-    for (pollfd output{ends[0], POLLIN, 0}; !done && poll(&output, 1, 0) == 0;) unreachable.poll(50ms);
+    while (!done && lseek(STDERR_FILENO, 0, SEEK_CUR) == 0) unreachable.poll(50ms);
   }
   dup2(original, STDERR_FILENO);
   close(original);
+  std::rewind(file);
   std::string output;
-  for (char byte; read(ends[0], &byte, 1) == 1;) output += byte;
-  close(ends[0]);
+  for (int byte; (byte = std::fgetc(file)) != EOF;) output += static_cast<char>(byte);
+  std::fclose(file);
   return output;
 }
 
