@@ -6,7 +6,7 @@ import { test } from 'node:test'
 
 import { ClosedError, Consumer, InvalidStateError, setLogger, type State } from 'cursus-consumer'
 
-import { consume, TIMEOUT, produce, startCluster } from './support.mjs'
+import { consume, killBrokers, produce, startCluster, TIMEOUT } from './support.mjs'
 
 void test('each state change is emitted', async (t) => {
   const cluster = await startCluster(t, { records: 1 })
@@ -119,7 +119,7 @@ void test('a fatal error rejects the current poll and is kept', async (t) => {
 
 void test('unreachable brokers are reported without failing a poll', async (t) => {
   const cluster = await startCluster(t)
-  await cluster.stop()
+  await killBrokers(cluster)
   const consumer = consume(cluster)
   const begun = performance.now()
   assert.equal((await consumer.poll({ timeoutMs: 300 })).length, 0)

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Worker } from 'node:worker_threads'
 
-import { runNode, startCluster } from './support.mjs'
+import { killBrokers, runNode, startCluster } from './support.mjs'
 
 const BEGIN = `
   import { Consumer } from 'cursus-consumer'
@@ -87,7 +87,7 @@ void test('process.exit works in any broker state', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   for (const state of ['up', 'paused', 'down']) {
     if (state === 'paused') for (const broker of cluster.brokers.keys()) await cluster.pauseBroker(broker)
-    if (state === 'down') await cluster.stop()
+    if (state === 'down') await killBrokers(cluster)
     const ended = await runNode(
       `${BEGIN}
       void consumer.commitAsync()

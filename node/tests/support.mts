@@ -33,6 +33,11 @@ export async function startCluster(
   return cluster
 }
 
+/** Makes a cluster unreachable. Stopping it would free its ports, and a consumer could then join another test's group. */
+export async function killBrokers(cluster: EmbeddedCluster): Promise<void> {
+  for (const broker of cluster.brokers.keys()) await cluster.killBroker(broker)
+}
+
 /** Produces `count` records round-robin, each with its sequence number as its value. */
 export async function produce(cluster: EmbeddedCluster, count: number): Promise<void> {
   await cluster.produce(

@@ -77,7 +77,8 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
       const isPoisoned = recordsOf(item).some(({ offset }) => step.poison?.includes(Number(offset)))
       if (isPoisoned || attempt <= (step.fail?.[firstOffset(item)] ?? 0)) throw scriptedFailure(step)
       for (const { partition, offset } of recordsOf(item)) {
-        handled.set(partition, [...(handled.get(partition) ?? []), Number(offset)])
+        if (!handled.has(partition)) handled.set(partition, [])
+        handled.get(partition)!.push(Number(offset))
       }
       sizes.push(recordsOf(item).length)
       stopIfDone()
