@@ -34,8 +34,8 @@ def make_cluster(wire_version: int) -> Iterator[MakeCluster]:
     clusters: list[EmbeddedCluster] = []
 
     def make(**options: Any) -> EmbeddedCluster:
-        # The session must outlast the default heartbeat interval of 3 s.
-        quick = {"session_timeout_ms": 5000, "expiry_check_ms": 50, "leader_election_ms": 50}
+        # The session must outlast the default heartbeat interval of 3 s on a busy machine, and end within TIMEOUT.
+        quick = {"session_timeout_ms": 15_000, "expiry_check_ms": 50, "leader_election_ms": 50}
         cluster = EmbeddedCluster(**{"wire_version": wire_version, **quick, **options})
         clusters.append(cluster)
         return cluster

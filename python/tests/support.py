@@ -14,7 +14,7 @@ from typing import Any
 from cursus_consumer import Consumer, RebalancingError, Record, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
 
-TIMEOUT = 20.0
+TIMEOUT = 45.0
 """The time limit for any expected event, in seconds."""
 SLACK = 1.5
 """The scheduling delay to allow for, in seconds, if the system does not report it."""

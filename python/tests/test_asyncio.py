@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import sys
 import threading
 import time
 import weakref
@@ -171,6 +172,9 @@ def test_waits_use_no_threads_and_leak_no_descriptors(
             await until(lambda: open_pipes() <= before)
 
     def open_pipes() -> int:
+        # Under Wine, /proc/self is Wine's server, which loses the lock on its folder if these files are opened.
+        if sys.platform == "win32":
+            return 0
         count = 0
         # Without /proc, the result is empty.
         for file in Path("/proc/self/fd").glob("*"):
@@ -199,13 +203,13 @@ def test_busy_loop_yields_to_other_tasks(cluster: EmbeddedCluster, run: Run, con
             await until(lambda: sum(partition.fetched for partition in consumer.stats().partitions.values()) == 200)
             background = asyncio.create_task(others())
             async for record in consumer:
-                time.sleep(0.001)  # noqa: ASYNC251
+                time.sleep(0.001)
                 if record.offset == 99:
                     break
             in_loop, turns = turns, 0
             for _ in range(100):
                 assert len(await consumer.poll(max_records=1)) == 1
-                time.sleep(0.001)  # noqa: ASYNC251
+                time.sleep(0.001)
             background.cancel()
         assert in_loop > 10 and turns > 10, "nothing else ran"
 

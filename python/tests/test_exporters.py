@@ -185,7 +185,8 @@ def test_each_call_starts_a_trace_that_includes_on_failure(cluster, consumer, en
         consumer.stop()
 
     with TracerProvider(shutdown_on_exit=False).get_tracer("test").start_as_current_span("startup"):
-        consumer.run(handle, on_failure=on_failure, max_retries=1, handler_timeout=0.5)
+        timeout = 3.0 if ending == "timeout" else None
+        consumer.run(handle, on_failure=on_failure, max_retries=1, handler_timeout=timeout)
     *calls, reported = sorted(spans(), key=lambda span: span.start_time)
     assert [span.parent for span in calls] == [None] * 3
     assert len({span.context.trace_id for span in calls}) == 3

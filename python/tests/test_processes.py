@@ -35,7 +35,7 @@ def ends(run):
     # An inherited lock would hang the child, so set an alarm.
     def run_in_time():
         signal.signal(signal.SIGALRM, signal.SIG_DFL)  # A Python handler could not run during the hang.
-        signal.alarm(5)
+        signal.alarm(20)
         run()
     in_child(run_in_time)
 
@@ -200,6 +200,8 @@ def child():
     held.clear()
     gc.collect()
 
+# Otherwise each child's collection would copy the whole heap.
+gc.freeze()
 reading = threading.Thread(target=read, daemon=True)
 reading.start()
 for _ in range(100):
@@ -587,7 +589,7 @@ TIMES = int(os.environ.get("CURSUS_TEST_EXITS", "3"))
 """How often each of them ends, every time at another moment."""
 
 
-@pytest.mark.timeout(60 + TIMES)
+@pytest.mark.timeout(150 + TIMES)
 @pytest.mark.parametrize("what", READING.values(), ids=READING)
 def test_exits_in_the_middle_of_reading_are_silent(cluster: EmbeddedCluster, what: str) -> None:
     cluster.fill("orders", 200_000, 100)

@@ -88,7 +88,13 @@ def test_corrupt_frames_are_counted_and_lose_nothing(cluster: EmbeddedCluster, c
     assert stats.corrupt_frames == 3 and stats.reconnects >= 3
 
 
-def test_lost_and_error_replies_lose_nothing(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
+def test_lost_and_error_replies_lose_nothing(
+    make_cluster: MakeCluster, make_consumer: MakeConsumer, group: str
+) -> None:
+    # The lost reply to JOIN_GROUP leaves a member that keeps its partitions until it expires.
+    cluster = make_cluster(session_timeout_ms=5000)
+    cluster.create_topic("orders", 4)
+    consumer = make_consumer(brokers=cluster.brokers, enable_auto_commit=False)
     for command in ("METADATA", "FIND_COORDINATOR", "JOIN_GROUP", "SYNC_GROUP", "FETCH_OFFSET", "CONSUME"):
         cluster.lose_reply(command)
     cluster.fail_next("CONSUME", 2, "raft_apply_failed reason=test")
