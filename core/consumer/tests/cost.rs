@@ -91,7 +91,10 @@ fn no_allocation_or_system_call_is_made_per_record() {
         let (calls, allocations) = (calls.0.load(Ordering::Relaxed) - before, allocated.count_total);
         let what = format!("{mode}, {partitions} partitions: {allocations} allocations, {calls} calls, {polls} polls");
         // Allocations scale with polls and system calls with frames, not with records.
-        assert!(allocations < 30 * polls && calls < RECORDS as u64 / 100, "{what}");
+        // A partition may also open connections, and their number depends on scheduling.
+        let partitions = u64::from(partitions);
+        assert!(allocations < 30 * polls + 200 * partitions, "{what}");
+        assert!(calls < RECORDS as u64 / 100 + 20 * partitions, "{what}");
         ours.block_on(consumer.close(None));
         theirs.block_on(cluster.stop());
     }

@@ -109,7 +109,8 @@ async fn lost_and_damaged_replies_skip_no_record() {
     cluster.fill("t", 100, 10).unwrap();
     read(&consumer, &mut seen, 5_100).await;
     seen.assert_exactly_in_order();
-    assert!(consumer.statistics().corrupt_frames > 0, "{:?}", consumer.statistics());
+    // If every record was prefetched before the first fault, only the fetches at the log end meet the faults.
+    wait_until("a damaged reply", &consumer, |c| c.statistics().corrupt_frames > 0).await;
     assert_eq!(consumer.statistics().rebalances, 0);
     closed(&consumer).await;
 }
@@ -202,7 +203,7 @@ async fn restarted_fetchers_do_not_leak_connections() {
 
 #[tokio::test]
 async fn idle_disconnect_during_backpressure_is_not_a_failure() {
-    let options = Options { brokers: 1, idle_timeout: Duration::from_millis(300), ..Default::default() };
+    let options = Options { brokers: 1, idle_timeout: Duration::from_secs(60), ..Default::default() };
     let cluster = Cluster::start(options).await.unwrap();
     cluster.create_topic("t", 1).unwrap();
     cluster.fill("t", 2_000, 1_000).unwrap();
@@ -213,7 +214,15 @@ async fn idle_disconnect_during_backpressure_is_not_a_failure() {
     wait_until("a full buffer", &consumer, |c| c.statistics().buffered_bytes > 50_000).await;
     // Only the heartbeat connection and any stream remain. With a backlog, `auto` may not have opened a stream.
     let are_closed = |c: &Cluster| c.connections(0) <= 1 + usize::from(received(c, "STREAM") > 0);
-    within_timeout("the idle connections to close", cluster.wait_for("closed", are_closed)).await;
+    within_timeout("the idle connections to close", async {
+        while !are_closed(&cluster) {
+            // Steps shorter than the session timeout keep the member in its group.
+            cluster.advance(Duration::from_secs(5));
+            let heard = received(&cluster, "HEARTBEAT");
+            cluster.wait_for("two heartbeats", |c| received(c, "HEARTBEAT") > heard + 1).await;
+        }
+    })
+    .await;
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 2_000).await;
     seen.assert_exactly_in_order();

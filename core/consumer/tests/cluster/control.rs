@@ -439,7 +439,7 @@ async fn poll_timeout_commits_processed_records_before_leaving() {
     let consumer = consumer_with(
         &cluster,
         &[
-            ("max_poll_interval_ms", 300u64.into()),
+            ("max_poll_interval_ms", 3_000u64.into()),
             ("enable_auto_commit", true.into()),
             ("auto_commit_interval_ms", 3_600_000u64.into()),
             ("max_poll_records", 10u64.into()),

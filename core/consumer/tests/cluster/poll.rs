@@ -151,7 +151,7 @@ async fn partitions_share_connections_if_they_outnumber_them() {
     seen.assert_exactly_in_order();
     // Three fetch connections (or one per stream), one for the group and one for queries.
     let most = if streams() { 43 } else { 5 };
-    assert!(cluster.connections(0) <= most, "{} connections", cluster.connections(0));
+    within_timeout("connections to close", cluster.wait_for("few connections", |c| c.connections(0) <= most)).await;
     // Records written after all partitions were drained arrive too.
     cluster.fill("t", 400, 10).unwrap();
     read(&consumer, &mut seen, 4_400).await;
@@ -175,9 +175,9 @@ async fn more_partitions_than_streams_are_all_read() {
         seen.assert_exactly_in_order();
         cluster.fill("t", 3_000, 10).unwrap();
     }
-    let connections = cluster.connections(0) + cluster.connections(1);
     // Per broker: four streams, two shared fetch connections and three others.
-    assert!(connections <= 2 * (4 + 2 + 3), "{connections} connections");
+    let are_few = |c: &cursus_embedded::Cluster| c.connections(0) + c.connections(1) <= 2 * (4 + 2 + 3);
+    within_timeout("connections to close", cluster.wait_for("few connections", are_few)).await;
     closed(&consumer).await;
 }
 

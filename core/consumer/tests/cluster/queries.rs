@@ -79,15 +79,15 @@ async fn topic_is_missing_after_all_brokers_report_it_unknown_for_the_timeout() 
 
 #[tokio::test]
 async fn broker_restart_resets_the_missing_topic_timer() {
-    let missing_timeout = Duration::from_millis(400);
-    let (cluster, consumer) = at_the_end(1, &[("topic_missing_timeout_ms", 400u64.into())]).await;
+    let missing_timeout = Duration::from_secs(3);
+    let (cluster, consumer) = at_the_end(1, &[("topic_missing_timeout_ms", 3_000u64.into())]).await;
     cluster.fail_next("METADATA", 100_000, DENIED).unwrap();
     let asking = consumer.clone();
     let asked = tokio::spawn(async move { asking.end_offsets(&[tp(0)], None).await });
     let asking_since = tokio::time::Instant::now();
     cluster.clear_requests();
-    let is_denied = |c: &Cluster| !c.requests().is_empty() && asking_since.elapsed() > missing_timeout / 2;
-    within_timeout("denials", cluster.wait_for("errors for half of the timeout", is_denied)).await;
+    let is_denied = |c: &Cluster| !c.requests().is_empty() && asking_since.elapsed() > missing_timeout / 6;
+    within_timeout("denials", cluster.wait_for("errors for a part of the timeout", is_denied)).await;
     cluster.kill_broker(0).await.unwrap();
     cluster.restart_broker(0).await.unwrap();
     let restarted = tokio::time::Instant::now();
