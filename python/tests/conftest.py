@@ -22,6 +22,11 @@ MakeCluster = Callable[..., EmbeddedCluster]
 OTHER_LOOP = "selector" if sys.platform == "win32" else "uvloop"
 
 
+def pytest_collection_finish() -> None:
+    """Exclude the collected tests and their imports from the garbage collections that many tests force."""
+    gc.freeze()
+
+
 @pytest.fixture
 def wire_version() -> int:
     """The protocol of the test's clusters. A module overrides it with a fixture or a parameter of the same name."""
