@@ -1,19 +1,23 @@
 #!/usr/bin/env bash
 # The schedule of `make release-check`: a sample of each long suite, on Wire v2. A failed suite does not stop the others.
-# `MAKE='make -n' scripts/release_check.sh` prints the commands instead.
+#
+# Suites that depend on timers run one after another. The CPU-bound ones run meanwhile, at a lower priority.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 read -ra make <<<"${MAKE:-make}"
-summary=
-failed=0
+logs=target/release-check
+rm -rf $logs
+mkdir -p $logs
 
-# suite NAME ARGUMENT...: runs make, and adds the result to the summary.
+# suite ID DESCRIPTION ARGUMENT...: runs make, prints its output when it ends, and adds the result to the summary.
 suite() {
-    local name=$1 began=$SECONDS result=passed
-    shift
-    printf '\n== %s\n' "$name"
-    "${make[@]}" --no-print-directory "$@" </dev/null || { result=FAILED; failed=1; }
-    summary+=$(printf '%-7s %5d s  %s' $result $((SECONDS - began)) "$name")$'\n'
+    local log=$logs/$1.log description=$2 began=$SECONDS result=passed
+    shift 2
+    echo "Starting: $description (output in $log)"
+    "${make[@]}" --no-print-directory "$@" </dev/null >"$log" 2>&1 || result=FAILED
+    printf '\n== %s\n' "$description"
+    cat "$log"
+    printf '%-7s %5d s  %s\n' $result $((SECONDS - began)) "$description" >>$logs/summary
 }
 
 # Bugs in commits, handlers, dead letters and the group protocols of Wire v2.
@@ -27,20 +31,36 @@ faults=(
     multi-topic-assignment-of-another-topic
     suspension-ignored-by-handlers
 )
-suite "${#faults[@]} injected bugs" faults FAULTS="${faults[*]}"
 
-# --handlers and --progress choose the wire version themselves.
-for options in "--wire-version 2" --cooperative --multi-topic --handlers "--lost-tails --wire-version 2" "--lost-tails --cooperative"; do
-    suite "simulation, 400 seeds, $options" simulate SEEDS=400 ARGS="--keep-going $options"
-done
-suite "progress model, 2,000 sequences" simulate SEEDS=2000 ARGS="--keep-going --progress"
+cpu_bound_suites() {
+    make=(nice -n 5 "${make[@]}")
+    # --handlers and --progress choose the wire version themselves.
+    for options in "--wire-version 2" --cooperative --multi-topic --handlers "--lost-tails --wire-version 2" "--lost-tails --cooperative"; do
+        suite "simulation${options// /}" "simulation, 400 seeds, $options" simulate SEEDS=400 ARGS="--keep-going $options"
+    done
+    suite progress "progress model, 2,000 sequences" simulate SEEDS=2000 ARGS="--keep-going --progress"
+    suite faults "${#faults[@]} injected bugs" faults FAULTS="${faults[*]}"
+    # Each install from source would compile the engine again.
+    suite installs "installs of this machine's artifacts" \
+        check-install TARGETS="$(rustc --print host-tuple)" ARGS="--ignore=tests/install/test_source.py"
+}
 
-suite "ASan" sanitize SANITIZERS=address
-suite "TSan" sanitize SANITIZERS=thread
-suite "fuzzing, 60 s per target" fuzz SECONDS=60
-suite "soak, 10 minutes" soak MINUTES=10 ARGS="--wire-version 2 --fault-every 10"
-# Each install from source would compile the engine again.
-suite "installs of this machine's artifacts" check-install TARGETS="$(rustc --print host-tuple)" ARGS="--ignore=tests/install/test_source.py"
+# Both sequences need these tools, and must not install them at the same time.
+"${make[@]}" --no-print-directory .venv/.test || exit
 
-printf '\nSummary, after %d minutes\n%s' $((SECONDS / 60)) "$summary"
-exit $failed
+# Ctrl-C does not reach a background job, so give it a process group to stop.
+set -m
+cpu_bound_suites &
+background=$!
+set +m
+trap 'kill -- -$background 2>/dev/null' EXIT
+
+suite asan ASan sanitize SANITIZERS=address
+suite tsan TSan sanitize SANITIZERS=thread
+suite fuzzing "fuzzing, 60 s per target" fuzz SECONDS=60
+suite soak "soak, 10 minutes" soak MINUTES=10 ARGS="--wire-version 2 --fault-every 10"
+wait $background || exit
+
+printf '\nSummary, after %d minutes\n' $((SECONDS / 60))
+cat $logs/summary
+! grep --quiet ^FAILED $logs/summary
