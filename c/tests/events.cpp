@@ -4,8 +4,10 @@
 #include <windows.h>
 #else
 #include <poll.h>
-#include <sys/epoll.h>
 #include <unistd.h>
+#endif
+#ifdef __linux__
+#include <sys/epoll.h>
 #endif
 
 #include <stdexcept>
@@ -67,7 +69,7 @@ TEST(the_event_fd_is_readable_until_a_poll_finds_nothing) {
   CHECK(readable(fd, time_limit));
 }
 
-#ifndef _WIN32
+#ifdef __linux__
 TEST(edge_triggered_loop_is_woken_after_an_error) {
   cluster cluster;
   cursus::consumer consumer(cluster.settings());

@@ -1,7 +1,6 @@
 // A cooperative handover while an event loop still works on the records.
 
-#include <sys/epoll.h>
-#include <unistd.h>
+#include <poll.h>
 
 #include "test.hpp"
 
@@ -17,10 +16,7 @@ TEST(a_handover_waits_for_the_acks_of_an_event_loop) {
   bool is_revoked = false;
   first.on_revoked([&](auto &) { is_revoked = true; });
 
-  const int waiting = epoll_create1(0);
-  epoll_event event{};
-  event.events = EPOLLIN;
-  CHECK(epoll_ctl(waiting, EPOLL_CTL_ADD, first.event_fd(), &event) == 0);
+  pollfd waiting{first.event_fd(), POLLIN, 0};
   std::vector<cursus::batch> in_progress;
   std::size_t count = 0;
   const auto drain = [&] {
@@ -30,7 +26,7 @@ TEST(a_handover_waits_for_the_acks_of_an_event_loop) {
     }
   };
   const auto loop_until = [&](auto is_done) {
-    for (drain(); !is_done(); drain()) CHECK(epoll_wait(waiting, &event, 1, 20'000) == 1);
+    for (drain(); !is_done(); drain()) CHECK(::poll(&waiting, 1, 20'000) == 1);
   };
 
   loop_until([&] { return count == 100; });
@@ -46,5 +42,4 @@ TEST(a_handover_waits_for_the_acks_of_an_event_loop) {
   EQUAL(next.size(), 1u);
   EQUAL(next[0].offset(), 50u);
   first.close();
-  close(waiting);
 }
