@@ -26,8 +26,8 @@ faults=(
     cooperative-acknowledged-before-release
     cooperative-auto-converts-the-group
     cooperative-release-without-commit
+    cooperative-tokens-out-of-order
     dead-letter-committed-unwritten
-    drain-outlasts-the-coordinator
     multi-topic-assignment-of-another-topic
     suspension-ignored-by-handlers
 )

@@ -8,11 +8,13 @@ target=x86_64-unknown-linux-gnu
 toolchain=${NIGHTLY:-nightly}
 json=$(echo "$root"/.venv/lib/python3*/site-packages/nlohmann_json/include)
 
-for tool in clang valgrind; do
-    command -v $tool >/dev/null || apt-get install --yes --no-install-recommends $tool
-done
 rustup toolchain list | grep -q "^$toolchain" || rustup toolchain install "$toolchain" --profile minimal
 rustup component add rust-src --toolchain "$toolchain"
+
+# require TOOL: installs Debian's package of a missing tool.
+require() {
+    command -v "$1" >/dev/null || apt-get install --yes --no-install-recommends "$1"
+}
 
 # build NAME PREFIX OPTION...: builds the tests against the installation in PREFIX.
 build() {
@@ -61,10 +63,12 @@ for check in "${@:?name the checks to run}"; do
         run undefined
         ;;
     clang)
+        require clang
         build clang "$root/target/c" -DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++
         run clang
         ;;
     valgrind)
+        require valgrind
         # Only definite leaks count, because the runtime's threads live until exit. The wrong cases exit midway, so they are excluded.
         build valgrind "$root/target/c" \
             "-DCMAKE_CROSSCOMPILING_EMULATOR=valgrind;--quiet;--error-exitcode=9;--leak-check=full;--errors-for-leak-kinds=definite;--show-leak-kinds=definite;--suppressions=$root/c/tests/valgrind.supp"
