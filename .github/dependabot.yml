@@ -15,6 +15,6 @@ updates:
     schedule: { interval: monthly }
     groups: { node: { patterns: ["*"] } }
   - package-ecosystem: github-actions
-    directory: /
+    directories: [/, /.github/actions/setup]
     schedule: { interval: monthly }
     groups: { actions: { patterns: ["*"] } }

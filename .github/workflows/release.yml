@@ -15,8 +15,9 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 240
     steps:
+      # The tests of installs from git clone this checkout, so it must not be shallow.
       - uses: actions/checkout@v6
-        with: { persist-credentials: false }
+        with: { persist-credentials: false, fetch-depth: 0 }
       - uses: ./.github/actions/setup
       - run: make check-tag TAG="$GITHUB_REF_NAME"
       - run: make check-install
