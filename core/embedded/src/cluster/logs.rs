@@ -290,8 +290,8 @@ impl Cluster {
             log.lose_tail(end);
             *producers = Producers::default();
         });
-        self.shared().changed();
-        Ok(())
+        // A client may have reconnected since the first cut, and seen the whole log.
+        self.cut_connections(None)
     }
 
     /// Returns the end offset of each partition. The map is empty if the topic does not exist.

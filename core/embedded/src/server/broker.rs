@@ -180,8 +180,15 @@ async fn serve(listed: Registration, running: Running, socket: Box<dyn Socket>) 
             Some(config) => Box::new(TlsAcceptor::from(config).accept(socket).await?),
             None => socket,
         };
-        let (connection, reader) =
-            Connection::new(listed.shared.clone(), listed.broker, listed.id, running, listed.delay.clone(), socket);
+        let (connection, reader) = Connection::new(
+            listed.shared.clone(),
+            listed.broker,
+            listed.id,
+            running,
+            listed.delay.clone(),
+            listed.cut.clone(),
+            socket,
+        );
         if listed.shared.options.is_v2() {
             connection.run(Box::pin(binary::serve(&connection, reader))).await
         } else {

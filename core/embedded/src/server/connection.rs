@@ -9,6 +9,7 @@ use bytes::Bytes;
 use cursus_net::Socket;
 use tokio::io::{AsyncReadExt, ReadHalf};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::framing::{Framing, Message};
 use super::outbox::Outbox;
@@ -49,10 +50,11 @@ impl Connection {
         id: u64,
         running: Running,
         delay: watch::Receiver<Duration>,
+        cut: CancellationToken,
         socket: Box<dyn Socket>,
     ) -> (Self, Reader) {
         let (reader, half) = tokio::io::split(socket);
-        let outgoing = Outbox::new(shared.clone(), delay, half);
+        let outgoing = Outbox::new(shared.clone(), delay, cut, half);
         (Self { shared, broker, id, running, outgoing }, reader)
     }
 

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use cursus_net::Socket;
 use tokio::io::{AsyncWriteExt, WriteHalf};
 use tokio::sync::Mutex;
+use tokio_util::sync::CancellationToken;
 
 use crate::watch;
 use tokio::time::Instant;
@@ -30,14 +31,20 @@ struct DelayedReply {
 pub(crate) struct Outbox {
     shared: Arc<Shared>,
     delay: watch::Receiver<Duration>,
+    cut: CancellationToken,
     half: Mutex<WriteHalf<Box<dyn Socket>>>,
     /// Delayed replies in order. Each stays queued until it is completely written.
     delayed: watch::Sender<VecDeque<DelayedReply>>,
 }
 
 impl Outbox {
-    pub(crate) fn new(shared: Arc<Shared>, delay: watch::Receiver<Duration>, half: WriteHalf<Box<dyn Socket>>) -> Self {
-        Self { shared, delay, half: Mutex::new(half), delayed: watch::Sender::default() }
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        delay: watch::Receiver<Duration>,
+        cut: CancellationToken,
+        half: WriteHalf<Box<dyn Socket>>,
+    ) -> Self {
+        Self { shared, delay, cut, half: Mutex::new(half), delayed: watch::Sender::default() }
     }
 
     /// Writes a frame, given as a list of buffers, or queues it if replies are being delayed.
@@ -88,6 +95,11 @@ impl Outbox {
 
     async fn write_all(&self, frame: &[Bytes]) -> io::Result<()> {
         let mut half = self.half.lock().await;
+        // A cut ends the connection's task only when the task next yields. Until then it could send what it read after
+        // the cut, such as the records that replace a lost tail.
+        if self.cut.is_cancelled() {
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
         let mut parts: Vec<_> = frame.iter().map(|bytes| IoSlice::new(bytes)).collect();
         let mut parts = &mut parts[..];
         // Advancing by 0 skips leading empty parts. Otherwise a write could return 0, which looks like a closed
@@ -101,5 +113,34 @@ impl Outbox {
             IoSlice::advance_slices(&mut parts, written);
         }
         half.flush().await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+    use crate::{Cluster, Options};
+
+    #[tokio::test]
+    async fn nothing_is_written_after_a_cut() {
+        let cluster = Cluster::start(Options::default()).await.unwrap();
+        let (mut client, server) = tokio::io::duplex(64);
+        let (_, half) = tokio::io::split(Box::new(server) as Box<dyn Socket>);
+        let (_sender, delay) = watch::channel(Duration::ZERO);
+        let cut = CancellationToken::new();
+        let outbox = Outbox::new(cluster.shared().clone(), delay, cut.clone(), half);
+
+        outbox.write(vec![Bytes::from("before")]).await.unwrap();
+        cut.cancel();
+        let error = outbox.write(vec![Bytes::from("after")]).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
+
+        drop(outbox);
+        let mut received = String::new();
+        client.read_to_string(&mut received).await.unwrap();
+        assert_eq!(received, "before");
+        cluster.stop().await;
     }
 }
