@@ -206,15 +206,19 @@ def test_replies_are_delayed(cluster: EmbeddedCluster, make_consumer: MakeConsum
 
 
 def test_frozen_connections_stall_and_new_ones_work(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+    def used_connections(first_request: int = 0) -> set[int]:
+        return {request.connection for request in cluster.requests()[first_request:] if request.broker == 0}
+
     cluster.produce("orders", ["before"], partition=0)
     poll_records(consumer, 1)
+    frozen = used_connections()
     cluster.freeze_connections(0)
-    frozen = cluster.connections(0)
-    assert frozen > 0, "frozen connections stay open"
-    cluster.clear_requests()
+    earlier_requests = len(cluster.requests())
+    assert cluster.connections(0) > 0, "frozen connections stay open"
     cluster.produce("orders", ["after"], partition=0)
     assert [record.value for record in poll_records(consumer, 1)] == [b"after"]
-    assert cluster.connections(0) > frozen, "the consumer opened a new connection"
+    assert used_connections() - frozen, "the consumer opened a new connection"
+    assert used_connections(earlier_requests).isdisjoint(frozen), "frozen connections read no requests"
 
 
 def test_brokers_advertise_other_addresses(make_cluster: MakeCluster, make_consumer: MakeConsumer) -> None:
