@@ -1,16 +1,22 @@
 // Reads a topic once from Node and prints the measurements. Needs `make node`.
+// `--package=FOLDER` measures the `node` folder of another checkout instead.
 
 import { createRequire } from 'node:module'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { pathToFileURL } from 'node:url'
 
-import { Consumer } from '../node/index.mjs'
 import { measure, options } from './meter.mjs'
 
 // An empty poll of this length fails the benchmark.
 const POLL_TIMEOUT = 10_000
 const [CONCURRENCY, DELAY] = [256, 10]
-const EMPTY_CONCURRENCY = 64
-const HANDLER_TIMEOUT = 30_000
+const BY_KEY = { ordering: 'key', concurrency: 64 }
+const UNORDERED = { ordering: 'none', concurrency: 64 }
+const TIMEOUT = { handlerTimeoutMs: 30_000 }
+
+const { brokers, topic, records, batch = 8192, group, program, package: folder } = options()
+const packageUrl = folder ? pathToFileURL(`${folder}/`) : new URL('../node/', import.meta.url)
+const { Consumer } = await import(new URL('index.mjs', packageUrl))
 
 /** Take the next batch. */
 async function poll(consumer) {
@@ -21,7 +27,7 @@ async function poll(consumer) {
 
 /** Register the consumer's metrics, and return the registry. */
 async function register(consumer) {
-  const require = createRequire(new URL('../node/package.json', import.meta.url))
+  const require = createRequire(new URL('package.json', packageUrl))
   const registry = require('prom-client').register
   require('cursus-consumer/prometheus').registerMetrics(consumer, registry)
   // The first scrape compiles the code.
@@ -72,38 +78,43 @@ const programs = {
       if (--records === 0) break
     }
   },
-  /** Run a handler that only reads the value. */
+  /** Run a handler that parses the value as JSON. */
   async handler(consumer, records, options = {}) {
     const handle = async (record) => {
-      record.value
+      JSON.parse(record.value.toString())
       if (--records === 0) void consumer.stop()
     }
     await consumer.run(handle, options)
   },
   /** The same, with a handler timeout. */
   async timeout(consumer, records) {
-    await programs.handler(consumer, records, { handlerTimeoutMs: HANDLER_TIMEOUT })
+    await programs.handler(consumer, records, TIMEOUT)
   },
   /** The same, ordered by key. */
   async key(consumer, records) {
-    await programs.handler(consumer, records, { ordering: 'key', concurrency: EMPTY_CONCURRENCY })
+    await programs.handler(consumer, records, BY_KEY)
+  },
+  /** The same, ordered by key and with a handler timeout. */
+  async 'key-timeout'(consumer, records) {
+    await programs.handler(consumer, records, { ...BY_KEY, ...TIMEOUT })
   },
   /** The same, in any order. */
   async unordered(consumer, records) {
-    await programs.handler(consumer, records, { ordering: 'none', concurrency: EMPTY_CONCURRENCY })
+    await programs.handler(consumer, records, UNORDERED)
   },
   /** The same, with a scrape at the start and then every second. */
   async metrics(consumer, records) {
     setInterval(() => registry.metrics(), 1000).unref()
     await Promise.all([registry.metrics(), programs.handler(consumer, records)])
   },
-  /** Run a handler that only counts batches of 100,000 records. */
-  async large(consumer, records) {
-    const handle = (batch) => {
+  /** Run a batch handler that parses every value as JSON. */
+  async 'batch-handler'(consumer, records) {
+    const handle = async (batch) => {
+      for (const record of batch) JSON.parse(record.value.toString())
       records -= batch.length
       if (records <= 0) void consumer.stop()
     }
-    await consumer.runBatches(handle, { maxRecords: 100_000, maxWaitMs: 1000 })
+    await consumer.runBatches(handle)
   },
   /** Run a handler that waits, ordered by key. */
   async slow(consumer, records) {
@@ -124,13 +135,11 @@ const programs = {
 
 /** The settings of the programs that need their own. */
 const settings = {
-  large: { enableAutoCommit: false, maxBufferedBytes: 512 << 20 },
   iterate: { enableAutoCommit: true },
   parse: { enableAutoCommit: true },
   ack: { commitMode: 'ack' },
 }
 
-const { brokers, topic, records, batch = 8192, group, program } = options()
 const consumer = new Consumer({
   brokers,
   topic,

@@ -16,21 +16,19 @@ from cursus_consumer import AsyncConsumer, Batch, Consumer, Record
 # An empty poll of this length fails the benchmark.
 POLL_TIMEOUT = 10.0
 CONCURRENCY, DELAY = 256, 0.01
-# The options of each empty handler.
+# The options of each handler that parses JSON.
 HANDLERS: dict[str, Any] = {
     "handler": {},
     "timeout": {"handler_timeout": 30},
     "key": {"ordering": "key", "concurrency": 64},
+    "key-timeout": {"ordering": "key", "concurrency": 64, "handler_timeout": 30},
     "unordered": {"ordering": "none", "concurrency": 64},
 }
-# The last batch of each partition is incomplete, so the measured time includes one wait.
-LARGE: Any = {"max_records": 100_000, "max_wait": 0.2}
 SETTINGS: dict[str, Any] = {
     "iterate": {"enable_auto_commit": True},
     "parse": {"enable_auto_commit": True},
     "ack": {"commit_mode": "ack"},
-    "large": {"commit_mode": "ack", "max_buffered_bytes": 512 << 20},
-    **{name: {"commit_mode": "ack"} for name in [*HANDLERS, "slow"]},
+    **{name: {"commit_mode": "ack"} for name in [*HANDLERS, "batch-handler", "slow"]},
 }
 
 
@@ -121,24 +119,26 @@ def parse(consumer: Consumer, records: int) -> None:
             break
 
 
-def large(consumer: Consumer, records: int) -> None:
-    """Run a handler that only counts the records of large batches."""
-    sizes = []
+def batch_handler(consumer: Consumer, records: int) -> None:
+    """Run a batch handler that parses every value."""
 
     def handle(batch: Batch) -> None:
-        sizes.append(len(batch))
-        if sum(sizes) == records:
+        nonlocal records
+        for record in batch:
+            json.loads(record.value)
+        records -= len(batch)
+        if records <= 0:
             consumer.stop()
 
-    consumer.run_batches(handle, **LARGE)
+    consumer.run_batches(handle)
 
 
 def handler(options: Any, consumer: Consumer, records: int) -> None:
-    """Run a handler that only reads the value."""
+    """Run a handler that parses the value."""
     countdown = itertools.count(records - 1, -1)
 
     def handle(record: Record) -> None:
-        _ = record.value
+        json.loads(record.value)
         if not next(countdown):
             consumer.stop()
 
@@ -173,24 +173,26 @@ async def async_parse(consumer: AsyncConsumer, records: int) -> None:
             break
 
 
-async def async_large(consumer: AsyncConsumer, records: int) -> None:
-    """Run a coroutine handler that only counts the records of large batches."""
+async def async_batch_handler(consumer: AsyncConsumer, records: int) -> None:
+    """Run a coroutine batch handler that parses every value."""
 
     async def handle(batch: Batch) -> None:
         nonlocal records
+        for record in batch:
+            json.loads(record.value)
         records -= len(batch)
-        if not records:
+        if records <= 0:
             consumer.stop()
 
-    await consumer.run_batches(handle, **LARGE)
+    await consumer.run_batches(handle)
 
 
 async def async_handler(options: Any, consumer: AsyncConsumer, records: int) -> None:
-    """Run a coroutine handler that only reads the value."""
+    """Run a coroutine handler that parses the value."""
 
     async def handle(record: Record) -> None:
         nonlocal records
-        _ = record.value
+        json.loads(record.value)
         records -= 1
         if not records:
             consumer.stop()
@@ -226,7 +228,7 @@ ASYNC: dict[str, Callable[[AsyncConsumer, int], Awaitable[None]]] = {
     "async-iterate": loop,
     "async-ack": async_ack,
     "async-parse": async_parse,
-    "async-large": async_large,
+    "async-batch-handler": async_batch_handler,
     **{f"async-{name}": partial(async_handler, options) for name, options in HANDLERS.items()},
     "slow": slow,
     "tasks": tasks,
@@ -268,7 +270,7 @@ PROGRAMS: dict[str, Callable[[Consumer, int], None]] = {
     "iterate": iterate,
     "ack": ack,
     "parse": parse,
-    "large": large,
+    "batch-handler": batch_handler,
     **{name: partial(handler, options) for name, options in HANDLERS.items()},
 }
 
@@ -290,8 +292,7 @@ def scraper(consumer: Consumer) -> threading.Thread:
 def parsed(programs: Iterable[str]) -> argparse.Namespace:
     """Read the command line."""
     parser = argparse.ArgumentParser(description=__doc__)
-    if programs:
-        parser.add_argument("program", choices=programs)
+    parser.add_argument("program", choices=programs)
     parser.add_argument("--brokers", required=True)
     parser.add_argument("--topic", required=True)
     parser.add_argument("--records", type=int, required=True)
