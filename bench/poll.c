@@ -11,6 +11,9 @@
 
 #include <cursus_consumer.h>
 
+/* In json.cpp. */
+bool parse_json(const uint8_t *text, size_t length);
+
 /* An empty poll of this many milliseconds fails the benchmark. */
 #define POLL_TIMEOUT 10000
 
@@ -50,14 +53,30 @@ static unsigned look(const cursus_batch_t *batch) {
   return seen;
 }
 
-/* Polls, and in the programs other than "batches" looks at each record. "ack" also acknowledges each. */
+static void parse(const cursus_record_t *record) {
+  if (parse_json(record->value.data, record->value.length)) return;
+  fprintf(stderr, "a value is not JSON\n");
+  exit(1);
+}
+
+static void parse_all(const cursus_batch_t *batch) {
+  size_t count;
+  const cursus_record_t *records = cursus_batch_records(batch, &count);
+  for (size_t i = 0; i < count; i++) parse(&records[i]);
+}
+
+static bool is(const char *program, const char *name) { return strcmp(program, name) == 0; }
+
+/* Polls. "values" looks at each record, "ack" also acknowledges each, and "parse" parses each value. */
 static unsigned loop(cursus_consumer_t *consumer, const char *program, uint64_t records) {
-  bool touches = strcmp(program, "batches") != 0, acknowledges = strcmp(program, "ack") == 0;
+  bool acknowledges = is(program, "ack"), touches = acknowledges || is(program, "values"),
+       parses = is(program, "parse");
   unsigned seen = 0;
   for (uint64_t read = 0; read < records;) {
     cursus_batch_t *batch = poll(consumer);
     size_t count = cursus_batch_count(batch);
     if (touches) seen += look(batch);
+    if (parses) parse_all(batch);
     for (size_t i = 0; acknowledges && i < count; i++) check(cursus_consumer_ack(consumer, batch, i));
     read += count;
     cursus_batch_free(batch);
@@ -74,12 +93,14 @@ static bool count_down(cursus_consumer_t *consumer, uint64_t records) {
 }
 
 static bool handle(const cursus_record_t *record, cursus_call_t *call, void *consumer) {
-  (void)record, (void)call;
+  (void)call;
+  parse(record);
   return count_down(consumer, 1);
 }
 
 static bool handle_batch(const cursus_batch_t *batch, cursus_call_t *call, void *consumer) {
   (void)call;
+  parse_all(batch);
   return count_down(consumer, cursus_batch_count(batch));
 }
 
@@ -88,22 +109,21 @@ static void *work(void *run) {
   return NULL;
 }
 
-/* Runs an empty handler: on 64 threads by key or unordered, and otherwise on one. */
+/* Runs a handler that parses each value: on 64 threads by key or unordered, and otherwise on one. */
 static void run_handler(cursus_consumer_t *consumer, const char *program, uint64_t records) {
   cursus_run_options_t *options = cursus_run_options_new();
   pthread_t threads[64];
   size_t count = 1;
-  if (strcmp(program, "timeout") == 0) cursus_run_options_set_handler_timeout_ms(options, 30000);
-  if (strcmp(program, "key") == 0 || strcmp(program, "unordered") == 0) {
+  bool by_key = is(program, "key") || is(program, "key-timeout");
+  if (is(program, "timeout") || is(program, "key-timeout")) cursus_run_options_set_handler_timeout_ms(options, 30000);
+  if (by_key || is(program, "unordered")) {
     count = 64;
     cursus_run_options_set_concurrency(options, count);
-    cursus_run_options_set_ordering(options, strcmp(program, "key") == 0 ? "key" : "none");
+    cursus_run_options_set_ordering(options, by_key ? "key" : "none");
   }
   cursus_run_t *run;
   left = records;
-  if (strcmp(program, "large") == 0) {
-    cursus_run_options_set_max_records(options, 100000);
-    cursus_run_options_set_max_wait_ms(options, 200);
+  if (is(program, "batch-handler")) {
     check(cursus_run_new_batches(consumer, options, handle_batch, NULL, consumer, &run));
   } else {
     check(cursus_run_new(consumer, options, handle, NULL, consumer, &run));
@@ -118,14 +138,13 @@ static double seconds(struct timeval time) { return (double)time.tv_sec + (doubl
 
 int main(int count, char **arguments) {
   const char *program = count > 1 ? arguments[1] : "batches";
-  bool is_loop = strcmp(program, "batches") == 0 || strcmp(program, "values") == 0 || strcmp(program, "ack") == 0;
+  bool is_loop = is(program, "batches") || is(program, "values") || is(program, "ack") || is(program, "parse");
   cursus_settings_t *settings = cursus_settings_new();
   cursus_settings_set_brokers(settings, option(arguments, "--brokers"));
   cursus_settings_set_topic(settings, option(arguments, "--topic"));
   cursus_settings_set_group_id(settings, option(arguments, "--group"));
   cursus_settings_set_enable_auto_commit(settings, false);
-  if (strcmp(program, "ack") == 0) cursus_settings_set_commit_mode(settings, "ack");
-  if (strcmp(program, "large") == 0) cursus_settings_set_max_buffered_bytes(settings, 512 << 20);
+  if (is(program, "ack")) cursus_settings_set_commit_mode(settings, "ack");
   cursus_settings_set_fetch_batch_size(settings, strtoull(option(arguments, "--batch"), NULL, 10));
   cursus_consumer_t *consumer;
   check(cursus_consumer_new(settings, &consumer));
@@ -134,7 +153,7 @@ int main(int count, char **arguments) {
   /* Start after the first batch, to exclude connecting and joining. */
   cursus_batch_t *first = poll(consumer);
   uint64_t records = strtoull(option(arguments, "--records"), NULL, 10) - cursus_batch_count(first);
-  if (!is_loop || strcmp(program, "ack") == 0) check(cursus_consumer_ack_batch(consumer, first));
+  if (!is_loop || is(program, "ack")) check(cursus_consumer_ack_batch(consumer, first));
   cursus_batch_free(first);
   struct rusage before, now;
   struct timeval begun, ended;

@@ -9,17 +9,20 @@ from pathlib import Path
 
 from measuring import HERE, TOPIC, Program, built, filled_cluster, peers, process
 
-# The workloads that every language has. C's plain loop is a poll loop, and C has no JSON parser.
-WORKLOADS = {
-    "record loop": "iterate",
-    "ack loop": "ack",
-    "loop that parses JSON": "parse",
-    "empty handler": "handler",
-    "handler with a timeout": "timeout",
-    "handler by key": "key",
-    "unordered handler": "unordered",
-    "batches of 100,000": "large",
+# The handlers do the same work per record as the parsing loop. By key and unordered, their concurrency is 64.
+PARSING_LOOP, HANDLER = "loop that parses JSON", "handler that parses JSON"
+HANDLERS = {
+    HANDLER: "handler",
+    f"{HANDLER}, timeout": "timeout",
+    f"{HANDLER}, by key": "key",
+    f"{HANDLER}, by key, timeout": "key-timeout",
+    f"{HANDLER}, unordered": "unordered",
+    f"batch {HANDLER}": "batch-handler",
 }
+WITH_METRICS = f"{HANDLER}, metrics"
+
+# The workloads that every language has. C's loops are poll loops.
+WORKLOADS = {"record loop": "iterate", "ack loop": "ack", PARSING_LOOP: "parse", **HANDLERS}
 ENGINE = {"engine, batches": ["engine"], "engine, every key and value": ["engine", "--touch"]}
 C = {"batches": "batches", **WORKLOADS, "record loop": "values"}
 PYTHON = {
@@ -38,6 +41,9 @@ NODE = {
 }
 LANGUAGES = ("Rust", "C", "Python", "asyncio", "Node")
 
+# Parsing is slow, so the programs that parse read a smaller topic: `--records` divided by this number.
+PARSING_DIVISORS = {"Rust": 4, "C": 4, "Python": 10, "asyncio": 10, "Node": 4}
+
 # Kafka clients read 100-byte records from librdkafka's mock cluster, up to its retention limit.
 RDKAFKA = HERE / "rdkafka"
 RDKAFKA_RECORDS = 100_000
@@ -48,11 +54,8 @@ FORMATS = {"none": "none", "gzip": "gzip", "snappy": "snappy", "lz4": "lz4", "br
 
 IN_EACH_LANGUAGE = [
     ("ack loop", "record loop"),
-    ("empty handler", "record loop"),
-    ("handler with a timeout", "empty handler"),
-    ("handler by key", "record loop"),
-    ("unordered handler", "record loop"),
-    ("empty handler, metrics", "empty handler"),
+    *((name, PARSING_LOOP) for name in HANDLERS),
+    (WITH_METRICS, HANDLER),
     ("10 ms handler", "10 ms tasks"),
 ]
 PAIRS = [
@@ -61,64 +64,81 @@ PAIRS = [
         for name, baseline in IN_EACH_LANGUAGE
         for language in LANGUAGES
     ),
-    *((f"Python, {name}", CONFLUENT) for name in ("record loop", "ack loop", "empty handler", "handler by key")),
-    ("asyncio, record loop", CONFLUENT),
-    ("Node, record by record", NODE_RDKAFKA),
-    ("Node, record loop", NODE_RDKAFKA),
+    *(
+        (name, f"{CONFLUENT}, record loop")
+        for name in ("Python, record loop", "Python, ack loop", "asyncio, record loop")
+    ),
+    *(
+        (f"{language}, {name}", f"{CONFLUENT}, {PARSING_LOOP}")
+        for language in ("Python", "asyncio")
+        for name in (PARSING_LOOP, *HANDLERS)
+    ),
+    *((name, f"{NODE_RDKAFKA}, record loop") for name in ("Node, record by record", "Node, record loop")),
     ("Node, record loop", "plain JavaScript"),
     *((f"engine, precompressed, {name}", "engine, precompressed, snappy") for name in ("gzip", "lz4", "broker-lz4")),
 ]
 
-# The programs that every release has, so that `--beside` can compare them.
-RELEASED = re.compile(r"engine, (batches|every key and value)|\w+, (batches|record loop)|(?!C,)\w+, empty handler")
+# The programs that `--beside` compares. Python and Node run this checkout's scripts on the other checkout's packages.
+# Rust and C run the other checkout's executables, so they are limited to the work that is unchanged since 0.2.0.
+COMPARABLE = {
+    *ENGINE,
+    f"Rust, {PARSING_LOOP}",
+    *(f"{language}, {name}" for language in LANGUAGES for name in ("batches", "record loop", "ack loop")),
+    *(f"{language}, {name}" for language in ("Python", "asyncio", "Node") for name in (PARSING_LOOP, *HANDLERS)),
+}
 
 
 def programs(tree: Path, binaries: Path, python: str) -> list[Program]:
-    """List the programs that are built in a checkout, starting with the bare loop."""
-    rust, scripts = str(binaries / "cursus-bench"), tree / "bench"
+    """List the programs that measure what is built in a checkout, starting with the bare loop."""
+    rust = str(binaries / "cursus-bench")
     found = [
         Program("bare loop", [rust, "bare"], in_group=False),
         *(Program(name, [rust, *arguments]) for name, arguments in ENGINE.items()),
         *(Program(f"Rust, {name}", [rust, "handlers", workload]) for name, workload in WORKLOADS.items()),
-        Program("Rust, empty handler, metrics", [rust, "handlers", "metrics"]),
+        Program(f"Rust, {WITH_METRICS}", [rust, "handlers", "metrics"]),
     ]
     if (in_c := tree / "target/c/bench-poll").exists():
-        found += [Program(f"C, {name}", [str(in_c), workload]) for name, workload in C.items() if workload != "parse"]
+        found += [Program(f"C, {name}", [str(in_c), workload]) for name, workload in C.items()]
     else:
         print(f"skipping C: not built in {tree} (make target/c/bench-poll)\n")
     if importlib.util.find_spec("cursus_consumer") is None:
         print(f"skipping Python: cursus_consumer is not installed for {sys.executable} (make python)\n")
     else:
-        poll = [python, str(scripts / "poll.py")]
+        poll = [python, str(HERE / "poll.py")]
         found += [Program(f"Python, {name}", [*poll, workload]) for name, workload in PYTHON.items()]
-        found.append(Program("Python, empty handler, metrics", [*poll, "handler", "--metrics"]))
+        found.append(Program(f"Python, {WITH_METRICS}", [*poll, "handler", "--metrics"]))
         found += [Program(f"asyncio, {name}", [*poll, f"async-{workload}"]) for name, workload in WORKLOADS.items()]
     if (tree / "node/dist").exists():
-        poll = ["node", str(scripts / "poll.mjs")]
+        poll = ["node", str(HERE / "poll.mjs"), f"--package={tree / 'node'}"]
         found += [Program(f"Node, {name}", [*poll, workload]) for name, workload in NODE.items()]
-        found.append(Program("Node, empty handler, metrics", [*poll, "metrics"]))
-        found.append(Program("plain JavaScript", ["node", str(scripts / "reader.mjs")], in_group=False))
+        found.append(Program(f"Node, {WITH_METRICS}", [*poll, "metrics"]))
+        found.append(Program("plain JavaScript", ["node", str(HERE / "reader.mjs")], in_group=False))
     else:
         print(f"skipping Node: not built in {tree} (make node)\n")
     return found + [Program(name, command) for name, command in peers().items()]
 
 
-def beside(tree: Path) -> list[Program]:
-    """Find the plain loops and default handlers in another checkout, where `make bench` has built them."""
-    found = programs(tree, tree / "target/release", str(tree / ".venv/bin/python"))
-    found = [program for program in found if RELEASED.fullmatch(program.name)]
+def beside(tree: Path, binaries: Path) -> list[Program]:
+    """List the comparable programs of another checkout, where `make bench` has built them."""
+    found = programs(tree, binaries, str(tree / ".venv/bin/python"))
+    found = [program for program in found if program.name in COMPARABLE]
     for program in found:
         if "/" in program.command[0] and not Path(program.command[0]).exists():
             raise SystemExit(f"{program.command[0]} is missing: run `make bench` in {tree} first")
     return found
 
 
+def divisor(program: Program) -> int:
+    """Return the number that `--records` is divided by for a program."""
+    return PARSING_DIVISORS.get(program.name.partition(",")[0], 1) if "parses JSON" in program.name else 1
+
+
 def slow(found: list[Program], options: list[str]) -> list[Program]:
     """List the 10 ms handlers and their baselines, for the asynchronous languages that are built."""
     return [
-        Program(program.name.replace("empty handler", name), [*program.command[:-1], workload], elsewhere=options)
+        Program(program.name.replace("record loop", name), [*program.command[:-1], workload], elsewhere=options)
         for program in found
-        if re.fullmatch("(Rust|asyncio|Node), empty handler", program.name)
+        if re.fullmatch("(Rust|asyncio|Node), record loop", program.name)
         for name, workload in (("10 ms handler", "slow"), ("10 ms tasks", "tasks"))
     ]
 
@@ -140,11 +160,13 @@ def precompressed(records: int, size: int, partitions: int, only: str) -> Iterat
 
 
 @contextmanager
-def rdkafka(size: int) -> Iterator[list[Program]]:
-    """Run librdkafka's mock cluster, and yield the Kafka clients that are installed."""
+def rdkafka(source: list[str], records: int) -> Iterator[list[Program]]:
+    """Copy the topic that `source` reads to librdkafka's mock cluster, and yield the installed Kafka clients."""
+    confluent = [sys.executable, str(RDKAFKA / "consume.py")]
     clients = {
-        CONFLUENT: [sys.executable, str(RDKAFKA / "consume.py")],
-        NODE_RDKAFKA: ["node", str(RDKAFKA / "poll.cjs")],
+        f"{CONFLUENT}, record loop": [*confluent, "iterate"],
+        f"{CONFLUENT}, {PARSING_LOOP}": [*confluent, "parse"],
+        f"{NODE_RDKAFKA}, record loop": ["node", str(RDKAFKA / "poll.cjs")],
     }
     if importlib.util.find_spec("confluent_kafka") is None:
         print("skipping the Kafka clients: confluent-kafka is not installed (pip install -r bench/requirements.txt)\n")
@@ -152,8 +174,8 @@ def rdkafka(size: int) -> Iterator[list[Program]]:
         return
     if not (RDKAFKA / "node_modules").exists():
         print("skipping node-rdkafka: not installed (npm ci in bench/rdkafka, some minutes)\n")
-        del clients[NODE_RDKAFKA]
-    with process([sys.executable, str(RDKAFKA / "cluster.py"), TOPIC, str(RDKAFKA_RECORDS), str(size)]) as ready:
-        brokers = ",".join(ready["brokers"])
-        options = [f"--brokers={brokers}", f"--topic={TOPIC}", f"--records={RDKAFKA_RECORDS}"]
+        del clients[f"{NODE_RDKAFKA}, record loop"]
+    copied = [f"--topic={TOPIC}", f"--records={min(records, RDKAFKA_RECORDS)}"]
+    with process([sys.executable, str(RDKAFKA / "cluster.py"), source[0], *copied]) as ready:
+        options = [f"--brokers={','.join(ready['brokers'])}", *copied]
         yield [Program(name, command, elsewhere=options) for name, command in clients.items()]

@@ -38,22 +38,27 @@ IDLE = f"engine, idle on {IDLE_PARTITIONS:,} partitions"
 
 
 @contextmanager
-def filled(arguments: argparse.Namespace, binaries: Path) -> Iterator[list[str]]:
+def filled(arguments: argparse.Namespace, binaries: Path, records: int) -> Iterator[list[str]]:
     """Provide a filled topic, on an embedded cluster or on the given brokers."""
     batch = f"--batch={arguments.batch}"
     if arguments.on is None:
-        layout = arguments.brokers, arguments.partitions, arguments.records, arguments.size, arguments.wire_version
+        layout = arguments.brokers, arguments.partitions, records, arguments.size, arguments.wire_version
         with filled_cluster(*layout) as options:
             yield [*options, batch]
         return
-    options = [f"--brokers={arguments.on}", f"--topic=bench-{uuid4()}", f"--records={arguments.records}"]
+    options = [f"--brokers={arguments.on}", f"--topic=bench-{uuid4()}", f"--records={records}"]
     publish(binaries, [*options, f"--partitions={arguments.partitions}", f"--size={arguments.size}", "--keys=10000"])
     yield [*options, batch]
 
 
+def other_binaries(arguments: argparse.Namespace, binaries: Path) -> Path:
+    """Return the folder of the other checkout's Rust binaries, in the same profile as this checkout's."""
+    return Path(arguments.beside).resolve() / "target" / binaries.name
+
+
 def idle(arguments: argparse.Namespace, binaries: Path) -> str:
     """Measure the CPU use of a consumer that has many partitions and no records, in this checkout and the other."""
-    folders = [binaries, *([arguments.beside.resolve() / "target/release"] if arguments.beside else [])]
+    folders = [binaries, *([other_binaries(arguments, binaries)] if arguments.beside else [])]
     shares: list[list[float]] = [[] for _ in folders]
     with cluster(binaries, arguments.brokers, IDLE_PARTITIONS, [], arguments.wire_version) as brokers:
         for _ in range(arguments.rounds):
@@ -69,20 +74,23 @@ def idle(arguments: argparse.Namespace, binaries: Path) -> str:
 
 def table(measured: list[Program], others: list[Program]) -> str:
     """Lay out the medians."""
-    width, bare = 36, measured[0]
+    width, bare = max(len(program.name) for program in measured), measured[0]
     lines = [f"{'':<{width}}{'records/s':>12}{'of bare':>9}{'':21}{'of bare':>8}{'':10}CPU/record"]
     for program in measured:
         rate, cost = median(program.rates), median(program.costs)
         lines.append(f"{program.name:<{width}}{rate:>12,.0f} {ratios(program, bare):<55}{cost * 1e9:>8.1f} ns")
     by_name = {program.name: program for program in measured}
-    pairs = [(by_name[name], by_name[other]) for name, other in readers.PAIRS if name in by_name and other in by_name]
-    pairs += [(by_name[other.name], other) for other in others if other.name in by_name]
+    pairs = {
+        f"{name} / {other}": (by_name[name], by_name[other])
+        for name, other in readers.PAIRS
+        if name in by_name and other in by_name
+    }
+    pairs |= {f"{other.name} / the other checkout": (by_name[other.name], other) for other in others}
     if pairs:
-        lines.append(f"\n{'paired comparisons':<65}{'records/s':>9}{'':20}CPU/record")
-        for program, other in pairs:
-            name = "the other checkout" if other in others else other.name
-            lines.append(f"{f'{program.name} / {name}':<65} {ratios(program, other)}")
-    delays = ", ".join(f"{program.name} {median(program.delays):.1f}" for program in measured if program.delays)
+        width = max(map(len, pairs))
+        lines.append(f"\n{'paired comparisons':<{width}}{'records/s':>9}{'':20}CPU/record")
+        lines += [f"{label:<{width}} {ratios(*pair)}" for label, pair in pairs.items()]
+    delays = "; ".join(f"{program.name} {median(program.delays):.1f}" for program in measured if program.delays)
     if delays:
         lines.append(f"\nevent-loop delay, p99 in ms: {delays}")
     return "\n".join(lines)
@@ -115,7 +123,12 @@ def draw(measured: list[Program], title: str, path: Path) -> None:
 def parsed() -> argparse.Namespace:
     """Read the command line."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
-    parser.add_argument("--records", type=int, default=4_000_000, help="number of records in all partitions")
+    parser.add_argument(
+        "--records",
+        type=int,
+        default=4_000_000,
+        help="number of records in all partitions; programs that parse JSON read a quarter, or a tenth in Python",
+    )
     parser.add_argument("--size", type=int, default=100, help="bytes of a record's value")
     parser.add_argument("--partitions", type=int, default=6)
     parser.add_argument("--brokers", type=int, default=3, help="brokers in the embedded cluster")
@@ -128,7 +141,7 @@ def parsed() -> argparse.Namespace:
     parser.add_argument(
         "--beside",
         type=Path,
-        help="another checkout to compare with, built by `make bench`; it must support --wire-version's protocol",
+        help="another checkout to compare with, version 0.2.0 or later, built by `make bench`",
     )
     add_wire_version(parser)
     arguments = parser.parse_args()
@@ -147,10 +160,12 @@ def main() -> None:
     print(f"{title}; medians of {arguments.rounds} rounds; {os.cpu_count()} processors\n")
     with ExitStack() as stack:
         measured = readers.programs(HERE.parent, binaries, sys.executable)
-        others = readers.beside(arguments.beside.resolve()) if arguments.beside else []
-        options = stack.enter_context(filled(arguments, binaries))
+        others = []
+        if arguments.beside:
+            others = readers.beside(arguments.beside.resolve(), other_binaries(arguments, binaries))
+        options = stack.enter_context(filled(arguments, binaries, arguments.records))
         if arguments.on is None:
-            measured += stack.enter_context(readers.rdkafka(arguments.size))
+            measured += stack.enter_context(readers.rdkafka(options, arguments.records))
             measured += readers.slow(measured, stack.enter_context(keyed(SLOW_RECORDS, arguments.wire_version)))
         # Wire v1 never compresses responses.
         if arguments.on is None and arguments.wire_version == 2:
@@ -159,8 +174,13 @@ def main() -> None:
         if arguments.size < 100:
             measured = [program for program in measured if "JSON" not in program.name]
         measured = [measured[0], *(program for program in measured[1:] if re.search(arguments.only, program.name))]
+        others = [other for other in others if any(other.name == program.name for program in measured)]
+        topics = {1: options}
+        for divisor in {readers.divisor(program) for program in measured} - {1}:
+            topics[divisor] = stack.enter_context(filled(arguments, binaries, arguments.records // divisor))
         # The first read of freshly written memory is slower.
-        Program("warm-up", measured[0].command, in_group=False).measure(options)
+        for topic in topics.values():
+            Program("warm-up", measured[0].command, in_group=False).measure(topic)
         for number in range(arguments.rounds):
             if sys.stderr.isatty():
                 print(f"\rround {number + 1} of {arguments.rounds}", end="\r", file=sys.stderr, flush=True)
@@ -168,13 +188,13 @@ def main() -> None:
                 pair = [program, *(other for other in others if other.name == program.name)]
                 # Alternate the order, because the first run affects the second.
                 for each in pair if number % 2 == 0 else reversed(pair):
-                    each.measure(options)
+                    each.measure(topics[readers.divisor(each)])
     print(table(measured, others), flush=True)
     if arguments.on is None and re.search(arguments.only, IDLE):
         print(f"\n{idle(arguments, binaries)}")
     if arguments.chart:
         draw(
-            [program for program in measured if not re.search("10 ms|metrics|precompressed", program.name)],
+            [program for program in measured if not re.search("10 ms|metrics|precompressed|timeout", program.name)],
             title,
             arguments.chart,
         )

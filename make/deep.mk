@@ -2,8 +2,12 @@
 
 .PHONY: bench instructions deep release-check check-monitoring simulate explore pythons faults sanitize fuzz soak mutants
 
-target/c/bench-poll: bench/poll.c c
-	@$(call CC_WITH_CURSUS,-pthread $<,$@)
+target/c/bench-json.o: bench/json.cpp $(VENV)/.test
+	@mkdir -p $(@D)
+	@$(CXX) -std=c++17 -O2 -DNDEBUG -Wall -Wextra -isystem $(VENV)/lib/python3*/site-packages/nlohmann_json/include -c $< -o $@
+
+target/c/bench-poll: bench/poll.c target/c/bench-json.o c
+	@$(call CC_WITH_CURSUS,-pthread $< target/c/bench-json.o -lstdc++,$@)
 
 # WHAT=wire, groups and stuck need only the Rust binaries and the standard library.
 RUST_ONLY = $(filter wire groups stuck,$(WHAT))

@@ -3,6 +3,7 @@
 import json
 import sys
 from pathlib import Path
+from typing import Any
 
 from confluent_kafka import Consumer
 
@@ -11,9 +12,24 @@ sys.path.append(str(Path(__file__).parent.parent))
 from poll import Meter, parsed
 
 
+def iterate(batch: list[Any]) -> None:
+    """Read every value."""
+    for record in batch:
+        record.value()
+
+
+def parse(batch: list[Any]) -> None:
+    """Parse every value."""
+    for record in batch:
+        json.loads(record.value())
+
+
+PROGRAMS = {"iterate": iterate, "parse": parse}
+
+
 def main() -> None:
-    """Take every record's value, a thousand records at a time."""
-    arguments = parsed([])
+    """Read or parse every record's value, a thousand records at a time."""
+    arguments = parsed(PROGRAMS)
     consumer = Consumer(
         {
             "bootstrap.servers": arguments.brokers,
@@ -25,9 +41,9 @@ def main() -> None:
     consumer.subscribe([arguments.topic])
     left, meter, first = arguments.records, None, 0
     while left > 0:
-        for record in consumer.consume(1000, 10.0):
-            record.value()
-            left -= 1
+        batch = consumer.consume(min(left, 1000), 10.0)
+        PROGRAMS[arguments.program](batch)
+        left -= len(batch)
         # Start after the first batch, which is not counted.
         if meter is None and left < arguments.records:
             meter, first = Meter(), left

@@ -13,9 +13,9 @@ use crate::meter::{Measured, Meter};
 
 const CONCURRENCY: usize = 256;
 const DELAY: Duration = Duration::from_millis(10);
-const LARGE_BATCH: usize = 100_000;
-/// The last batch of each partition is incomplete, so the measured time includes this wait once.
-const LARGE_WAIT: Duration = Duration::from_millis(200);
+const HANDLER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The default of `max_poll_records`, which is the default size of a batch in the other languages.
+const BATCH_SIZE: usize = 500;
 
 static HANDLED: AtomicU64 = AtomicU64::new(0);
 static DONE: Notify = Notify::const_new();
@@ -28,18 +28,20 @@ pub(crate) enum Workload {
     Ack,
     /// The record loop, parsing each value.
     Parse,
-    /// A handler that only reads the value.
+    /// A handler that parses the value.
     Handler,
     /// The same, while another thread scrapes the metrics.
     Metrics,
-    /// The empty handler with a timeout.
+    /// The parsing handler with a timeout.
     Timeout,
-    /// The empty handler, 64 at a time, ordered by key.
+    /// The parsing handler, 64 at a time, ordered by key.
     Key,
-    /// The empty handler, 64 at a time, in any order.
+    /// The same with a timeout.
+    KeyTimeout,
+    /// The parsing handler, 64 at a time, in any order.
     Unordered,
-    /// An empty handler for batches of 100,000 records.
-    Large,
+    /// A batch handler that parses each value.
+    BatchHandler,
     /// A handler that waits 10 ms, 256 at a time, ordered by key.
     Slow,
     /// The same waits without a consumer.
@@ -52,7 +54,6 @@ impl Workload {
     pub(crate) fn settings(self) -> Vec<String> {
         match self {
             Self::Ack => vec!["commit_mode=ack".into()],
-            Self::Large => vec![format!("max_buffered_bytes={}", 512 << 20)],
             _ => vec!["enable_auto_commit=true".into()],
         }
     }
@@ -60,8 +61,9 @@ impl Workload {
     fn options(self) -> RunOptions {
         let options = RunOptions::default();
         match self {
-            Self::Timeout => options.handler_timeout(Duration::from_secs(30)),
+            Self::Timeout => options.handler_timeout(HANDLER_TIMEOUT),
             Self::Key => options.ordering(Ordering::Key).concurrency(64),
+            Self::KeyTimeout => Self::Key.options().handler_timeout(HANDLER_TIMEOUT),
             Self::Unordered => options.ordering(Ordering::None).concurrency(64),
             Self::Slow | Self::Stuck => options.ordering(Ordering::Key).concurrency(CONCURRENCY),
             _ => options,
@@ -83,8 +85,8 @@ pub(crate) fn run(settings: Settings, records: u64, workload: Workload) -> Resul
         let count = match workload {
             Workload::Iterate => iterate(&consumer, left, |_| Ok(())).await?,
             Workload::Ack => iterate(&consumer, left, |record| Ok(consumer.ack(record)?)).await?,
-            Workload::Parse => iterate(&consumer, left, parse).await?,
-            Workload::Large => large_batches(&consumer, left).await?,
+            Workload::Parse => iterate(&consumer, left, |record| Ok(parse(record.value())?)).await?,
+            Workload::BatchHandler => handle_batches(&consumer, left).await?,
             Workload::Tasks => tasks(left).await,
             _ => handle(&consumer, left, workload).await?,
         };
@@ -97,7 +99,7 @@ pub(crate) fn run(settings: Settings, records: u64, workload: Workload) -> Resul
 /// Finishes the first batch, which is not measured, and returns its size.
 async fn first_batch(consumer: &Consumer, workload: Workload) -> Result<u64> {
     let batch = consumer.poll(None).await?;
-    if matches!(workload, Workload::Ack | Workload::Large) {
+    if workload == Workload::Ack {
         consumer.ack_batch(&batch)?;
     }
     Ok(batch.len() as u64)
@@ -123,15 +125,16 @@ async fn iterate(consumer: &Consumer, count: u64, process: impl Fn(&Record) -> R
     Ok(count)
 }
 
-fn parse(record: &Record) -> Result<()> {
-    black_box(serde_json::from_slice::<serde_json::Value>(record.value())?);
+fn parse(value: &[u8]) -> serde_json::Result<()> {
+    black_box(serde_json::from_slice::<serde_json::Value>(value)?);
     Ok(())
 }
 
-async fn large_batches(consumer: &Consumer, count: u64) -> Result<u64> {
-    let handler = Handler::batches(Batching::new(LARGE_BATCH, LARGE_WAIT)?, move |batch: Batch| async move {
+async fn handle_batches(consumer: &Consumer, count: u64) -> Result<u64> {
+    let handler = Handler::batches(Batching::new(BATCH_SIZE, Duration::ZERO)?, move |batch: Batch| async move {
+        batch.iter().try_for_each(|record| parse(record.value()))?;
         on_handled(batch.len() as u64, count);
-        Ok::<_, std::convert::Infallible>(())
+        Ok::<_, serde_json::Error>(())
     });
     tokio::select! {
         result = consumer.run_with(RunOptions::default(), handler) => result?,
@@ -161,10 +164,11 @@ async fn handle(consumer: &Consumer, count: u64, workload: Workload) -> Result<u
         match workload {
             Workload::Slow => sleep(DELAY).await,
             Workload::Stuck if record.key() == b"0" => std::future::pending().await,
-            _ => _ = black_box(record.value()),
+            Workload::Stuck => _ = black_box(record.value()),
+            _ => parse(record.value())?,
         }
         on_handled(1, count);
-        Ok::<_, std::convert::Infallible>(())
+        Ok::<_, serde_json::Error>(())
     });
     let stalled = async {
         let mut last = None;
