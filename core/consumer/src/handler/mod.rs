@@ -11,6 +11,7 @@ mod lanes;
 mod letters;
 mod options;
 mod partition;
+mod policy;
 mod reports;
 mod run;
 mod scheduler;
@@ -21,6 +22,6 @@ mod window;
 
 pub use failure::Failure;
 pub use item::Action;
-pub(crate) use options::Policy;
 pub use options::{Ordering, RunOptions};
+pub(crate) use policy::Policy;
 pub use run::{Job, Run, RunEvent};

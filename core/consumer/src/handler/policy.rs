@@ -1,0 +1,141 @@
+//! The rules of one run: its validated options, with the defaults applied.
+
+use std::time::Duration;
+
+use cursus_net::Randomness;
+use cursus_wire::Topic;
+
+use super::options::{Ordering, RunOptions, timeout_name};
+use super::{failure::Retry, item::Item};
+use crate::backoff;
+use crate::batch::{Batching, MAX_DURATION};
+use crate::error::{Error, ErrorKind, Result};
+use crate::settings::Settings;
+
+/// The upper limit of `max_pending`: four of the largest batches.
+const MAX_PENDING: usize = 4_000_000;
+
+const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(10);
+
+/// The default of `max_consecutive_failures` with a dead-letter topic.
+const DEFAULT_MAX_FAILURES: u32 = 10;
+
+/// Validated options, with the defaults applied.
+pub(crate) struct Policy {
+    pub(super) options: RunOptions,
+    pub(super) batching: Option<Batching>,
+    pub(super) has_failure_callback: bool,
+    pub(super) dead_letter_topic: Option<Topic>,
+    pub(super) max_consecutive_failures: Option<u32>,
+    pub(super) max_pending: usize,
+    /// The scheduler continues without a cancelled call that does not return. Otherwise it waits indefinitely.
+    pub(super) abandons_calls: bool,
+    /// A pause also holds back the records that have already left the buffer.
+    pub(super) pauses_queued_records: bool,
+    /// A job takes records of only one partition.
+    pub(super) keeps_jobs_on_partition: bool,
+    /// A failure ends the run even if a seek has discarded its record.
+    pub(super) reports_discarded_failures: bool,
+}
+
+impl Policy {
+    pub(crate) fn new(
+        settings: &Settings,
+        options: &RunOptions,
+        batching: Option<Batching>,
+        has_failure_callback: bool,
+    ) -> Result<Self> {
+        let invalid = |name, value: usize, rule: &str| {
+            let message = format!("{}={value} is not accepted: it must be {rule}", settings.spelling().spell(name));
+            Err(Error::new(ErrorKind::InvalidArgument, message))
+        };
+        let size = batching.map_or(1, |batching| batching.max_records);
+        let (least, lanes) =
+            if options.ordering == Ordering::Partition { (1_000, 1) } else { (10_000, options.concurrency) };
+        let default = size.saturating_mul(lanes).saturating_mul(4).clamp(least, MAX_PENDING);
+        let max_pending = options.max_pending.unwrap_or(default);
+        if options.concurrency == 0 {
+            return invalid("concurrency", 0, "1 or more");
+        }
+        if options.handler_timeout == Some(Duration::ZERO) {
+            return invalid(timeout_name(settings), 0, "positive, or omitted for no timeout");
+        }
+        let interval = settings.max_poll_interval();
+        if let Some(timeout) = options.handler_timeout.filter(|timeout| (interval..MAX_DURATION).contains(timeout)) {
+            let (name, setting) = (timeout_name(settings), settings.spelled("max_poll_interval_ms"));
+            let message = format!(
+                "a {name} of {timeout:?} would not expire before {setting} ({interval:?}): lower it, or raise that setting"
+            );
+            return Err(Error::new(ErrorKind::InvalidArgument, message));
+        }
+        if !(1..=MAX_PENDING).contains(&max_pending) {
+            return invalid("max_pending", max_pending, &format!("between 1 and {MAX_PENDING}"));
+        }
+        let dead_letter_topic = options.dead_letter_topic.as_ref().map(|name| topic(name, settings)).transpose()?;
+        let default_limit = dead_letter_topic.as_ref().map(|_| DEFAULT_MAX_FAILURES);
+        Ok(Self {
+            options: options.clone(),
+            batching,
+            has_failure_callback,
+            dead_letter_topic,
+            max_consecutive_failures: options.max_consecutive_failures.or(default_limit).filter(|limit| *limit > 0),
+            max_pending,
+            abandons_calls: true,
+            pauses_queued_records: true,
+            keeps_jobs_on_partition: false,
+            reports_discarded_failures: false,
+        })
+    }
+
+    /// The policy of `Consumer::run` and `run_on`.
+    pub(crate) fn partition_workers(settings: &Settings) -> Self {
+        Self {
+            options: RunOptions::default().concurrency(usize::MAX),
+            batching: None,
+            has_failure_callback: false,
+            dead_letter_topic: None,
+            max_consecutive_failures: None,
+            max_pending: settings.max_poll_records() as usize,
+            abandons_calls: false,
+            pauses_queued_records: false,
+            keeps_jobs_on_partition: true,
+            reports_discarded_failures: true,
+        }
+    }
+
+    /// Returns the delay before the retry of a failed handler call, or `None` if it is not retried.
+    pub(super) fn retry_delay(&self, item: &Item, retry: Retry, random: &dyn Randomness) -> Option<Duration> {
+        let options = &self.options;
+        match retry {
+            _ if item.attempt > options.max_retries => None,
+            Retry::Never => None,
+            Retry::After(delay) => Some(delay),
+            // The whole batch has had its retries, so its parts are split at once. Single records get their own.
+            Retry::WithBackoff if item.is_part() && item.len() > 1 => None,
+            Retry::WithBackoff => {
+                let longest = options.max_retry_backoff.unwrap_or(DEFAULT_MAX_BACKOFF.max(options.retry_backoff));
+                Some(backoff::delay(options.retry_backoff, longest, item.attempt - 1, random))
+            }
+        }
+    }
+
+    /// Whether every job may take consecutive records without locking the scheduler for each one.
+    pub(super) fn allows_leases(&self) -> bool {
+        self.options.ordering == Ordering::Partition && self.batching.is_none()
+    }
+
+    /// Whether a job may do that only while it runs [solo](super::solo).
+    pub(super) fn allows_solo(&self) -> bool {
+        self.options.ordering != Ordering::Partition && self.batching.is_none()
+    }
+}
+
+fn topic(name: &str, settings: &Settings) -> Result<Topic> {
+    let problem = match Topic::new(name) {
+        Ok(topic) if topic.is_pattern() => format!("{name:?} contains a wildcard, but must name one topic"),
+        Ok(topic) => return Ok(topic),
+        Err(problem) => problem.to_string(),
+    };
+    let message = format!("{} is not accepted: {problem}", settings.spelled("dead_letter_topic"));
+    Err(Error::new(ErrorKind::InvalidArgument, message))
+}
