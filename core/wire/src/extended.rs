@@ -50,6 +50,17 @@ impl<R: Request> From<Fenced<R>> for AnyCommand {
     }
 }
 
+impl AnyRequest for PublishBatch {
+    type Reply = reply::Published;
+    const NAME: &'static str = "PUBLISH";
+}
+
+impl From<PublishBatch> for AnyCommand {
+    fn from(batch: PublishBatch) -> Self {
+        Self::Batch(batch)
+    }
+}
+
 impl AnyCommand {
     /// Returns the wrapped [`command`](crate::command) for `Base` and `Fenced`, and `None` for the other variants.
     pub fn base(&self) -> Option<&Command> {

@@ -6,8 +6,7 @@ use bytes::Bytes;
 
 use crate::batch::{self, Record};
 use crate::binary::record::{Entry, RecordVersion};
-use crate::extended::{AnyCommand, AnyRequest};
-use crate::{Topic, binary, reply};
+use crate::{Topic, binary};
 
 /// A record to publish.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -58,16 +57,5 @@ impl PublishBatch {
             .map(|record| Entry { offset: 0, key: record.key, value: record.value, details: record.into() })
             .collect();
         binary::batch::encode(RecordVersion::V2, self.topic.as_str(), self.partition, self.acks, false, &entries)
-    }
-}
-
-impl AnyRequest for PublishBatch {
-    type Reply = reply::Published;
-    const NAME: &'static str = "PUBLISH";
-}
-
-impl From<PublishBatch> for AnyCommand {
-    fn from(batch: PublishBatch) -> Self {
-        Self::Batch(batch)
     }
 }
