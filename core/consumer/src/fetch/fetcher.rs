@@ -10,7 +10,7 @@ use tokio::time::{Duration, Instant};
 use super::verifier::{Truncation, Verdict, Verifier};
 use super::{idle::IdleWatch, sizing::FetchSizer};
 use crate::delivery::{Delivery, Reservation, Stale};
-use crate::transport::{Lease, RequestError};
+use crate::transport::{ConnectionLease, RequestError};
 use crate::{batch::AssignmentEpoch, health::Health, types::TopicPartition};
 
 /// Why a fetcher stopped.
@@ -53,7 +53,7 @@ pub(crate) enum End {
 /// the fetch position only while `fetch_epoch` is current.
 #[derive(Debug)]
 pub(crate) struct Fallback {
-    pub(crate) lease: Lease,
+    pub(crate) lease: ConnectionLease,
     pub(crate) fetch_epoch: u64,
 }
 

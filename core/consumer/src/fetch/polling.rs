@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::fetcher::{End, Fallback, Fetcher};
 use super::mismatch::wrong_partition;
 use crate::delivery::Reservation;
-use crate::transport::{Conditions, Connection, Lease, RequestError, first_response};
+use crate::transport::{Conditions, Connection, ConnectionLease, RequestError, first_response};
 
 /// The first delay after an empty response to a fetch without a long poll.
 const FIRST_DELAY: Duration = Duration::from_millis(20);
@@ -22,7 +22,7 @@ const FIRST_DELAY: Duration = Duration::from_millis(20);
 /// polls were already in flight.
 const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(fetcher: &mut Fetcher, mut lease: Lease) -> End {
+pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> End {
     let mut delay = FIRST_DELAY;
     // `cursor` tracks the read offset that the broker keeps for this connection. That offset starts below the fetch
     // position if the broker has not seen the last commit. A response that advances `cursor` is therefore progress and
@@ -125,7 +125,7 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: Lease) -> End {
 /// connection, moves to the connection that responds first.
 async fn hedged_fetch(
     fetcher: &mut Fetcher,
-    lease: &mut Lease,
+    lease: &mut ConnectionLease,
     request: Consume,
     wait: Duration,
     reservation: &Reservation,

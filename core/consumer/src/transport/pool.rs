@@ -57,7 +57,7 @@ pub(crate) enum Purpose {
 struct PoolState {
     brokers: BrokerList,
     control: BTreeMap<(Address, Purpose), Connection>,
-    fetching: BTreeMap<Address, Vec<Slot>>,
+    fetching: BTreeMap<Address, Vec<PooledConnection>>,
     /// Per broker, a token whose reference count is the number of streams.
     streaming: BTreeMap<Address, Arc<()>>,
     /// Per broker, a token whose reference count tracks the number of long polls in flight.
@@ -65,32 +65,32 @@ struct PoolState {
 }
 
 /// A pooled fetch connection, the number of partitions that use it now, and every partition that it has ever served.
-struct Slot {
+struct PooledConnection {
     connection: Connection,
     leases: Arc<AtomicUsize>,
     evicted: Arc<AtomicBool>,
     served: BTreeSet<TopicPartition>,
 }
 
-impl Slot {
-    fn lease(&mut self, pool: &Arc<ConnectionPool>, partition: &TopicPartition) -> Lease {
+impl PooledConnection {
+    fn lease(&mut self, pool: &Arc<ConnectionPool>, partition: &TopicPartition) -> ConnectionLease {
         self.served.insert(partition.clone());
         self.leases.fetch_add(1, Ordering::Relaxed);
         let (leases, evicted) = (Arc::clone(&self.leases), Arc::clone(&self.evicted));
-        Lease { connection: self.connection.clone(), pool: Arc::clone(pool), leases, evicted }
+        ConnectionLease { connection: self.connection.clone(), pool: Arc::clone(pool), leases, evicted }
     }
 }
 
 /// The handle through which one partition's fetcher uses a pooled connection, possibly shared with other partitions.
 /// Dropping it ends that use.
-pub(crate) struct Lease {
+pub(crate) struct ConnectionLease {
     pub(crate) connection: Connection,
     pool: Arc<ConnectionPool>,
     pub(super) leases: Arc<AtomicUsize>,
     evicted: Arc<AtomicBool>,
 }
 
-impl Lease {
+impl ConnectionLease {
     pub(crate) fn is_usable(&self) -> bool {
         !self.is_evicted() && !self.connection.is_dead() && !self.connection.is_suspect()
     }
@@ -135,13 +135,13 @@ impl Lease {
     }
 }
 
-impl fmt::Debug for Lease {
+impl fmt::Debug for ConnectionLease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Lease({})", self.connection.address())
+        write!(f, "ConnectionLease({})", self.connection.address())
     }
 }
 
-impl Drop for Lease {
+impl Drop for ConnectionLease {
     fn drop(&mut self) {
         self.leases.fetch_sub(1, Ordering::Relaxed);
     }
@@ -247,7 +247,7 @@ impl ConnectionPool {
     /// The broker keeps a read position (cursor) per connection and partition, which overrides the requested offset, so
     /// the pool never hands out a connection twice for the same partition. This holds for both wire versions: later v2
     /// brokers also key cursors by generation, but a client cannot tell them from earlier ones.
-    pub(crate) fn lease(self: &Arc<Self>, address: &Address, partition: &TopicPartition) -> Lease {
+    pub(crate) fn lease(self: &Arc<Self>, address: &Address, partition: &TopicPartition) -> ConnectionLease {
         self.lease_on(address, partition, |connection| !connection.is_suspect())
     }
 
@@ -258,32 +258,33 @@ impl ConnectionPool {
         address: &Address,
         partition: &TopicPartition,
         is_trusted: impl Fn(&Connection) -> bool,
-    ) -> Lease {
+    ) -> ConnectionLease {
         let mut state = self.state();
-        let slots = state.fetching.entry(address.clone()).or_default();
-        slots.retain(|slot| !slot.connection.is_dead() && slot.leases.load(Ordering::Relaxed) > 0);
-        let silent = slots.iter().filter(|slot| !is_trusted(&slot.connection)).count();
-        let full = slots.len() >= self.max_fetching + silent.min(self.max_fetching);
-        let leases = |slot: &Slot| slot.leases.load(Ordering::Relaxed);
-        let fresh = |slot: &&mut Slot| !slot.served.contains(partition) && is_trusted(&slot.connection);
-        if full && let Some(slot) = slots.iter_mut().filter(fresh).min_by_key(|slot| leases(slot)) {
-            return slot.lease(self, partition);
+        let connections = state.fetching.entry(address.clone()).or_default();
+        connections.retain(|pooled| !pooled.connection.is_dead() && pooled.leases.load(Ordering::Relaxed) > 0);
+        let silent = connections.iter().filter(|pooled| !is_trusted(&pooled.connection)).count();
+        let full = connections.len() >= self.max_fetching + silent.min(self.max_fetching);
+        let leases = |pooled: &PooledConnection| pooled.leases.load(Ordering::Relaxed);
+        let fresh =
+            |pooled: &&mut PooledConnection| !pooled.served.contains(partition) && is_trusted(&pooled.connection);
+        if full && let Some(pooled) = connections.iter_mut().filter(fresh).min_by_key(|pooled| leases(pooled)) {
+            return pooled.lease(self, partition);
         }
         if full {
             // The pool is full, and each connection is silent or has already served this partition. Evict a silent one,
             // or else the one that the fewest partitions use.
-            let worst = |i: &usize| (is_trusted(&slots[*i].connection), leases(&slots[*i]));
-            let worst = (0..slots.len()).min_by_key(worst).unwrap_or(0);
-            slots.swap_remove(worst).evicted.store(true, Ordering::Relaxed);
+            let worst = |i: &usize| (is_trusted(&connections[*i].connection), leases(&connections[*i]));
+            let worst = (0..connections.len()).min_by_key(worst).unwrap_or(0);
+            connections.swap_remove(worst).evicted.store(true, Ordering::Relaxed);
         }
-        let mut slot = Slot {
+        let mut pooled = PooledConnection {
             connection: self.open(address.clone()),
             leases: Arc::default(),
             evicted: Arc::default(),
             served: BTreeSet::new(),
         };
-        let lease = slot.lease(self, partition);
-        slots.push(slot);
+        let lease = pooled.lease(self, partition);
+        connections.push(pooled);
         lease
     }
 
@@ -291,7 +292,7 @@ impl ConnectionPool {
     /// firewall that dropped one may have dropped more.
     fn suspect_all(&self, silent: Instant) {
         let state = self.state();
-        let fetching = state.fetching.values().flatten().map(|slot| &slot.connection);
+        let fetching = state.fetching.values().flatten().map(|pooled| &pooled.connection);
         fetching
             .chain(state.control.values())
             .filter(|connection| !connection.is_active_since(silent))
@@ -301,8 +302,8 @@ impl ConnectionPool {
     /// Drops the connections that served only this topic, so that its next assignment is not affected by the read
     /// positions that the broker keeps for those connections.
     pub(crate) fn release_topic(&self, topic: &Topic) {
-        for slots in self.state().fetching.values_mut() {
-            slots.retain(|slot| slot.served.iter().any(|partition| partition.topic != *topic));
+        for connections in self.state().fetching.values_mut() {
+            connections.retain(|pooled| pooled.served.iter().any(|partition| partition.topic != *topic));
         }
     }
 

@@ -9,9 +9,9 @@ use crate::{address::Address, types::TopicPartition};
 
 /// The newest connection to each broker.
 #[derive(Default)]
-pub(crate) struct ProbeConnections(Mutex<BTreeMap<Address, Shared>>);
+pub(crate) struct ProbeConnections(Mutex<BTreeMap<Address, ProbeConnection>>);
 
-struct Shared {
+struct ProbeConnection {
     connection: Weak<Connection>,
     served: BTreeSet<TopicPartition>,
 }
@@ -21,7 +21,7 @@ impl ProbeConnections {
     pub(crate) fn get(&self, pool: &ConnectionPool, broker: &Address, partition: &TopicPartition) -> Arc<Connection> {
         let mut brokers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         brokers.retain(|_, shared| shared.connection.strong_count() > 0);
-        if let Some(Shared { connection, served }) = brokers.get_mut(broker)
+        if let Some(ProbeConnection { connection, served }) = brokers.get_mut(broker)
             && let Some(connection) = connection.upgrade().filter(|connection| !connection.is_dead())
             && served.insert(partition.clone())
         {
@@ -29,7 +29,7 @@ impl ProbeConnections {
         }
         let connection = Arc::new(pool.fresh(broker));
         let served = BTreeSet::from([partition.clone()]);
-        brokers.insert(broker.clone(), Shared { connection: Arc::downgrade(&connection), served });
+        brokers.insert(broker.clone(), ProbeConnection { connection: Arc::downgrade(&connection), served });
         connection
     }
 }

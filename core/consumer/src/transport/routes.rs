@@ -3,17 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use cursus_wire::command::FindCoordinator;
-use cursus_wire::reply::{Coordinator, Metadata};
-use cursus_wire::{Group, Meaning};
+use cursus_wire::reply::Coordinator;
 
-use super::error::{RequestError, is_retryable};
-use super::pool::ConnectionPool;
 use crate::address::Address;
 use crate::settings::{AddressMap, Settings};
 
 /// The id under which a broker without a cluster reports itself.
-const STANDALONE: &str = "standalone";
+pub(super) const STANDALONE: &str = "standalone";
 
 pub(crate) struct Routes {
     map: AddressMap,
@@ -51,52 +47,25 @@ impl Routes {
     pub(crate) fn locate_coordinator(&self, found: Coordinator, source: &Address) -> Address {
         let advertised = Address::new(found.host, found.port);
         if found.id == STANDALONE {
-            self.standalone().insert(source.clone(), advertised.clone());
+            self.mark_standalone(source, advertised.clone());
         } else {
-            self.standalone().remove(source);
+            self.mark_clustered(source);
         }
         self.locate(advertised, source)
     }
-}
 
-impl ConnectionPool {
-    /// Returns the address of each partition's leader in a response from `source`.
-    ///
-    /// METADATA does not say whether a broker is standalone, so this asks with FIND_COORDINATOR if that could matter.
-    pub(crate) async fn locate_leaders(
-        &self,
-        metadata: &Metadata,
-        source: &Address,
-    ) -> Result<Vec<Option<Address>>, RequestError> {
-        let routes = self.routes();
-        // In a cluster, leader epochs start at 1.
-        if metadata.epochs.iter().any(|epoch| *epoch > 0) {
-            routes.standalone().remove(source);
-        } else if let Some(leader) = sole_leader(metadata)
-            && routes.locate(leader.clone(), source) != *source
-            && routes.map.get(&leader).is_none()
-            && self.is_standalone(source).await?
-        {
-            routes.standalone().insert(source.clone(), leader);
-        }
-        Ok(metadata.leaders.iter().map(|leader| Some(routes.locate(leader.parse().ok()?, source))).collect())
+    /// Returns whether [`locate`](Self::locate) would give another address if `source` were known to be standalone.
+    pub(super) fn depends_on_standalone(&self, advertised: &Address, source: &Address) -> bool {
+        self.locate(advertised.clone(), source) != *source && self.map.get(advertised).is_none()
     }
 
-    async fn is_standalone(&self, address: &Address) -> Result<bool, RequestError> {
-        let request = FindCoordinator { group: Group::new("standalone-check").expect("a valid group name") };
-        match self.call(address, &request, None).await {
-            Ok(found) => Ok(found.id == STANDALONE),
-            // A principal without the group permission cannot ask, and has to rely on the leader epochs.
-            Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => {
-                Ok(error.meaning() == Meaning::Unauthorized)
-            }
-            Err(error) => Err(error),
-        }
+    /// Records that the broker at `source` is standalone, and calls itself `advertised`.
+    pub(super) fn mark_standalone(&self, source: &Address, advertised: Address) {
+        self.standalone().insert(source.clone(), advertised);
     }
-}
 
-/// Returns the broker that leads every partition, if there is one.
-fn sole_leader(metadata: &Metadata) -> Option<Address> {
-    let first = metadata.leaders.first()?;
-    first.parse().ok().filter(|_| metadata.leaders.iter().all(|leader| leader == first))
+    /// Records that the broker at `source` is part of a cluster.
+    pub(super) fn mark_clustered(&self, source: &Address) {
+        self.standalone().remove(source);
+    }
 }

@@ -430,7 +430,7 @@ async fn fetchers_share_connections_and_none_serves_a_partition_twice() {
     let (pool, _connections) = pool(&[Peer::Silent]);
     let (address, topic) = (Address::new("0", 9000), Topic::new("t").unwrap());
     let lease = |number: u32| pool.lease(&address, &TopicPartition::new(topic.clone(), number));
-    let same = |one: &Lease, other: &Lease| Arc::ptr_eq(&one.leases, &other.leases);
+    let same = |one: &ConnectionLease, other: &ConnectionLease| Arc::ptr_eq(&one.leases, &other.leases);
     let (first, second) = (lease(0), lease(1));
     assert!(!same(&first, &second) && first.is_exclusive() && second.is_exclusive());
     let third = lease(2);
@@ -449,7 +449,7 @@ async fn fetchers_share_connections_and_none_serves_a_partition_twice() {
     assert!(!same(&first, &once_more) && !same(&second, &once_more), "both connections have served this partition");
     assert!([&first, &second].iter().filter(|lease| lease.is_evicted()).count() == 1, "one connection is evicted");
 
-    let is_shared = |lease: Lease| same(&second, &lease) || same(&once_more, &lease);
+    let is_shared = |lease: ConnectionLease| same(&second, &lease) || same(&once_more, &lease);
     pool.release_topic(&Topic::new("u").unwrap());
     assert!(is_shared(lease(4)), "releasing another topic keeps these connections");
     pool.release_topic(&topic);
