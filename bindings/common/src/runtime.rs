@@ -12,14 +12,14 @@ use crate::fork;
 /// Two threads are enough for network I/O and decoding, and leave the other cores to the application.
 const WORKERS: usize = 2;
 
-struct Slot {
+struct ProcessRuntime {
     process: u32,
     runtime: Runtime,
 }
 
 /// The runtime and the id of the process that created it. Access is lock-free, because a lock held by another thread
 /// during a fork would stay locked in the child.
-static SLOT: ArcSwapOption<Slot> = ArcSwapOption::const_empty();
+static SLOT: ArcSwapOption<ProcessRuntime> = ArcSwapOption::const_empty();
 
 /// Returns the runtime of this process. A forked child gets a new one.
 pub fn handle() -> Result<Handle> {
@@ -28,7 +28,7 @@ pub fn handle() -> Result<Handle> {
         if let Some(slot) = found.as_ref().filter(|slot| slot.process == fork::process_id()) {
             return Ok(slot.runtime.handle().clone());
         }
-        let created = Arc::new(Slot { process: fork::process_id(), runtime: build()? });
+        let created = Arc::new(ProcessRuntime { process: fork::process_id(), runtime: build()? });
         let before = SLOT.compare_and_swap(&found, Some(Arc::clone(&created)));
         let installed = match (before.as_ref(), found.as_ref()) {
             (None, None) => true,

@@ -40,21 +40,18 @@ impl std::ops::Deref for Context {
 
 /// Runs a component's futures on the engine task. The engine routes each output back to the component, or drops it if the
 /// component no longer exists.
-pub(crate) struct Scheduler<T>(Arc<dyn Fn(BoxFuture<'static, T>) + Send + Sync>);
+pub(crate) struct Spawner<T>(Arc<dyn Fn(BoxFuture<'static, T>) + Send + Sync>);
 
-impl<T: Send + 'static> Scheduler<T> {
+impl<T: Send + 'static> Spawner<T> {
     pub(crate) fn new(submit: impl Fn(BoxFuture<'static, T>) + Send + Sync + 'static) -> Self {
         Self(Arc::new(submit))
     }
 
-    /// Returns a scheduler for a child component. `wrap` converts each of the child's outputs to this scheduler's
+    /// Returns a spawner for a child component. `wrap` converts each of the child's outputs to this spawner's
     /// output type, so that the engine can route it back to the child.
-    pub(crate) fn child<C: Send + 'static>(
-        &self,
-        wrap: impl Fn(C) -> T + Copy + Send + Sync + 'static,
-    ) -> Scheduler<C> {
+    pub(crate) fn child<C: Send + 'static>(&self, wrap: impl Fn(C) -> T + Copy + Send + Sync + 'static) -> Spawner<C> {
         let submit = Arc::clone(&self.0);
-        Scheduler::new(move |future| submit(future.map(wrap).boxed()))
+        Spawner::new(move |future| submit(future.map(wrap).boxed()))
     }
 
     pub(crate) fn spawn(&self, future: impl Future<Output = T> + Send + 'static) {

@@ -12,12 +12,12 @@ use cursus_consumer::{Error, ErrorKind, Result};
 use crate::consumer::cursus_consumer_t;
 use crate::errors::{cursus_error_t, ffi_result};
 use crate::logging;
-use crate::rebalance_callbacks::{RebalanceCallbacks, Slot, cursus_rebalance_callback_t};
+use crate::rebalance_callbacks::{CallbackSlot, RebalanceCallbacks, cursus_rebalance_callback_t};
 use crate::shared::Shared;
 
 fn listen(
     consumer: Option<&cursus_consumer_t>,
-    slot: impl FnOnce(&RebalanceCallbacks) -> &Slot,
+    slot: impl FnOnce(&RebalanceCallbacks) -> &CallbackSlot,
     callback: cursus_rebalance_callback_t,
     user_data: UserData,
 ) -> Option<Box<cursus_error_t>> {

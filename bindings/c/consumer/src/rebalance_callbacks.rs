@@ -17,17 +17,18 @@ pub type cursus_rebalance_callback_t =
 /// The application's rebalance callbacks.
 #[derive(Default)]
 pub(crate) struct RebalanceCallbacks {
-    pub(crate) assigned: Slot,
-    pub(crate) revoked: Slot,
-    pub(crate) lost: Slot,
+    pub(crate) assigned: CallbackSlot,
+    pub(crate) revoked: CallbackSlot,
+    pub(crate) lost: CallbackSlot,
 }
 
-pub(crate) type Slot = Mutex<Option<(cursus_rebalance_callback_t, UserData)>>;
+pub(crate) type CallbackSlot = Mutex<Option<(cursus_rebalance_callback_t, UserData)>>;
 
 impl RebalanceCallbacks {
     /// Runs the callback for a rebalance without holding a lock.
     pub(crate) fn call(&self, rebalance: &Rebalance, is_lost: bool) {
-        let get = |slot: &Slot| slot.lock().unwrap_or_else(PoisonError::into_inner).filter(|set| set.0.is_some());
+        let get =
+            |slot: &CallbackSlot| slot.lock().unwrap_or_else(PoisonError::into_inner).filter(|set| set.0.is_some());
         let (set, partitions) = match rebalance {
             Rebalance::Revoked(partitions) if is_lost => (get(&self.lost).or_else(|| get(&self.revoked)), partitions),
             Rebalance::Revoked(partitions) => (get(&self.revoked), partitions),

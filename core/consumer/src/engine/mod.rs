@@ -14,7 +14,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::{Duration, Instant, sleep_until, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::context::{Context, Scheduler};
+use crate::context::{Context, Spawner};
 use crate::error::{Error, Result};
 use crate::group::{self, Change, Input, Members, Selector, pattern, pattern::PatternResolver};
 use crate::transport::{ConnectionPool, Handshake, Routes, TransportContext};
@@ -48,7 +48,7 @@ pub(crate) struct Engine {
     /// Error responses to cancelled requests. See [`TransportContext::late_errors`].
     late_errors: UnboundedReceiver<BrokerError>,
     handshake_errors: UnboundedReceiver<Error>,
-    scheduler: Scheduler<Response>,
+    spawner: Spawner<Response>,
     scheduled: UnboundedReceiver<BoxFuture<'static, Response>>,
     running: FuturesUnordered<BoxFuture<'static, Response>>,
     group: Selector,
@@ -88,17 +88,17 @@ impl Engine {
         ));
         let cx = Arc::new(Context::new(shared, pool, negotiator, tasks));
         let (submit, scheduled) = unbounded_channel();
-        let scheduler = Scheduler::new(move |future| drop(submit.send(future)));
+        let spawner = Spawner::new(move |future| drop(submit.send(future)));
         let mut engine = Self {
-            group: Selector::new(cx.clone(), scheduler.child(Response::Group)),
-            pattern: PatternResolver::new(cx.clone(), scheduler.child(Response::Pattern)),
+            group: Selector::new(cx.clone(), spawner.child(Response::Group)),
+            pattern: PatternResolver::new(cx.clone(), spawner.child(Response::Pattern)),
             timers: Timers::new(&cx.settings),
             cx,
             cancelled,
             messages,
             late_errors,
             handshake_errors,
-            scheduler,
+            spawner,
             scheduled,
             running: FuturesUnordered::new(),
             sessions: Sessions::new(),
@@ -245,7 +245,7 @@ impl Engine {
             }
             Message::Query(query) => {
                 let pending = query.run(&self.cx, &self.sessions, self.group.protocol.check_describable());
-                self.scheduler.spawn(pending.map(|()| Response::Done));
+                self.spawner.spawn(pending.map(|()| Response::Done));
             }
             Message::Subscribed => {
                 self.sync_sessions();
@@ -278,8 +278,8 @@ impl Engine {
             let Some(identity) = self.group.protocol.identity(topic) else { continue };
             self.last_session += 1;
             let id = self.last_session;
-            let scheduler = self.scheduler.child(move |response| Response::Session(id, response));
-            let session = self.sessions.entry(id).or_insert(Session::new(self.cx.clone(), topic, identity, &scheduler));
+            let spawner = self.spawner.child(move |response| Response::Session(id, response));
+            let session = self.sessions.entry(id).or_insert(Session::new(self.cx.clone(), topic, identity, &spawner));
             if self.group.is_started() {
                 session.member.handle(Input::Start);
             }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use cursus_wire::{Meaning, Topic};
 use tokio::time::Instant;
 
-use crate::context::{Context, Scheduler};
+use crate::context::{Context, Spawner};
 use crate::error::{Error, Result};
 use crate::fetch::{self, FetchManager};
 use crate::group::revocation::{self, Revocations};
-use crate::group::{Failure, Input, TopicMember, member};
+use crate::group::{Input, MembershipFailure, TopicMember, member};
 use crate::health::Operation;
 use crate::metadata::{self, MetadataError, MetadataSnapshot, TopicMetadata, monitor, monitor::LogMonitor};
 use crate::offsets::{committer, committer::Committer, observe_commits};
@@ -45,16 +45,16 @@ impl Session {
         cx: Arc<Context>,
         topic: &Topic,
         identity: member::Identity,
-        scheduler: &Scheduler<Response>,
+        spawner: &Spawner<Response>,
     ) -> Self {
-        let member = TopicMember::new(cx.clone(), topic.clone(), identity, scheduler.child(Response::Member));
+        let member = TopicMember::new(cx.clone(), topic.clone(), identity, spawner.child(Response::Member));
         let logs = member.queries().logs;
         Self {
-            metadata: TopicMetadata::new(cx.clone(), logs.clone(), scheduler.child(Response::Metadata)),
-            monitor: LogMonitor::new(cx.clone(), logs, member.group().clone(), scheduler.child(Response::Monitor)),
-            fetches: FetchManager::new(cx.clone(), topic.clone(), scheduler.child(Response::Fetch)),
-            committer: Committer::new(cx.clone(), topic.clone(), scheduler.child(Response::Commit)),
-            revocations: Revocations::new(cx.delivery.clone(), scheduler.child(Response::Revocation)),
+            metadata: TopicMetadata::new(cx.clone(), logs.clone(), spawner.child(Response::Metadata)),
+            monitor: LogMonitor::new(cx.clone(), logs, member.group().clone(), spawner.child(Response::Monitor)),
+            fetches: FetchManager::new(cx.clone(), topic.clone(), spawner.child(Response::Fetch)),
+            committer: Committer::new(cx.clone(), topic.clone(), spawner.child(Response::Commit)),
+            revocations: Revocations::new(cx.delivery.clone(), spawner.child(Response::Revocation)),
             member,
             cx,
             leave_deadline: None,
@@ -75,7 +75,8 @@ impl Session {
         let member = &self.member;
         self.committer.flush(|| member.offsets().filter(|_| member.state().may_commit()));
         if let Some((id, generation)) = member.state().identity() {
-            let sender = fetch::Sender { group: member.group(), member: id, generation, fencing: member.fencing() };
+            let sender =
+                fetch::FetchIdentity { group: member.group(), member: id, generation, fencing: member.fencing() };
             self.fetches.start_due(&mut self.metadata, sender, || member.resolver());
         }
     }
@@ -148,7 +149,7 @@ impl Session {
             Some(Event::NotOwner((member, generation))) => {
                 // Report this as a generation mismatch that names the commit's own generation, so that the
                 // `TopicMember` checks its real assignment with the coordinator.
-                let failure = Failure::GenerationMismatch { current: generation };
+                let failure = MembershipFailure::GenerationMismatch { current: generation };
                 self.member.handle(Input::Fenced { member, generation, failure });
             }
             Some(Event::OwnershipUnclear) => self.member.revalidate(),

@@ -7,9 +7,9 @@ use cursus_wire::{Member, Topic};
 use futures_util::{FutureExt, future::BoxFuture, future::join_all};
 use tokio::time::{Duration, sleep, timeout};
 
-use super::partition::{Exit, PartitionFetch, Retry, Sender};
+use super::partition::{Exit, FetchIdentity, PartitionFetch, Retry};
 use super::{history::SharedHistory, idle::IdleWatch, sizing::FetchSizer, verifier::Truncation};
-use crate::context::{Context, Scheduler};
+use crate::context::{Context, Spawner};
 use crate::delivery::{PartitionSnapshot, Start};
 use crate::error::{Error, ErrorKind, Result};
 use crate::offsets::{OffsetResolver, ResetError, is_fencing};
@@ -66,7 +66,7 @@ struct Entry {
 
 pub(crate) struct FetchManager {
     cx: Arc<Context>,
-    scheduler: Scheduler<Response>,
+    spawner: Spawner<Response>,
     topic: Topic,
     entries: BTreeMap<TopicPartition, Entry>,
     /// The partitions whose fetchers the next [`start_due`](Self::start_due) starts.
@@ -81,10 +81,10 @@ pub(crate) struct FetchManager {
 }
 
 impl FetchManager {
-    pub(crate) fn new(cx: Arc<Context>, topic: Topic, scheduler: Scheduler<Response>) -> Self {
+    pub(crate) fn new(cx: Arc<Context>, topic: Topic, spawner: Spawner<Response>) -> Self {
         let (entries, due, awaiting_metadata, record_bytes, histories) = Default::default();
         let idle = Arc::new(IdleWatch::new(topic.clone()));
-        Self { cx, scheduler, topic, entries, due, awaiting_metadata, record_bytes, idle, histories }
+        Self { cx, spawner, topic, entries, due, awaiting_metadata, record_bytes, idle, histories }
     }
 
     fn entry(&mut self, partition: &TopicPartition, epoch: AssignmentEpoch) -> Option<&mut Entry> {
@@ -126,7 +126,7 @@ impl FetchManager {
         if delay.is_zero() {
             self.due.insert(partition.clone());
         } else if !std::mem::replace(&mut entry.is_restart_scheduled, true) {
-            self.scheduler.after(delay, Response(partition.clone(), epoch, Step::RetryDue));
+            self.spawner.after(delay, Response(partition.clone(), epoch, Step::RetryDue));
         }
     }
 
@@ -196,7 +196,7 @@ impl FetchManager {
     pub(crate) fn start_due(
         &mut self,
         metadata: &mut TopicMetadata,
-        sender: Sender<'_>,
+        sender: FetchIdentity<'_>,
         resolver: impl Fn() -> OffsetResolver,
     ) {
         self.idle.set_partition_counts(self.entries.len(), metadata.leaders.count());
@@ -221,10 +221,10 @@ impl FetchManager {
                 }
                 entry.is_restart_scheduled = false;
                 let exit = entry.fetch.start(&state, leader.clone(), sender);
-                self.scheduler.spawn(async move { Response(partition, epoch, Step::Exited(exit.await.ok())) });
+                self.spawner.spawn(async move { Response(partition, epoch, Step::Exited(exit.await.ok())) });
             } else if !std::mem::replace(&mut entry.is_resolving, true) {
                 let (resolver, cx) = (resolver(), self.cx.clone());
-                self.scheduler.spawn(async move {
+                self.spawner.spawn(async move {
                     if is_sought_by_callback(&cx, &partition, fetch_epoch).await {
                         return Response(partition, epoch, Step::RetryDue);
                     }
@@ -320,22 +320,22 @@ impl FetchManager {
                 self.due.insert(partition);
             }
             Retry::AfterBackoff | Retry::AfterHeartbeat => {
-                self.scheduler.after(metadata.backoff.next(), Response(partition, epoch, Step::RetryDue));
+                self.spawner.after(metadata.backoff.next(), Response(partition, epoch, Step::RetryDue));
             }
             Retry::AfterMetadata => self.await_metadata(partition, metadata),
             Retry::AfterCommittedOffset => {
                 let Some(offsets) = resolver.offsets else { return self.await_metadata(partition, metadata) };
-                self.scheduler.spawn(sleep(metadata.backoff.next()).then(move |()| async move {
+                self.spawner.spawn(sleep(metadata.backoff.next()).then(move |()| async move {
                     let committed = timeout(COMMITTED_TIMEOUT, offsets.fetch(number)).await;
                     Response(partition, epoch, Step::Committed(committed.ok().and_then(Result::ok).flatten()))
                 }));
             }
-            Retry::Rewind { fetch_epoch, truncation } => self.scheduler.spawn(async move {
+            Retry::Rewind { fetch_epoch, truncation } => self.spawner.spawn(async move {
                 let is_sought = is_sought_by_callback(&cx, &partition, fetch_epoch).await;
                 let step = if is_sought { Step::RetryDue } else { Step::Truncated { fetch_epoch, truncation } };
                 Response(partition, epoch, step)
             }),
-            Retry::Reset(delay) => self.scheduler.spawn(async move {
+            Retry::Reset(delay) => self.spawner.spawn(async move {
                 sleep(delay).await;
                 if is_sought_by_callback(&cx, &partition, fetch_epoch).await {
                     return Response(partition, epoch, Step::RetryDue);

@@ -18,4 +18,4 @@ mod streaming;
 mod verifier;
 
 pub(crate) use manager::{Event, FetchManager, Response};
-pub(crate) use partition::Sender;
+pub(crate) use partition::FetchIdentity;

@@ -50,7 +50,7 @@ pub(super) enum Retry {
 
 /// The group, member id and generation that a fetcher sends in its requests.
 #[derive(Clone, Copy)]
-pub(crate) struct Sender<'a> {
+pub(crate) struct FetchIdentity<'a> {
     pub(crate) group: &'a Group,
     pub(crate) member: &'a Member,
     pub(crate) generation: u64,
@@ -154,7 +154,7 @@ impl PartitionFetch {
         &mut self,
         state: &PartitionSnapshot,
         leader: Address,
-        Sender { group, member, generation, fencing }: Sender<'_>,
+        FetchIdentity { group, member, generation, fencing }: FetchIdentity<'_>,
     ) -> oneshot::Receiver<Exit> {
         let (cx, mode, now) = (&self.cx, &mut self.mode, Instant::now());
         let (settings, protocol) = (&cx.settings, cx.negotiator.protocol());

@@ -7,7 +7,7 @@ use cursus_wire::{Topic, command::LeaveGroup};
 
 use super::interface::{GroupProtocol, Members};
 use super::member::Identity;
-use super::membership::{Event, Failure};
+use super::membership::{Event, MembershipFailure};
 use crate::{context::Context, error::Result, offsets::GroupOffsets};
 
 pub(super) struct Classic(pub(super) Arc<Context>);
@@ -32,7 +32,11 @@ impl GroupProtocol for Classic {
     fn on_cluster_replaced(&mut self, members: &mut Members) -> Result<()> {
         for member in members.iter_mut().filter(|member| member.state().is_classic()) {
             if let Some((id, generation)) = member.state().identity() {
-                member.handle(Event::Fenced { member: id.clone(), generation, failure: Failure::UnknownMember });
+                member.handle(Event::Fenced {
+                    member: id.clone(),
+                    generation,
+                    failure: MembershipFailure::UnknownMember,
+                });
             }
             member.handover.end_membership(true);
         }

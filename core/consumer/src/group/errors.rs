@@ -2,19 +2,19 @@
 
 use cursus_wire::{BrokerError, Group, Meaning, Member, Topic};
 
-use super::membership::Failure;
+use super::membership::MembershipFailure;
 use crate::error::{Error, ErrorKind};
 use crate::settings::Settings;
 use crate::transport::{RequestError, is_retryable};
 
 /// Classifies an error from the coordinator.
-pub(super) fn classify(error: RequestError, group: &Group, topic: &Topic, protocol: &str) -> Failure {
-    let RequestError::Broker(error) = error else { return Failure::Retryable };
-    let fatal = |kind, message: String| Failure::Fatal(Error::from_broker(kind, message, error.clone()));
+pub(super) fn classify(error: RequestError, group: &Group, topic: &Topic, protocol: &str) -> MembershipFailure {
+    let RequestError::Broker(error) = error else { return MembershipFailure::Retryable };
+    let fatal = |kind, message: String| MembershipFailure::Fatal(Error::from_broker(kind, message, error.clone()));
     match error.meaning() {
-        meaning if is_retryable(&meaning) => Failure::InTransition,
-        Meaning::GenerationMismatch { current } => Failure::GenerationMismatch { current },
-        Meaning::MemberNotFound => Failure::UnknownMember,
+        meaning if is_retryable(&meaning) => MembershipFailure::InTransition,
+        Meaning::GenerationMismatch { current } => MembershipFailure::GenerationMismatch { current },
+        Meaning::MemberNotFound => MembershipFailure::UnknownMember,
         Meaning::OtherTopic { expected } => fatal(
             ErrorKind::GroupTopicMismatch,
             format!(
@@ -55,18 +55,18 @@ pub(super) fn classify(error: RequestError, group: &Group, topic: &Topic, protoc
         }
         // Retry all other errors. If an authentication error or a missing topic persists, the handshake or the metadata
         // component closes the consumer. An unknown code is only logged.
-        _ => Failure::Retryable,
+        _ => MembershipFailure::Retryable,
     }
 }
 
 /// Returns the fatal error for an attempt to join a multi-topic group with the classic protocol.
-pub(super) fn multi_topic(settings: &Settings, group: &Group) -> Failure {
+pub(super) fn multi_topic(settings: &Settings, group: &Group) -> MembershipFailure {
     let [protocol, template] = ["group_protocol", "group_template"].map(|name| settings.spelled(name));
     let message = format!(
         "group {:?} is a multi-topic group: set {protocol} to auto without {template}, or use another group",
         group.as_str()
     );
-    Failure::Fatal(Error::new(ErrorKind::Unsupported, message))
+    MembershipFailure::Fatal(Error::new(ErrorKind::Unsupported, message))
 }
 
 /// Whether an error says that the group has a later generation than this member.

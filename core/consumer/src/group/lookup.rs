@@ -14,7 +14,7 @@ use crate::{context::Context, types::State};
 const MAX_OPTIONAL_ATTEMPTS: u32 = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum LookupPurpose {
     /// The lookup precedes a single-topic join, which goes ahead even without a result unless `require_existing_group`
     /// is set.
     SingleTopic,
@@ -34,13 +34,13 @@ pub(super) enum Kind {
 pub(super) async fn lookup(
     cx: &Context,
     coordinator: &Coordinator,
-    purpose: Purpose,
+    purpose: LookupPurpose,
 ) -> Result<Option<GroupStatus>, JoinError> {
     let (started, mut backoff, mut attempts) = (Instant::now(), cx.backoff(), 0);
     let timeout = Duration::from_millis(cx.settings.topic_missing_timeout_ms());
     let (group, setting) = (coordinator.group().as_str(), cx.settings.spelled("require_existing_group"));
     let must_exist = cx.settings.require_existing_group();
-    let is_optional = purpose == Purpose::SingleTopic && !must_exist;
+    let is_optional = purpose == LookupPurpose::SingleTopic && !must_exist;
     loop {
         let result = coordinator.status().await;
         attempts += 1;
@@ -73,7 +73,7 @@ pub(super) async fn lookup(
             ),
             Meaning::Unauthorized => {
                 let feature =
-                    if purpose == Purpose::SingleTopic && must_exist { &*setting } else { "a multi-topic group" };
+                    if purpose == LookupPurpose::SingleTopic && must_exist { &*setting } else { "a multi-topic group" };
                 let problem = format!("not allowed to describe group {group:?}, which {feature} requires");
                 (ErrorKind::Authorization, format!("{problem}: grant that permission ({error})"))
             }

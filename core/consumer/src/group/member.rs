@@ -13,9 +13,9 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::added_partitions;
 use super::errors::{classify, is_superseded, multi_topic};
 use super::expiry::SessionExpiry;
-use super::lookup::{JoinError, Kind, Purpose, lookup};
-use super::membership::{Action, Event as Input, Failure, Membership};
-use crate::context::{Context, Scheduler};
+use super::lookup::{JoinError, Kind, LookupPurpose, lookup};
+use super::membership::{Action, Event as Input, Membership, MembershipFailure};
+use crate::context::{Context, Spawner};
 use crate::error::Error;
 use crate::offsets::{GroupOffsets, Handover, OffsetResolver, QueryClient, ResetError, Starts};
 use crate::protocol::{Fencing, scratch_group};
@@ -124,7 +124,7 @@ impl Identity {
 /// The state of a `TopicMember` that the cooperative, multi-topic and subscription protocols read to decide their next
 /// step.
 #[derive(Default)]
-pub(super) struct Progress {
+pub(super) struct PendingWork {
     /// Partitions whose start offsets are being looked up.
     pub(super) installing: BTreeSet<u32>,
     /// Partitions have been added to the assignment or released since the protocol last checked.
@@ -140,11 +140,11 @@ pub(super) struct Progress {
 
 pub(crate) struct TopicMember {
     cx: Arc<Context>,
-    scheduler: Scheduler<Response>,
+    spawner: Spawner<Response>,
     pub(crate) topic: Topic,
     pub(super) identity: Identity,
     pub(crate) handover: Handover,
-    pub(super) progress: Progress,
+    pub(super) pending: PendingWork,
     pub(crate) is_unsubscribed: bool,
     /// The session may have expired, so none of the topic's records are delivered.
     is_suspended: bool,
@@ -172,15 +172,15 @@ pub(crate) struct TopicMember {
 }
 
 impl TopicMember {
-    pub(crate) fn new(cx: Arc<Context>, topic: Topic, identity: Identity, scheduler: Scheduler<Response>) -> Self {
+    pub(crate) fn new(cx: Arc<Context>, topic: Topic, identity: Identity, spawner: Spawner<Response>) -> Self {
         Self {
             backoff: cx.backoff(),
             cx,
-            scheduler,
+            spawner,
             topic,
             identity,
             handover: Handover::default(),
-            progress: Progress::default(),
+            pending: PendingWork::default(),
             is_unsubscribed: false,
             is_suspended: false,
             final_offsets: OffsetMap::new(),
@@ -255,15 +255,15 @@ impl TopicMember {
     /// partitions.
     pub(super) fn switch(&mut self, fencing: Fencing) {
         self.cx.delivery.assignment.clear(&self.topic);
-        (self.identity, self.progress) = (self.identity.clone().with(fencing), Progress::default());
+        (self.identity, self.pending) = (self.identity.clone().with(fencing), PendingWork::default());
         self.handle(Input::Start);
     }
 
     /// Adds partitions that the group protocol has assigned, and starts to look up their start offsets. The current
     /// partitions keep running.
     pub(super) fn assign(&mut self, partitions: Vec<u32>) {
-        self.progress.installing.extend(partitions);
-        self.handle(Input::Assigned(self.progress.installing.iter().copied().collect()));
+        self.pending.installing.extend(partitions);
+        self.handle(Input::Assigned(self.pending.installing.iter().copied().collect()));
     }
 
     /// Gives up this topic's `unwanted` partitions. Those that still wait for their start offsets are dropped. Those
@@ -275,7 +275,7 @@ impl TopicMember {
         deadline: Instant,
     ) {
         let range = TopicPartition::all_of(&self.topic);
-        if unwanted.range(range.clone()).filter(|name| self.progress.installing.remove(&name.partition)).count() > 0 {
+        if unwanted.range(range.clone()).filter(|name| self.pending.installing.remove(&name.partition)).count() > 0 {
             self.assign(Vec::new());
         }
         let stopped: BTreeSet<_> = stopped.range(range).cloned().collect();
@@ -328,15 +328,15 @@ impl TopicMember {
                 self.respond(ticket, Input::Prepared);
             }
             Response::MultiTopic(ticket) if self.cx.settings.protocol() == GroupProtocol::Auto => {
-                self.progress.actual_kind = Some(Kind::MultiTopic);
-                self.respond(ticket, Input::Failed(Failure::UnknownMember));
+                self.pending.actual_kind = Some(Kind::MultiTopic);
+                self.respond(ticket, Input::Failed(MembershipFailure::UnknownMember));
             }
             Response::MultiTopic(ticket) => {
                 self.respond(ticket, Input::Failed(multi_topic(&self.cx.settings, self.group())));
             }
             Response::Request(ticket, Err(JoinError::Fatal(error)))
             | Response::Starts(ticket, Err(ResetError::Fatal(error))) => {
-                self.respond(ticket, Input::Failed(Failure::Fatal(error)));
+                self.respond(ticket, Input::Failed(MembershipFailure::Fatal(error)));
             }
             Response::Request(ticket, Err(JoinError::Request(error)))
             | Response::Starts(ticket, Err(ResetError::Request(error))) => {
@@ -345,7 +345,7 @@ impl TopicMember {
                 }
                 let (reason, failure) = (error.to_string(), self.classify(error));
                 let actions = self.identity.machine.on_response(ticket, Input::Failed(failure));
-                if actions.contains(&Action::BackOff) && self.progress.actual_kind.is_none() {
+                if actions.contains(&Action::BackOff) && self.pending.actual_kind.is_none() {
                     self.cx.health.failed(self.operation(), &reason);
                 }
                 self.last_error = Some(reason);
@@ -361,7 +361,7 @@ impl TopicMember {
             }
             Response::FinalCommitsEnded => self.final_commits_in_flight -= 1,
             Response::FetchersStopped => {
-                self.progress.has_changed = true;
+                self.pending.has_changed = true;
                 self.handle(Input::Stopped);
             }
         }
@@ -381,7 +381,7 @@ impl TopicMember {
             let cancellation = CancellationToken::new();
             self.partition_check = Some(cancellation.clone().drop_guard());
             let check = cancellation.run_until_cancelled_owned(check);
-            self.scheduler.spawn(check.map(|error| Response::PartitionsChecked(error.flatten())));
+            self.spawner.spawn(check.map(|error| Response::PartitionsChecked(error.flatten())));
         }
     }
 
@@ -413,25 +413,25 @@ impl TopicMember {
 
     /// Requests an immediate heartbeat, because the assignment may have changed.
     pub(crate) fn revalidate(&mut self) {
-        self.progress.needs_heartbeat = true;
+        self.pending.needs_heartbeat = true;
         self.handle(Input::HeartbeatDue);
     }
 
     pub(crate) fn await_fetchers(&self, stopped: BoxFuture<'static, ()>) {
-        self.scheduler.spawn(stopped.map(|()| Response::FetchersStopped));
+        self.spawner.spawn(stopped.map(|()| Response::FetchersStopped));
     }
 
     /// Records that revoked partitions have been released. If the topic was unsubscribed, their `uncommitted` offsets
     /// get a last commit before the member leaves the group.
     pub(crate) fn on_released(&mut self, uncommitted: OffsetMap) {
         self.final_offsets.extend(uncommitted.into_iter().filter(|_| self.is_unsubscribed));
-        self.progress.has_changed = true;
+        self.pending.has_changed = true;
         // In a classic group, these offsets are committed just before LEAVE_GROUP. In a cooperative group they must be
         // committed here, because the `GroupSession` leaves the group only after this `TopicMember` has been removed.
         if !self.final_offsets.is_empty() && matches!(self.fencing(), Fencing::Tokens(_)) {
             let commits = self.commit_final_offsets();
             self.final_commits_in_flight += 1;
-            self.scheduler.spawn(commits.map(|()| Response::FinalCommitsEnded));
+            self.spawner.spawn(commits.map(|()| Response::FinalCommitsEnded));
         }
     }
 
@@ -448,7 +448,7 @@ impl TopicMember {
     /// Ends a cooperative, multi-topic or subscription membership. Delivery of its partitions must already have ended.
     /// Returns the uncommitted offsets that were kept from earlier assignments.
     pub(super) fn evict(&mut self) -> OffsetMap {
-        self.progress.installing.clear();
+        self.pending.installing.clear();
         self.withdraw_commits();
         self.emit(Event::Evicted);
         self.handle(Input::Evicted);
@@ -458,7 +458,7 @@ impl TopicMember {
     /// Whether this `TopicMember` can be removed: its topic was unsubscribed, and the group protocol needs nothing more
     /// from it.
     pub(crate) fn is_finished(&self) -> bool {
-        self.is_unsubscribed && self.state().has_ended() && self.progress.fenced.is_none() && !self.has_final_commits()
+        self.is_unsubscribed && self.state().has_ended() && self.pending.fenced.is_none() && !self.has_final_commits()
     }
 
     /// Returns a future that commits `final_offsets`, with one request per partition so that one failure does not
@@ -485,19 +485,19 @@ impl TopicMember {
         }
     }
 
-    fn classify(&mut self, error: RequestError) -> Failure {
+    fn classify(&mut self, error: RequestError) -> MembershipFailure {
         if !matches!(error, RequestError::Broker(_)) {
             // An unreachable coordinator may be restarting, so the grace period for "group not found" starts over.
             self.group_missing_since = None;
         }
         let is_cooperative = matches!(&error, RequestError::Broker(error) if error.requires_cooperative_protocol());
         if is_cooperative && self.cx.settings.group_protocol() == "auto" {
-            self.progress.actual_kind = Some(Kind::Cooperative);
+            self.pending.actual_kind = Some(Kind::Cooperative);
 
-            return Failure::UnknownMember;
+            return MembershipFailure::UnknownMember;
         }
         if error.means(&Meaning::NotOwner) && matches!(self.fencing(), Fencing::Tokens(_)) {
-            self.progress.needs_heartbeat = true;
+            self.pending.needs_heartbeat = true;
         }
         if !error.means(&Meaning::GroupNotFound) {
             return classify(error, self.group(), &self.topic, &self.cx.settings.spelled("group_protocol"));
@@ -505,11 +505,11 @@ impl TopicMember {
         let reports_recovery = self.cx.negotiator.protocol().reports_recovery();
         let grace = if reports_recovery { SHORT_GROUP_MISSING_GRACE } else { GROUP_MISSING_GRACE };
         if self.group_missing_since.get_or_insert_with(Instant::now).elapsed() < grace {
-            return Failure::InTransition;
+            return MembershipFailure::InTransition;
         }
         self.group_missing_since = None;
         self.handover.forget();
-        Failure::UnknownMember
+        MembershipFailure::UnknownMember
     }
 
     /// Returns the operation under which this member's failures appear in the health status. A cooperative, multi-topic
@@ -541,7 +541,7 @@ impl TopicMember {
 
     fn request(&self, request: impl Future<Output = Result<Input, RequestError>> + Send + 'static) {
         let ticket = self.state().ticket();
-        self.scheduler.spawn(request.map(move |result| Response::Request(ticket, result.map_err(Into::into))));
+        self.spawner.spawn(request.map(move |result| Response::Request(ticket, result.map_err(Into::into))));
     }
 
     fn perform_one(&mut self, action: Action) {
@@ -556,9 +556,9 @@ impl TopicMember {
                 let member = member.unwrap_or_else(|| self.identity.id.clone());
                 let request = JoinGroup { topic, group, member, generation };
                 let needs_lookup = cx.negotiator.protocol().has_group_kinds() || cx.settings.require_existing_group();
-                self.scheduler.spawn(async move {
+                self.spawner.spawn(async move {
                     let status = if needs_lookup && generation.is_none() {
-                        lookup(&cx, &coordinator, Purpose::SingleTopic).await
+                        lookup(&cx, &coordinator, LookupPurpose::SingleTopic).await
                     } else {
                         Ok(None)
                     };
@@ -585,7 +585,7 @@ impl TopicMember {
                     coordinator.call_as_member(&request).await.map(|_| Input::Left)
                 });
             }
-            Action::Heartbeat { member, generation } => self.scheduler.spawn(async move {
+            Action::Heartbeat { member, generation } => self.spawner.spawn(async move {
                 let request = Heartbeat { topic, group, member: member.clone(), generation: Some(generation) };
                 let result = expiry.renew_by(&cx, coordinator.call_as_member(&request)).await;
                 Response::Heartbeat((member, generation), result.map(drop))
@@ -605,7 +605,7 @@ impl TopicMember {
             }
             Action::Prepare { partitions } => {
                 let lookup = self.handover.lookup(self.resolver(), partitions, self.cx.defers_offset_reset());
-                self.scheduler.spawn(async move { Response::Starts(ticket, lookup.run().await) });
+                self.spawner.spawn(async move { Response::Starts(ticket, lookup.run().await) });
             }
             Action::Install => {
                 let (starts, unresolved) = std::mem::take(&mut self.prepared);
@@ -616,20 +616,20 @@ impl TopicMember {
                 if self.is_suspended {
                     cx.delivery.flow.set_suspended(&topic, true);
                 }
-                (self.progress.installing, self.progress.has_changed) = (BTreeSet::new(), true);
+                (self.pending.installing, self.pending.has_changed) = (BTreeSet::new(), true);
                 self.emit(Event::Assigned(unresolved));
             }
             Action::Refresh => self.emit(Event::Resumed),
-            Action::Revalidate if !self.fencing().is_eager() => self.progress.needs_heartbeat = true,
+            Action::Revalidate if !self.fencing().is_eager() => self.pending.needs_heartbeat = true,
             // End the assignment here instead of waiting for the group protocol to react, so that the next poll returns
             // no record of the lost partitions.
             Action::Revalidate | Action::LoseAll => {
                 let only = matches!(self.fencing(), Fencing::Tokens(_)).then_some(&topic);
-                self.progress.fenced.get_or_insert_default().extend(assignment.lose(only));
+                self.pending.fenced.get_or_insert_default().extend(assignment.lose(only));
             }
             Action::BackOff => {
                 let extra = if self.state().is_locating() { self.locate_delay } else { Duration::ZERO };
-                self.scheduler.after(self.backoff.next() + extra, Response::Request(ticket, Ok(Input::Retry)));
+                self.spawner.after(self.backoff.next() + extra, Response::Request(ticket, Ok(Input::Retry)));
             }
             Action::Confirmed => {
                 self.cx.health.recovered(&self.operation());

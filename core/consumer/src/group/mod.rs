@@ -22,5 +22,5 @@ mod subscription;
 
 pub(crate) use interface::{Change, Members};
 pub(crate) use member::TopicMember;
-pub(crate) use membership::{Event as Input, Failure};
+pub(crate) use membership::{Event as Input, MembershipFailure};
 pub(crate) use selector::{Response, Selector};

@@ -6,7 +6,7 @@ use cursus_assignment::Pattern;
 use cursus_wire::command::{List, ListCluster};
 use cursus_wire::{Meaning, Topic, reply};
 
-use crate::context::{Context, Scheduler};
+use crate::context::{Context, Spawner};
 use crate::transport::{ConnectionPool, RequestError};
 use crate::{address::Address, backoff::Backoff, health::Operation};
 
@@ -17,14 +17,14 @@ pub(crate) enum Response {
 
 pub(crate) struct PatternResolver {
     cx: Arc<Context>,
-    scheduler: Scheduler<Response>,
+    spawner: Spawner<Response>,
     backoff: Backoff,
     is_listing: bool,
 }
 
 impl PatternResolver {
-    pub(crate) fn new(cx: Arc<Context>, scheduler: Scheduler<Response>) -> Self {
-        Self { backoff: cx.backoff(), cx, scheduler, is_listing: false }
+    pub(crate) fn new(cx: Arc<Context>, spawner: Spawner<Response>) -> Self {
+        Self { backoff: cx.backoff(), cx, spawner, is_listing: false }
     }
 
     /// Starts to list the cluster's topics, if the subscription is a pattern and no listing is in flight.
@@ -34,7 +34,7 @@ impl PatternResolver {
         };
         if !std::mem::replace(&mut self.is_listing, true) {
             let pool = Arc::clone(&self.cx.pool);
-            self.scheduler.spawn(async move { Response::Listed(pattern, list_topics(&pool).await) });
+            self.spawner.spawn(async move { Response::Listed(pattern, list_topics(&pool).await) });
         }
     }
 
@@ -59,7 +59,7 @@ impl PatternResolver {
                 // Retry only until the pattern has been resolved once. After that, the next periodic refresh is soon
                 // enough.
                 if !is_resolved {
-                    self.scheduler.after(self.backoff.next(), Response::RetryDue);
+                    self.spawner.after(self.backoff.next(), Response::RetryDue);
                 }
             }
         }

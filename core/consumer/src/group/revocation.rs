@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::time::{Instant, timeout_at};
 
-use crate::{context::Scheduler, delivery::Delivery, types::TopicPartition};
+use crate::{context::Spawner, delivery::Delivery, types::TopicPartition};
 
 /// The share of a revocation's time after which it commits the finished records even if others are unfinished. A commit
 /// at the deadline would be too late.
@@ -30,14 +30,14 @@ struct Revocation {
 
 pub(crate) struct Revocations {
     delivery: Arc<Delivery>,
-    scheduler: Scheduler<Response>,
+    spawner: Spawner<Response>,
     pending: BTreeMap<u64, Revocation>,
     last_id: u64,
 }
 
 impl Revocations {
-    pub(crate) fn new(delivery: Arc<Delivery>, scheduler: Scheduler<Response>) -> Self {
-        Self { delivery, scheduler, pending: BTreeMap::new(), last_id: 0 }
+    pub(crate) fn new(delivery: Arc<Delivery>, spawner: Spawner<Response>) -> Self {
+        Self { delivery, spawner, pending: BTreeMap::new(), last_id: 0 }
     }
 
     /// Starts a revocation. Delivery of the partitions must already have stopped. `stopped` completes when their
@@ -52,12 +52,12 @@ impl Revocations {
         let (id, delivery) = (self.last_id, Arc::clone(&self.delivery));
         self.pending.insert(id, Revocation { partitions: partitions.clone(), deadline, is_drained: false });
         delivery.assignment.set_release_time(&partitions, deadline);
-        self.scheduler.after(deadline.duration_since(Instant::now()).mul_f64(COMMIT_SHARE), Response::CommitDue(id));
+        self.spawner.after(deadline.duration_since(Instant::now()).mul_f64(COMMIT_SHARE), Response::CommitDue(id));
         let drained = async move {
             stopped.await;
             delivery.assignment.drained(&partitions).await;
         };
-        self.scheduler.spawn(timeout_at(deadline, drained).map(move |_| Response::Drained(id)));
+        self.spawner.spawn(timeout_at(deadline, drained).map(move |_| Response::Drained(id)));
     }
 
     /// Returns true if the revocation is still pending, in which case the caller should commit the processed offsets.

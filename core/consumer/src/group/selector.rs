@@ -5,11 +5,11 @@ use std::sync::Arc;
 use cursus_wire::command::{ProtocolInfo, SUBSCRIPTION_GROUPS};
 
 use super::interface::{self, Change, GroupProtocol, Members};
-use super::lookup::{JoinError, Kind, Purpose, lookup};
+use super::lookup::{JoinError, Kind, LookupPurpose, lookup};
 use super::subscription::{SubscriptionGroup, unavailable};
 use super::{classic::Classic, manual::Manual, membership::Event};
 use super::{cooperative::Cooperative, multi_topic::MultiTopic};
-use crate::context::{Context, Scheduler};
+use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{Coordinator, RequestError, is_retryable};
 use crate::{backoff::Backoff, health::Operation, settings::GroupProtocol as Setting, shared::SingleTopic};
@@ -28,7 +28,7 @@ pub(crate) enum Choice {
 
 pub(crate) struct Selector {
     cx: Arc<Context>,
-    scheduler: Scheduler<Response>,
+    spawner: Spawner<Response>,
     /// The group protocol in use. Until the brokers have been asked which one applies, it is the classic protocol, so
     /// that offset and group queries already work.
     pub(crate) protocol: Box<dyn GroupProtocol>,
@@ -37,15 +37,15 @@ pub(crate) struct Selector {
 }
 
 impl Selector {
-    pub(crate) fn new(cx: Arc<Context>, scheduler: Scheduler<Response>) -> Self {
+    pub(crate) fn new(cx: Arc<Context>, spawner: Spawner<Response>) -> Self {
         let protocol: Box<dyn GroupProtocol> = match cx.settings.group() {
             Some(_) if cx.settings.protocol() == Setting::Cooperative => {
-                Box::new(Cooperative::new(cx.clone(), true, scheduler.child(Response::Protocol)))
+                Box::new(Cooperative::new(cx.clone(), true, spawner.child(Response::Protocol)))
             }
             Some(_) => Box::new(Classic(cx.clone())),
             None => Box::new(Manual(cx.clone())),
         };
-        Self { backoff: cx.backoff(), cx, scheduler, protocol, is_started: false }
+        Self { backoff: cx.backoff(), cx, spawner, protocol, is_started: false }
     }
 
     /// Whether the group protocol has been chosen, so that the `TopicMember` of a new topic can start immediately.
@@ -67,8 +67,7 @@ impl Selector {
         self.cx.set_single_topic(reason);
         self.check_subscription()?;
         if self.cx.settings.group_protocol() == "auto" && self.cx.settings.group().is_some() {
-            self.protocol =
-                Box::new(Cooperative::new(self.cx.clone(), false, self.scheduler.child(Response::Protocol)));
+            self.protocol = Box::new(Cooperative::new(self.cx.clone(), false, self.spawner.child(Response::Protocol)));
         }
         members.iter_mut().for_each(|member| member.handle(Event::Start));
         self.cx.delivery.subscription.set_rebalancing(false);
@@ -88,13 +87,13 @@ impl Selector {
 
     fn discover(&self) {
         let cx = self.cx.clone();
-        self.scheduler.spawn(async move { Response::Discovered(discover(&cx).await) });
+        self.spawner.spawn(async move { Response::Discovered(discover(&cx).await) });
     }
 
     /// Lets the group protocol react to changes in the `TopicMember`s. If one of them has found that the group is a
     /// multi-topic group, switches to that protocol instead, and returns the `Change` that the engine must apply.
     pub(crate) fn reconcile(&mut self, members: &mut Members) -> Result<Option<Change>> {
-        if members.iter().any(|member| member.progress.actual_kind == Some(Kind::MultiTopic)) {
+        if members.iter().any(|member| member.pending.actual_kind == Some(Kind::MultiTopic)) {
             return self.on_discovered(Ok(Choice::MultiTopic), members);
         }
         self.protocol.reconcile(members).map(|()| None)
@@ -130,10 +129,10 @@ impl Selector {
     fn on_discovered(&mut self, result: Result<Choice, JoinError>, members: &mut Members) -> Result<Option<Change>> {
         let Some(group) = self.cx.settings.group().cloned() else { return Ok(None) };
         let (cx, operation) = (self.cx.clone(), Operation::Membership(group.clone()));
-        let scheduler = self.scheduler.child(Response::Protocol);
+        let spawner = self.spawner.child(Response::Protocol);
         self.protocol = match result.inspect(|_| cx.health.recovered(&operation)) {
-            Ok(Choice::Subscription) => Box::new(SubscriptionGroup::new(cx, group, scheduler)),
-            Ok(Choice::MultiTopic) => Box::new(MultiTopic::start(cx, group, scheduler)),
+            Ok(Choice::Subscription) => Box::new(SubscriptionGroup::new(cx, group, spawner)),
+            Ok(Choice::MultiTopic) => Box::new(MultiTopic::start(cx, group, spawner)),
             Ok(Choice::SingleTopic) => {
                 self.check_fallback("the brokers don't offer subscription groups")?;
                 return self.start_single_topic(SingleTopic::Brokers, members).map(|()| None);
@@ -141,7 +140,7 @@ impl Selector {
             Err(JoinError::Fatal(error)) => return Err(error),
             Err(JoinError::Request(error)) => {
                 cx.health.unreachable(operation, &error.to_string());
-                self.scheduler.after(self.backoff.next(), Response::RetryDue);
+                self.spawner.after(self.backoff.next(), Response::RetryDue);
                 return Ok(None);
             }
         };
@@ -173,7 +172,11 @@ async fn discover(cx: &Context) -> Result<Choice, JoinError> {
     if setting == Setting::Subscription || !cx.negotiator.protocol().has_group_kinds() {
         return Ok(Choice::SingleTopic);
     }
-    let purpose = if cx.delivery.subscription.topics().len() > 1 { Purpose::MultiTopic } else { Purpose::SingleTopic };
+    let purpose = if cx.delivery.subscription.topics().len() > 1 {
+        LookupPurpose::MultiTopic
+    } else {
+        LookupPurpose::SingleTopic
+    };
     let status = lookup(cx, &Coordinator::new(group.clone(), cx.pool.clone(), cx.health.clone()), purpose).await?;
     Ok(if status.is_some_and(|status| !status.topics.is_empty()) { Choice::MultiTopic } else { Choice::SingleTopic })
 }

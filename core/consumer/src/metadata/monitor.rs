@@ -7,7 +7,7 @@ use cursus_wire::Group;
 use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
-use crate::context::{Context, Scheduler};
+use crate::context::{Context, Spawner};
 use crate::types::{OffsetMap, TopicPartition};
 use crate::{batch::AssignmentEpoch, delivery::Refetch, health::Operation, transport::Coordinator};
 
@@ -42,7 +42,7 @@ impl Response {
 
 pub(crate) struct LogMonitor {
     cx: Arc<Context>,
-    scheduler: Scheduler<Response>,
+    spawner: Spawner<Response>,
     client: LogClient,
     group: Group,
     is_checking: bool,
@@ -53,8 +53,8 @@ pub(crate) struct LogMonitor {
 }
 
 impl LogMonitor {
-    pub(crate) fn new(cx: Arc<Context>, client: LogClient, group: Group, scheduler: Scheduler<Response>) -> Self {
-        Self { cx, scheduler, client, group, is_checking: false, is_probing: false, off_end: BTreeMap::new() }
+    pub(crate) fn new(cx: Arc<Context>, client: LogClient, group: Group, spawner: Spawner<Response>) -> Self {
+        Self { cx, spawner, client, group, is_checking: false, is_probing: false, off_end: BTreeMap::new() }
     }
 
     /// Requests the leaders, the watermarks and, given a coordinator, the group's partition count. `before_watermarks`
@@ -77,7 +77,7 @@ impl LogMonitor {
             let count = async { Some(coordinator?.status().await.ok()?.partition_count) };
             Ok(Report { metadata, positions, requested, watermarks, group_partitions: count.await })
         };
-        self.scheduler.spawn(async { Response::Check(report.await) });
+        self.spawner.spawn(async { Response::Check(report.await) });
     }
 
     /// Requests metadata after a delay unless a record arrives first. This detects a deleted topic, because brokers
@@ -88,7 +88,7 @@ impl LogMonitor {
         }
         let delay = Duration::from_millis(self.cx.settings.metadata_refresh_ms()) / PROBES_PER_REFRESH;
         let (client, cx, before) = (self.client.clone(), self.cx.clone(), self.positions());
-        self.scheduler.spawn(async move {
+        self.spawner.spawn(async move {
             sleep(delay.max(MIN_PROBE_INTERVAL)).await;
             let fetched = |partition| cx.delivery.assignment.get(partition).map(|state| state.fetched);
             let is_idle = before.iter().all(|(partition, offset)| fetched(partition) == Some(*offset));

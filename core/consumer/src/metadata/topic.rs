@@ -6,8 +6,8 @@ use cursus_wire::Meaning;
 use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot};
-use super::{leaders::Leaders, lifecycle::Lifecycle};
-use crate::context::{Context, Scheduler};
+use super::{leaders::Leaders, lifecycle::LifecycleEpoch};
+use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::{backoff::Backoff, health::Operation, transport::RequestError};
 
@@ -27,12 +27,12 @@ pub(crate) struct Changes {
 
 pub(crate) struct TopicMetadata {
     cx: Arc<Context>,
-    scheduler: Scheduler<Response>,
+    spawner: Spawner<Response>,
     client: LogClient,
     pub(crate) leaders: Leaders,
     /// The backoff of both metadata retries and fetch retries, because their failures usually have the same cause.
     pub(crate) backoff: Backoff,
-    lifecycle: Lifecycle,
+    lifecycle: LifecycleEpoch,
     is_refreshing: bool,
     /// Since when every reachable broker has reported the topic as missing.
     missing_since: Option<Instant>,
@@ -42,14 +42,14 @@ pub(crate) struct TopicMetadata {
 }
 
 impl TopicMetadata {
-    pub(crate) fn new(cx: Arc<Context>, client: LogClient, scheduler: Scheduler<Response>) -> Self {
+    pub(crate) fn new(cx: Arc<Context>, client: LogClient, spawner: Spawner<Response>) -> Self {
         Self {
             backoff: cx.backoff(),
             cx,
-            scheduler,
+            spawner,
             client,
             leaders: Leaders::default(),
-            lifecycle: Lifecycle::default(),
+            lifecycle: LifecycleEpoch::default(),
             is_refreshing: false,
             missing_since: None,
             is_skipped: false,
@@ -61,7 +61,7 @@ impl TopicMetadata {
     /// carries `ticket` to identify the request.
     pub(crate) fn locate(&self, ticket: u64) {
         let client = self.client.clone();
-        self.scheduler.spawn(async move { Response { ticket: Some(ticket), result: client.metadata().await } });
+        self.spawner.spawn(async move { Response { ticket: Some(ticket), result: client.metadata().await } });
     }
 
     /// Requests the metadata after a backoff, unless a refresh is already pending.
@@ -75,7 +75,7 @@ impl TopicMetadata {
             // topic counts as missing.
             delay = delay.min(self.missing_timeout().saturating_sub(since.elapsed()));
         }
-        self.scheduler.spawn(async move {
+        self.spawner.spawn(async move {
             sleep(delay).await;
             // Start with a different broker, because the one that answered last may have outdated metadata.
             client.pool.rotate_brokers();
@@ -165,7 +165,7 @@ impl TopicMetadata {
     /// Resets the known leader and lifecycle epochs, so that the next metadata response is accepted even if its epochs
     /// are lower.
     pub(crate) fn forget_epochs(&mut self) {
-        self.lifecycle = Lifecycle::default();
+        self.lifecycle = LifecycleEpoch::default();
         self.leaders.forget_epochs();
     }
 }

@@ -10,7 +10,7 @@ use tokio::{sync::oneshot, time::Instant};
 use super::commit_queue::{CommitQueue, Pending, Sent};
 use super::{client::GroupOffsets, handover::Handover};
 use crate::batch::{AssignmentEpoch, FencedOffsets};
-use crate::context::{Context, Scheduler};
+use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{Precondition, RequestError, is_retryable};
 use crate::types::{OffsetMap, State, TopicPartition, listed};
@@ -43,7 +43,7 @@ pub(crate) enum Event {
 
 pub(crate) struct Committer {
     cx: Arc<Context>,
-    scheduler: Scheduler<Response>,
+    spawner: Spawner<Response>,
     topic: Topic,
     queue: CommitQueue,
     /// Commits that the coordinator rejected because the membership or assignment is outdated. They are failed only
@@ -60,12 +60,12 @@ pub(crate) struct Committer {
 }
 
 impl Committer {
-    pub(crate) fn new(cx: Arc<Context>, topic: Topic, scheduler: Scheduler<Response>) -> Self {
+    pub(crate) fn new(cx: Arc<Context>, topic: Topic, spawner: Spawner<Response>) -> Self {
         let (queue, fenced, is_backing_off, is_failing, partial_responses) = Default::default();
         Self {
             backoff: cx.backoff(),
             cx,
-            scheduler,
+            spawner,
             topic,
             queue,
             fenced,
@@ -168,7 +168,7 @@ impl Committer {
         // The assignment may end while the request waits for a connection.
         let precondition = Arc::new(Precondition::new(move || delivery.offsets.submit(&offsets).is_ok()));
         let (health, started) = (Arc::clone(&self.cx.health), Instant::now());
-        self.scheduler.spawn(async move {
+        self.spawner.spawn(async move {
             let mut outcome = protocol.commit(&coordinator, batch, &fencing, &precondition).await;
             outcome.may_be_stored |= precondition.is_in_flight();
             if !matches!(outcome.result, Err(RequestError::Withdrawn(_))) {
@@ -181,7 +181,7 @@ impl Committer {
     /// Fetches the committed offsets again. Failures are ignored, because heartbeats detect a lost coordinator.
     pub(crate) fn refresh(&self, client: GroupOffsets) {
         let partitions = self.cx.delivery.assignment.of_topic(&self.topic);
-        self.scheduler.spawn(async move {
+        self.spawner.spawn(async move {
             let results = join_all(partitions.keys().map(|partition| client.fetch(partition.partition))).await;
             let offsets = partitions.into_iter().zip(results);
             Response::Refreshed(
@@ -340,7 +340,7 @@ impl Committer {
     fn retry_later(&mut self, sent: &Sent) {
         self.requeue(sent);
         if !std::mem::replace(&mut self.is_backing_off, true) {
-            self.scheduler.after(self.backoff.next(), Response::RetryDue);
+            self.spawner.after(self.backoff.next(), Response::RetryDue);
         }
     }
 

@@ -53,7 +53,7 @@ impl Address {
 }
 
 /// Why one attempt failed.
-pub(super) enum Failure {
+pub(super) enum AttemptFailure {
     /// The request did not reach a broker.
     Unsent(String),
     /// The request was sent, but no valid response arrived.
@@ -118,22 +118,22 @@ impl Connection {
         mut self,
         request: &R,
         deadline: Instant,
-    ) -> (Option<Self>, Result<R::Reply, Failure>) {
+    ) -> (Option<Self>, Result<R::Reply, AttemptFailure>) {
         let result = self.try_request(request, deadline).await;
-        (matches!(result, Ok(_) | Err(Failure::Refused(_))).then_some(self), result)
+        (matches!(result, Ok(_) | Err(AttemptFailure::Refused(_))).then_some(self), result)
     }
 
-    async fn try_request<R: Encode>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, Failure> {
+    async fn try_request<R: Encode>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, AttemptFailure> {
         self.last_request_id += 1;
-        let frame = request.encode(self.version, self.last_request_id).map_err(Failure::Unsent)?;
+        let frame = request.encode(self.version, self.last_request_id).map_err(AttemptFailure::Unsent)?;
         let body = match timeout_at(deadline.min(Instant::now() + ATTEMPT), self.exchange(&frame)).await {
-            Ok(Ok(reply)) => reply.map_err(Failure::Refused)?,
-            Ok(Err(error)) => return Err(Failure::Closed(error.to_string())),
-            Err(_) => return Err(Failure::Lost("the broker didn't answer in time".to_owned())),
+            Ok(Ok(reply)) => reply.map_err(AttemptFailure::Refused)?,
+            Ok(Err(error)) => return Err(AttemptFailure::Closed(error.to_string())),
+            Err(_) => return Err(AttemptFailure::Lost("the broker didn't answer in time".to_owned())),
         };
         R::Reply::parse(&body).map_err(|error| match error {
-            ReplyError::Broker(error) => Failure::Refused(error),
-            malformed => Failure::Lost(malformed.to_string()),
+            ReplyError::Broker(error) => AttemptFailure::Refused(error),
+            malformed => AttemptFailure::Lost(malformed.to_string()),
         })
     }
 }

@@ -8,7 +8,7 @@ use cursus_wire::command::FindTransactionCoordinator;
 use cursus_wire::{BrokerError, Meaning, Text, WireVersion};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::connection::{ATTEMPT, Address, Connection, Failure};
+use super::connection::{ATTEMPT, Address, AttemptFailure, Connection};
 use super::request::Encode;
 
 /// How long to retry `topic_not_found`, since a new topic takes time to propagate.
@@ -65,29 +65,29 @@ impl TransactionCoordinator {
         address: &Address,
         version: WireVersion,
         deadline: Instant,
-    ) -> Result<Connection, Failure> {
+    ) -> Result<Connection, AttemptFailure> {
         let until = deadline.min(Instant::now() + ATTEMPT);
         let Address { host, port } = address;
         match timeout_at(until, Connection::open(&*self.network, address, version)).await {
             Ok(Ok(connection)) => Ok(connection),
-            Ok(Err(error)) => Err(Failure::Unsent(format!("{host}:{port}: {error}"))),
-            Err(_) => Err(Failure::Unsent(format!("{host}:{port}: timed out while connecting"))),
+            Ok(Err(error)) => Err(AttemptFailure::Unsent(format!("{host}:{port}: {error}"))),
+            Err(_) => Err(AttemptFailure::Unsent(format!("{host}:{port}: timed out while connecting"))),
         }
     }
 
     /// Asks the bootstrap brokers in turn for the coordinator's address. This also detects the wire version: Wire v1 is
     /// tried first, and a v2 broker reads that request as an invalid header and closes the connection at once, after
     /// which Wire v2 is tried.
-    async fn find(&mut self, deadline: Instant) -> Result<Address, Failure> {
+    async fn find(&mut self, deadline: Instant) -> Result<Address, AttemptFailure> {
         let request = FindTransactionCoordinator { transactional_id: self.id.clone() };
-        let mut last = Failure::Unsent("there are no brokers".to_owned());
+        let mut last = AttemptFailure::Unsent("there are no brokers".to_owned());
         for broker in self.brokers.clone() {
             for version in WireVersion::ALL {
                 let asked = match self.open(&broker, version, deadline).await {
                     Ok(connection) => connection.request(&request, deadline).await.1,
                     Err(failure) => Err(failure),
                 };
-                let try_next_version = matches!(asked, Err(Failure::Closed(_)));
+                let try_next_version = matches!(asked, Err(AttemptFailure::Closed(_)));
                 last = match asked {
                     Ok(found) => {
                         self.version = version;
@@ -99,7 +99,7 @@ impl TransactionCoordinator {
                         return Ok(Address { host: found.host, port: found.port }.seen_from(&broker));
                     }
                     // The lookup has no side effects, so a lost reply is harmless.
-                    Err(Failure::Lost(why) | Failure::Closed(why)) => Failure::Unsent(why),
+                    Err(AttemptFailure::Lost(why) | AttemptFailure::Closed(why)) => AttemptFailure::Unsent(why),
                     Err(failure) => failure,
                 };
                 if !try_next_version {
@@ -110,7 +110,7 @@ impl TransactionCoordinator {
         Err(last)
     }
 
-    async fn attempt<R: Encode>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, Failure> {
+    async fn attempt<R: Encode>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, AttemptFailure> {
         let connection = match self.connection.take() {
             Some(connection) => connection,
             None => {
@@ -126,7 +126,7 @@ impl TransactionCoordinator {
         self.sent += 1;
         let (connection, answer) = connection.request(request, deadline).await;
         match &answer {
-            Err(Failure::Refused(error)) if matches!(error.meaning(), Meaning::NotCoordinator(_)) => {
+            Err(AttemptFailure::Refused(error)) if matches!(error.meaning(), Meaning::NotCoordinator(_)) => {
                 if let Meaning::NotCoordinator(Some((host, port))) = error.meaning() {
                     self.address = Some(Address { host, port }.seen_from(&reporter));
                 }
@@ -142,16 +142,18 @@ impl TransactionCoordinator {
         loop {
             let last = match self.attempt(request, deadline).await {
                 Ok(reply) => return Ok(reply),
-                Err(Failure::Refused(error)) if is_retryable(&error, begun, lost) && !self.refuses_acks_all(&error) => {
+                Err(AttemptFailure::Refused(error))
+                    if is_retryable(&error, begun, lost) && !self.refuses_acks_all(&error) =>
+                {
                     // After a `transaction_*` error the request may be partly applied, unless the transaction is
                     // reported as still open.
                     lost |= error.code.starts_with("transaction_") && error.field("state") != Some("open")
                         || error.field("outcome") == Some("unknown");
                     error.to_string()
                 }
-                Err(Failure::Refused(error)) => return Err(CallError::Refused { error, lost }),
-                Err(Failure::Unsent(why)) => why,
-                Err(Failure::Lost(why) | Failure::Closed(why)) => {
+                Err(AttemptFailure::Refused(error)) => return Err(CallError::Refused { error, lost }),
+                Err(AttemptFailure::Unsent(why)) => why,
+                Err(AttemptFailure::Lost(why) | AttemptFailure::Closed(why)) => {
                     lost = true;
                     why
                 }

@@ -7,7 +7,7 @@
 use cursus_wire::{Meaning, Member, cooperative::FEATURE, extended::Help};
 
 use crate::context::Context;
-use crate::group::lookup::{JoinError, Kind, Purpose, check_not_closing, lookup, unsupported};
+use crate::group::lookup::{JoinError, Kind, LookupPurpose, check_not_closing, lookup, unsupported};
 use crate::transport::{Coordinator, RequestError, is_retryable};
 
 /// Checks whether a member that is outside the group may send a join. Without `may_convert` (permission to create or
@@ -35,7 +35,7 @@ async fn is_enabled(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinE
         return Err(JoinError::Fatal(unsupported(cx, Kind::Cooperative)));
     }
     if cx.settings.require_existing_group() {
-        lookup(cx, coordinator, Purpose::SingleTopic).await?;
+        lookup(cx, coordinator, LookupPurpose::SingleTopic).await?;
     }
     Ok(())
 }

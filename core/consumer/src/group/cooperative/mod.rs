@@ -17,13 +17,13 @@ use super::classic::Classic;
 use super::interface::{Change, GroupProtocol, Members, Response};
 use super::lookup::Kind;
 use super::member::{Identity, TopicMember};
-use crate::context::{Context, Scheduler};
+use crate::context::{Context, Spawner};
 use crate::{error::Result, protocol::Fencing};
 use session::GroupSession;
 
 pub(super) struct Cooperative {
     cx: Arc<Context>,
-    scheduler: Scheduler<Response>,
+    spawner: Spawner<Response>,
     /// Handles the topics whose `TopicMember` currently uses the classic protocol.
     classic: Classic,
     may_convert: bool,
@@ -33,8 +33,8 @@ pub(super) struct Cooperative {
 }
 
 impl Cooperative {
-    pub(super) fn new(cx: Arc<Context>, may_convert: bool, scheduler: Scheduler<Response>) -> Self {
-        Self { classic: Classic(cx.clone()), cx, scheduler, may_convert, sessions: BTreeMap::new() }
+    pub(super) fn new(cx: Arc<Context>, may_convert: bool, spawner: Spawner<Response>) -> Self {
+        Self { classic: Classic(cx.clone()), cx, spawner, may_convert, sessions: BTreeMap::new() }
     }
 
     fn each_session(&mut self, members: &mut Members, action: impl Fn(&mut GroupSession, &mut TopicMember)) {
@@ -51,7 +51,7 @@ impl Cooperative {
         let (state, id) = (member.state(), member.identity.id.clone());
         let may_switch = !state.is_stopping() && !member.is_unsubscribed;
         if state.is_classic() {
-            if may_switch && member.progress.actual_kind == Some(Kind::Cooperative) && state.identity().is_none() {
+            if may_switch && member.pending.actual_kind == Some(Kind::Cooperative) && state.identity().is_none() {
                 member.switch(Fencing::Tokens(Arc::default()));
             }
             return false;
@@ -62,7 +62,7 @@ impl Cooperative {
             if state.is_assigned() && !member.is_unsubscribed {
                 self.sessions.insert(
                     id,
-                    GroupSession::new(self.cx.clone(), member, self.may_convert, self.scheduler.child(|it| it)),
+                    GroupSession::new(self.cx.clone(), member, self.may_convert, self.spawner.child(|it| it)),
                 );
             }
             return !member.state().is_locating();

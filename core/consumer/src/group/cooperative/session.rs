@@ -9,11 +9,11 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::time::Instant;
 
 use super::{checks, ownership::Ownership};
-use crate::context::{Context, Scheduler};
+use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::group::lookup::{JoinError, Kind, check_not_closing, unsupported};
 use crate::group::member::{Event, Identity, TopicMember, report_failed_leave, time_out};
-use crate::group::{added_partitions, errors::classify, interface::Response, membership::Failure};
+use crate::group::{added_partitions, errors::classify, interface::Response, membership::MembershipFailure};
 use crate::transport::{RequestError, is_retryable};
 use crate::{backoff::Backoff, health::Operation};
 
@@ -32,7 +32,7 @@ enum Goal {
 
 pub(super) struct GroupSession {
     cx: Arc<Context>,
-    scheduler: Scheduler<Response>,
+    spawner: Spawner<Response>,
     identity: Identity,
     topic: Topic,
     /// Whether a join may create the group or convert it into a cooperative one. If not, the member does not join again
@@ -65,12 +65,12 @@ impl GroupSession {
         cx: Arc<Context>,
         member: &mut TopicMember,
         may_convert: bool,
-        scheduler: Scheduler<Response>,
+        spawner: Spawner<Response>,
     ) -> Self {
         Self {
             backoff: member.session_backoff.take().unwrap_or_else(|| cx.backoff()),
             cx,
-            scheduler,
+            spawner,
             identity: member.identity.clone(),
             topic: member.topic.clone(),
             may_convert,
@@ -148,7 +148,7 @@ impl GroupSession {
         };
         (self.is_in_flight, self.sent) = (true, Instant::now());
         let id = self.identity.id.clone();
-        self.scheduler.spawn(async move { Response::Grants(id, request.await) });
+        self.spawner.spawn(async move { Response::Grants(id, request.await) });
     }
 
     fn leave_request(&self) -> Option<CooperativeLeave> {
@@ -203,7 +203,7 @@ impl GroupSession {
             }
             member.partition_check = None;
             self.identity.expiry.renew(&self.cx, self.sent);
-            member.progress.has_changed |= self.current.as_ref() != Some(&reply);
+            member.pending.has_changed |= self.current.as_ref() != Some(&reply);
             let Identity { group, id, .. } = &self.identity;
             self.cx.health.recovered(&Operation::Membership(group.clone()));
             self.cx.health.status().members.insert(group.clone(), (id.to_string(), reply.revision));
@@ -260,7 +260,7 @@ impl GroupSession {
                 )
             }
             _ => match classify(RequestError::Broker(error.clone()), group, topic, &setting) {
-                Failure::Fatal(error) => return Err(error),
+                MembershipFailure::Fatal(error) => return Err(error),
                 _ => return Ok(()),
             },
         };
@@ -286,7 +286,7 @@ impl GroupSession {
     /// Drops all partitions as lost, and reports their uncommitted offsets. These are not kept for a later assignment,
     /// because a commit needs the ownership token under which the records were fetched.
     fn lose(&mut self, member: &mut TopicMember) {
-        let mut uncommitted = member.progress.fenced.take().unwrap_or_default();
+        let mut uncommitted = member.pending.fenced.take().unwrap_or_default();
         self.cx.delivery.subscription.set_rebalancing(true);
         uncommitted.extend(self.cx.delivery.assignment.lose(Some(&self.topic)));
         self.cx.health.status().rebalances += 1;
@@ -298,30 +298,30 @@ impl GroupSession {
         self.ownership = Ownership::default();
         member.evict();
         member.handover.end_membership(true);
-        member.progress.has_changed = true;
+        member.pending.has_changed = true;
     }
 
     /// Returns true while the member is joining, or a partition is being added to its assignment or revoked.
     pub(super) fn reconcile(&mut self, member: &mut TopicMember) -> bool {
-        if member.progress.fenced.is_some() {
+        if member.pending.fenced.is_some() {
             self.on_fenced(Some(member));
-            member.progress.fenced = None;
+            member.pending.fenced = None;
         }
         let Some(current) = self.current.as_ref().filter(|_| self.goal == Goal::Member) else {
             return !member.is_unsubscribed;
         };
         // Release no partition while final commits are in flight: acknowledging its revocation would invalidate the
         // ownership token that those commits carry.
-        if !member.has_final_commits() && std::mem::take(&mut member.progress.has_changed) {
+        if !member.has_final_commits() && std::mem::take(&mut member.pending.has_changed) {
             self.ownership.reconcile(&self.cx, current, member);
             let pending = (current.revision, self.ownership.acknowledgements(current).len());
-            member.progress.needs_heartbeat |=
+            member.pending.needs_heartbeat |=
                 std::mem::replace(&mut self.acknowledged, pending) != pending && pending.1 > 0;
         }
-        if std::mem::take(&mut member.progress.needs_heartbeat) {
+        if std::mem::take(&mut member.pending.needs_heartbeat) {
             self.due.get_or_insert_with(Instant::now);
         }
-        !member.progress.installing.is_empty() || current.grants.iter().any(|grant| grant.acknowledgement().is_some())
+        !member.pending.installing.is_empty() || current.grants.iter().any(|grant| grant.acknowledgement().is_some())
     }
 
     pub(super) fn on_poll_timeout(&mut self, member: &mut TopicMember) {

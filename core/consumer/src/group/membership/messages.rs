@@ -7,7 +7,7 @@ use crate::error::Error;
 
 /// The effect of a failed request on the membership.
 #[derive(Debug, Clone)]
-pub(crate) enum Failure {
+pub(crate) enum MembershipFailure {
     /// The coordinator is unreachable, or returned an error for which this client has no specific handling.
     Retryable,
     /// The coordinator is recovering or moving, which takes seconds.
@@ -30,7 +30,7 @@ pub(crate) enum Event {
     /// The lookup of the assigned partitions' start offsets has finished.
     Prepared,
     /// The request of the current phase, such as JOIN_GROUP or SYNC_GROUP, failed.
-    Failed(Failure),
+    Failed(MembershipFailure),
     /// The previous assignment's fetchers have stopped.
     Stopped,
     /// The backoff has ended.
@@ -45,7 +45,7 @@ pub(crate) enum Event {
     Fenced {
         member: Member,
         generation: u64,
-        failure: Failure,
+        failure: MembershipFailure,
     },
     /// `max_poll_interval_ms` was exceeded.
     PollTimeout,

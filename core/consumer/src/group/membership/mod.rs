@@ -16,7 +16,7 @@ use cursus_wire::reply::Assignment;
 
 use crate::error::Error;
 
-pub(crate) use messages::{Action, Event, Failure};
+pub(crate) use messages::{Action, Event, MembershipFailure};
 
 /// The maximum number of LEAVE_GROUP attempts while the coordinator is unreachable.
 const MAX_LEAVE_ATTEMPTS: u32 = 6;
@@ -359,7 +359,7 @@ impl Membership {
     }
 
     /// Handles a failure of the current phase's request.
-    fn failed(&mut self, failure: Failure, actions: &mut Vec<Action>) {
+    fn failed(&mut self, failure: MembershipFailure, actions: &mut Vec<Action>) {
         if self.closing {
             return self.failed_to_leave(&failure, actions);
         }
@@ -367,18 +367,18 @@ impl Membership {
             return self.failed_to_depart(&failure, actions);
         }
         match failure {
-            Failure::Retryable | Failure::InTransition => {
+            MembershipFailure::Retryable | MembershipFailure::InTransition => {
                 self.request(Action::BackOff, actions);
             }
             // Outside a classic group, this state machine does not join by itself. Pass the failure to the group
             // protocol, which does, and retry the request after a backoff.
-            Failure::GenerationMismatch { .. } | Failure::UnknownMember if !self.is_classic() => {
+            MembershipFailure::GenerationMismatch { .. } | MembershipFailure::UnknownMember if !self.is_classic() => {
                 self.escalate(&failure, actions);
                 self.request(Action::BackOff, actions);
             }
-            Failure::GenerationMismatch { current } => self.on_new_generation(current, actions),
-            Failure::UnknownMember => self.on_unknown_member(actions),
-            Failure::Fatal(error) => {
+            MembershipFailure::GenerationMismatch { current } => self.on_new_generation(current, actions),
+            MembershipFailure::UnknownMember => self.on_unknown_member(actions),
+            MembershipFailure::Fatal(error) => {
                 self.backing_off = true;
                 self.fail(error, actions);
             }
@@ -404,22 +404,24 @@ impl Membership {
     }
 
     /// Handles a failed heartbeat or commit.
-    fn fenced(&mut self, failure: Failure, actions: &mut Vec<Action>) {
+    fn fenced(&mut self, failure: MembershipFailure, actions: &mut Vec<Action>) {
         if self.closing || self.is_departing() {
-            if let Failure::GenerationMismatch { current } = failure {
+            if let MembershipFailure::GenerationMismatch { current } = failure {
                 self.set_generation(current);
             }
             return;
         }
         match failure {
-            Failure::Fatal(error) => self.fail(error, actions),
+            MembershipFailure::Fatal(error) => self.fail(error, actions),
             _ if !self.is_classic() => self.escalate(&failure, actions),
-            Failure::GenerationMismatch { current } => self.on_new_generation(current, actions),
-            Failure::UnknownMember => self.on_unknown_member(actions),
+            MembershipFailure::GenerationMismatch { current } => self.on_new_generation(current, actions),
+            MembershipFailure::UnknownMember => self.on_unknown_member(actions),
             // Resume the membership by a JOIN_GROUP with the current member id and generation, while fetching
             // continues. In phases other than `Stable`, a request or retry is already pending.
-            Failure::Retryable | Failure::InTransition if self.phase == Phase::Stable => self.join(actions),
-            Failure::Retryable | Failure::InTransition => {}
+            MembershipFailure::Retryable | MembershipFailure::InTransition if self.phase == Phase::Stable => {
+                self.join(actions);
+            }
+            MembershipFailure::Retryable | MembershipFailure::InTransition => {}
         }
     }
 
@@ -539,11 +541,11 @@ impl Membership {
     }
 
     /// Passes an unknown-member or generation-mismatch error on to the group protocol that keeps the membership.
-    fn escalate(&self, failure: &Failure, actions: &mut Vec<Action>) {
+    fn escalate(&self, failure: &MembershipFailure, actions: &mut Vec<Action>) {
         match failure {
-            Failure::UnknownMember => actions.push(Action::LoseAll),
-            Failure::GenerationMismatch { .. } => actions.push(Action::Revalidate),
-            Failure::Retryable | Failure::InTransition | Failure::Fatal(_) => {}
+            MembershipFailure::UnknownMember => actions.push(Action::LoseAll),
+            MembershipFailure::GenerationMismatch { .. } => actions.push(Action::Revalidate),
+            MembershipFailure::Retryable | MembershipFailure::InTransition | MembershipFailure::Fatal(_) => {}
         }
     }
 
@@ -568,13 +570,17 @@ impl Membership {
     /// Handles a failed LEAVE_GROUP after a poll timeout. If the coordinator stays unreachable, the member id is kept
     /// so that the next poll resumes the membership. Joining under a new id would leave the old member's partitions
     /// unconsumed until it expires.
-    fn failed_to_depart(&mut self, failure: &Failure, actions: &mut Vec<Action>) {
+    fn failed_to_depart(&mut self, failure: &MembershipFailure, actions: &mut Vec<Action>) {
         match failure {
-            Failure::GenerationMismatch { current } if self.may_leave_at(*current) => self.send_departure(actions),
-            Failure::Retryable | Failure::InTransition if self.leave_attempts < MAX_LEAVE_ATTEMPTS => {
+            MembershipFailure::GenerationMismatch { current } if self.may_leave_at(*current) => {
+                self.send_departure(actions);
+            }
+            MembershipFailure::Retryable | MembershipFailure::InTransition
+                if self.leave_attempts < MAX_LEAVE_ATTEMPTS =>
+            {
                 self.request(Action::BackOff, actions);
             }
-            Failure::Retryable | Failure::InTransition => self.wait_away(actions),
+            MembershipFailure::Retryable | MembershipFailure::InTransition => self.wait_away(actions),
             _ => self.away(actions),
         }
     }
@@ -616,13 +622,14 @@ impl Membership {
 
     /// Handles a failed request during a close. LEAVE_GROUP is retried immediately after a generation mismatch, until
     /// the close deadline while the coordinator is recovering or moving, and only a few times if it is unreachable.
-    fn failed_to_leave(&mut self, failure: &Failure, actions: &mut Vec<Action>) {
+    fn failed_to_leave(&mut self, failure: &MembershipFailure, actions: &mut Vec<Action>) {
         match failure {
-            Failure::UnknownMember => self.end(true, actions),
-            Failure::GenerationMismatch { current } if self.may_leave_at(*current) => self.leave(actions),
-            Failure::Retryable | Failure::InTransition
+            MembershipFailure::UnknownMember => self.end(true, actions),
+            MembershipFailure::GenerationMismatch { current } if self.may_leave_at(*current) => self.leave(actions),
+            MembershipFailure::Retryable | MembershipFailure::InTransition
                 if self.identity.is_some()
-                    && (self.leave_attempts < MAX_LEAVE_ATTEMPTS || matches!(failure, Failure::InTransition)) =>
+                    && (self.leave_attempts < MAX_LEAVE_ATTEMPTS
+                        || matches!(failure, MembershipFailure::InTransition)) =>
             {
                 self.phase = Phase::Leaving;
                 self.request(Action::BackOff, actions);

@@ -48,7 +48,7 @@ fn a_new_generation_ends_the_assignment_and_waits_for_its_fetchers() {
     let actions = machine.on(Event::Fenced {
         member: member(),
         generation: 1,
-        failure: Failure::GenerationMismatch { current: 2 },
+        failure: MembershipFailure::GenerationMismatch { current: 2 },
     });
     assert_eq!(actions, [Action::LoseAssignment, Action::Sync { member: member(), generation: 2 }]);
     assert!(!machine.may_commit());
@@ -59,9 +59,12 @@ fn a_new_generation_ends_the_assignment_and_waits_for_its_fetchers() {
 #[test]
 fn a_response_for_an_old_generation_is_ignored() {
     let mut machine = stable(5);
-    let mismatch = Failure::GenerationMismatch { current: 5 };
+    let mismatch = MembershipFailure::GenerationMismatch { current: 5 };
     assert_eq!(machine.on(Event::Fenced { member: member(), generation: 4, failure: mismatch }), []);
-    assert_eq!(machine.on(Event::Fenced { member: member(), generation: 4, failure: Failure::UnknownMember }), []);
+    assert_eq!(
+        machine.on(Event::Fenced { member: member(), generation: 4, failure: MembershipFailure::UnknownMember }),
+        []
+    );
     assert!(machine.may_commit());
 }
 
@@ -69,23 +72,26 @@ fn a_response_for_an_old_generation_is_ignored() {
 fn a_response_for_an_old_member_id_is_ignored_even_at_the_same_generation() {
     let mut machine = stable(1);
     // The restarted broker has no members, and starts at generation 1 again.
-    machine.on(Event::Fenced { member: member(), generation: 1, failure: Failure::UnknownMember });
+    machine.on(Event::Fenced { member: member(), generation: 1, failure: MembershipFailure::UnknownMember });
     let now = Assignment { member: Member::new("m-0002").unwrap(), ..assignment(1, &[0], false) };
     machine.on(Event::Stopped);
     machine.on(Event::Joined(now.clone()));
     machine.on(Event::Synced(now));
     machine.on(Event::Prepared);
-    assert_eq!(machine.on(Event::Fenced { member: member(), generation: 1, failure: Failure::UnknownMember }), []);
+    assert_eq!(
+        machine.on(Event::Fenced { member: member(), generation: 1, failure: MembershipFailure::UnknownMember }),
+        []
+    );
     assert!(machine.may_commit());
 }
 
 #[test]
 fn resuming_at_the_same_generation_keeps_the_assignment() {
     let mut machine = stable(2);
-    let actions = machine.on(Event::Fenced { member: member(), generation: 2, failure: Failure::Retryable });
+    let actions = machine.on(Event::Fenced { member: member(), generation: 2, failure: MembershipFailure::Retryable });
     assert_eq!(actions, [Action::Join { resume: Some((member(), 2)) }]);
     assert!(!machine.may_commit(), "commits wait until the coordinator has answered");
-    assert_eq!(machine.on(Event::Failed(Failure::Retryable)), [Action::BackOff]);
+    assert_eq!(machine.on(Event::Failed(MembershipFailure::Retryable)), [Action::BackOff]);
     assert_eq!(machine.on(Event::Retry), [Action::Join { resume: Some((member(), 2)) }]);
     let resumed = machine.on(Event::Joined(assignment(2, &[0, 1], true)));
     assert_eq!(resumed, [Action::Confirmed, Action::Refresh]);
@@ -95,7 +101,7 @@ fn resuming_at_the_same_generation_keeps_the_assignment() {
 #[test]
 fn resuming_at_another_generation_ends_the_assignment() {
     let mut machine = stable(2);
-    machine.on(Event::Fenced { member: member(), generation: 2, failure: Failure::Retryable });
+    machine.on(Event::Fenced { member: member(), generation: 2, failure: MembershipFailure::Retryable });
     let other = machine.on(Event::Joined(assignment(3, &[0, 1], true)));
     assert_eq!(other, [Action::LoseAssignment, Action::Sync { member: member(), generation: 3 }]);
     assert!(!machine.may_commit(), "another member may own these partitions now");
@@ -105,10 +111,10 @@ fn resuming_at_another_generation_ends_the_assignment() {
 fn a_failed_heartbeat_does_not_supersede_a_request_in_flight() {
     let mut machine = stable(2);
     let fenced = |failure| Event::Fenced { member: member(), generation: 2, failure };
-    machine.on(fenced(Failure::Retryable));
+    machine.on(fenced(MembershipFailure::Retryable));
     let before = machine.ticket();
-    assert_eq!(machine.on(fenced(Failure::Retryable)), [], "the member is being resumed already");
-    assert_eq!(machine.on(fenced(Failure::InTransition)), []);
+    assert_eq!(machine.on(fenced(MembershipFailure::Retryable)), [], "the member is being resumed already");
+    assert_eq!(machine.on(fenced(MembershipFailure::InTransition)), []);
     assert_eq!(machine.ticket(), before, "the pending response stays valid");
 }
 
@@ -118,15 +124,15 @@ fn a_successful_heartbeat_resets_the_backoff_only_when_stable() {
     let alive = || Event::Alive { member: member(), generation: 2 };
     assert_eq!(machine.on(alive()), [Action::Confirmed]);
     assert_eq!(machine.on(Event::Alive { member: member(), generation: 1 }), []);
-    machine.on(Event::Fenced { member: member(), generation: 2, failure: Failure::Retryable });
-    machine.on(Event::Failed(Failure::Retryable));
+    machine.on(Event::Fenced { member: member(), generation: 2, failure: MembershipFailure::Retryable });
+    machine.on(Event::Failed(MembershipFailure::Retryable));
     assert_eq!(machine.on(alive()), [], "otherwise the backoff would never grow");
 }
 
 #[test]
 fn not_owner_at_the_current_generation_ends_the_assignment() {
     let mut machine = stable(5);
-    let failure = Failure::GenerationMismatch { current: 5 };
+    let failure = MembershipFailure::GenerationMismatch { current: 5 };
     let actions = machine.on(Event::Fenced { member: member(), generation: 5, failure });
     assert_eq!(actions, [Action::LoseAssignment, Action::Sync { member: member(), generation: 5 }]);
 }
@@ -134,10 +140,10 @@ fn not_owner_at_the_current_generation_ends_the_assignment() {
 #[test]
 fn a_failed_resume_syncs_on_a_mismatch_and_joins_again_if_unknown() {
     let mut machine = stable(2);
-    machine.on(Event::Fenced { member: member(), generation: 2, failure: Failure::Retryable });
-    let late = machine.clone().on(Event::Failed(Failure::GenerationMismatch { current: 4 }));
+    machine.on(Event::Fenced { member: member(), generation: 2, failure: MembershipFailure::Retryable });
+    let late = machine.clone().on(Event::Failed(MembershipFailure::GenerationMismatch { current: 4 }));
     assert_eq!(late, [Action::LoseAssignment, Action::Sync { member: member(), generation: 4 }]);
-    let forgotten = machine.on(Event::Failed(Failure::UnknownMember));
+    let forgotten = machine.on(Event::Failed(MembershipFailure::UnknownMember));
     assert_eq!(forgotten, [Action::LoseAssignment, Action::Join { resume: None }], "as a new member");
     assert_eq!(machine.identity(), None);
 }
@@ -145,7 +151,7 @@ fn a_failed_resume_syncs_on_a_mismatch_and_joins_again_if_unknown() {
 #[test]
 fn rapid_generation_changes_cause_a_backoff_until_an_assignment_is_installed() {
     let mut machine = stable(1);
-    let mismatch = |current| Failure::GenerationMismatch { current };
+    let mismatch = |current| MembershipFailure::GenerationMismatch { current };
     machine.on(Event::Fenced { member: member(), generation: 1, failure: mismatch(2) });
     for current in 3..5 {
         let again = [Action::Sync { member: member(), generation: current }];
@@ -172,7 +178,7 @@ fn in_each_phase() -> Vec<Membership> {
         for event in path {
             machine.on(event);
             let mut paused = machine.clone();
-            if paused.on(Event::Failed(Failure::Retryable)) == [Action::BackOff] {
+            if paused.on(Event::Failed(MembershipFailure::Retryable)) == [Action::BackOff] {
                 all.push(paused);
             }
             all.push(machine.clone());
@@ -183,8 +189,8 @@ fn in_each_phase() -> Vec<Membership> {
     along(Membership::new(), [&joins[..2], &[Event::Close, Event::Joined(assignment(1, &[0], false))]].concat());
     along(Membership::new(), [&joins[..], &[Event::Synced(assignment(1, &[0], false)), Event::Prepared]].concat());
     let fenced = |failure| Event::Fenced { member: member(), generation: 1, failure };
-    along(stable(1), vec![fenced(Failure::Retryable), fenced(Failure::UnknownMember)]);
-    let moved_on = fenced(Failure::GenerationMismatch { current: 2 });
+    along(stable(1), vec![fenced(MembershipFailure::Retryable), fenced(MembershipFailure::UnknownMember)]);
+    let moved_on = fenced(MembershipFailure::GenerationMismatch { current: 2 });
     along(stable(1), vec![moved_on, Event::Synced(assignment(2, &[0], false)), Event::Stopped]);
     along(stable(1), vec![Event::PollTimeout, Event::Left]);
     along(stable(1), vec![Event::PollTimeout, Event::Rejoin]);
@@ -201,8 +207,8 @@ fn a_response_to_another_kind_of_request_is_ignored() {
         Event::Joined(assignment(9, &[7], false)),
         Event::Synced(assignment(9, &[7], false)),
         Event::Prepared,
-        Event::Failed(Failure::Retryable),
-        Event::Failed(Failure::UnknownMember),
+        Event::Failed(MembershipFailure::Retryable),
+        Event::Failed(MembershipFailure::UnknownMember),
         Event::Left,
         Event::Retry,
         Event::Rejoin,
@@ -254,7 +260,7 @@ fn a_response_to_an_older_request_is_dropped() {
     machine.on(Event::Start);
     let old = machine.ticket();
     machine.on(Event::Located);
-    assert_eq!(machine.on_response(old, Event::Failed(Failure::UnknownMember)), []);
+    assert_eq!(machine.on_response(old, Event::Failed(MembershipFailure::UnknownMember)), []);
     assert_eq!(machine.phase(), Phase::Joining);
 }
 
@@ -262,7 +268,7 @@ fn a_response_to_an_older_request_is_dropped() {
 fn close_leaves_and_retries_a_generation_mismatch_immediately() {
     let mut machine = stable(1);
     assert_eq!(machine.on(Event::Close), [Action::Leave { member: member(), generation: 1 }]);
-    let next_generation = machine.on(Event::Failed(Failure::GenerationMismatch { current: 2 }));
+    let next_generation = machine.on(Event::Failed(MembershipFailure::GenerationMismatch { current: 2 }));
     assert_eq!(next_generation, [Action::Leave { member: member(), generation: 2 }]);
     assert_eq!(machine.on(Event::Left), [Action::Done { left: true }]);
     assert_eq!(machine.on(Event::HeartbeatDue), []);
@@ -279,16 +285,20 @@ fn close_waits_for_a_join_in_flight_and_then_leaves() {
         [Action::Leave { member: member(), generation: 1 }]
     );
     assert_eq!(
-        machine.on(Event::Failed(Failure::Retryable)),
+        machine.on(Event::Failed(MembershipFailure::Retryable)),
         [Action::BackOff],
         "the request is retried while the cluster is in transition"
     );
     assert_eq!(machine.on(Event::Retry), [Action::Leave { member: member(), generation: 1 }]);
-    assert_eq!(machine.on(Event::Failed(Failure::UnknownMember)), [Action::Done { left: true }]);
+    assert_eq!(machine.on(Event::Failed(MembershipFailure::UnknownMember)), [Action::Done { left: true }]);
 }
 
 /// Fails every LEAVE_GROUP, and returns how many the machine sends.
-fn leave_attempts(machine: &mut Membership, began: &[Action], mut failure: impl FnMut(u32) -> Failure) -> u32 {
+fn leave_attempts(
+    machine: &mut Membership,
+    began: &[Action],
+    mut failure: impl FnMut(u32) -> MembershipFailure,
+) -> u32 {
     let mut tries = 0;
     let mut actions = began.to_vec();
     loop {
@@ -308,16 +318,16 @@ fn leave_attempts(machine: &mut Membership, began: &[Action], mut failure: impl 
 }
 
 /// The failure of each try.
-type Fails = fn(u32) -> Failure;
+type Fails = fn(u32) -> MembershipFailure;
 
-fn next_generation(tries: u32) -> Failure {
-    Failure::GenerationMismatch { current: u64::from(tries) + 1 }
+fn next_generation(tries: u32) -> MembershipFailure {
+    MembershipFailure::GenerationMismatch { current: u64::from(tries) + 1 }
 }
 
 #[test]
 fn leave_attempts_are_bounded() {
     for (failure, most) in
-        [(next_generation as Fails, MAX_GENERATION_RETRIES), (|_| Failure::Retryable, MAX_LEAVE_ATTEMPTS)]
+        [(next_generation as Fails, MAX_GENERATION_RETRIES), (|_| MembershipFailure::Retryable, MAX_LEAVE_ATTEMPTS)]
     {
         let mut machine = stable(1);
         let began = machine.on(Event::Close);
@@ -330,8 +340,8 @@ fn leave_attempts_are_bounded() {
 fn a_member_that_cannot_leave_after_a_poll_timeout_resumes_later() {
     let failures: [(Fails, u32, bool); 3] = [
         (next_generation, MAX_GENERATION_RETRIES, false),
-        (|_| Failure::Retryable, MAX_LEAVE_ATTEMPTS, true),
-        (|_| Failure::InTransition, MAX_LEAVE_ATTEMPTS, true),
+        (|_| MembershipFailure::Retryable, MAX_LEAVE_ATTEMPTS, true),
+        (|_| MembershipFailure::InTransition, MAX_LEAVE_ATTEMPTS, true),
     ];
     for (failure, most, may_be_known) in failures {
         let mut machine = stable(1);
@@ -351,7 +361,11 @@ fn a_member_that_cannot_leave_after_a_poll_timeout_resumes_later() {
     }
     let mut machine = stable(1);
     let began = machine.on(Event::PollTimeout);
-    assert_eq!(leave_attempts(&mut machine, &began, |_| Failure::UnknownMember), 1, "an unknown member needs no retry");
+    assert_eq!(
+        leave_attempts(&mut machine, &began, |_| MembershipFailure::UnknownMember),
+        1,
+        "an unknown member needs no retry"
+    );
 }
 
 #[test]
@@ -359,7 +373,7 @@ fn leaving_a_cluster_in_transition_is_retried_without_limit() {
     let mut machine = stable(1);
     machine.on(Event::Close);
     for _ in 0..100 {
-        assert_eq!(machine.on(Event::Failed(Failure::InTransition)), [Action::BackOff]);
+        assert_eq!(machine.on(Event::Failed(MembershipFailure::InTransition)), [Action::BackOff]);
         assert!(matches!(machine.on(Event::Retry)[..], [Action::Leave { .. }]));
     }
     assert_eq!(machine.on(Event::Left), [Action::Done { left: true }]);
@@ -368,7 +382,7 @@ fn leaving_a_cluster_in_transition_is_retried_without_limit() {
 #[test]
 fn a_lower_generation_is_accepted_only_if_it_persists() {
     let mut machine = stable(5);
-    let mismatch = |current| Failure::GenerationMismatch { current };
+    let mismatch = |current| MembershipFailure::GenerationMismatch { current };
     let resume = [Action::Join { resume: Some((member(), 5)) }];
     assert_eq!(machine.on(Event::Fenced { member: member(), generation: 5, failure: mismatch(1) }), resume);
     assert_eq!(machine.on(Event::Failed(mismatch(1))), [Action::BackOff], "the coordinator is replaying its log");
@@ -392,7 +406,7 @@ fn a_generation_mismatch_without_a_member_id_leads_to_another_join() {
     let mut machine = Membership::new();
     machine.on(Event::Start);
     machine.on(Event::Located);
-    assert_eq!(machine.on(Event::Failed(Failure::GenerationMismatch { current: 7 })), [Action::BackOff]);
+    assert_eq!(machine.on(Event::Failed(MembershipFailure::GenerationMismatch { current: 7 })), [Action::BackOff]);
     assert_eq!(machine.on(Event::Retry), [Action::Join { resume: None }]);
 }
 
@@ -403,7 +417,7 @@ fn an_unknown_member_without_an_assignment_backs_off_before_joining() {
     machine.on(Event::Located);
     machine.on(Event::Joined(assignment(1, &[0], false)));
     assert_eq!(
-        machine.on(Event::Failed(Failure::UnknownMember)),
+        machine.on(Event::Failed(MembershipFailure::UnknownMember)),
         [Action::BackOff],
         "each join could leave a stale member"
     );
@@ -416,7 +430,7 @@ fn a_fatal_response_fails_the_membership() {
     machine.on(Event::Start);
     machine.on(Event::Located);
     let error = Error::new(ErrorKind::GroupTopicMismatch, "another topic");
-    assert_eq!(machine.on(Event::Failed(Failure::Fatal(error))), [Action::Fail]);
+    assert_eq!(machine.on(Event::Failed(MembershipFailure::Fatal(error))), [Action::Fail]);
     assert_eq!(machine.error().unwrap().kind(), ErrorKind::GroupTopicMismatch);
     assert_eq!(machine.on(Event::Close), [Action::Done { left: true }], "there is no answer to wait for");
 }
@@ -424,7 +438,7 @@ fn a_fatal_response_fails_the_membership() {
 #[test]
 fn the_first_of_two_fatal_errors_is_reported() {
     let mut machine = stable(1);
-    let fatal = |kind| Failure::Fatal(Error::new(kind, "not authorized"));
+    let fatal = |kind| MembershipFailure::Fatal(Error::new(kind, "not authorized"));
     machine.on(Event::HeartbeatDue);
     assert_eq!(
         machine.on(Event::Fenced { member: member(), generation: 1, failure: fatal(ErrorKind::Authorization) }),
@@ -441,8 +455,9 @@ fn the_first_of_two_fatal_errors_is_reported() {
 fn close_waits_for_a_join_even_after_a_fatal_error() {
     let mut machine = stable(1);
     let error = Error::new(ErrorKind::Authorization, "not authorized");
-    machine.on(Event::Fenced { member: member(), generation: 1, failure: Failure::Fatal(error) });
-    let forgotten = machine.on(Event::Fenced { member: member(), generation: 1, failure: Failure::UnknownMember });
+    machine.on(Event::Fenced { member: member(), generation: 1, failure: MembershipFailure::Fatal(error) });
+    let forgotten =
+        machine.on(Event::Fenced { member: member(), generation: 1, failure: MembershipFailure::UnknownMember });
     assert_eq!(forgotten, [Action::LoseAssignment, Action::Join { resume: None }]);
     assert_eq!(machine.on(Event::Close), [], "close waits for the join, whose member must leave");
     let joined = machine.on(Event::Joined(assignment(2, &[0], false)));
@@ -457,7 +472,7 @@ fn a_poll_timeout_leaves_and_the_next_poll_joins_again() {
     assert!(!machine.may_commit() && !machine.is_member(), "no heartbeat keeps it alive");
     assert_eq!(machine.on(Event::PollTimeout), [], "once");
     machine.on(Event::Stopped);
-    assert_eq!(machine.on(Event::Failed(Failure::GenerationMismatch { current: 4 })), [leave(4)]);
+    assert_eq!(machine.on(Event::Failed(MembershipFailure::GenerationMismatch { current: 4 })), [leave(4)]);
     assert_eq!(machine.on(Event::Left), []);
     assert_eq!((machine.phase(), machine.identity()), (Phase::Away, None));
     assert_eq!(machine.on(Event::Rejoin), [Action::Join { resume: None }], "as a new member");
@@ -527,7 +542,7 @@ fn an_error_from_before_an_eviction_does_not_evict_again() {
     let mut machine = incremental();
     machine.set_generation(5);
     machine.on(Event::Evicted);
-    let refused = Event::Fenced { member: member(), generation: 5, failure: Failure::UnknownMember };
+    let refused = Event::Fenced { member: member(), generation: 5, failure: MembershipFailure::UnknownMember };
     assert_eq!(machine.on(refused), []);
 }
 
@@ -546,7 +561,7 @@ fn an_eviction_supersedes_the_start_offset_lookup() {
 fn an_incremental_member_revalidates_on_a_mismatch_and_loses_all_if_unknown() {
     let mut machine = incremental();
     let fenced = |failure| Event::Fenced { member: member(), generation: 0, failure };
-    assert_eq!(machine.on(fenced(Failure::GenerationMismatch { current: 4 })), [Action::Revalidate]);
+    assert_eq!(machine.on(fenced(MembershipFailure::GenerationMismatch { current: 4 })), [Action::Revalidate]);
     assert!(machine.may_commit(), "the protocol decides which partitions are lost");
-    assert_eq!(machine.on(fenced(Failure::UnknownMember)), [Action::LoseAll]);
+    assert_eq!(machine.on(fenced(MembershipFailure::UnknownMember)), [Action::LoseAll]);
 }

@@ -16,14 +16,14 @@ use super::errors::{classify, is_superseded};
 use super::interface::{Change, GroupProtocol, Members, MultiTopicReply as Reply, Registration, Response};
 use super::lookup::{JoinError, Kind, unsupported};
 use super::member::{Identity, SHORT_GROUP_MISSING_GRACE, report_failed_leave, time_out};
-use super::membership::{Action, Event, Failure};
-use crate::context::{Context, Scheduler};
+use super::membership::{Action, Event, MembershipFailure};
+use crate::context::{Context, Spawner};
 use crate::error::Result;
 use crate::{backoff::Backoff, health::Operation, protocol::Fencing, transport::RequestError, types::take_topic};
 
 pub(super) struct MultiTopic {
     cx: Arc<Context>,
-    scheduler: Scheduler<Response>,
+    spawner: Spawner<Response>,
     identity: Identity,
     registration: Option<Registration>,
     /// The assignment from the last SYNC_GROUP, kept until it has been passed on to the `TopicMember`s.
@@ -35,11 +35,11 @@ pub(super) struct MultiTopic {
 }
 
 impl MultiTopic {
-    pub(super) fn start(cx: Arc<Context>, group: Group, scheduler: Scheduler<Response>) -> Self {
+    pub(super) fn start(cx: Arc<Context>, group: Group, spawner: Spawner<Response>) -> Self {
         let (identity, backoff) = (Identity::new(&cx, Some(group)), cx.backoff());
         let mut group = Self {
             cx,
-            scheduler,
+            spawner,
             identity,
             registration: None,
             target: None,
@@ -59,11 +59,11 @@ impl MultiTopic {
         topic.unwrap_or_else(|| Topic::new("*").expect("a wildcard is a valid name"))
     }
 
-    fn classify(&mut self, error: RequestError) -> Failure {
+    fn classify(&mut self, error: RequestError) -> MembershipFailure {
         if error.means(&Meaning::GroupNotFound) {
             let is_gone =
                 self.group_missing_since.get_or_insert_with(Instant::now).elapsed() >= SHORT_GROUP_MISSING_GRACE;
-            return if is_gone { Failure::UnknownMember } else { Failure::InTransition };
+            return if is_gone { MembershipFailure::UnknownMember } else { MembershipFailure::InTransition };
         }
         classify(error, &self.identity.group, &self.any_topic(), &self.cx.settings.spelled("group_protocol"))
     }
@@ -91,7 +91,7 @@ impl MultiTopic {
 
     fn request(&self, request: impl Future<Output = Result<Reply, JoinError>> + Send + 'static) {
         let ticket = self.identity.machine.ticket();
-        self.scheduler.spawn(request.map(move |result| Response::MultiTopic(ticket, result)));
+        self.spawner.spawn(request.map(move |result| Response::MultiTopic(ticket, result)));
     }
 
     /// Performs an action of the group's state machine. Returns the resulting event if the action completes
@@ -129,7 +129,7 @@ impl MultiTopic {
                     Ok(Reply::Left)
                 });
             }
-            Action::Heartbeat { member, generation } => self.scheduler.spawn(async move {
+            Action::Heartbeat { member, generation } => self.spawner.spawn(async move {
                 let request = Heartbeat { topic, group, member: member.clone(), generation: Some(generation) };
                 let result = expiry.renew_by(&cx, coordinator.call_as_member(&request)).await;
                 Response::Heartbeat(member, generation, result.map(drop))
@@ -142,7 +142,7 @@ impl MultiTopic {
                 cx.delivery.subscription.set_rebalancing(true);
                 cx.health.status().rebalances += 1;
                 let mut uncommitted = cx.delivery.assignment.lose(None);
-                uncommitted.extend(members.iter_mut().filter_map(|member| member.progress.fenced.take()).flatten());
+                uncommitted.extend(members.iter_mut().filter_map(|member| member.pending.fenced.take()).flatten());
                 for member in members {
                     let earlier = member.evict();
                     member.handover.carry(earlier);
@@ -191,10 +191,10 @@ impl MultiTopic {
             }
             Ok(Reply::Left) => Event::Left,
             Ok(Reply::RetryDue) => Event::Retry,
-            Err(JoinError::Fatal(error)) => Event::Failed(Failure::Fatal(error)),
+            Err(JoinError::Fatal(error)) => Event::Failed(MembershipFailure::Fatal(error)),
             Err(JoinError::Request(error)) => {
                 let (reason, failure) = (error.to_string(), self.classify(error));
-                if matches!(failure, Failure::Retryable | Failure::InTransition) {
+                if matches!(failure, MembershipFailure::Retryable | MembershipFailure::InTransition) {
                     self.cx.health.failed(Operation::Membership(self.identity.group.clone()), &reason);
                 }
                 Event::Failed(failure)
@@ -206,15 +206,15 @@ impl MultiTopic {
     /// has expired.
     fn resync(&mut self, members: &mut Members) {
         if let Some((id, generation)) = self.identity.machine.identity() {
-            let failure = Failure::GenerationMismatch { current: generation };
+            let failure = MembershipFailure::GenerationMismatch { current: generation };
             self.handle(Event::Fenced { member: id.clone(), generation, failure }, members);
         }
     }
 
     fn resync_if_fenced(&mut self, members: &mut Members) {
-        if members.iter().any(|member| member.progress.fenced.is_some()) {
+        if members.iter().any(|member| member.pending.fenced.is_some()) {
             self.resync(members);
-            members.iter_mut().for_each(|member| member.progress.fenced = None);
+            members.iter_mut().for_each(|member| member.pending.fenced = None);
         }
     }
 

@@ -8,7 +8,7 @@ use tokio::time::{Duration, Instant, sleep};
 
 use crate::error::{Error, ErrorKind};
 use crate::group::interface::Registration;
-use crate::group::lookup::{JoinError, Kind, Purpose, check_not_closing, lookup, unsupported};
+use crate::group::lookup::{JoinError, Kind, LookupPurpose, check_not_closing, lookup, unsupported};
 use crate::transport::{Coordinator, RequestError};
 use crate::{context::Context, settings::GroupProtocol};
 
@@ -19,7 +19,7 @@ const MAX_EPOCH_PARTITIONS: u32 = 64;
 /// join as a new member. Its GROUP_STATUS request also finds the current coordinator, which the join cannot do: a
 /// former coordinator rejects a join with `missing_topic` instead of a redirect.
 pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Registration, JoinError> {
-    let mut status = match lookup(cx, coordinator, Purpose::MultiTopic).await {
+    let mut status = match lookup(cx, coordinator, LookupPurpose::MultiTopic).await {
         // Check for Wire v2 after the lookup, because the wire version is known only once a broker has responded.
         Ok(_) | Err(JoinError::Fatal(_)) if !cx.negotiator.protocol().has_group_kinds() => {
             return Err(JoinError::Fatal(unsupported(cx, Kind::MultiTopic)));
@@ -43,7 +43,7 @@ pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Re
             // The registration conflicts with an existing one. Another member may have registered the same topics
             // first, when the topics had fewer partitions, so look the group up and check its topics below.
             Err(JoinError::Fatal(error)) if error.kind() == ErrorKind::GroupTopicMismatch => {
-                lookup(cx, coordinator, Purpose::MultiTopic).await?.ok_or(JoinError::Fatal(error))?
+                lookup(cx, coordinator, LookupPurpose::MultiTopic).await?.ok_or(JoinError::Fatal(error))?
             }
             Err(error) => return Err(error),
         });

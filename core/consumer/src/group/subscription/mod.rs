@@ -14,7 +14,7 @@ use tokio::time::{Duration, Instant, sleep};
 use super::interface::{Change, GroupProtocol, Members, Response};
 use super::member::{Event, Identity, report_failed_leave, time_out};
 
-use crate::context::{Context, Scheduler};
+use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{RequestError, is_retryable};
 use crate::types::{OffsetMap, take_topic};
@@ -41,7 +41,7 @@ enum Phase {
 
 pub(super) struct SubscriptionGroup {
     cx: Arc<Context>,
-    scheduler: Scheduler<Response>,
+    spawner: Spawner<Response>,
     identity: Identity,
     phase: Phase,
     subscriber: Subscriber,
@@ -63,13 +63,13 @@ pub(super) struct SubscriptionGroup {
 }
 
 impl SubscriptionGroup {
-    pub(super) fn new(cx: Arc<Context>, group: Group, scheduler: Scheduler<Response>) -> Self {
+    pub(super) fn new(cx: Arc<Context>, group: Group, spawner: Spawner<Response>) -> Self {
         Self {
             identity: Identity::new(&cx, Some(group)),
             backoff: cx.backoff(),
             revocation_timeout: cx.settings.revocation_timeout(),
             cx,
-            scheduler,
+            spawner,
             phase: Phase::Member,
             subscriber: Subscriber::default(),
             reconciler: Reconciler::default(),
@@ -170,7 +170,7 @@ impl SubscriptionGroup {
     fn send_leave(&mut self, phase: Phase, final_commits: Vec<BoxFuture<'static, ()>>) {
         self.phase = phase;
         let (Identity { group, id, coordinator, .. }, mut backoff) = (self.identity.clone(), self.cx.backoff());
-        self.scheduler.spawn(async move {
+        self.spawner.spawn(async move {
             join_all(final_commits).await;
             let (request, mut retries) = (Unsubscribe { group, member: id }, 0);
             loop {
@@ -248,7 +248,7 @@ impl GroupProtocol for SubscriptionGroup {
             pattern: subscription.pattern.map(|pattern| Escaped(pattern.as_str().to_owned())),
             owned: Some(Partitions(owned.collect())),
         };
-        self.scheduler.spawn(async move { Response::Subscribed(sequence, coordinator.call_as_member(&request).await) });
+        self.spawner.spawn(async move { Response::Subscribed(sequence, coordinator.call_as_member(&request).await) });
     }
 
     fn on_response(&mut self, response: Response, members: &mut Members) -> Result<Option<Change>> {
@@ -268,14 +268,14 @@ impl GroupProtocol for SubscriptionGroup {
     }
 
     fn reconcile(&mut self, members: &mut Members) -> Result<()> {
-        let fenced: Vec<_> = members.iter_mut().filter_map(|member| member.progress.fenced.take()).collect();
+        let fenced: Vec<_> = members.iter_mut().filter_map(|member| member.pending.fenced.take()).collect();
         if !fenced.is_empty() {
             self.on_fenced(fenced.into_iter().flatten().collect(), members);
             self.heartbeat_now();
         }
         for member in members.iter_mut() {
-            self.needs_reconciling |= std::mem::take(&mut member.progress.has_changed);
-            if std::mem::take(&mut member.progress.needs_heartbeat) {
+            self.needs_reconciling |= std::mem::take(&mut member.pending.has_changed);
+            if std::mem::take(&mut member.pending.needs_heartbeat) {
                 self.heartbeat_now();
             }
         }
@@ -296,7 +296,7 @@ impl GroupProtocol for SubscriptionGroup {
         let is_rebalancing = !self.is_settled
             || !self.subscriber.revoking().is_empty()
             || self.subscriber.reading().len() > self.reconciler.held()
-            || members.iter().any(|member| !member.progress.installing.is_empty());
+            || members.iter().any(|member| !member.pending.installing.is_empty());
         self.cx.delivery.subscription.set_rebalancing(is_rebalancing);
         Ok(())
     }
@@ -346,7 +346,7 @@ impl GroupProtocol for SubscriptionGroup {
 
     fn leave(&mut self, members: &mut Members) {
         let mut lost = self.reconciler.take_carried();
-        lost.extend(members.iter_mut().filter_map(|member| member.progress.fenced.take()).flatten());
+        lost.extend(members.iter_mut().filter_map(|member| member.pending.fenced.take()).flatten());
         members.iter_mut().for_each(|member| member.emit(Event::Uncommitted(take_topic(&mut lost, &member.topic))));
         let leaving = Phase::Leaving { retry: false };
         match self.phase {

@@ -57,7 +57,7 @@ impl Reconciler {
         let members: BTreeMap<_, _> = members.iter().map(|member| (&member.topic, member)).collect();
         self.held.retain(|name, _| {
             let Some(member) = members.get(&name.topic) else { return false };
-            let is_busy = member.progress.installing.contains(&name.partition) || member.state().is_stopping();
+            let is_busy = member.pending.installing.contains(&name.partition) || member.state().is_stopping();
             is_busy || cx.delivery.assignment.get(name).is_some()
         });
         target.revoking().difference(&self.held.values().copied().collect()).copied().collect()

@@ -6,7 +6,7 @@ use cursus_wire::reply::Assignment;
 use super::coordinator::{ErrorCode, Granted, Id, Partitions, Reply, Request};
 use super::properties::{Ledger, Property};
 use crate::error::{Error, ErrorKind};
-use crate::group::membership::{Action, Event, Failure, Membership, Phase};
+use crate::group::membership::{Action, Event, Membership, MembershipFailure, Phase};
 
 /// A request of a phase, its ticket, and its answer once there is one.
 #[derive(Clone, Debug)]
@@ -70,13 +70,13 @@ pub(super) fn set(partitions: &[u32]) -> Partitions {
     partitions.iter().fold(0, |set, partition| set | 1 << partition)
 }
 
-fn failure(error: ErrorCode) -> Failure {
+fn failure(error: ErrorCode) -> MembershipFailure {
     match error {
-        ErrorCode::Retryable => Failure::Retryable,
-        ErrorCode::InTransition => Failure::InTransition,
-        ErrorCode::Mismatch(current) => Failure::GenerationMismatch { current },
-        ErrorCode::Unknown => Failure::UnknownMember,
-        ErrorCode::Fatal => Failure::Fatal(Error::new(ErrorKind::Authorization, "not authorized")),
+        ErrorCode::Retryable => MembershipFailure::Retryable,
+        ErrorCode::InTransition => MembershipFailure::InTransition,
+        ErrorCode::Mismatch(current) => MembershipFailure::GenerationMismatch { current },
+        ErrorCode::Unknown => MembershipFailure::UnknownMember,
+        ErrorCode::Fatal => MembershipFailure::Fatal(Error::new(ErrorKind::Authorization, "not authorized")),
     }
 }
 
