@@ -9,6 +9,7 @@ export declare abstract class ClusterCommands {
     resumeBroker(broker: number): Promise<void>;
     advance(byMs: number): Promise<void>;
     delay(delayMs: number, broker?: number): Promise<void>;
+    paceStreams(intervalMs: number): Promise<void>;
     cutConnections(broker?: number): Promise<void>;
     useTls(folder: string, certificate?: string, clients?: string): Promise<void>;
     setUser(principal: string, token: string, permissions?: string): Promise<void>;
@@ -26,6 +27,7 @@ export declare abstract class ClusterCommands {
     appendMarker(topic: string, partition: number): Promise<bigint>;
     fill(topic: string, count: number | bigint, valueSize: number): Promise<void>;
     deleteRecords(topic: string, partition: number, earliest: number | bigint): Promise<void>;
+    loseTail(topic: string, partition: number, end: number | bigint): Promise<void>;
     endOffsets(topic: string): Promise<Map<number, bigint>>;
     moveLeader(topic: string, partition: number, broker: number): Promise<void>;
     leader(topic: string, partition: number): Promise<number>;

@@ -1,6 +1,5 @@
 import { CursusError, type CursusErrorOptions } from './base-errors.js';
 import type { TopicPartition } from './partition.js';
-import type { Batch, Record } from './records.js';
 export * from './base-errors.js';
 export declare class InvalidStateError extends CursusError {
     readonly code = "ERR_INVALID_STATE";
@@ -70,16 +69,4 @@ export declare class TlsError extends CursusError {
 }
 export declare class UnsupportedError extends CursusError {
     readonly code = "ERR_UNSUPPORTED";
-}
-export interface HandlerFailedErrorOptions extends CursusErrorOptions {
-    readonly record?: Record<unknown, unknown> | undefined;
-    readonly batch?: Batch<unknown, unknown> | undefined;
-    readonly attempts?: number | undefined;
-}
-export declare class HandlerFailedError extends CursusError {
-    readonly code = "ERR_HANDLER_FAILED";
-    readonly record: Record<unknown, unknown> | undefined;
-    readonly batch: Batch<unknown, unknown> | undefined;
-    readonly attempts: number;
-    constructor(message?: string, options?: HandlerFailedErrorOptions);
 }

@@ -13,7 +13,10 @@ export interface RunOptions<T> extends StopOptions {
     readonly maxRetryBackoffMs?: number | undefined;
     readonly handlerTimeoutMs?: number | undefined;
     readonly maxPending?: number | undefined;
+    readonly deadLetterTopic?: string | undefined;
+    readonly maxConsecutiveFailures?: number | undefined;
     readonly onFailure?: ((item: T, cause: unknown, context: HandlerContext) => unknown) | undefined;
 }
 export interface RunBatchesOptions<T> extends RunOptions<T>, BatchOptions {
+    readonly splitOnFailure?: boolean | undefined;
 }

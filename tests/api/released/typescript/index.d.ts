@@ -2,7 +2,8 @@ export { Consumer, type ConsumerEvents, type ConsumerListener, type PendingCommi
 export type { Deserializers } from './deserializers.js';
 export type { RecordDetails } from './details.js';
 export { loadSettings, type LoadSettingsOptions } from './environment.js';
-export { AuthenticationError, AuthorizationError, type BrokerFailure, BrokerResponseError, ClosedError, CommitOutcomeUnknownError, CursusError, type CursusErrorOptions, ForkedError, GroupTopicMismatchError, HandlerFailedError, type HandlerFailedErrorOptions, InternalError, InvalidArgumentError, InvalidSettingError, InvalidStateError, MaxPollIntervalError, OffsetGapError, OffsetRegressionError, ProtocolError, RebalancingError, RecordTooLargeError, type StaleErrorOptions, TimedOutError, TlsError, UnknownTopicError, UnreachableError, UnsupportedError, } from './errors.js';
+export { AuthenticationError, AuthorizationError, type BrokerFailure, BrokerResponseError, ClosedError, CommitOutcomeUnknownError, CursusError, type CursusErrorOptions, ForkedError, GroupTopicMismatchError, InternalError, InvalidArgumentError, InvalidSettingError, InvalidStateError, MaxPollIntervalError, OffsetGapError, OffsetRegressionError, ProtocolError, RebalancingError, RecordTooLargeError, type StaleErrorOptions, TimedOutError, TlsError, UnknownTopicError, UnreachableError, UnsupportedError, } from './errors.js';
+export { HandlerFailedError, type HandlerFailedErrorOptions, PermanentError, RetryAfterError } from './failures.js';
 export type { GroupDescription, GroupMember, GroupMetadata, PartitionDescription } from './group.js';
 export type { Handler, HandlerContext, Ordering, RunBatchesOptions, RunOptions } from './handlers.js';
 export { type Logger, type LogLevel, setLogger } from './logs.js';

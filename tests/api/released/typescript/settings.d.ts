@@ -43,4 +43,5 @@ export interface ConsumerSettings {
     readonly topicGlob?: string | null | undefined;
     readonly requireExistingGroup?: boolean | null | undefined;
     readonly revocationTimeoutMs?: number | null | undefined;
+    readonly addressMap?: readonly string[] | string | null | undefined;
 }

@@ -45,4 +45,9 @@ export interface Statistics {
     readonly commitSeconds: Histogram;
     readonly handlerSeconds: Histogram;
     readonly rebalanceSeconds: Histogram;
+    readonly handlerFailures: number;
+    readonly handlerTimeouts: number;
+    readonly deadLetters: number;
+    readonly handlersInFlight: number;
+    readonly logTruncations: number;
 }

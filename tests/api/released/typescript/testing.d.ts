@@ -22,6 +22,8 @@ export interface ClusterOptions {
     readonly recoveryMs?: number;
     readonly idleTimeoutMs?: number;
     readonly cooperativeGroups?: boolean;
+    readonly strictCooperativeGroups?: boolean;
+    readonly minInSyncReplicas?: number;
     readonly subscriptionGroups?: boolean;
     readonly port?: number;
     readonly advertisedHost?: string;

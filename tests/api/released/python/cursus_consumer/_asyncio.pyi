@@ -9,6 +9,7 @@ from inspect import isawaitable
 from types import EllipsisType, TracebackType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, final, overload
 from cursus_consumer._callbacks import finish
+from cursus_consumer._completion import await_result
 from cursus_consumer._group import GroupDescription
 from cursus_consumer._handlers import RunOptions
 from cursus_consumer._handlers.tasks import TaskRun
@@ -18,10 +19,6 @@ from cursus_consumer.errors import ForkedError
 from typing_extensions import Unpack
 _T = TypeVar('_T')
 _NO_LEASE: Iterator[Any] = iter(())
-def _settle(ready: 'asyncio.Future[None]') -> None:
-    ...
-async def await_result(operation: AsyncResult[_T]) -> _T:
-    ...
 async def _yield_to_loop() -> None:
     ...
 def _remaining(deadline: float | None) -> float | None:

@@ -9,9 +9,10 @@ from weakref import WeakKeyDictionary
 from cursus_consumer import BaseConsumer, Batch, MetricFamily, Record, Sample, __version__, handler_context
 from cursus_consumer._exporting import ConsumerSet
 from cursus_consumer._handlers.base import call_scopes
+from cursus_consumer._handlers.failures import CallNotes
 try:
     from opentelemetry.metrics import CallbackOptions, Meter, MeterProvider, Observation, get_meter_provider
-    from opentelemetry.trace import SpanKind, StatusCode, Tracer, TracerProvider, get_tracer
+    from opentelemetry.trace import INVALID_SPAN_CONTEXT, NonRecordingSpan, Span, SpanContext, SpanKind, StatusCode, Tracer, TracerProvider, get_tracer, set_span_in_context
 except ModuleNotFoundError as _error:
     raise ModuleNotFoundError(f'{_error}: run `pip install opentelemetry-api`', name=_error.name) from _error
 __all__ = ['instrument', 'uninstrument']
@@ -22,18 +23,27 @@ def _attributes(labels: Mapping[str, str]) -> dict[str, str | int]:
     ...
 class _Instruments:
     ...
-    def __init__(self, meter: Meter, families: list[MetricFamily], is_global: bool) -> None:
+    def __init__(self, meter: Meter, families: list[MetricFamily]) -> None:
         self.consumers = ...
-        self.is_global = ...
     def _observe(self, name: str, field: str | None, operation: str | None, _: CallbackOptions) -> list[Observation]:
         ...
 _instruments: WeakKeyDictionary[MeterProvider, _Instruments] = WeakKeyDictionary()
 _lock = Lock()
 def _instruments_of(provider: MeterProvider, families: list[MetricFamily]) -> _Instruments:
     ...
-@contextmanager
-def _span(tracer: Tracer, labels: Mapping[str, str], item: Record[Any, Any] | Batch[Any, Any]) -> Generator[None]:
+class _Spans:
     ...
+    def __init__(self, tracer: Tracer, labels: Mapping[str, str]) -> None:
+        ...
+    @contextmanager
+    def handler(self, item: Record[Any, Any] | Batch[Any, Any]) -> Generator[None]:
+        ...
+    @contextmanager
+    def on_failure(self, item: Record[Any, Any] | Batch[Any, Any]) -> Generator[None]:
+        ...
+    @contextmanager
+    def _span(self, operation: str, item: Record[Any, Any] | Batch[Any, Any], parent: SpanContext) -> Generator[Span]:
+        ...
 def instrument(consumer: BaseConsumer[Any, Any], *, meter_provider: MeterProvider | None=None, tracer_provider: TracerProvider | None=None, spans: bool=True) -> None:
     ...
 def uninstrument(consumer: BaseConsumer[Any, Any]) -> None:

@@ -1,40 +1,32 @@
 ...
-import itertools
-from collections import deque
-from collections.abc import Awaitable, Callable, Generator, Mapping
-from concurrent.futures import Future
+from collections.abc import Callable, Generator, Mapping
 from contextlib import AbstractContextManager, contextmanager
+from contextvars import Context, copy_context
 from functools import partial
 from inspect import isasyncgenfunction, isgeneratorfunction
-from types import AsyncGeneratorType, CoroutineType, GeneratorType
-from typing import Any
+from typing import Any, Protocol
 from weakref import WeakKeyDictionary
+from cursus_consumer._handlers import current_job
+from cursus_consumer._handlers.failures import report_failure
+from cursus_consumer._handlers.results import DeferredWork, reject_deferred
 from cursus_consumer._native import BaseConsumer, Batch, Job
 from cursus_consumer._typing import Timeout
 from cursus_consumer.errors import CursusError, HandlerFailedError
 CANCELLATION_TIMEOUT = 1.0
 ...
 CallScope = Callable[[Any], AbstractContextManager[None]]
-call_scopes: 'WeakKeyDictionary[BaseConsumer[Any, Any], CallScope]' = WeakKeyDictionary()
+class CallScopes(Protocol):
+    ...
+    def handler(self, item: Any, /) -> AbstractContextManager[None]:
+        ...
+    def on_failure(self, item: Any, /) -> AbstractContextManager[None]:
+        ...
+call_scopes: 'WeakKeyDictionary[BaseConsumer[Any, Any], CallScopes]' = WeakKeyDictionary()
 ...
-_LAZY_ITERATORS = (map, filter, zip, enumerate, *(it for it in vars(itertools).values() if hasattr(it, '__next__')))
-_LAZY: dict[type, str] = {GeneratorType: 'inside the handler or on_failure, use a for loop instead of yield or a generator expression', AsyncGeneratorType: 'inside the handler or on_failure, use a loop instead of yield or a generator expression', **dict.fromkeys(_LAZY_ITERATORS, 'inside the handler or on_failure, use a for loop instead of map, filter or another lazy iterator')}
-_DEFERRED: dict[type, str] = {**_LAZY, Future: 'make the handler or on_failure wait for the future: call its result() before returning', Awaitable: 'await it inside an async def handler or on_failure, and use AsyncConsumer to run that function'}
-_DEFERRED_TYPES = tuple(_DEFERRED)
-_DEFERRED_ITEMS = (*_LAZY, CoroutineType)
-_COLLECTIONS: tuple[type[Any], ...] = (list, tuple, set, frozenset, deque, dict, type({}.values()), type({}.items()))
-_SCALARS = frozenset({type(None), bool, int, float, str, bytes})
-class DeferredWork(BaseException):
-    ...
-def _find_work(result: Any) -> list[Any]:
-    ...
-def _check_work(work: list[Any]) -> None:
-    ...
-def reject_deferred(result: Any) -> None:
-    ...
 class BaseRun:
     ...
     def __init__(self, consumer: BaseConsumer[Any, Any], handler: Callable[[Any], Any], on_failure: Callable[[Any, Exception], Any] | None, batching: tuple[int | None, Timeout] | None, options: Mapping[str, object]) -> None:
+        self.search_width = ...
         self.runner = ...
         self.consumer = ...
         self.handler = ...
@@ -42,9 +34,13 @@ class BaseRun:
     def check_function(self, name: str, function: Any) -> None:
         ...
     @staticmethod
-    def call_in_scope(scope: CallScope, handler: Callable[[Any], Any], item: Any) -> Any:
+    def call_in_scope(scope: CallScope, width: int, function: Callable[..., Any], item: Any, *cause: Exception) -> Any:
         ...
-    def fail(self, job: Job, cause: Exception) -> None:
+    def context_for(self, job: Job) -> Context:
+        ...
+    def cause_of(self, job: Job, error: Exception | None) -> Exception:
+        ...
+    def fail(self, job: Job, cause: Exception, handler_error: Exception | None=None) -> None:
         ...
     def report_failed(self, job: Job, error: Exception, cause: Exception) -> None:
         ...
@@ -53,5 +49,3 @@ class BaseRun:
     @contextmanager
     def worker_errors(self) -> Generator[None]:
         ...
-def cause_of(job: Job, error: Exception | None) -> Exception:
-    ...

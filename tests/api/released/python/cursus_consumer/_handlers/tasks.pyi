@@ -1,28 +1,38 @@
 ...
 import asyncio
 from collections.abc import Awaitable, Callable
-from functools import partial
+from functools import cached_property, partial
 from inspect import isawaitable
-from types import CoroutineType
+from types import CoroutineType, coroutine
 from typing import Any
-from cursus_consumer._handlers import current_job
-from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallScope, cause_of, reject_deferred
+from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallScope
+from cursus_consumer._handlers.coroutines import NEW_CONTEXT, Work, waiting_place, with_contexts
+from cursus_consumer._handlers.failures import CallNotes, report_failure
+from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._native import Job
 _all_tasks: set['asyncio.Task[None]'] = set()
 class TaskRun(BaseRun):
     ...
+    @cached_property
+    def _waiting_places(self) -> CallNotes[str]:
+        ...
     async def run(self, next_event: Callable[[], Awaitable[Job | int | None]]) -> None:
         ...
     @staticmethod
-    async def call_in_scope(scope: CallScope, handler: Callable[[Any], Any], item: Any) -> None:
+    async def call_in_scope(scope: CallScope, width: int, function: Callable[..., Any], item: Any, *cause: Exception) -> None:
         ...
-    async def _work_or_interrupt(self, job: Job) -> None:
+    def cause_of(self, job: Job, error: Exception | None) -> Exception:
         ...
-    async def _work(self, job: Job) -> None:
+    def _note_waiting_place(self, job: Job, work: Work) -> None:
+        ...
+    async def _work_or_interrupt(self, job: Job, work: Work) -> None:
+        ...
+    @coroutine
+    def _work(self, job: Job) -> Work:
         ...
     async def _report(self, job: Job, cause: Exception) -> None:
         ...
-async def _complete(result: object) -> None:
+async def _complete(result: object, width: int) -> None:
     ...
 async def _as_failure(job: Job, error: Exception | asyncio.CancelledError) -> Exception:
     ...

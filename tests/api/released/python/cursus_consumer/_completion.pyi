@@ -1,0 +1,28 @@
+...
+import asyncio
+import sys
+from typing import TypeVar
+from cursus_consumer._native import AsyncResult
+_T = TypeVar('_T')
+def _settle(ready: 'asyncio.Future[None]') -> None:
+    ...
+if sys.platform == 'win32':
+    from contextlib import suppress
+    from math import inf
+    from threading import Lock, Thread
+    from weakref import WeakValueDictionary
+    from cursus_consumer._native import _next_completed
+    _waiting: 'WeakValueDictionary[int, asyncio.Future[None]]' = WeakValueDictionary()
+    _starting = Lock()
+    _forwarder: Thread | None = None
+    def _wake(descriptor: int) -> None:
+        ...
+    def _forward_completions() -> None:
+        ...
+    def _start_forwarder() -> None:
+        ...
+    async def await_result(operation: AsyncResult[_T]) -> _T:
+        ...
+else:
+    async def await_result(operation: AsyncResult[_T]) -> _T:
+        ...

@@ -1,0 +1,26 @@
+import { CursusError, type CursusErrorOptions } from './base-errors.js';
+import type { Batch, Record } from './records.js';
+export declare class PermanentError extends Error {
+    name: string;
+}
+export declare class RetryAfterError extends Error {
+    name: string;
+    readonly delayMs: number;
+    constructor(delayMs: number, message?: string, options?: {
+        readonly cause?: unknown;
+    });
+}
+export interface HandlerFailedErrorOptions extends CursusErrorOptions {
+    readonly record?: Record<unknown, unknown> | undefined;
+    readonly batch?: Batch<unknown, unknown> | undefined;
+    readonly attempts?: number | undefined;
+    readonly handlerError?: unknown;
+}
+export declare class HandlerFailedError extends CursusError {
+    readonly code = "ERR_HANDLER_FAILED";
+    readonly record: Record<unknown, unknown> | undefined;
+    readonly batch: Batch<unknown, unknown> | undefined;
+    readonly attempts: number;
+    readonly handlerError: unknown;
+    constructor(message?: string, options?: HandlerFailedErrorOptions);
+}
