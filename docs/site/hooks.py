@@ -1,5 +1,9 @@
-"""MkDocs hooks that build the site from the repository's plain Markdown."""
+"""MkDocs hooks that build the site from the repository's plain Markdown.
 
+Run as a script, this file updates the code blocks that are copies of example files.
+"""
+
+import logging
 import re
 import textwrap
 from pathlib import Path
@@ -9,12 +13,17 @@ from mkdocs.structure.files import File, Files, InclusionLevel
 from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = ("*.md", "[a-z]*/README.md", "tests/*/README.md", "docs/*.md", "docs/*.svg", "docs/internals/*.md")
+MANUAL = ("docs/*.md", "docs/behaviour/*.md", "docs/internals/*.md")
+PAGES = ("*.md", "[a-z]*/README.md", "tests/*/README.md", "docs/*.svg", *MANUAL)
 EXAMPLES = ("examples/*", "node/examples/*", "c/examples/*")
 LEXERS = {".py": "python", ".mjs": "js", ".c": "c", ".h": "c", ".cpp": "cpp", ".rs": "rust", ".yml": "yaml"}
 TABS = {"python": "Python", "js": "Node", "c": "C", "cpp": "C++", "rust": "Rust"}
 CODE_BLOCK = rf"^```({'|'.join(TABS)})\n(?:(?!```).*\n)*```\n*"
 INCLUDED_FILES = r"^<!-- include -->\n(?:- .*\n?)+"
+COPIED_FILE = re.compile(r"^(<!-- copy of (\S+) -->\n```\w+\n).*?^```$", re.MULTILINE | re.DOTALL)
+
+# A warning of this logger fails a strict build.
+logger = logging.getLogger("mkdocs.hooks")
 
 
 def find(patterns: tuple[str, ...]) -> list[Path]:
@@ -48,10 +57,29 @@ def as_code_blocks(links: str, folder: Path) -> str:
     return "".join(f"```{LEXERS[path.suffix]}\n{path.read_text(encoding='utf-8')}```\n\n" for path in paths)
 
 
+def with_current_copies(markdown: str, folder: Path) -> str:
+    """Fill each code block after `<!-- copy of PATH -->` from that file, which is relative to `folder`."""
+    return COPIED_FILE.sub(lambda copy: f"{copy[1]}{(folder / copy[2]).read_text(encoding='utf-8')}```", markdown)
+
+
+def update_copies() -> None:
+    """Rewrite the pages whose copies differ from their files."""
+    for page in (ROOT / path for path in find(PAGES) if path.suffix == ".md"):
+        markdown = page.read_text(encoding="utf-8")
+        if (current := with_current_copies(markdown, page.parent)) != markdown:
+            page.write_text(current, encoding="utf-8")
+
+
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
-    """Include example files, drop rustdoc attributes, point example links at their pages, and group code into tabs."""
+    """Check and include example files, drop rustdoc attributes, link examples to their pages, and make code tabs."""
     folder = (ROOT / page.file.src_uri).parent
+    if with_current_copies(markdown, folder) != markdown:
+        logger.warning("%s differs from an example file that it copies: run `make docs-copies`", page.file.src_uri)
     markdown = re.sub(INCLUDED_FILES, lambda links: as_code_blocks(links[0], folder), markdown, flags=re.MULTILINE)
     markdown = markdown.replace("```rust,no_run", "```rust")
     markdown = re.sub(r"\]\(([\w./]*examples/\w+\.\w+)\)", r"](\1.md)", markdown)
     return re.sub(rf"(?:{CODE_BLOCK}){{2,}}", as_tabs, markdown, flags=re.MULTILINE)
+
+
+if __name__ == "__main__":
+    update_copies()
