@@ -37,20 +37,26 @@ nav:
       - Python: python/README.md
       - Node: node/README.md
       - C and C++: c/README.md
+  - Guides:
+      - docs/consuming.md
+      - docs/handlers.md
+      - docs/offsets.md
+      - docs/groups.md
+      - Transactions: docs/transactions.md
+      - docs/testing.md
+      - docs/operations.md
+      - docs/monitoring.md
+      - docs/security.md
+      - docs/troubleshooting.md
+      - docs/migrating.md
   - docs/compatibility.md
-  - docs/consuming.md
-  - docs/handlers.md
-  - docs/offsets.md
-  - Transactions: docs/transactions.md
-  - docs/groups.md
   - docs/languages.md
-  - docs/monitoring.md
-  - docs/operations.md
-  - docs/troubleshooting.md
-  - docs/security.md
-  - docs/testing.md
-  - docs/migrating.md
   - docs/performance.md
+  - Exact behaviour:
+      - Lifecycle and fetching: docs/behaviour/consuming.md
+      - Handlers: docs/behaviour/handlers.md
+      - Commits and positions: docs/behaviour/offsets.md
+      - Rebalances and group protocols: docs/behaviour/groups.md
   - Reference:
       - api.md
       - Settings: docs/settings.md

@@ -1,28 +1,38 @@
 /** Type-checks and runs the Node examples of the package's README and the manual. */
 
 import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { createInterface } from 'node:readline'
 import { test, type TestContext } from 'node:test'
 
 import type { EmbeddedCluster } from 'cursus-consumer/testing'
 
-import { type ExitResult, PACKAGE, run, runNode, startCluster } from './support.mjs'
+import { type ExitResult, PACKAGE, run, runNode, startCluster, TIMEOUT } from './support.mjs'
 
 const DOCS = join(PACKAGE, '../docs')
 const IMPORTS =
   "import { Readable } from 'node:stream'\nimport { pipeline } from 'node:stream/promises'\n" +
-  "import { Batch, ClosedError, Consumer, MaxPollIntervalError, RebalancingError, Record, setLogger } from 'cursus-consumer'\n"
+  "import { Batch, ClosedError, Consumer, MaxPollIntervalError, PermanentError, RebalancingError, Record, setLogger } from 'cursus-consumer'\n"
 
 const readme = await readFile(join(PACKAGE, 'README.md'), 'utf8')
-const names = (await readdir(DOCS)).filter((name) => name.endsWith('.md'))
+const behaviour = (await readdir(join(DOCS, 'behaviour'))).map((name) => join('behaviour', name))
+const names = [...(await readdir(DOCS)), ...behaviour].filter((name) => name.endsWith('.md'))
 const pages = [readme, ...(await Promise.all(names.map((name) => readFile(join(DOCS, name), 'utf8'))))]
-const blocks = Array.from(pages.join('').matchAll(/```js\n([^]*?)```/g), ([, block]) => block!)
+// A block after a comment is a copy of an example file, which `make docs-check` compares.
+const blocks = Array.from(pages.join('').matchAll(/(?<!-->\n)```js\n([^]*?)```/g), ([, block]) => block!)
 const isProgram = (block: string) => block.startsWith('import') && !/\/(prometheus|opentelemetry)'/.test(block)
 
+/** The manual's complete programs for the local cluster. Each prints the partition and offset of every record. */
+const programs = blocks.filter((block) => /127\.0\.0\.1:9000|loadSettings\(\)/.test(block) && !readme.includes(block))
+
 function exampleWith(text: string): string {
-  const found = blocks.filter((block) => block.includes(text))
+  const found = blocks.filter((block) => block.includes(text) && !programs.includes(block))
   assert.equal(found.length, 1, `exactly one example must contain ${text}`)
   return found[0]!.replace("['127.0.0.1:9000']", 'process.argv[1]')
 }
@@ -54,6 +64,16 @@ const EXIT_AT_LOG = 'const { log } = console; console.log = (...values) => { log
 /** Text that identifies a fragment, code to run before and after it, and the expected output. */
 const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][] = [
   ["ordering: 'key'", '', '', /^0\n$/],
+  [
+    'shutdown.signal',
+    "work = async ({ offset }) => { print(offset); process.emit('SIGTERM') }",
+    'print(consumer.state)',
+    /^0\nclosed\n$/,
+  ],
+  ['consumer.batches(', '', '', /^0\n$/],
+  ['seekToEnd', 'await consumer.start()', 'await printNext(consumer)', /^5\n$/],
+  ['runBatches', 'const insertAll = ([value]) => { print(value); consumer.stop() }', '', /^two apples\n$/],
+  ['new Record', 'work = async ({ offset }) => print(offset)', 'print(batch.length)', /^7\n1\n$/],
   [
     'await pipeline',
     "work = async ({ offset }) => { if (offset === 3n) throw new Error('failed') }\ntry {",
@@ -87,7 +107,7 @@ for (const [text, before, after, output] of FRAGMENTS) {
   })
 }
 
-const TESTED_SEPARATELY = ['tlsCaFile', 'deadLetterTopic']
+const TESTED_SEPARATELY = ['tlsCaFile', 'maxRetries: 3, handlerTimeoutMs', 'shippingUrl']
 
 void test('every fragment has a test', () => {
   const tested = [...FRAGMENTS.map(([text]) => text), ...TESTED_SEPARATELY].map(exampleWith)
@@ -100,13 +120,17 @@ void test('every example type-checks', async (t) => {
   t.after(() => rm(folder, { recursive: true }))
   const application = `import type { Record as Read, TopicPartition } from 'cursus-consumer'
     declare const brokers: string[]
+    declare const shippingUrl: string
+    declare function insertAll(values: Buffer[]): Promise<void>
     declare function work(record: Read): Promise<void>
     declare function forget(partitions: readonly TopicPartition[]): void
     declare function offsetInMyDatabase(partition: TopicPartition): Promise<bigint>\n`
   const files = await Promise.all(
     blocks.map(async (block, i) => {
       const setup = isProgram(block) ? '' : `${IMPORTS}declare const consumer: Consumer\n`
-      await writeFile(join(folder, `${i}.mts`), application + setup + block)
+      // The examples are JavaScript, so their handlers have no annotations.
+      const typed = block.replace(/(?<=function \w+)\(record\)/g, '(record: Read)')
+      await writeFile(join(folder, `${i}.mts`), application + setup + typed)
       return join(folder, `${i}.mts`)
     }),
   )
@@ -132,17 +156,61 @@ void test('the dead-letter example writes and commits the failed record', async 
   const cluster = await startOrders(t)
   await cluster.createTopic('orders.failed', 1)
   const setup = `process.removeAllListeners('warning')
-    work = async (record, { attempt }) => {
-      if (attempt === 4) consumer.stop({ timeoutMs: 60_000 })
+    let attempts = 0
+    work = async () => {
+      if (++attempts === 4) consumer.stop({ timeoutMs: 60_000 })
       throw new Error('failed')
     }\n`
   const read = `print(consumer.state)
     const reader = new Consumer({ brokers, topic: 'orders.failed' })
     reader.assign({ 0: 0n })
     for (const { key, value } of await reader.poll()) print(key, value)`
-  const ended = await runFragment(cluster, setup + exampleWith('deadLetterTopic') + read)
+  const ended = await runFragment(cluster, setup + exampleWith('maxRetries: 3, handlerTimeoutMs') + read)
   assert.deepEqual(ended, { code: 0, out: 'closed\ncustomer-1 two apples\n' })
   assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], [1n])
+})
+
+void test('the cancellation example posts a record', async (t) => {
+  const server = createServer((request, response) => request.resume().on('end', () => response.end()))
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  t.after(() => server.close().closeAllConnections())
+  const cluster = await startOrders(t)
+  const setup = `const shippingUrl = 'http://127.0.0.1:${(server.address() as AddressInfo).port}'
+    const post = fetch
+    globalThis.fetch = (url, request) => { print(request.body); consumer.stop(); return post(url, request) }\n`
+  assert.deepEqual(await runFragment(cluster, setup + exampleWith('shippingUrl')), { code: 0, out: 'two apples\n' })
+  assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], [1n])
+})
+
+for (const [i, program] of programs.entries()) {
+  void test(`program ${i} of the manual prints and commits every record`, { timeout: 4 * TIMEOUT }, async (t) => {
+    const cluster = await startOrders(t)
+    await cluster.createTopic('orders.failed', 1)
+    const address = cluster.brokers[0]!
+    const env = {
+      ...process.env,
+      CURSUS_CONSUMER_BROKERS: address,
+      CURSUS_CONSUMER_TOPIC: 'orders',
+      CURSUS_CONSUMER_GROUP_ID: 'billing',
+    }
+    const flags = ['--input-type=module', '--eval', program.replace('127.0.0.1:9000', address)]
+    const child = spawn(process.execPath, flags, { cwd: PACKAGE, env, stdio: ['ignore', 'pipe', 'inherit'] })
+    t.after(() => child.kill('SIGKILL'))
+    const closed = once(child, 'close')
+    for await (const line of createInterface(child.stdout)) {
+      if (line.startsWith('0 9')) child.kill('SIGINT')
+    }
+    assert.deepEqual(await closed, [0, null], program)
+    assert.equal((await cluster.committed('billing', 'orders')).get(0), 10n, program)
+  })
+}
+
+void test('the local cluster example runs until Enter', async () => {
+  const enter =
+    "const { log } = console; console.log = (line) => { log(line); setImmediate(() => process.stdin.emit('data')) }\n"
+  const { code, out } = await runNode(enter + exampleWith('port: 9000').replace('port: 9000, ', ''))
+  assert.equal(code, 0, out)
+  assert.match(out, /is running/)
 })
 
 void test("the README's program prints a record", async (t) => {
@@ -152,9 +220,11 @@ void test("the README's program prints a record", async (t) => {
 })
 
 void test('the embedded cluster examples run', async () => {
-  const tested = await runNode(exampleWith('node:test'))
-  assert.equal(tested.code, 0, tested.out)
-  assert.match(tested.out, /pass 1\n/)
+  for (const name of ['orders are read', 'an empty order is dead-lettered']) {
+    const tested = await runNode(exampleWith(`test('${name}'`))
+    assert.equal(tested.code, 0, tested.out)
+    assert.match(tested.out, /pass 1\n/)
+  }
   const [broker] = Array.from(readme.matchAll(/```sh\nnode -e "([^]*?)"\n```/g), ([, script]) => script!)
   // Use a free port, and exit instead of waiting for Ctrl-C.
   const script = `${broker!.replace('port: 9000,', '')}.then(() => { console.log('runs'); process.exit() })`

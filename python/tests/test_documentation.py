@@ -1,11 +1,13 @@
 """Runs the Python examples of the manual and the package's docstrings."""
 
+import json
 import re
 import textwrap
 from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from signal import SIGINT
 from types import SimpleNamespace
 from typing import Any
 
@@ -24,15 +26,20 @@ README = REPOSITORY / "python" / "README.md"
 
 
 def python_blocks(page: Path) -> list[str]:
-    """Find the Python programs of a page."""
-    return re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)
+    """Find the Python code blocks of a page, except the copies of example files, which `make docs-check` compares."""
+    return re.findall(r"(?<!-->\n)```python\n(.*?)```", page.read_text(), re.DOTALL)
 
 
-EXAMPLES = {
+ADDRESS = "127.0.0.1:9000"
+BLOCKS = {
     f"{page.stem}-{number}": block
-    for page in sorted((REPOSITORY / "docs").glob("*.md"))
+    for page in sorted((REPOSITORY / "docs").rglob("*.md"))
+    if "site" not in page.relative_to(REPOSITORY).parts
     for number, block in enumerate(python_blocks(page))
 }
+PROGRAMS = {name: block for name, block in BLOCKS.items() if ADDRESS in block or "load_settings())" in block}
+"""The complete programs for the local cluster. Each prints the partition and offset of every record."""
+EXAMPLES = {name: block for name, block in BLOCKS.items() if name not in PROGRAMS}
 
 
 def examples(text: str | None) -> list[str]:
@@ -70,6 +77,29 @@ def test_the_first_example_reads(begun: list[Consumer], capfd: pytest.CaptureFix
     assert capfd.readouterr().out == "1 0 b'hello'\n"
 
 
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_program_prints_and_commits_every_record(
+    cluster: EmbeddedCluster, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    cluster.create_topic("orders.failed", 1)
+    cluster.fill("orders", 40, 30)
+    for setting, value in {"BROKERS": cluster.brokers[0], "TOPIC": "orders", "GROUP_ID": "billing"}.items():
+        monkeypatch.setenv(f"CURSUS_CONSUMER_{setting}", value)
+    # The log goes to stdout too, so that stderr has only errors.
+    source = "sys.stderr = sys.stdout\n" * ("logging" in PROGRAMS[name]) + PROGRAMS[name]
+    program = start_python(source.replace(ADDRESS, cluster.brokers[0]))
+    try:
+        unseen = {(str(partition), str(offset)) for partition in range(4) for offset in range(10)}
+        while unseen:
+            unseen -= {tuple(line_of(program).split()[:2])}
+        program.send_signal(SIGINT)
+        _, errors = program.communicate(timeout=TIMEOUT)
+    finally:
+        program.kill()
+    assert (program.returncode, errors) == (0, "")
+    assert cluster.committed("billing", "orders") == cluster.end_offsets("orders")
+
+
 class Enough(Exception):
     """Raised by `process` to end an example that loops indefinitely."""
 
@@ -90,12 +120,12 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
 
 TESTED_SEPARATELY = re.compile(
     "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|executor.map|commit_revoked"
-    "|register_metrics|health"
+    "|register_metrics|health|port=9000|def test_|multi_topic|fail_next"
 )
 
 
 @pytest.mark.parametrize("name", [name for name, block in EXAMPLES.items() if not TESTED_SEPARATELY.search(block)])
-def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, name: str) -> None:
+def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str, name: str) -> None:
     example = EXAMPLES[name]
     if "from_arrow" in example and not hasattr(pandas.DataFrame, "from_arrow"):
         pytest.skip("needs pandas 3, which does not support Python 3.10")
@@ -108,7 +138,9 @@ def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, nam
 
     def process(record: Record) -> None:
         processed.append(record)
-        if not commits:
+        if "ack(" in example or "Record(" in example:
+            consumer.stop()
+        elif not commits:
             raise Enough
 
     names = run_example(
@@ -124,10 +156,13 @@ def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, nam
         process=process,
         forget=list.copy,
         offset_in_my_database=lambda partition: 7,
+        suppress=suppress,
     )
     assert bool(processed) == ("process(" in example)
     if commits:
         assert consumer.committed(processed[-1].partition) == processed[-1].offset + 1
+    if "ack(" in example:
+        assert cluster.committed(group, "orders") == {processed[0].partition: 1}
     if "offset_in_my_database" in example:
         assert poll_records(consumer, 1)[0].offset == 7
     names["consumer"].close()
@@ -170,10 +205,10 @@ def test_poll_loop_with_retries_ends_cleanly(
     assert cluster.committed("billing", "orders") == committed
 
 
-def test_readme_retries_and_commits_only_processed_records(
+def test_run_example_retries_and_commits_only_processed_records(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer
 ) -> None:
-    [example] = [block for block in python_blocks(REPOSITORY / "README.md") if "max_retries" in block]
+    example = example_with("concurrency=64")
     cluster.produce("orders", ["first", "second"], partition=1)
     attempts: list[int] = []
 
@@ -187,12 +222,70 @@ def test_readme_retries_and_commits_only_processed_records(
     assert (attempts, cluster.committed("billing", "orders")) == ([0, 0, 1, 1, 1, 1], {1: 1})
 
 
-@pytest.mark.parametrize("text", ["concurrency=64", "run_batches"])
+@pytest.mark.parametrize("text", ["concurrency=64", "run_batches", "wait_cancelled"])
 def test_handler_example_commits(cluster, make_consumer, text):
     cluster.produce("orders", [b"\xff"], partition=0)
     consumer = make_consumer(group_id="billing")
-    run_example(example_with(text), consumer=consumer, process=lambda _: consumer.stop())
+    is_paid = iter([False, True])
+    run_example(
+        example_with(text), consumer=consumer, process=lambda _: consumer.stop(), is_paid=lambda _: next(is_paid)
+    )
     assert cluster.committed("billing", "orders") == {0: 1}
+
+
+def test_dead_letter_example_does_not_retry_a_malformed_order(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer
+) -> None:
+    cluster.create_topic("orders.failed", 1)
+    cluster.produce("orders", ["two apples", "{}"], partition=0)
+    consumer = make_consumer(group_id="billing")
+    run_example(example_with("is not JSON"), consumer=consumer, json=json, process=lambda _: consumer.stop())
+    assert (cluster.committed("billing", "orders"), cluster.end_offsets("orders.failed")) == ({0: 2}, {0: 1})
+    assert consumer.stats().handler_retries == 0
+
+
+def test_skip_example_passes_only_the_failed_record(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+    cluster.produce("orders", ["bad", "good"], partition=0)
+    consumer = make_consumer(group_id="billing")
+    attempts: list[int] = []
+
+    def process(record: Record) -> None:
+        attempts.append(record.offset)
+        if record.value == b"bad":
+            raise ValueError
+        consumer.stop()
+
+    run_example(example_with("except HandlerFailedError"), consumer=consumer, process=process, suppress=suppress)
+    assert (attempts, cluster.committed("billing", "orders")) == ([0, 0, 1], {0: 2})
+
+
+def test_multi_topic_example_reads_the_second_topic(cluster: EmbeddedCluster) -> None:
+    cluster.create_topic("refunds", 1)
+    cluster.produce("refunds", ["hello"], partition=0)
+    topics: list[str] = []
+
+    def process(record: Record) -> None:
+        topics.append(record.topic)
+        raise Enough
+
+    run_example(example_with("multi_topic"), brokers=cluster.brokers, process=process)
+    assert topics == ["refunds"]
+
+
+def test_fault_example_commits_on_the_retry(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
+    cluster.produce("orders", ["hello"], partition=0)
+    run_example(example_with("fail_next"), cluster=cluster, consumer=consumer)
+    assert cluster.committed(group, "orders") == {0: 1}
+
+
+def test_handler_test_example_passes() -> None:
+    run_example(example_with("def test_an_empty"))["test_an_empty_order_is_dead_lettered"]()
+
+
+def test_local_cluster_example_runs_until_enter() -> None:
+    program = start_python(example_with("port=9000").replace("port=9000, ", ""))
+    output, errors = program.communicate("\n", timeout=TIMEOUT)
+    assert (program.returncode, errors) == (0, "") and "is running" in output
 
 
 def fail_at_30(record: Record) -> None:
