@@ -6,8 +6,11 @@ target/c/bench-json.o: bench/json.cpp $(VENV)/.test
 	@mkdir -p $(@D)
 	@$(CXX) -std=c++17 -O2 -DNDEBUG -Wall -Wextra -isystem $(VENV)/lib/python3*/site-packages/nlohmann_json/include -c $< -o $@
 
+# Static where possible: loading the shared library would add almost one instruction per record to C in `make instructions`.
+CXX_LIBRARY = $(or $(wildcard $(shell $(CXX) -print-file-name=libstdc++.a)),-lstdc++)
+
 target/c/bench-poll: bench/poll.c target/c/bench-json.o c
-	@$(call CC_WITH_CURSUS,-pthread $< target/c/bench-json.o -lstdc++,$@)
+	@$(call CC_WITH_CURSUS,-pthread $< target/c/bench-json.o $(CXX_LIBRARY),$@)
 
 # WHAT=wire, groups and stuck need only the Rust binaries and the standard library.
 RUST_ONLY = $(filter wire groups stuck,$(WHAT))
