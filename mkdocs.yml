@@ -60,6 +60,7 @@ nav:
   - Reference:
       - api.md
       - Settings: docs/settings.md
+      - Run options: docs/run-options.md
       - Errors: docs/errors.md
       - Statistics: docs/statistics.md
       - docs/command-line.md

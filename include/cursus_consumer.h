@@ -207,7 +207,8 @@ typedef struct cursus_partitions_t cursus_partitions_t;
 
 /**
  * The options for running handlers: concurrency, ordering, retries and timeouts. `cursus_run_new`
- * copies them and reports invalid values.
+ * copies them and reports invalid values. The number of threads in `cursus_run_work` also limits
+ * the concurrency.
  */
 typedef struct cursus_run_options_t cursus_run_options_t;
 
@@ -591,14 +592,16 @@ void cursus_settings_set_connect_timeout_ms(cursus_settings_t *settings, uint64_
 void cursus_settings_set_request_timeout_ms(cursus_settings_t *settings, uint64_t value);
 
 /**
- * The delay before the first retry, in milliseconds. It doubles with each failure, with jitter.
+ * The delay before the first retry of a request to a broker, in milliseconds. It doubles with each
+ * failure, with jitter.
  *
  * From 1 to 60000. Default: 50.
  */
-void cursus_settings_set_retry_backoff_ms(cursus_settings_t *settings, uint64_t value);
+void cursus_settings_set_retry_backoff_ms(cursus_settings_t *settings,
+                                          uint64_t value);
 
 /**
- * The maximum delay between retries, in milliseconds.
+ * The maximum delay between retries of a request to a broker, in milliseconds.
  *
  * From 1 to 600000. Default: 2000.
  */
@@ -1590,81 +1593,6 @@ void cursus_iteration_free(cursus_iteration_t *iteration);
 /** Create options with the default values. The caller must free them. */
 cursus_run_options_t *cursus_run_options_new(void);
 
-/**
- * Limit the number of concurrent handler calls; the default is 16. The number of threads in
- * `cursus_run_work` also limits it.
- */
-void cursus_run_options_set_concurrency(cursus_run_options_t *options,
-                                        size_t value);
-
-/**
- * Choose which records are handled one at a time and in offset order: "partition" (the default) for
- * all records of a partition, "key" for the records of a partition that have the same key, or
- * "none" for no ordering.
- */
-void cursus_run_options_set_ordering(cursus_run_options_t *options,
-                                     const char *value);
-
-/** Set the maximum number of retries after a handler fails; the default is 0. */
-void cursus_run_options_set_max_retries(cursus_run_options_t *options, uint32_t value);
-
-/**
- * Set the delay before the first retry; the default is 100 ms. It doubles with each retry, and
- * jitter shortens it by up to half.
- */
-void cursus_run_options_set_retry_backoff_ms(cursus_run_options_t *options,
-                                             int64_t value);
-
-/**
- * Limit the delay between retries; the default is 10,000 ms, or the first delay if that is longer.
- */
-void cursus_run_options_set_max_retry_backoff_ms(cursus_run_options_t *options,
-                                                 int64_t value);
-
-/**
- * After this time, count a handler call as failed and mark it for `cursus_call_is_cancelled`. The
- * call is not interrupted. The default is `CURSUS_WAIT_FOREVER`.
- */
-void cursus_run_options_set_handler_timeout_ms(cursus_run_options_t *options,
-                                               int64_t value);
-
-/**
- * Limit how far handlers may run ahead of a partition's first unfinished record, as a number of
- * records that includes later ones that have finished. If that record is stuck, the partition's
- * delivery stops at this limit.
- *
- * The maximum is 4,000,000. The default is 1,000 with "partition" ordering and 10,000 otherwise, or
- * more if the batch size or the concurrency needs it.
- */
-void cursus_run_options_set_max_pending(cursus_run_options_t *options,
-                                        size_t value);
-
-/**
- * Write records to this topic after their last failed attempt, instead of ending the run. They are
- * committed once they are durable there. A failure callback is called before the write. NULL, the
- * default, selects no topic.
- *
- * The topic must exist, and the consumer must be allowed to read and write it, but must not
- * subscribe to it.
- */
-void cursus_run_options_set_dead_letter_topic(cursus_run_options_t *options,
-                                              const char *value);
-
-/**
- * Limit how many records or batches of a partition may go to the dead-letter topic or the failure
- * callback in a row. The next one ends the run. 0 means no limit. The default is 10 with a
- * dead-letter topic, and otherwise 0.
- */
-void cursus_run_options_set_max_consecutive_failures(cursus_run_options_t *options,
-                                                     uint32_t value);
-
-/**
- * In `cursus_run_new_batches`, halve a batch after its last failed attempt, and each half that
- * fails, until the records that fail are alone. The default is false.
- */
-void cursus_run_options_set_split_on_failure(cursus_run_options_t *options,
-                                             bool value);
-
 /** Limit the size of a batch in `cursus_run_new_batches`; the default is "max_poll_records". */
 void cursus_run_options_set_max_records(cursus_run_options_t *options, size_t value);
 
@@ -1677,6 +1605,100 @@ void cursus_run_options_set_max_wait_ms(cursus_run_options_t *options,
 
 /** Free options. NULL is allowed. */
 void cursus_run_options_free(cursus_run_options_t *options);
+
+/**
+ * The maximum number of handler calls that run at the same time.
+ *
+ * Default: 16.
+ */
+void cursus_run_options_set_concurrency(cursus_run_options_t *options, size_t value);
+
+/**
+ * Which records are handled one at a time and in offset order. `partition`: all records of a
+ * partition. `key`: the records of a partition that have the same key, where records without a key
+ * count as one key. `none`: any records may be handled concurrently. The order holds within an
+ * assignment.
+ *
+ * NULL selects the default. Default: `partition`.
+ */
+void cursus_run_options_set_ordering(cursus_run_options_t *options,
+                                     const char *value);
+
+/**
+ * How many times a failed handler call is retried. A retry delays only its own key or partition.
+ *
+ * Default: 0.
+ */
+void cursus_run_options_set_max_retries(cursus_run_options_t *options, uint32_t value);
+
+/**
+ * The delay before the first retry of a handler call. It doubles with each retry, and jitter
+ * shortens it by up to half.
+ *
+ * `CURSUS_WAIT_FOREVER` means no limit. Default: 100 ms.
+ */
+void cursus_run_options_set_retry_backoff_ms(cursus_run_options_t *options,
+                                             int64_t value);
+
+/**
+ * The longest delay before the retry of a handler call.
+ *
+ * `CURSUS_WAIT_FOREVER` means no limit. Default: 10 s, or the first delay if that is longer.
+ */
+void cursus_run_options_set_max_retry_backoff_ms(cursus_run_options_t *options,
+                                                 int64_t value);
+
+/**
+ * The time after which a handler call is cancelled and counts as failed. It must be shorter than
+ * `max_poll_interval_ms`, after which calls restart at attempt 1. A thread or a promise is not
+ * interrupted, so the handler must check for cancellation. On an event loop, the time includes
+ * periods in which other code blocks the loop.
+ *
+ * `CURSUS_WAIT_FOREVER` means no limit. Default: no timeout.
+ */
+void cursus_run_options_set_handler_timeout_ms(cursus_run_options_t *options,
+                                               int64_t value);
+
+/**
+ * How many records handlers may run ahead in a partition, counted from its first unfinished record.
+ * Later records that have finished count too. If that record is stuck, the partition's delivery
+ * stops at this limit.
+ *
+ * At most 4,000,000. Default: 1,000 with partition ordering and 10,000 otherwise, or more if the
+ * batch size or the concurrency needs it.
+ */
+void cursus_run_options_set_max_pending(cursus_run_options_t *options,
+                                        size_t value);
+
+/**
+ * The topic that receives a record after its last failed attempt, so that the run continues. The
+ * record is committed once the brokers have stored that copy. A failure callback is called before
+ * the write. The topic must exist, and the consumer must be allowed to read and write it, but must
+ * not subscribe to it.
+ *
+ * NULL selects the default. Default: none.
+ */
+void cursus_run_options_set_dead_letter_topic(cursus_run_options_t *options,
+                                              const char *value);
+
+/**
+ * How many records or batches of a partition may go to the dead-letter topic or the failure
+ * callback in a row. The next one ends the run. 0 means no limit.
+ *
+ * Default: 10 with a dead-letter topic, and otherwise 0.
+ */
+void cursus_run_options_set_max_consecutive_failures(cursus_run_options_t *options,
+                                                     uint32_t value);
+
+/**
+ * Whether to halve a batch after its last failed attempt, and each half that fails, until the bad
+ * records are alone. The handler then receives good records more than once. It has no effect on a
+ * handler for single records.
+ *
+ * Default: false.
+ */
+void cursus_run_options_set_split_on_failure(cursus_run_options_t *options,
+                                             bool value);
 
 /**
  * Create a run that passes each record to `handler`, and start the consumer. Call `cursus_run_work`

@@ -263,6 +263,42 @@ TEST(c_handler_failure_reaches_every_thread_and_frees_each_payload_once) {
   EQUAL(freed.load(), 2);
 }
 
+TEST(run_options_keep_their_released_order) {
+  using std::chrono::milliseconds;
+  const cursus::run_options options{1,
+                                    cursus::ordering::key,
+                                    3,
+                                    milliseconds(4),
+                                    milliseconds(5),
+                                    milliseconds(6),
+                                    7,
+                                    8,
+                                    milliseconds(9),
+                                    "dead",
+                                    11,
+                                    true};
+  CHECK(options.concurrency == 1 && options.ordering == cursus::ordering::key && options.max_retries == 3);
+  CHECK(options.retry_backoff->milliseconds() == 4 && options.max_retry_backoff->milliseconds() == 5);
+  CHECK(options.handler_timeout->milliseconds() == 6 && options.max_pending == 7u && options.max_records == 8u);
+  CHECK(options.max_wait->milliseconds() == 9 && options.dead_letter_topic == "dead");
+  CHECK(options.max_consecutive_failures == 11u && options.split_on_failure);
+}
+
+TEST(a_later_setter_replaces_an_invalid_run_option) {
+  cluster cluster(1);
+  cursus::consumer consumer(cluster.settings());
+  const cursus::unique<cursus_run_options_t, cursus_run_options_free> options(cursus_run_options_new());
+  cursus_run_options_set_ordering(options.get(), "keys");
+  cursus_run_options_set_ordering(options.get(), nullptr);
+  cursus_run_options_set_handler_timeout_ms(options.get(), -2);
+  cursus_run_options_set_handler_timeout_ms(options.get(), CURSUS_WAIT_FOREVER);
+  const auto handle = [](const cursus_batch_t *, cursus_call_t *, void *) { return true; };
+  cursus_run_t *run;
+  cursus::check(cursus_run_new_batches(consumer.get(), options.get(), handle, nullptr, nullptr, &run));
+  CHECK(run);
+  cursus_run_free(run);
+}
+
 TEST(invalid_run_options_are_rejected_by_name) {
   cluster cluster(1);
   cursus::consumer consumer(cluster.settings());

@@ -18,34 +18,9 @@
 #include <vector>
 
 #include "records.hpp"
+#include "run_options.hpp"
 
 namespace [[gnu::visibility("default")]] cursus {
-
-/**
- * Which records are handled one at a time and in offset order: all records of a partition, those of a partition that
- * have the same key, or none.
- */
-enum class ordering { partition, key, none };
-
-/**
- * The options of `consumer::run` and `runner`. Each has a `cursus_run_options_set_` function, which documents it and
- * its default.
- */
-struct run_options {
-  std::size_t concurrency = 16;
-  cursus::ordering ordering = cursus::ordering::partition;
-  std::uint32_t max_retries = 0;
-  std::optional<timeout> retry_backoff{}, max_retry_backoff{}, handler_timeout{};
-  std::optional<std::size_t> max_pending{};
-  /** The maximum number of records in a batch. Only for batch handlers. */
-  std::optional<std::size_t> max_records{};
-  /** How long a batch waits to fill after its first record. Only for batch handlers. */
-  std::optional<timeout> max_wait{};
-  std::optional<std::string> dead_letter_topic{};
-  std::optional<std::uint32_t> max_consecutive_failures{};
-  /** Only for batch handlers. */
-  bool split_on_failure = false;
-};
 
 /** A handler throws this, or a subclass, for a failure that no retry can fix. The remaining retries are skipped. */
 class permanent_error : public std::runtime_error {
@@ -116,29 +91,6 @@ struct with_optional_call : std::function<void(Arguments..., const call &)> {
     }
   }
 };
-
-inline auto to_c(const run_options &source) {
-  unique<cursus_run_options_t, cursus_run_options_free> owner(cursus_run_options_new());
-  auto *options = owner.get();
-  const auto set_time = [&](auto set, const std::optional<timeout> &time) {
-    if (time) set(options, time->milliseconds());
-  };
-  cursus_run_options_set_concurrency(options, source.concurrency);
-  if (source.ordering == ordering::key) cursus_run_options_set_ordering(options, "key");
-  if (source.ordering == ordering::none) cursus_run_options_set_ordering(options, "none");
-  cursus_run_options_set_max_retries(options, source.max_retries);
-  set_time(cursus_run_options_set_retry_backoff_ms, source.retry_backoff);
-  set_time(cursus_run_options_set_max_retry_backoff_ms, source.max_retry_backoff);
-  set_time(cursus_run_options_set_handler_timeout_ms, source.handler_timeout);
-  set_time(cursus_run_options_set_max_wait_ms, source.max_wait);
-  if (source.max_pending) cursus_run_options_set_max_pending(options, *source.max_pending);
-  if (source.max_records) cursus_run_options_set_max_records(options, *source.max_records);
-  if (source.dead_letter_topic) cursus_run_options_set_dead_letter_topic(options, source.dead_letter_topic->c_str());
-  if (const auto limit = source.max_consecutive_failures)
-    cursus_run_options_set_max_consecutive_failures(options, *limit);
-  cursus_run_options_set_split_on_failure(options, source.split_on_failure);
-  return owner;
-}
 
 /** Runs a handler. If it throws, fails the call and attaches the exception with `cursus_call_fail_with`. */
 template <class Body>

@@ -736,13 +736,13 @@ export class Consumer<K = Buffer, V = Buffer>
    * If such a call fails, its record stays uncommitted, and reaches neither `deadLetterTopic` nor `onFailure`.
    */
   async run(handler: Handler<Record<K, V>>, options: RunOptions<Record<K, V>> = {}): Promise<void> {
-    checkRun(handler, options)
+    checkRun('record', handler, options)
     await this.#run('record', handler, options)
   }
 
   /** Like {@link Consumer.run}, but the handler receives batches. A batch succeeds or fails as a whole. */
   async runBatches(handler: Handler<Batch<K, V>>, options: RunBatchesOptions<Batch<K, V>> = {}): Promise<void> {
-    checkRun(handler, options, 'maxRecords', 'maxWaitMs', 'splitOnFailure')
+    checkRun('batch', handler, options)
     checkBatching(options)
     await this.#run('batch', handler, options)
   }
@@ -754,7 +754,7 @@ export class Consumer<K = Buffer, V = Buffer>
   ): Promise<void> {
     const { onFailure } = options
     const batching = kind === 'batch' ? (options as native.BatchingArg) : undefined
-    const runner = this.#native.run(options as native.RunArg, onFailure !== undefined, batching)
+    const runner = this.#native.run(options, onFailure !== undefined, batching)
     const removeListener = this.#stopOnAbort(options)
     const callbacks = callbackWrappers.get(this)?.({ handler, onFailure }) ?? { handler, onFailure }
     return new Runner(this.#driver, runner, kind, callbacks).run().finally(removeListener)

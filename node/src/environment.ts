@@ -28,6 +28,9 @@ export interface LoadSettingsOptions extends Omit<ConsumerSettings, 'brokers'> {
  * `loadSettings({ topic: 'orders' })`. An empty value, `null` or `undefined` counts as not set, and overrides nothing.
  * Missing and conflicting settings are detected only when the consumer is created.
  *
+ * The run options are settings too: `CURSUS_CONSUMER_DEAD_LETTER_TOPIC` applies to each `run` of the consumer that does
+ * not pass `deadLetterTopic` itself.
+ *
  * @throws {InvalidSettingError} for an unknown setting or an invalid value. The message names the variable.
  */
 export function loadSettings(options: LoadSettingsOptions = {}): ConsumerSettings {

@@ -16,6 +16,7 @@ import {
   type StopOptions,
 } from './options.js'
 import { typeName } from './partition.js'
+import { type BatchHandlerOptions, type HandlerOptions, type OptionRule, RUN_OPTIONS } from './run-options.js'
 
 /** Information about one call of a handler. */
 export interface HandlerContext {
@@ -37,45 +38,8 @@ export interface HandlerContext {
  */
 export type Handler<T> = (item: T, context: HandlerContext) => unknown
 
-/**
- * Which records are handled one at a time and in offset order: all records of a partition (`partition`), those of a
- * partition that have the same key (`key`), or none (`none`).
- */
-export type Ordering = 'partition' | 'key' | 'none'
-
 /** The options of {@link Consumer.run}. `T` is the type that the handler receives. */
-export interface RunOptions<T> extends StopOptions {
-  /** The maximum number of handler calls in progress. 16 by default. */
-  readonly concurrency?: number | undefined
-  /** Which records are handled one at a time and in offset order. `partition` by default. */
-  readonly ordering?: Ordering | undefined
-  /** The number of retries after a failure, or `Infinity`. A retry delays only its key or partition. 0 by default. */
-  readonly maxRetries?: number | undefined
-  /** The delay before the first retry, 100 by default. It doubles with each retry. Jitter shortens it by up to half. */
-  readonly retryBackoffMs?: number | undefined
-  /** The longest delay before a retry. By default 10,000, or `retryBackoffMs` if that is longer. */
-  readonly maxRetryBackoffMs?: number | undefined
-  /**
-   * The time after which a handler call is aborted and fails with `TimedOutError`. It includes time in which other code
-   * blocks the event loop. Unlimited by default.
-   */
-  readonly handlerTimeoutMs?: number | undefined
-  /**
-   * How far handlers may run ahead of a partition's first unfinished record, as a number of records that includes later
-   * ones that have finished. At most 4,000,000. By default 1,000 with partition ordering and 10,000 otherwise, or more if
-   * the batch size or the concurrency needs it.
-   */
-  readonly maxPending?: number | undefined
-  /**
-   * An existing topic that receives a record after its last failed attempt. The record is committed once the brokers
-   * have stored that copy. Without this option and `onFailure`, the run rejects with `HandlerFailedError`.
-   */
-  readonly deadLetterTopic?: string | undefined
-  /**
-   * How many records or batches of a partition may go to `deadLetterTopic` or `onFailure` in a row. The next one ends
-   * the run with `HandlerFailedError`. 0 means any number. By default 10 with a `deadLetterTopic`, and otherwise 0.
-   */
-  readonly maxConsecutiveFailures?: number | undefined
+export interface RunOptions<T> extends HandlerOptions, StopOptions {
   /**
    * Called after the last attempt has failed. Once its result resolves, the record or batch is written to
    * `deadLetterTopic`, if that is set, and committed. If it fails, the run rejects with `HandlerFailedError`.
@@ -84,46 +48,27 @@ export interface RunOptions<T> extends StopOptions {
 }
 
 /** The options of {@link Consumer.runBatches}. */
-export interface RunBatchesOptions<T> extends RunOptions<T>, BatchOptions {
-  /**
-   * Halves a batch that has failed its last attempt, and each half that fails, until the bad records are alone. The
-   * handler then receives good records more than once. False by default.
-   */
-  readonly splitOnFailure?: boolean | undefined
-}
+export interface RunBatchesOptions<T> extends RunOptions<T>, BatchHandlerOptions, BatchOptions {}
 
-const MIN_COUNTS = { concurrency: 1, maxRetries: 0, maxPending: 1, maxConsecutiveFailures: 0 }
-const COUNTS = Object.keys(MIN_COUNTS) as (keyof typeof MIN_COUNTS)[]
-const DURATIONS = ['retryBackoffMs', 'maxRetryBackoffMs', 'handlerTimeoutMs'] as const
-
-/** Checks the arguments of `run` or `runBatches`. `more` names the options that only batches have. @internal */
-export function checkRun<T>(handler: Handler<T>, options: RunBatchesOptions<T>, ...more: string[]): void {
+/** Checks the arguments of `run` or `runBatches`. @internal */
+export function checkRun<T>(kind: 'record' | 'batch', handler: Handler<T>, options: RunBatchesOptions<T>): void {
   checkHandler('the handler', handler)
-  checkNames(
-    options,
-    ...COUNTS,
-    'ordering',
-    ...DURATIONS,
-    'deadLetterTopic',
-    'onFailure',
-    'signal',
-    'stopTimeoutMs',
-    ...more,
-  )
-  for (const name of COUNTS) checkCount(name, options[name], MIN_COUNTS[name])
-  for (const name of DURATIONS) checkDuration(name, options[name])
-  const { ordering, deadLetterTopic, splitOnFailure, onFailure } = options
-  if (ordering !== undefined && typeof ordering !== 'string') {
-    throw new TypeError(`ordering must be 'partition', 'key' or 'none', not ${typeName(ordering)}`)
-  }
-  if (deadLetterTopic !== undefined && typeof deadLetterTopic !== 'string') {
-    throw new TypeError(`deadLetterTopic must be a string, not ${typeName(deadLetterTopic)}`)
-  }
-  if (splitOnFailure !== undefined && typeof splitOnFailure !== 'boolean') {
-    throw new TypeError(`splitOnFailure must be a boolean, not ${typeName(splitOnFailure)}`)
-  }
+  const rules = RUN_OPTIONS.filter((rule) => kind === 'batch' || !rule.isForBatches)
+  const batching = kind === 'batch' ? ['maxRecords', 'maxWaitMs'] : []
+  checkNames(options, ...rules.map((rule) => rule.name), 'onFailure', 'signal', 'stopTimeoutMs', ...batching)
+  for (const rule of RUN_OPTIONS) checkOption(rule, options[rule.name])
+  const { onFailure } = options
   if (onFailure !== undefined) checkHandler('onFailure', onFailure)
   checkStop(options)
+}
+
+function checkOption({ name, kind, min, choices }: OptionRule, input: unknown): void {
+  if (kind === 'count') checkCount(name, input, min)
+  else if (kind === 'duration') checkDuration(name, input)
+  else if (input !== undefined && typeof input !== kind) {
+    const expected = choices === undefined ? `a ${kind}` : `one of '${choices.join("', '")}'`
+    throw new TypeError(`${name} must be ${expected}, not ${typeName(input)}`)
+  }
 }
 
 function checkHandler(name: string, handler: unknown): void {

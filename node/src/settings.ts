@@ -105,10 +105,11 @@ export interface ConsumerSettings {
   /** The timeout for a response, in milliseconds, counted from the last byte received. 10000 by default; from 10 to 600000. */
   readonly requestTimeoutMs?: number | null | undefined
   /**
-   * The delay before the first retry, in milliseconds. It doubles with each failure, with jitter. 50 by default; from 1 to 60000.
+   * The delay before the first retry of a request to a broker, in milliseconds. It doubles with each failure, with jitter. 50 by
+   * default; from 1 to 60000.
    */
   readonly retryBackoffMs?: number | null | undefined
-  /** The maximum delay between retries, in milliseconds. 2000 by default; from 1 to 600000. */
+  /** The maximum delay between retries of a request to a broker, in milliseconds. 2000 by default; from 1 to 600000. */
   readonly retryBackoffMaxMs?: number | null | undefined
   /**
    * The interval between checks for leader changes, truncated logs and unassigned partitions, in milliseconds. 10000 by default;
@@ -192,4 +193,64 @@ export interface ConsumerSettings {
    * host. A standalone broker needs no entry. Not set by default.
    */
   readonly addressMap?: readonly string[] | string | null | undefined
+  /**
+   * The option `concurrency` of each run that does not pass it. The maximum number of handler calls that run at the same time.
+   * Default: 16.
+   */
+  readonly concurrency?: number | null | undefined
+  /**
+   * The option `ordering` of each run that does not pass it. Which records are handled one at a time and in offset order.
+   * `partition`: all records of a partition. `key`: the records of a partition that have the same key, where records without a
+   * key count as one key. `none`: any records may be handled concurrently. The order holds within an assignment. Default:
+   * `partition`.
+   */
+  readonly ordering?: 'partition' | 'key' | 'none' | null | undefined
+  /**
+   * The option `maxRetries` of each run that does not pass it. How many times a failed handler call is retried. A retry delays
+   * only its own key or partition. Default: 0.
+   */
+  readonly maxRetries?: number | null | undefined
+  /**
+   * The option `retryBackoffMs` of each run that does not pass it, in milliseconds. The delay before the first retry of a handler
+   * call. It doubles with each retry, and jitter shortens it by up to half. Default: 100 ms.
+   */
+  readonly handlerRetryBackoffMs?: number | null | undefined
+  /**
+   * The option `maxRetryBackoffMs` of each run that does not pass it, in milliseconds. The longest delay before the retry of a
+   * handler call. Default: 10 s, or the first delay if that is longer.
+   */
+  readonly handlerMaxRetryBackoffMs?: number | null | undefined
+  /**
+   * The option `handlerTimeoutMs` of each run that does not pass it, in milliseconds. The time after which a handler call is
+   * cancelled and counts as failed. It must be shorter than `maxPollIntervalMs`, after which calls restart at attempt 1. A thread
+   * or a promise is not interrupted, so the handler must check for cancellation. On an event loop, the time includes periods in
+   * which other code blocks the loop. Default: no timeout.
+   */
+  readonly handlerTimeoutMs?: number | null | undefined
+  /**
+   * The option `maxPending` of each run that does not pass it. How many records handlers may run ahead in a partition, counted
+   * from its first unfinished record. Later records that have finished count too. If that record is stuck, the partition's
+   * delivery stops at this limit. At most 4,000,000. Default: 1,000 with partition ordering and 10,000 otherwise, or more if the
+   * batch size or the concurrency needs it.
+   */
+  readonly maxPending?: number | null | undefined
+  /**
+   * The option `deadLetterTopic` of each run that does not pass it. The topic that receives a record after its last failed
+   * attempt, so that the run continues. The record is committed once the brokers have stored that copy. A failure callback is
+   * called before the write. The topic must exist, and the consumer must be allowed to read and write it, but must not subscribe
+   * to it. Default: none.
+   */
+  readonly deadLetterTopic?: string | null | undefined
+  /**
+   * The option `maxConsecutiveFailures` of each run that does not pass it. How many records or batches of a partition may go to
+   * the dead-letter topic or the failure callback in a row. The next one ends the run. 0 means no limit. Default: 10 with a
+   * dead-letter topic, and otherwise 0.
+   */
+  readonly maxConsecutiveFailures?: number | null | undefined
+  /**
+   * The option `splitOnFailure` of each run that does not pass it. Whether to halve a batch after its last failed attempt, and
+   * each half that fails, until the bad records are alone. The handler then receives good records more than once. It has no
+   * effect on a handler for single records. Default: false.
+   */
+  readonly splitOnFailure?: boolean | null | undefined
 }

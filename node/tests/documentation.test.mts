@@ -18,7 +18,7 @@ import { type ExitResult, PACKAGE, run, runNode, startCluster, TIMEOUT } from '.
 const DOCS = join(PACKAGE, '../docs')
 const IMPORTS =
   "import { Readable } from 'node:stream'\nimport { pipeline } from 'node:stream/promises'\n" +
-  "import { Batch, ClosedError, Consumer, MaxPollIntervalError, PermanentError, RebalancingError, Record, setLogger } from 'cursus-consumer'\n"
+  "import { Batch, ClosedError, Consumer, loadSettings, MaxPollIntervalError, PermanentError, RebalancingError, Record, setLogger } from 'cursus-consumer'\n"
 
 const readme = await readFile(join(PACKAGE, 'README.md'), 'utf8')
 const behaviour = (await readdir(join(DOCS, 'behaviour'))).map((name) => join('behaviour', name))
@@ -80,6 +80,7 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
     '} catch (error) { await consumer.commit(); print(error.message, await consumer.committed(0)) }',
     /^failed 3\n$/,
   ],
+  ['await service.run(work)', 'process.env.CURSUS_CONSUMER_BROKERS = brokers', '', /^0\n$/],
   ["on('assigned'", '', 'await printNext(consumer)', /^7\n$/],
   [
     'setLogger',

@@ -1,12 +1,13 @@
 /** `loadSettings`. */
 
 import assert from 'node:assert/strict'
-import { test } from 'node:test'
+import { once } from 'node:events'
+import { test, type TestContext } from 'node:test'
 import { inspect } from 'node:util'
 
-import { InvalidSettingError, loadSettings } from 'cursus-consumer'
+import { HandlerFailedError, InvalidSettingError, loadSettings, setLogger, TimedOutError } from 'cursus-consumer'
 
-import { consume, startCluster } from './support.mjs'
+import { committed, consume, startCluster } from './support.mjs'
 
 void test('variables get their types, and options that are set override them', () => {
   const environment = {
@@ -46,4 +47,57 @@ void test('an error names the variable, and never shows a secret', () => {
         !inspect(error).includes('hunter2'),
     )
   }
+})
+
+function load(variables: Record<string, string>) {
+  const entries = Object.entries(variables).map(([name, text]) => [`CURSUS_CONSUMER_${name}`, text] as const)
+  return loadSettings({ environment: Object.fromEntries(entries) })
+}
+
+/** Returns the list that receives the warnings about settings without effect. */
+function collectWarnings(t: TestContext): string[] {
+  const lines: string[] = []
+  const warn = (line: string) => void (line.includes('no effect') && lines.push(line))
+  setLogger({ ...console, warn }, 'warn')
+  t.after(() => setLogger(undefined))
+  return lines
+}
+
+void test('a run uses the run options of the environment', async (t) => {
+  const cluster = await startCluster(t, { records: 2 })
+  await cluster.createTopic('dead', 1)
+  const settings = load({ DEAD_LETTER_TOPIC: 'dead', MAX_RETRIES: '2', HANDLER_RETRY_BACKOFF_MS: '1' })
+  assert.deepEqual(settings, { deadLetterTopic: 'dead', maxRetries: 2, handlerRetryBackoffMs: 1 })
+  const consumer = consume(cluster, settings)
+  const calls: bigint[] = []
+  await consumer.run(({ offset }) => {
+    calls.push(offset)
+    if (offset === 0n) throw new Error('no amount')
+    consumer.stop()
+  })
+  assert.deepEqual(calls, [0n, 0n, 0n, 1n])
+  assert.deepEqual([await committed(cluster), (await cluster.endOffsets('dead')).get(0)], [2, 1n])
+})
+
+void test('an option of run overrides its variable, with a warning', async (t) => {
+  const [cluster, warnings] = [await startCluster(t, { records: 1 }), collectWarnings(t)]
+  const consumer = consume(cluster, load({ MAX_RETRIES: '5', HANDLER_TIMEOUT_MS: '50' }))
+  await assert.rejects(
+    consumer.run((_, { signal }) => once(signal, 'abort'), { maxRetries: 0, handlerTimeoutMs: undefined }),
+    (error) => error instanceof HandlerFailedError && error.attempts === 1 && error.cause instanceof TimedOutError,
+  )
+  await cluster.waitFor(() => warnings.length > 0)
+  assert.match(warnings.join('\n'), /^cursus: the setting maxRetries \(5\) .* maxRetries \(0\).*$/)
+})
+
+void test('a poll warns that it ignores run options', async (t) => {
+  const [cluster, warnings] = [await startCluster(t, { records: 1 }), collectWarnings(t)]
+  await consume(cluster, load({ DEAD_LETTER_TOPIC: 'dead' })).poll()
+  await cluster.waitFor(() => warnings.length > 0)
+  assert.match(warnings.join('\n'), /^cursus: .*poll or a loop.*\(deadLetterTopic\).*$/)
+})
+
+void test('a wrong run option names its variable and the remedy', () => {
+  assert.throws(() => load({ HANDLER_TIMEOUT: '30' }), /did you mean CURSUS_CONSUMER_HANDLER_TIMEOUT_MS\?/)
+  assert.throws(() => load({ CONCURRENCY: '0' }), /CURSUS_CONSUMER_CONCURRENCY: concurrency="0" .* from 1/)
 })

@@ -15,10 +15,11 @@ from typing import TYPE_CHECKING, Any
 from cursus_consumer import errors
 from cursus_consumer._details import RecordDetails
 from cursus_consumer._group import GroupDescription, GroupMember, GroupMetadata, PartitionDescription
-from cursus_consumer._handlers import HandlerContext, RunOptions, handler_context
+from cursus_consumer._handlers import HandlerContext, handler_context
 from cursus_consumer._histogram import Histogram
 from cursus_consumer._loading import load_settings
 from cursus_consumer._native import BaseConsumer, Batch, Consumer, PendingCommit, Record, TopicPartition, __version__
+from cursus_consumer._run_options import RunOptions
 from cursus_consumer._settings import ConsumerSettings, OptionalSettings
 from cursus_consumer._state import State
 from cursus_consumer._statistics import PartitionStatistics, Statistics

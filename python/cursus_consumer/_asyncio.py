@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, final, overload
 from cursus_consumer._callbacks import finish
 from cursus_consumer._completion import await_result
 from cursus_consumer._group import GroupDescription
-from cursus_consumer._handlers import RunOptions
 from cursus_consumer._handlers.tasks import TaskRun
 from cursus_consumer._native import (
     AsyncResult,
@@ -29,6 +28,7 @@ from cursus_consumer._native import (
     Runner,
     TopicPartition,
 )
+from cursus_consumer._run_options import RunOptions
 from cursus_consumer._typing import K, Partitions, Timeout, V
 from cursus_consumer.errors import ForkedError
 

@@ -35,6 +35,9 @@ def load_settings(
     Pass `environment={}` to ignore them. Keyword arguments override both, as in `load_settings(topic="orders")`. An
     empty value or None counts as not set, and overrides nothing.
 
+    The run options are settings too: `CURSUS_CONSUMER_DEAD_LETTER_TOPIC` or `handler_timeout_ms` applies to each `run`
+    of the consumer that does not pass that option itself.
+
     An invalid value raises an `InvalidSettingError` that names its source. Missing and conflicting settings are
     detected only when the consumer is created. Relative paths, including those in the file, are relative to the working
     directory.

@@ -9,8 +9,8 @@ from typing_extensions import CapsuleType, Self, TypeVar, Unpack, disjoint_base
 
 from cursus_consumer._details import RecordDetails
 from cursus_consumer._group import GroupDescription, GroupMetadata
-from cursus_consumer._handlers import RunOptions
 from cursus_consumer._monitoring import Health, MetricFamily
+from cursus_consumer._run_options import RunOptions
 from cursus_consumer._settings import ConsumerSettings
 from cursus_consumer._state import State
 from cursus_consumer._statistics import Statistics

@@ -113,11 +113,14 @@ class OptionalSettings(TypedDict, total=False):
     10000 by default; from 10 to 600000.
     """
     retry_backoff_ms: int | None
-    """The delay before the first retry, in milliseconds. It doubles with each failure, with jitter.
+    """The delay before the first retry of a request to a broker, in milliseconds. It doubles with each failure, with
+    jitter.
     50 by default; from 1 to 60000.
     """
     retry_backoff_max_ms: int | None
-    """The maximum delay between retries, in milliseconds. 2000 by default; from 1 to 600000."""
+    """The maximum delay between retries of a request to a broker, in milliseconds.
+    2000 by default; from 1 to 600000.
+    """
     metadata_refresh_ms: int | None
     """The interval between checks for leader changes, truncated logs and unassigned partitions, in milliseconds.
     10000 by default; from 100 to 3600000.
@@ -199,6 +202,66 @@ class OptionalSettings(TypedDict, total=False):
     the advertised host. A standalone broker needs no entry.
     Not set by default.
     """
+    concurrency: int | None
+    """The option `concurrency` of each run that does not pass it. The maximum number of handler calls that run at the
+    same time.
+    Default: 16.
+    """
+    ordering: Literal["partition", "key", "none"] | None
+    """The option `ordering` of each run that does not pass it. Which records are handled one at a time and in offset
+    order. `partition`: all records of a partition. `key`: the records of a partition that have the same key, where
+    records without a key count as one key. `none`: any records may be handled concurrently. The order holds within an
+    assignment.
+    Default: `partition`.
+    """
+    max_retries: int | None
+    """The option `max_retries` of each run that does not pass it. How many times a failed handler call is retried. A
+    retry delays only its own key or partition.
+    Default: 0.
+    """
+    handler_retry_backoff_ms: int | None
+    """The option `retry_backoff` of each run that does not pass it, in milliseconds. The delay before the first retry
+    of a handler call. It doubles with each retry, and jitter shortens it by up to half.
+    Default: 100 ms.
+    """
+    handler_max_retry_backoff_ms: int | None
+    """The option `max_retry_backoff` of each run that does not pass it, in milliseconds. The longest delay before the
+    retry of a handler call.
+    Default: 10 s, or the first delay if that is longer.
+    """
+    handler_timeout_ms: int | None
+    """The option `handler_timeout` of each run that does not pass it, in milliseconds. The time after which a handler
+    call is cancelled and counts as failed. It must be shorter than `max_poll_interval_ms`, after which calls restart at
+    attempt 1. A thread or a promise is not interrupted, so the handler must check for cancellation. On an event loop,
+    the time includes periods in which other code blocks the loop.
+    Default: no timeout.
+    """
+    max_pending: int | None
+    """The option `max_pending` of each run that does not pass it. How many records handlers may run ahead in a
+    partition, counted from its first unfinished record. Later records that have finished count too. If that record is
+    stuck, the partition's delivery stops at this limit.
+    At most 4,000,000. Default: 1,000 with partition ordering and 10,000 otherwise, or more if the batch size or the
+    concurrency needs it.
+    """
+    dead_letter_topic: str | None
+    """The option `dead_letter_topic` of each run that does not pass it. The topic that receives a record after its last
+    failed attempt, so that the run continues. The record is committed once the brokers have stored that copy. A failure
+    callback is called before the write. The topic must exist, and the consumer must be allowed to read and write it,
+    but must not subscribe to it.
+    Default: none.
+    """
+    max_consecutive_failures: int | None
+    """The option `max_consecutive_failures` of each run that does not pass it. How many records or batches of a
+    partition may go to the dead-letter topic or the failure callback in a row. The next one ends the run. 0 means no
+    limit.
+    Default: 10 with a dead-letter topic, and otherwise 0.
+    """
+    split_on_failure: bool | None
+    """The option `split_on_failure` of each run that does not pass it. Whether to halve a batch after its last failed
+    attempt, and each half that fails, until the bad records are alone. The handler then receives good records more than
+    once. It has no effect on a handler for single records.
+    Default: false.
+    """
 
 
 class ConsumerSettings(OptionalSettings):
@@ -206,3 +269,18 @@ class ConsumerSettings(OptionalSettings):
 
     brokers: Sequence[str] | str
     """The bootstrap brokers, as one or more `host:port` addresses. The consumer discovers the rest of the cluster."""
+
+
+RUN_SETTINGS = (
+    "concurrency",
+    "ordering",
+    "max_retries",
+    "handler_retry_backoff_ms",
+    "handler_max_retry_backoff_ms",
+    "handler_timeout_ms",
+    "max_pending",
+    "dead_letter_topic",
+    "max_consecutive_failures",
+    "split_on_failure",
+)
+"""The settings that supply run options."""

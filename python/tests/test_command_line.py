@@ -220,6 +220,16 @@ def test_set_can_name_the_group(cluster: EmbeddedCluster, run: Run) -> None:
     assert lines(run("--set=group_id=billing", "--lag"))[-1] == "total lag 0, 0 members"
 
 
+def test_run_options_of_a_service_are_ignored(run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("CURSUS_CONSUMER_DEAD_LETTER_TOPIC", "orders.failed")
+    file = tmp_path / "service.toml"
+    file.write_text("[cursus_consumer]\nconcurrency = 4\n")
+    assert len(lines(run(f"--settings={file}", "--group=billing"))) == 4
+    assert lines(run(f"--settings={file}", "--group=billing", "--lag"))[-1] == "total lag 0, 0 members"
+    refused = run("--set=concurrency=4")
+    assert refused.returncode == 2 and "concurrency applies only to handlers" in refused.stderr
+
+
 def test_a_configured_group_template_works_with_and_without_a_group(
     cluster: EmbeddedCluster, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -288,6 +288,35 @@ def test_local_cluster_example_runs_until_enter() -> None:
     assert (program.returncode, errors) == (0, "") and "is running" in output
 
 
+def test_loading_example_applies_the_run_options(
+    cluster: EmbeddedCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    [settings] = re.findall(r"```toml\n(.*?)```", (REPOSITORY / "docs/handlers.md").read_text(), re.DOTALL)
+    (tmp_path / "service.toml").write_text(settings)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", ",".join(cluster.brokers))
+    monkeypatch.setenv("CURSUS_CONSUMER_MAX_RETRIES", "1")
+    cluster.create_topic("orders.failed", 1)
+    cluster.produce("orders", ["bad", "good"], partition=0)
+    made: list[Consumer] = []
+    calls: list[int] = []
+
+    def create(**settings: Any) -> Consumer:
+        made.append(Consumer(**settings))
+        return made[0]
+
+    def process(record: Record) -> None:
+        calls.append(record.offset)
+        if record.value == b"bad":
+            raise ValueError
+        made[0].stop()
+
+    run_example(
+        example_with('load_settings("service.toml")) as consumer:\n    consumer.run'), Consumer=create, process=process
+    )
+    assert (calls, cluster.end_offsets("orders.failed")) == ([0, 0, 1], {0: 1})
+
+
 def fail_at_30(record: Record) -> None:
     if record.offset == 30:
         raise Enough

@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use cursus_consumer::driver::{Driver, FramePart, IteratorState};
 use cursus_consumer::{
@@ -98,6 +98,8 @@ pub struct Client {
     group: Option<String>,
     /// A unique id, which tells this client's entries in [`UNDELIVERED`] from those of other clients.
     id: u64,
+    /// Whether the settings have run options, and no poll or loop has yet warned that it ignores them.
+    warns_of_run_options: AtomicBool,
 }
 
 impl Client {
@@ -106,6 +108,7 @@ impl Client {
         guard(|| {
             let topic = settings.topic().cloned();
             let group = settings.group_id().map(str::to_owned);
+            let warns_of_run_options = AtomicBool::new(!settings.run_option_names().is_empty());
             static NEXT_ID: AtomicU64 = AtomicU64::new(0);
             let consumer = Consumer::new(settings, runtime::environment()?);
             Ok(Self {
@@ -114,6 +117,7 @@ impl Client {
                 topic,
                 group,
                 id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+                warns_of_run_options,
             })
         })
     }
@@ -129,6 +133,20 @@ impl Client {
     /// Returns the group id, if set.
     pub fn group(&self) -> Option<&str> {
         self.group.as_deref()
+    }
+
+    /// Warns, once, if the settings have run options. Polls and loops call it, because they do not use those.
+    pub(crate) fn warn_of_unused_run_options(&self) -> Result<()> {
+        let warns = &self.warns_of_run_options;
+        if warns.load(Ordering::Relaxed) && warns.swap(false, Ordering::Relaxed) {
+            let names = self.consumer()?.settings().run_option_names().join(", ");
+            tracing::warn!(
+                target: "cursus_consumer::handlers",
+                "this consumer is read with poll or a loop, so the settings for handlers have no effect ({names}): use \
+                 run, or remove them"
+            );
+        }
+        Ok(())
     }
 
     pub(crate) fn dispatcher(&self) -> &CallbackDispatcher {

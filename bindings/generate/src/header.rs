@@ -26,6 +26,7 @@ pub(crate) fn consumer(root: &Path) -> String {
         "shared",
         "iteration",
         "run_options",
+        "generated/run_options",
         "run",
         "call",
         "logging",

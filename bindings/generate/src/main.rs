@@ -1,5 +1,5 @@
-//! Generates reference pages, package sources and C headers from the core's tables of settings, errors, statistics and
-//! control commands.
+//! Generates reference pages, package sources and C headers from the core's tables of settings, run options, errors,
+//! statistics and control commands.
 //!
 //! `make generate` writes the files. This crate's test fails if one is out of date.
 #![forbid(unsafe_code)]
@@ -11,8 +11,10 @@ mod cluster;
 mod details;
 mod header;
 mod node;
+mod option_text;
 mod pages;
 mod python;
+mod run_options;
 mod stub;
 
 use std::path::{Path, PathBuf};
@@ -24,11 +26,17 @@ const NOTICE: &str = "Generated from the core's tables by `make generate`. Do no
 /// A function that returns the contents of one generated file, given the repository root.
 type Generator = fn(&Path) -> String;
 
-const FILES: [(&str, Generator); 21] = [
+const FILES: [(&str, Generator); 27] = [
     ("bindings/c/consumer/src/generated/details.rs", |_| details::c()),
     ("include/cursus/details.hpp", |_| details::cpp()),
     ("node/src/details.ts", |_| details::node()),
     ("python/cursus_consumer/_details.py", |_| details::python()),
+    ("bindings/c/consumer/src/generated/run_options.rs", |_| run_options::c()),
+    ("c/tests/cases/run_options.hpp", |_| run_options::cpp_cases()),
+    ("docs/run-options.md", |_| run_options::reference()),
+    ("include/cursus/run_options.hpp", |_| run_options::cpp()),
+    ("node/src/run-options.ts", |_| run_options::node()),
+    ("python/cursus_consumer/_run_options.py", |_| run_options::python()),
     ("bindings/c/embedded/src/commands.rs", |_| cluster::c()),
     ("bindings/c/consumer/src/generated/codes.rs", |_| c::codes()),
     ("bindings/c/consumer/src/generated/setters.rs", |_| c::setters()),

@@ -2,27 +2,20 @@
 
 use std::fmt::Write as _;
 
-use cursus_consumer::settings::{Kind, SETTINGS, Spelling};
+use cursus_consumer::settings::{Kind, RUN_OPTIONS, SETTINGS, Setting, Spelling};
 use cursus_consumer::statistics::{Kind as StatisticKind, PARTITION_STATISTICS, STATISTICS, Statistic};
 
+use crate::option_text::{describe_setting, limits_and_default};
 use crate::{NOTICE, literals, paragraph};
 
 /// The maximum width of a comment line.
-const WIDTH: usize = 130;
+pub(crate) const WIDTH: usize = 130;
 
 pub(crate) fn settings() -> String {
     let mut module = format!("/**\n * A consumer's settings. {NOTICE}\n *\n * @module\n */\n\n");
     module.push_str("/** The options of the `Consumer` constructor. */\nexport interface ConsumerSettings {\n");
     for row in SETTINGS {
-        let kind = match row.kind {
-            Kind::Text => "string".to_owned(),
-            Kind::Choice(choices) => literals(choices, '\'').join(" | "),
-            Kind::List => "readonly string[] | string".to_owned(),
-            Kind::Integer { .. } => "number".to_owned(),
-            Kind::Boolean => "boolean".to_owned(),
-            Kind::Path => "string".to_owned(),
-            other => unreachable!("no TypeScript type for {}: {other:?}", row.name),
-        };
+        let kind = setting_type(row);
         let default = match (row.default, row.kind) {
             (None, _) => String::new(),
             (Some(number), Kind::Integer { min, max }) => format!("{number} by default; from {min} to {max}."),
@@ -36,8 +29,26 @@ pub(crate) fn settings() -> String {
             Some(_) => writeln!(module, "  readonly {name}?: {kind} | null | undefined"),
         };
     }
+    for row in RUN_OPTIONS {
+        comment(&mut module, &describe_setting(row, &row.argument_name(Spelling::Camel)), &limits_and_default(row));
+        let (name, kind) = (Spelling::Camel.spell(row.setting_name), setting_type(&row.setting()));
+        let _ = writeln!(module, "  readonly {name}?: {kind} | null | undefined");
+    }
     module.push_str("}\n");
     module
+}
+
+fn setting_type(row: &Setting) -> String {
+    match row.kind {
+        Kind::Text => "string".to_owned(),
+        Kind::Choice(choices) => literals(choices, '\'').join(" | "),
+        Kind::List => "readonly string[] | string".to_owned(),
+        Kind::Integer { .. } => "number".to_owned(),
+        Kind::Number => "number".to_owned(),
+        Kind::Boolean => "boolean".to_owned(),
+        Kind::Path => "string".to_owned(),
+        other => unreachable!("no TypeScript type for {}: {other:?}", row.name),
+    }
 }
 
 pub(crate) fn statistics() -> String {
@@ -72,7 +83,7 @@ fn interface(module: &mut String, name: &str, about: &str, rows: &[Statistic]) {
 }
 
 /// Appends a member's doc comment, with setting and statistic names in camelCase.
-fn comment(module: &mut String, doc: &str, more: &str) {
+pub(crate) fn comment(module: &mut String, doc: &str, more: &str) {
     let mut text = to_camel_case(&paragraph(doc));
     if !more.is_empty() {
         text = format!("{text} {more}");

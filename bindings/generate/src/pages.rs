@@ -10,12 +10,12 @@ use cursus_embedded::control_port::{Argument, TABLE};
 
 use crate::{NOTICE, paragraph};
 
-fn page(title: &str, about: &str) -> String {
+pub(crate) fn page(title: &str, about: &str) -> String {
     format!("<!-- {NOTICE} -->\n# {title}\n\n{about}\n")
 }
 
 /// Escapes text for a Markdown table cell.
-fn cell(text: &str) -> String {
+pub(crate) fn cell(text: &str) -> String {
     text.replace('|', "\\|")
 }
 
@@ -24,7 +24,8 @@ pub(crate) fn settings() -> String {
         "Settings",
         "The table lists every consumer setting by its name in Rust, Python and C. Node uses camelCase, such as `groupId`. \
          Creating a consumer fails for an unknown name, an invalid value or conflicting settings. Numbers and booleans \
-         are also accepted as strings, as read from environment variables: `\"500\"`, `\"true\"`, `\"false\"`.",
+         are also accepted as strings, as read from environment variables: `\"500\"`, `\"true\"`, `\"false\"`. \
+         Python and Node also accept the [run options](run-options.md#settings-and-environment-variables) as settings.",
     );
     page.push_str("\n| Setting | Values | Default | Description |\n| --- | --- | --- | --- |\n");
     for row in SETTINGS {
@@ -138,7 +139,7 @@ fn table(page: &mut String, rows: &[Statistic]) {
 }
 
 /// Formats a number with thousands separators.
-fn with_separators(number: u64) -> String {
+pub(crate) fn with_separators(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
     for (i, digit) in digits.chars().enumerate() {

@@ -2,9 +2,10 @@
 
 use std::fmt::Write as _;
 
-use cursus_consumer::settings::{Kind, SETTINGS, Setting};
+use cursus_consumer::settings::{Kind, RUN_OPTIONS, SETTINGS, Setting};
 use cursus_consumer::statistics::{Kind as StatisticKind, PARTITION_STATISTICS, STATISTICS, Statistic};
 
+use crate::option_text::{describe_setting, limits_and_default};
 use crate::{NOTICE, literals, paragraph};
 
 /// The `line-length` of ruff.toml.
@@ -20,24 +21,25 @@ pub(crate) fn settings() -> String {
     module.push_str("\n\nclass OptionalSettings(TypedDict, total=False):\n");
     module.push_str("    \"\"\"The optional keys of `ConsumerSettings`.\"\"\"\n");
     entries(&mut module, &optional);
+    for row in RUN_OPTIONS {
+        let _ = writeln!(module, "    {}: {} | None", row.setting_name, setting_type(&row.setting()));
+        docstring(&mut module, &describe_setting(row, row.name), &limits_and_default(row));
+    }
     module.push_str("\n\nclass ConsumerSettings(OptionalSettings):\n");
     module.push_str("    \"\"\"The keyword arguments of `Consumer`, as a typed dictionary.\"\"\"\n");
     entries(&mut module, &needed);
+    module.push_str("\n\nRUN_SETTINGS = (\n");
+    for row in RUN_OPTIONS {
+        let _ = writeln!(module, "    \"{}\",", row.setting_name);
+    }
+    module.push_str(")\n\"\"\"The settings that supply run options.\"\"\"\n");
     module
 }
 
 fn entries(module: &mut String, rows: &[&Setting]) {
     module.push('\n');
     for row in rows {
-        let kind = match row.kind {
-            Kind::Text => "str".to_owned(),
-            Kind::Choice(choices) => format!("Literal[{}]", literals(choices, '"').join(", ")),
-            Kind::List => "Sequence[str] | str".to_owned(),
-            Kind::Integer { .. } => "int".to_owned(),
-            Kind::Boolean => "bool".to_owned(),
-            Kind::Path => "str | PathLike[str]".to_owned(),
-            other => unreachable!("no Python type for {}: {other:?}", row.name),
-        };
+        let kind = setting_type(row);
         let unset = if row.default.is_some() { " | None" } else { "" };
         let _ = writeln!(module, "    {}: {kind}{unset}", row.name);
         let default = match (row.default, row.kind) {
@@ -48,6 +50,19 @@ fn entries(module: &mut String, rows: &[&Setting]) {
             (Some(text), _) => format!("`{text}` by default."),
         };
         docstring(module, row.doc, &default);
+    }
+}
+
+fn setting_type(row: &Setting) -> String {
+    match row.kind {
+        Kind::Text => "str".to_owned(),
+        Kind::Choice(choices) => format!("Literal[{}]", literals(choices, '"').join(", ")),
+        Kind::List => "Sequence[str] | str".to_owned(),
+        Kind::Integer { .. } => "int".to_owned(),
+        Kind::Number => "float".to_owned(),
+        Kind::Boolean => "bool".to_owned(),
+        Kind::Path => "str | PathLike[str]".to_owned(),
+        other => unreachable!("no Python type for {}: {other:?}", row.name),
     }
 }
 
@@ -90,7 +105,7 @@ fn class(module: &mut String, name: &str, about: &str, rows: &[Statistic]) {
 }
 
 /// Appends an attribute's docstring.
-fn docstring(module: &mut String, doc: &str, more: &str) {
+pub(crate) fn docstring(module: &mut String, doc: &str, more: &str) {
     let text = paragraph(doc);
     let one = format!("    \"\"\"{text}{}{more}\"\"\"", if more.is_empty() { "" } else { " " });
     if one.len() <= WIDTH {
@@ -99,7 +114,7 @@ fn docstring(module: &mut String, doc: &str, more: &str) {
     }
     module.push_str(&crate::wrap(&format!("\"\"\"{text}"), "    ", WIDTH));
     if !more.is_empty() {
-        let _ = writeln!(module, "    {more}");
+        module.push_str(&crate::wrap(more, "    ", WIDTH));
     }
     module.push_str("    \"\"\"\n");
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cursus_bindings_common::{Client, PartitionRef, Timeout};
-use cursus_consumer::{Batching, Error, ErrorKind, Failure, Result, RunOptions, Topic, TopicPartition};
+use cursus_consumer::{Batching, Error, ErrorKind, Failure, Result, Topic, TopicPartition};
 use napi::Env;
 use napi::bindgen_prelude::BigInt;
 use napi_derive::napi;
@@ -86,55 +86,6 @@ impl BatchingArg {
     pub(crate) fn resolve(&self, client: &Client) -> Result<Batching> {
         let default = client.consumer()?.settings().max_poll_records() as usize;
         Batching::new(self.max_records.map_or(default, |max| max as usize), duration(self.max_wait_ms.unwrap_or(0.0))?)
-    }
-}
-
-/// The options of `Consumer.run` and `Consumer.runBatches`. A count of `Infinity` becomes the largest integer.
-#[napi(object, object_to_js = false)]
-pub struct RunArg {
-    pub concurrency: Option<f64>,
-    pub ordering: Option<String>,
-    pub max_retries: Option<f64>,
-    pub retry_backoff_ms: Option<f64>,
-    pub max_retry_backoff_ms: Option<f64>,
-    pub handler_timeout_ms: Option<f64>,
-    pub max_pending: Option<f64>,
-    pub dead_letter_topic: Option<String>,
-    pub max_consecutive_failures: Option<f64>,
-    pub split_on_failure: Option<bool>,
-}
-
-impl RunArg {
-    pub(crate) fn resolve(&self) -> Result<RunOptions> {
-        let mut options = RunOptions::default();
-        if let Some(count) = self.concurrency {
-            options = options.concurrency(count as usize);
-        }
-        if let Some(name) = &self.ordering {
-            options = options.ordering(name.parse()?);
-        }
-        if let Some(count) = self.max_retries {
-            options = options.max_retries(count as u32);
-        }
-        if let Some(milliseconds) = self.retry_backoff_ms {
-            options = options.retry_backoff(duration(milliseconds)?);
-        }
-        if let Some(milliseconds) = self.max_retry_backoff_ms {
-            options = options.max_retry_backoff(duration(milliseconds)?);
-        }
-        if let Some(limit) = timeout(self.handler_timeout_ms)?.limit() {
-            options = options.handler_timeout(limit);
-        }
-        if let Some(count) = self.max_pending {
-            options = options.max_pending(count as usize);
-        }
-        if let Some(topic) = &self.dead_letter_topic {
-            options = options.dead_letter_topic(topic);
-        }
-        if let Some(count) = self.max_consecutive_failures {
-            options = options.max_consecutive_failures(count as u32);
-        }
-        Ok(options.split_on_failure(self.split_on_failure.unwrap_or(false)))
     }
 }
 

@@ -13,10 +13,11 @@ use napi::bindgen_prelude::{BigInt, Object};
 use napi_derive::napi;
 use tokio::sync::oneshot;
 
-use crate::arguments::{BatchingArg, PartitionArg, RunArg, offset, offsets, partition_refs, starts, timeout};
+use crate::arguments::{BatchingArg, PartitionArg, offset, offsets, partition_refs, starts, timeout};
 use crate::hooks::{enter, promise};
 use crate::poller::Poller;
 use crate::records::{RecordRef, Span, position, positions};
+use crate::run_options::run_options;
 use crate::runner::Runner;
 use crate::settings::settings;
 use crate::value::OwnedValue;
@@ -162,13 +163,14 @@ impl Consumer {
     pub fn run(
         &self,
         env: &Env,
-        options: RunArg,
+        options: Object<'_>,
         has_failure_callback: bool,
         batching: Option<BatchingArg>,
     ) -> napi::Result<Runner> {
+        let options = run_options(env, &options)?;
         enter(env, || {
             let batching = batching.map(|batching| batching.resolve(&self.client)).transpose()?;
-            Runner::start(&self.client, &options.resolve()?, batching, has_failure_callback)
+            Runner::start(&self.client, &options, batching, has_failure_callback)
         })
     }
 

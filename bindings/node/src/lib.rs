@@ -22,6 +22,7 @@ mod hooks;
 mod logging;
 mod poller;
 mod records;
+mod run_options;
 mod runner;
 mod settings;
 mod step;

@@ -1,7 +1,7 @@
 //! Converts an options object to settings. The core's settings table validates names and values.
 
-use cursus_consumer::settings::{SETTINGS, Spelling};
-use cursus_consumer::{Settings, Value};
+use cursus_consumer::settings::Spelling;
+use cursus_consumer::{Settings, SettingsBuilder, Value};
 use napi::bindgen_prelude::{Array, BigInt, FromNapiValue, JsObjectValue, JsValue, Object, Unknown};
 use napi::{Env, Result, ValueType};
 use napi_derive::napi;
@@ -9,8 +9,12 @@ use napi_derive::napi;
 use crate::hooks::enter;
 use crate::value::OwnedValue;
 
+fn builder() -> SettingsBuilder {
+    Settings::builder().spelled(Spelling::Camel).with_run_options()
+}
+
 pub(crate) fn settings(env: &Env, input: &Object<'_>) -> Result<Settings> {
-    let mut settings = Settings::builder().spelled(Spelling::Camel);
+    let mut settings = builder();
     for name in Object::keys(input)? {
         let value: Unknown<'_> = input.get_named_property(&name)?;
         // Treat `undefined` as omitted, so that `{ groupId: process.env.GROUP }` works.
@@ -62,17 +66,18 @@ fn text(input: Unknown<'_>) -> Result<String> {
 /// Returns the names of all settings in camelCase.
 #[napi]
 pub fn setting_names() -> Vec<String> {
-    SETTINGS.iter().map(|row| Spelling::Camel.spell(row.name).into_owned()).collect()
+    builder().rows().map(|row| Spelling::Camel.spell(row.name).into_owned()).collect()
 }
 
 /// Validates one setting and returns its canonical value, or `undefined` if it is not set.
 #[napi(ts_return_type = "unknown")]
 pub fn read_setting(env: &Env, name: String, input: Unknown<'_>) -> Result<OwnedValue> {
     let value = setting(input)?;
-    enter(env, || Settings::builder().spelled(Spelling::Camel).set(&name, value.clone()).map(drop))?;
-    let row = SETTINGS.iter().find(|row| Spelling::Camel.spell(row.name) == name);
+    enter(env, || builder().set(&name, value.clone()).map(drop))?;
+    let row = builder().rows().find(|row| Spelling::Camel.spell(row.name) == name);
     Ok(match row.map(|row| row.normalize(value)) {
         Some(Value::Integer(number)) => OwnedValue::Number(number as f64),
+        Some(Value::Number(number)) => OwnedValue::Number(number),
         Some(Value::Boolean(flag)) => flag.into(),
         Some(Value::List(entries)) => OwnedValue::list(&entries),
         Some(Value::Text(text)) => OwnedValue::Text(text),

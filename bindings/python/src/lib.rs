@@ -32,6 +32,7 @@ mod partition;
 mod poller;
 mod record;
 mod record_pool;
+mod run_options;
 mod runner;
 mod runtime;
 mod settings;

@@ -4,55 +4,15 @@
 use std::sync::Arc;
 
 use cursus_bindings_common::{Caller, Runner as CommonRunner, Step};
-use cursus_consumer::RunOptions;
 use cursus_consumer::driver::{self, RunEvent};
-use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
-use crate::arguments::{MaxRecords, Seconds, Unsigned};
-use crate::errors::{OrRaise, invalid_argument};
+use crate::arguments::{MaxRecords, Seconds};
 use crate::job::{Job, LoopBudget};
+use crate::run_options::run_options;
 use crate::runtime::{enter, wait_forever};
 use crate::shared::Shared;
-
-const OPTIONS: &str = "concurrency, ordering, max_retries, retry_backoff, max_retry_backoff, handler_timeout, \
-                       max_pending, dead_letter_topic, max_consecutive_failures, split_on_failure";
-
-/// Applies one keyword argument of `run`.
-fn apply_option(options: RunOptions, name: &str, value: &Bound<'_, PyAny>) -> PyResult<RunOptions> {
-    let count = || value.extract::<Unsigned<usize>>().map(|count| count.0);
-    let duration = || value.extract::<Seconds>().map(|seconds| seconds.0.or_forever());
-    Ok(match name {
-        "handler_timeout" | "retry_backoff" | "max_retry_backoff" if value.is_none() => options,
-        "dead_letter_topic" | "max_consecutive_failures" if value.is_none() => options,
-        "concurrency" => options.concurrency(count()?),
-        "ordering" => options.ordering(value.extract::<String>()?.parse().or_raise(value.py())?),
-        "max_retries" => options.max_retries(value.extract::<Unsigned<u32>>()?.0),
-        "retry_backoff" => options.retry_backoff(duration()?),
-        "max_retry_backoff" => options.max_retry_backoff(duration()?),
-        "handler_timeout" => options.handler_timeout(duration()?),
-        "max_pending" => options.max_pending(count()?),
-        "dead_letter_topic" => options.dead_letter_topic(value.extract::<String>()?),
-        "max_consecutive_failures" => options.max_consecutive_failures(value.extract::<Unsigned<u32>>()?.0),
-        "split_on_failure" => options.split_on_failure(value.extract()?),
-        _ => return Err(PyTypeError::new_err(format!("unknown option: use {OPTIONS} or on_failure"))),
-    })
-}
-
-fn run_options(arguments: &Bound<'_, PyDict>) -> PyResult<RunOptions> {
-    let py = arguments.py();
-    arguments.iter().try_fold(RunOptions::default(), |options, (name, value)| {
-        apply_option(options, &name.extract::<String>()?, &value).map_err(|error| {
-            let message = format!("argument '{name}': {}", error.value(py));
-            if error.is_instance_of::<PyTypeError>(py) {
-                PyTypeError::new_err(message)
-            } else {
-                invalid_argument(py, message)
-            }
-        })
-    })
-}
 
 /// Hands out the jobs of one `run` call. A job is a sequence of handler calls for one thread or task.
 #[pyclass(frozen, module = "cursus_consumer._native")]

@@ -3,8 +3,7 @@
 use std::borrow::Cow;
 use std::path::PathBuf;
 
-use cursus_consumer::settings::SETTINGS;
-use cursus_consumer::{Settings, Value};
+use cursus_consumer::{Settings, SettingsBuilder, Value};
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple};
@@ -13,8 +12,12 @@ use crate::errors::invalid_argument;
 use crate::interpreter::type_name;
 use crate::runtime::enter;
 
+fn builder() -> SettingsBuilder {
+    Settings::builder().with_run_options()
+}
+
 pub(crate) fn settings(py: Python<'_>, keywords: Option<&Bound<'_, PyDict>>) -> PyResult<Settings> {
-    let mut settings = Settings::builder();
+    let mut settings = builder();
     for (name, object) in keywords.into_iter().flatten() {
         let (name, object) = (name.extract::<String>()?, convert(&object)?);
         enter(py, || settings.set(&name, object).map(drop))?;
@@ -81,11 +84,12 @@ fn convert(object: &Bound<'_, PyAny>) -> PyResult<Value> {
 #[pyo3(name = "_read_setting", signature = (name, object, /))]
 pub(crate) fn read_setting<'py>(py: Python<'py>, name: &str, object: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
     let value = convert(&object)?;
-    enter(py, || Settings::builder().set(name, value.clone()).map(drop))?;
+    enter(py, || builder().set(name, value.clone()).map(drop))?;
     let is_text = object.is_instance_of::<PyString>();
-    match SETTINGS.iter().find(|row| row.name == name).map(|row| row.normalize(value)) {
+    match builder().rows().find(|row| row.name == name).map(|row| row.normalize(value)) {
         Some(Value::Unset) => Ok(py.None().into_bound(py)),
         Some(Value::Integer(number)) => number.into_bound_py_any(py),
+        Some(Value::Number(number)) => number.into_bound_py_any(py),
         Some(Value::Boolean(flag)) => flag.into_bound_py_any(py),
         // Return a list or a path as the type that the caller passed: for example, a comma-separated `str` stays a
         // `str`.
@@ -105,5 +109,5 @@ pub(crate) fn secret(object: &Bound<'_, PyString>) -> PyResult<String> {
 #[pyfunction]
 #[pyo3(name = "_setting_names")]
 pub(crate) fn setting_names() -> Vec<&'static str> {
-    SETTINGS.iter().map(|row| row.name).collect()
+    builder().rows().map(|row| row.name).collect()
 }

@@ -1,6 +1,7 @@
 // The `run`, `stop` and `dead_letters` steps.
 
 #include "context.hpp"
+#include "run_options.hpp"
 
 namespace {
 
@@ -51,7 +52,7 @@ public:
     equal("the failure", failed, step_.value("failed", json()));
     equal("the count of completed entries of during", completed_, step_.value("during", json::object()).size());
     auto expected = ranges(step_.value("handled", json::object()));
-    if (step_.contains("ordering")) {
+    if (step_.value("options", json::object()).contains("ordering")) {
       for (auto &[partition, offsets] : handled_) std::sort(offsets.begin(), offsets.end());
       for (auto &[partition, offsets] : expected) std::sort(offsets.begin(), offsets.end());
     }
@@ -109,19 +110,10 @@ private:
 
 cursus::run_options options_of(const json &step) {
   cursus::run_options options;
-  options.concurrency = step.value("concurrency", options.concurrency);
-  options.max_retries = step.value("max_retries", options.max_retries);
-  if (step.contains("ordering"))
-    options.ordering = step["ordering"] == "key" ? cursus::ordering::key : cursus::ordering::none;
-  if (step.contains("handler_timeout_ms")) options.handler_timeout = within(step, "handler_timeout_ms");
+  const json given = step.value("options", json::object());
+  for (const auto &option : given.items()) set_option(options, option.key(), option.value());
   if (step.contains("max_records")) options.max_records = step["max_records"].get<std::size_t>();
   if (step.contains("max_wait_ms")) options.max_wait = within(step, "max_wait_ms");
-  if (step.contains("retry_backoff_ms")) options.retry_backoff = within(step, "retry_backoff_ms");
-  if (step.contains("dead_letter_topic")) options.dead_letter_topic = step["dead_letter_topic"].get<std::string>();
-  if (step.contains("max_consecutive_failures")) {
-    options.max_consecutive_failures = step["max_consecutive_failures"].get<std::uint32_t>();
-  }
-  options.split_on_failure = step.value("split_on_failure", false);
   return options;
 }
 

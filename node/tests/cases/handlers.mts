@@ -12,7 +12,7 @@ import {
   RetryAfterError,
 } from 'cursus-consumer'
 
-import { POLL_TIMEOUT, ranges, type Step, value, within } from './cases.mjs'
+import { camel, POLL_TIMEOUT, ranges, type Step, value, within } from './cases.mjs'
 import type { CaseContext } from './context.mjs'
 
 type Item = Read<unknown, unknown> | Batch<unknown, unknown>
@@ -88,21 +88,9 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
       stopIfDone()
       if (step.callback_fails) throw new Error('scripted callback failure')
     }
-    const options = {
-      concurrency: step.concurrency,
-      ordering: step.ordering,
-      maxRetries: step.max_retries,
-      handlerTimeoutMs: step.handler_timeout_ms,
-      retryBackoffMs: step.retry_backoff_ms,
-      deadLetterTopic: step.dead_letter_topic,
-      maxConsecutiveFailures: step.max_consecutive_failures,
-      onFailure: step.reported && onFailure,
-    }
-    const batching = {
-      maxRecords: step.max_records,
-      maxWaitMs: step.max_wait_ms,
-      splitOnFailure: step.split_on_failure,
-    }
+    const given = Object.entries(step.options ?? {}).map(([name, option]) => [camel(name), option])
+    const options = { ...Object.fromEntries(given), onFailure: step.reported && onFailure }
+    const batching = { maxRecords: step.max_records, maxWaitMs: step.max_wait_ms }
     let failed: number[] | undefined
     await context.outcome(step.error, async () => {
       try {
@@ -117,7 +105,7 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
     if (problems.length > 0) throw problems[0]
     assert.deepEqual([...unfinished], [], 'these entries of during did not complete')
     const expected = ranges(step.handled ?? {})
-    if (step.ordering !== undefined) {
+    if (step.options?.ordering !== undefined) {
       for (const offsets of [...handled.values(), ...expected.values()]) offsets.sort((a, b) => a - b)
     }
     assert.deepEqual(

@@ -8,6 +8,7 @@ from itertools import pairwise
 
 from cursus_consumer import __version__
 from cursus_consumer._cli.output import report
+from cursus_consumer._settings import RUN_SETTINGS
 
 EXAMPLES = """
 examples:
@@ -216,6 +217,8 @@ def read_names(args: Arguments) -> None:
         raise ValueError(
             "commit_mode can only be manual: with --group, this command commits each batch after printing it"
         )
+    if unused := [name for name in args.overrides if name in RUN_SETTINGS]:
+        raise ValueError(f"{unused[0]} applies only to handlers, and this command runs none: remove it from --set")
     args.topic = args.overrides.pop("topic", args.topic)
     args.group = args.overrides.pop("group_id", args.group)
 

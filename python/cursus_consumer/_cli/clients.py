@@ -8,6 +8,7 @@ from cursus_consumer import Consumer, load_settings
 from cursus_consumer._cli.arguments import Arguments
 from cursus_consumer._cli.output import CommandError
 from cursus_consumer._native import Admin, _read_setting
+from cursus_consumer._settings import RUN_SETTINGS
 
 GROUP_SETTINGS = ("group_id", "group_template", "group_protocol", "require_existing_group", "topic_glob")
 
@@ -20,6 +21,8 @@ def settings(args: Arguments, group: str) -> dict[str, Any]:
     if args.start in ("earliest", "latest"):
         found["auto_offset_reset"] = args.start
     found |= {name: _read_setting(name, value) for name, value in args.overrides.items()}
+    # A service's settings may include run options, but this command runs no handlers.
+    found = {name: value for name, value in found.items() if name not in RUN_SETTINGS}
     if not group:
         # Ignore a group that the settings file or the environment names: joining an application's group by accident
         # would take records from it.

@@ -12,16 +12,6 @@ from case_runner.cases import POLL_TIMEOUT, Arguments, Mismatch, equal, ranges, 
 from case_runner.context import CaseContext
 
 Item = Record | Sequence[Record]
-OPTIONS = (
-    "concurrency",
-    "ordering",
-    "max_retries",
-    "max_records",
-    "dead_letter_topic",
-    "max_consecutive_failures",
-    "split_on_failure",
-)
-DURATIONS = ("handler_timeout", "max_wait", "retry_backoff")
 
 
 def records_of(item: Item) -> Sequence[Record]:
@@ -86,8 +76,8 @@ class Script:
 
     def run(self) -> None:
         step = self.step
-        options = {name: step[name] for name in OPTIONS if name in step}
-        options |= {name: step[f"{name}_ms"] / 1000 for name in DURATIONS if f"{name}_ms" in step}
+        given = step.get("options", {}) | {name: step[name] for name in ("max_records", "max_wait_ms") if name in step}
+        options = {name.removesuffix("_ms"): it / 1000 if name.endswith("_ms") else it for name, it in given.items()}
         run = self.consumer.run_batches if "max_records" in step else self.consumer.run
         try:
             run(self.handle, on_failure=self.on_failure if "reported" in step else None, **options)
@@ -124,7 +114,7 @@ class HandlerSteps(CaseContext):
         script = Script(self, step)
         self.outcome(step.get("error"), script.run)
         expected = ranges(step.get("handled", {}))
-        if "ordering" in step:
+        if "ordering" in step.get("options", {}):
             for offsets in (*script.handled.values(), *expected.values()):
                 offsets.sort()
         if problem := (

@@ -196,11 +196,9 @@ steps! {
     Close { consumer: String, timeout_ms: Option<u64>, }
     Stop { consumer: String, timeout_ms: Option<u64>, }
     Run {
-        consumer: String, concurrency: Option<usize>, ordering: Option<String>, #[serde(default)] max_retries: u32,
-        handler_timeout_ms: Option<u64>, max_records: Option<usize>, #[serde(default)] max_wait_ms: u64,
+        consumer: String, #[serde(default)] options: Map<String, Value>, max_records: Option<usize>, #[serde(default)] max_wait_ms: u64,
         #[serde(default)] fail: BTreeMap<u64, u32>, #[serde(default)] hang: Vec<u64>, stop_after: Option<usize>, stop_timeout_ms: Option<u64>,
         #[serde(default)] during: BTreeMap<String, Vec<Step>>,
-        dead_letter_topic: Option<String>, max_consecutive_failures: Option<u32>, #[serde(default)] split_on_failure: bool, retry_backoff_ms: Option<u64>,
         #[serde(default)] poison: Vec<u64>, #[serde(default)] permanent: bool, retry_after_ms: Option<u64>, #[serde(default)] callback_fails: bool,
         #[serde(default)] handled: Ranges, reported: Option<Vec<u64>>, sizes: Option<Vec<usize>>, failed: Option<[u64; 2]>, error: Option<Failure>,
     }

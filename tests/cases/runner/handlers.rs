@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cursus_consumer::{Batch, Batching, Failure, Handler, HandlerError, Record, RunOptions};
-use serde_json::{Value, json};
+use cursus_consumer::settings::{OptionKind, OptionValue, RUN_OPTIONS};
+use cursus_consumer::{Batch, Batching, Error, ErrorKind, Failure, Handler, HandlerError, Record, RunOptions};
+use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
 use crate::checks::equal;
@@ -84,17 +85,28 @@ impl Script {
                 async move { if fails { Err(Failure::new("scripted callback failure")) } else { Ok(()) } }
             });
         }
-        let ordering = step.ordering.as_deref().unwrap_or("partition").parse()?;
-        let options = RunOptions::default().ordering(ordering).max_retries(step.max_retries);
-        let options = step.concurrency.into_iter().fold(options, RunOptions::concurrency);
-        let options = step.dead_letter_topic.iter().fold(options, RunOptions::dead_letter_topic);
-        let options = step.max_consecutive_failures.into_iter().fold(options, RunOptions::max_consecutive_failures);
-        let options = options.split_on_failure(step.split_on_failure);
-        let backoff = step.retry_backoff_ms.map(Duration::from_millis);
-        let options = backoff.into_iter().fold(options, RunOptions::retry_backoff);
-        let timeout = step.handler_timeout_ms.map(Duration::from_millis);
-        self.reader.consumer.run_with(timeout.into_iter().fold(options, RunOptions::handler_timeout), handler).await
+        self.reader.consumer.run_with(run_options(&step.options)?, handler).await
     }
+}
+
+fn run_options(given: &Map<String, Value>) -> cursus_consumer::Result<RunOptions> {
+    let mut options = RunOptions::default();
+    for (name, value) in given {
+        let row = RUN_OPTIONS.iter().find(|row| row.name_with_unit == name);
+        let converted = row.and_then(|row| match row.kind {
+            OptionKind::Size | OptionKind::Count => value.as_u64().map(OptionValue::Integer),
+            OptionKind::Number => value.as_f64().map(OptionValue::Number),
+            OptionKind::Duration => value.as_u64().map(|milliseconds| Duration::from_millis(milliseconds).into()),
+            OptionKind::Boolean => value.as_bool().map(OptionValue::Boolean),
+            _ => value.as_str().map(|text| text.to_owned().into()),
+        });
+        let Some((row, value)) = row.zip(converted) else {
+            let message = format!("there is no run option {name} with the value {value}");
+            return Err(Error::new(ErrorKind::InvalidArgument, message));
+        };
+        options.set(row.name, value)?;
+    }
+    Ok(options)
 }
 
 fn first(batch: &Batch) -> (u32, u64) {
@@ -167,7 +179,7 @@ impl World {
         equal("the count of completed entries of during", &json!(history.completed), &json!(step.during.len()))?;
         let mut expected: BTreeMap<_, Vec<_>> =
             step.handled.iter().map(|(at, range)| (at, range.offsets().collect())).collect();
-        if step.ordering.is_some() {
+        if step.options.contains_key("ordering") {
             history.handled.values_mut().chain(expected.values_mut()).for_each(|offsets| offsets.sort_unstable());
         }
         equal("handled", &json!(history.handled), &json!(expected))?;

@@ -151,6 +151,7 @@ impl Client {
     /// inside a rebalance callback.
     pub fn step<S: PollSource>(&self, state: &mut PollState<S>) -> Result<Step<S::Item>> {
         let driver = self.driver()?;
+        self.warn_of_unused_run_options()?;
         let PollState { source, caller, deadline, changed, ran_callback } = state;
         loop {
             // Records are usually available, so try to dequeue before preparing a wait.

@@ -1,132 +1,80 @@
-//! The options for running handlers.
-
-use std::{str::FromStr, time::Duration};
+//! Combines the arguments of a run with the run options among the consumer's settings. The options themselves are
+//! defined in `settings/run_options.rs`.
 
 use crate::batch::MAX_DURATION;
-use crate::error::{Error, ErrorKind, Result};
-use crate::settings::{Settings, Spelling};
-
-/// Selects which records must be handled one at a time and in offset order.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Ordering {
-    /// The records of each partition are handled in order.
-    #[default]
-    Partition,
-    /// Records with the same partition and key are handled in order. Records without a key count as one key.
-    Key,
-    /// Any records may be handled concurrently.
-    None,
-}
-
-impl FromStr for Ordering {
-    type Err = Error;
-
-    fn from_str(name: &str) -> Result<Self> {
-        match name.trim().to_ascii_lowercase().as_str() {
-            "partition" => Ok(Self::Partition),
-            "key" => Ok(Self::Key),
-            "none" => Ok(Self::None),
-            _ => {
-                let message = format!("ordering={name:?} is not accepted: it must be partition, key or none");
-                Err(Error::new(ErrorKind::InvalidArgument, message))
-            }
-        }
-    }
-}
-
-/// The options of [`Consumer::run_with`](crate::Consumer::run_with).
-#[derive(Debug, Clone)]
-#[must_use]
-pub struct RunOptions {
-    pub(super) concurrency: usize,
-    pub(super) ordering: Ordering,
-    pub(super) max_retries: u32,
-    pub(super) retry_backoff: Duration,
-    pub(super) max_retry_backoff: Option<Duration>,
-    pub(super) handler_timeout: Option<Duration>,
-    pub(super) max_pending: Option<usize>,
-    pub(super) dead_letter_topic: Option<String>,
-    pub(super) max_consecutive_failures: Option<u32>,
-    pub(super) split_on_failure: bool,
-}
-
-impl Default for RunOptions {
-    fn default() -> Self {
-        Self {
-            concurrency: 16,
-            ordering: Ordering::Partition,
-            max_retries: 0,
-            retry_backoff: Duration::from_millis(100),
-            max_retry_backoff: None,
-            handler_timeout: None,
-            max_pending: None,
-            dead_letter_topic: None,
-            max_consecutive_failures: None,
-            split_on_failure: false,
-        }
-    }
-}
+use crate::error::Result;
+pub use crate::settings::run_options::{Ordering, RunOptions};
+use crate::settings::{RUN_OPTIONS, Settings, Spelling};
 
 impl RunOptions {
-    /// Limits the number of concurrent calls. The default is 16.
-    pub fn concurrency(self, concurrency: usize) -> Self {
-        Self { concurrency, ..self }
-    }
-
-    /// Chooses the records that must be handled in order. The default is [`Ordering::Partition`].
-    pub fn ordering(self, ordering: Ordering) -> Self {
-        Self { ordering, ..self }
-    }
-
-    /// Sets how many times a failed handler call is retried. The default is 0.
-    pub fn max_retries(self, max_retries: u32) -> Self {
-        Self { max_retries, ..self }
-    }
-
-    /// Sets the delay before the first retry, by default 100 ms. It doubles with each retry, and jitter shortens it by up to half.
-    pub fn retry_backoff(self, delay: Duration) -> Self {
-        Self { retry_backoff: delay.min(MAX_DURATION), ..self }
-    }
-
-    /// Limits the delay between retries. The default is 10 s, or the first delay if that is longer.
-    pub fn max_retry_backoff(self, delay: Duration) -> Self {
-        Self { max_retry_backoff: Some(delay.min(MAX_DURATION)), ..self }
-    }
-
-    /// Cancels a call after this time and counts it as failed. There is no timeout by default.
-    pub fn handler_timeout(self, timeout: Duration) -> Self {
-        Self { handler_timeout: Some(timeout.min(MAX_DURATION)), ..self }
-    }
-
-    /// Limits how many records of a partition may be pending, counted from its first unfinished record and including
-    /// later ones that have finished. The maximum is 4,000,000. The default is 1,000 with partition ordering and 10,000
-    /// otherwise, or more if the batch size or the concurrency needs it.
-    pub fn max_pending(self, records: usize) -> Self {
-        Self { max_pending: Some(records), ..self }
-    }
-
-    /// Writes records to this topic after their last failed attempt, instead of ending the run. They are committed once
-    /// they are durable there. A failure callback is called before the write.
-    ///
-    /// The topic must exist, and the consumer must be allowed to read and write it, but must not subscribe to it.
-    pub fn dead_letter_topic(self, topic: impl Into<String>) -> Self {
-        Self { dead_letter_topic: Some(topic.into()), ..self }
-    }
-
-    /// Limits how many records or batches of a partition may go to the dead-letter topic or the failure callback in a
-    /// row. The next one ends the run. 0 means no limit. The default is 10 with a dead-letter topic, and otherwise 0.
-    pub fn max_consecutive_failures(self, limit: u32) -> Self {
-        Self { max_consecutive_failures: Some(limit), ..self }
-    }
-
-    /// Halves a batch after its last failed attempt, and each half that fails, until the records that fail are alone.
-    /// It is off by default, and has no effect on a handler for single records.
-    pub fn split_on_failure(self, split_on_failure: bool) -> Self {
-        Self { split_on_failure, ..self }
+    /// Checks the range of each option that was set, and takes the others from the settings.
+    pub(super) fn resolve(&self, settings: &Settings) -> Result<Self> {
+        let mut options = self.clone();
+        for row in RUN_OPTIONS {
+            let (argument, setting) = (self.given.get(row.name), settings.run_option(row));
+            if let Some(argument) = argument {
+                row.check(argument, settings.spelling())?;
+            }
+            match (argument, setting) {
+                (None, Some(setting)) => options.set(row.name, setting.clone())?,
+                (Some(argument), Some(setting)) if argument != setting => tracing::warn!(
+                    target: "cursus_consumer::handlers",
+                    "the setting {} ({setting}) has no effect, because the run was started with {} ({argument}): remove \
+                     one of them",
+                    settings.spelled(row.setting_name),
+                    row.argument_name(settings.spelling()),
+                ),
+                _ => {}
+            }
+        }
+        // An unlimited timeout overrides a setting, but needs no timer.
+        options.handler_timeout = options.handler_timeout.filter(|timeout| *timeout < MAX_DURATION);
+        Ok(options)
     }
 }
 
 /// The name of the handler timeout option, for messages. In JavaScript it includes the unit.
 pub(super) fn timeout_name(settings: &Settings) -> &'static str {
     if settings.spelling() == Spelling::Camel { "handlerTimeoutMs" } else { "handler_timeout" }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn settings() -> Settings {
+        let mut builder = Settings::builder().with_run_options().brokers("127.0.0.1:9000").topic("orders");
+        for (name, text) in [("concurrency", "4"), ("max_retries", "3"), ("handler_timeout_ms", "1500")] {
+            builder.set(name, text).unwrap();
+        }
+        builder.build().unwrap()
+    }
+
+    #[test]
+    fn an_argument_overrides_a_setting_even_if_it_is_the_default() {
+        let options = RunOptions::default().concurrency(16).resolve(&settings()).unwrap();
+        assert_eq!((options.concurrency, options.max_retries, options.ordering), (16, 3, Ordering::Partition));
+        assert_eq!(options.handler_timeout, Some(Duration::from_millis(1500)));
+    }
+
+    #[test]
+    fn an_unlimited_timeout_turns_off_that_of_the_settings() {
+        let options = RunOptions::default().handler_timeout(Duration::MAX).resolve(&settings()).unwrap();
+        assert_eq!(options.handler_timeout, None);
+    }
+
+    #[test]
+    fn an_argument_out_of_range_is_rejected() {
+        let options = RunOptions::default;
+        for (options, expected) in [
+            (options().concurrency(0), "concurrency=0 is not accepted: it must be 1 or more"),
+            (options().handler_timeout(Duration::ZERO), "handler_timeout=0 is not accepted: it must be positive"),
+            (options().max_pending(4_000_001), "max_pending=4000001 is not accepted: it must be between 1 and 4000000"),
+        ] {
+            let error = options.resolve(&settings()).unwrap_err();
+            assert!(error.message().starts_with(expected), "{error}");
+        }
+    }
 }

@@ -11,9 +11,7 @@ use crate::backoff;
 use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::Settings;
-
-/// The upper limit of `max_pending`: four of the largest batches.
-const MAX_PENDING: usize = 4_000_000;
+use crate::settings::run_options::MAX_PENDING;
 
 const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(10);
 
@@ -45,21 +43,12 @@ impl Policy {
         batching: Option<Batching>,
         has_failure_callback: bool,
     ) -> Result<Self> {
-        let invalid = |name, value: usize, rule: &str| {
-            let message = format!("{}={value} is not accepted: it must be {rule}", settings.spelling().spell(name));
-            Err(Error::new(ErrorKind::InvalidArgument, message))
-        };
+        let options = &options.resolve(settings)?;
         let size = batching.map_or(1, |batching| batching.max_records);
         let (least, lanes) =
             if options.ordering == Ordering::Partition { (1_000, 1) } else { (10_000, options.concurrency) };
         let default = size.saturating_mul(lanes).saturating_mul(4).clamp(least, MAX_PENDING);
         let max_pending = options.max_pending.unwrap_or(default);
-        if options.concurrency == 0 {
-            return invalid("concurrency", 0, "1 or more");
-        }
-        if options.handler_timeout == Some(Duration::ZERO) {
-            return invalid(timeout_name(settings), 0, "positive, or omitted for no timeout");
-        }
         let interval = settings.max_poll_interval();
         if let Some(timeout) = options.handler_timeout.filter(|timeout| (interval..MAX_DURATION).contains(timeout)) {
             let (name, setting) = (timeout_name(settings), settings.spelled("max_poll_interval_ms"));
@@ -67,9 +56,6 @@ impl Policy {
                 "a {name} of {timeout:?} would not expire before {setting} ({interval:?}): lower it, or raise that setting"
             );
             return Err(Error::new(ErrorKind::InvalidArgument, message));
-        }
-        if !(1..=MAX_PENDING).contains(&max_pending) {
-            return invalid("max_pending", max_pending, &format!("between 1 and {MAX_PENDING}"));
         }
         let dead_letter_topic = options.dead_letter_topic.as_ref().map(|name| topic(name, settings)).transpose()?;
         let default_limit = dead_letter_topic.as_ref().map(|_| DEFAULT_MAX_FAILURES);

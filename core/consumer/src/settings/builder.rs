@@ -2,7 +2,7 @@
 
 use super::spelling::nearest;
 use super::value::{Context, cut};
-use super::{SETTINGS, Setting, Settings, Spelling, Value, Values};
+use super::{RUN_OPTIONS, RunOption, SETTINGS, Setting, Settings, Spelling, Value, Values};
 use crate::error::{Error, ErrorKind, Result};
 
 /// A builder for [`Settings`]. [`set`](Self::set) validates each value immediately, and [`build`](Self::build)
@@ -11,6 +11,8 @@ use crate::error::{Error, ErrorKind, Result};
 pub struct SettingsBuilder {
     pub(super) given: Values,
     spelling: Spelling,
+    /// The run options that `set` accepts: all or none.
+    run_options: &'static [RunOption],
     /// The first error from a named setter, deferred until `build`.
     pub(super) wrong: Option<Error>,
 }
@@ -23,17 +25,39 @@ impl SettingsBuilder {
         self
     }
 
+    /// Makes [`set`](Self::set) also accept the [settings that supply run options](RunOption::setting). A run uses them
+    /// for the options that it does not set itself. [`Consumer::run`](crate::Consumer::run) has no options, and ignores
+    /// them.
+    #[must_use]
+    pub fn with_run_options(mut self) -> Self {
+        self.run_options = RUN_OPTIONS;
+        self
+    }
+
+    /// Returns the definitions of the settings that [`set`](Self::set) accepts.
+    pub fn rows(&self) -> impl Iterator<Item = Setting> + use<> {
+        SETTINGS.iter().copied().chain(self.run_options.iter().map(RunOption::setting))
+    }
+
     /// Sets a setting by name.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::InvalidSetting`] if the name is not in [`SETTINGS`] or the value is invalid. The message lists the
-    /// valid choices, and the builder is unchanged.
+    /// [`ErrorKind::InvalidSetting`] if the name is not in [`rows`](Self::rows) or the value is invalid. The message
+    /// lists the valid choices, and the builder is unchanged.
     pub fn set(&mut self, name: &str, value: impl Into<Value>) -> Result<&mut Self> {
-        let spell = |row: &'static Setting| self.spelling.spell(row.name);
-        let Some(row) = SETTINGS.iter().find(|row| spell(row) == name) else {
-            let near = nearest(name).map(|near| format!("did you mean {}? ", self.spelling.spell(near)));
-            let all: Vec<_> = SETTINGS.iter().map(spell).collect();
+        if let Some(option) = self.run_options.iter().find(|row| self.spelling.spell(row.setting_name) == name) {
+            match option.parse(value.into(), self.spelling)? {
+                Some(value) => self.given.run_options.insert(option.name, value),
+                None => self.given.run_options.remove(option.name),
+            };
+            return Ok(self);
+        }
+        let spell = |row: Setting| self.spelling.spell(row.name);
+        let Some(row) = SETTINGS.iter().copied().find(|row| spell(*row) == name) else {
+            let near =
+                nearest(name, self.run_options).map(|near| format!("did you mean {}? ", self.spelling.spell(near)));
+            let all: Vec<_> = self.rows().map(spell).collect();
             let (near, all, name) = (near.unwrap_or_default(), all.join(", "), cut(name));
             let message = format!("there is no setting {name:?}: {near}The settings are {all}");
             return Err(Error::new(ErrorKind::InvalidSetting, message));

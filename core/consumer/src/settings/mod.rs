@@ -2,7 +2,7 @@
 //! generated from it.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -18,6 +18,8 @@ mod address_map;
 mod builder;
 mod files;
 mod normalize;
+mod run_option;
+pub(crate) mod run_options;
 mod spelling;
 mod tls;
 mod value;
@@ -26,6 +28,8 @@ mod verifier;
 pub(crate) use address_map::AddressMap;
 pub use builder::SettingsBuilder;
 pub(crate) use files::{incomplete_credentials, read_token};
+pub use run_option::{OptionKind, OptionValue, RunOption};
+pub use run_options::RUN_OPTIONS;
 pub use spelling::Spelling;
 pub(crate) use tls::{TlsFiles, TlsLoader, server_name};
 pub use value::Value;
@@ -53,6 +57,8 @@ pub enum Kind {
     Boolean,
     /// The path of a file.
     Path,
+    /// A number that may have a fraction.
+    Number,
 }
 
 /// The definition of one setting.
@@ -86,6 +92,8 @@ macro_rules! settings {
         #[derive(Debug, Clone, PartialEq)]
         pub struct Settings {
             spelling: Spelling,
+            /// The run options that were given as settings, by the option's name.
+            run_options: BTreeMap<&'static str, OptionValue>,
             $($name: $type,)*
         }
 
@@ -107,6 +115,7 @@ macro_rules! settings {
 
         #[derive(Debug, Clone, Default)]
         struct Values {
+            run_options: BTreeMap<&'static str, OptionValue>,
             $($name: Option<$type>,)*
         }
 
@@ -133,14 +142,14 @@ macro_rules! settings {
                     Some(given) => given,
                     None => <$type as Field>::from_default(Context { row: row(stringify!($name)), spelling })?,
                 };)*
-                Ok(Settings { spelling, $($name,)* })
+                Ok(Settings { spelling, run_options: self.run_options, $($name,)* })
             }
         }
     };
 }
 
-fn row(name: &str) -> &'static Setting {
-    SETTINGS.iter().find(|row| row.name == name).expect("every field has its row")
+fn row(name: &str) -> Setting {
+    *SETTINGS.iter().find(|row| row.name == name).expect("every field has its row")
 }
 
 settings! {
@@ -213,9 +222,10 @@ settings! {
     connect_timeout_ms: u64 => u64 = Kind::Integer { min: 10, max: 600_000 }, Some("5000");
     /// The timeout for a response, in milliseconds, counted from the last byte received.
     request_timeout_ms: u64 => u64 = Kind::Integer { min: 10, max: 600_000 }, Some("10000");
-    /// The delay before the first retry, in milliseconds. It doubles with each failure, with jitter.
+    /// The delay before the first retry of a request to a broker, in milliseconds. It doubles with each failure, with
+    /// jitter.
     retry_backoff_ms: u64 => u64 = Kind::Integer { min: 1, max: 60_000 }, Some("50");
-    /// The maximum delay between retries, in milliseconds.
+    /// The maximum delay between retries of a request to a broker, in milliseconds.
     retry_backoff_max_ms: u64 => u64 = Kind::Integer { min: 1, max: 600_000 }, Some("2000");
     /// The interval between checks for leader changes, truncated logs and unassigned partitions, in milliseconds.
     metadata_refresh_ms: u64 => u64 = Kind::Integer { min: 100, max: 3_600_000 }, Some("10000");
@@ -332,6 +342,18 @@ impl Settings {
             }
         }
         builder.build()
+    }
+
+    /// Returns the names of the [run options](SettingsBuilder::with_run_options) among these settings, in the
+    /// application's naming convention.
+    pub fn run_option_names(&self) -> Vec<Cow<'static, str>> {
+        let given = RUN_OPTIONS.iter().filter(|row| self.run_option(row).is_some());
+        given.map(|row| self.spelled(row.setting_name)).collect()
+    }
+
+    /// Returns the value that these settings have for a run option.
+    pub(crate) fn run_option(&self, row: &RunOption) -> Option<&OptionValue> {
+        self.run_options.get(row.name)
     }
 
     /// Checks the rules that involve several settings.

@@ -21,6 +21,9 @@ impl Setting {
             }
             (Kind::List, Value::List(entries)) => list(entries.iter().map(String::as_str)),
             (Kind::Boolean, Value::Integer(number @ (0 | 1))) => Value::Boolean(number == 1),
+            (Kind::Number, Value::Integer(number)) => Value::Number(number as f64),
+            // The bindings pass a number with a fraction as its description.
+            (Kind::Number, Value::Other(shown)) => parse(Kind::Number, &shown).unwrap_or(Value::Other(shown)),
             // Versions are often written without quotes: `wire_version = 2`, `tls_min_version = 1.3`.
             (Kind::Choice(choices), Value::Integer(number)) if choices.contains(&&*number.to_string()) => {
                 number.to_string().into()
@@ -42,6 +45,7 @@ fn parse(kind: Kind, text: &str) -> Option<Value> {
         Kind::Integer { min, max } => {
             text.replace('_', "").parse().ok().filter(|number| (min..=max).contains(number)).map(u64::into)
         }
+        Kind::Number => text.replace('_', "").parse().ok().filter(|number: &f64| number.is_finite()).map(Value::Number),
         Kind::Boolean => match &*text.to_ascii_lowercase() {
             "true" | "t" | "yes" | "y" | "on" | "1" => Some(true.into()),
             "false" | "f" | "no" | "n" | "off" | "0" => Some(false.into()),

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::SETTINGS;
+use super::{RunOption, SETTINGS};
 
 /// The naming convention for settings in a language's API and error messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -37,14 +37,17 @@ impl Spelling {
 /// Kafka setting names that are too different from ours to be matched by similarity.
 const KAFKA_NAMES: [(&str, &str); 1] = [("bootstrapservers", "brokers")];
 
-/// Suggests a setting for an unknown name: its Kafka equivalent, a name that contains it, or a similar name.
-pub(super) fn nearest(typed: &str) -> Option<&'static str> {
+/// Suggests a setting for an unknown name: its Kafka equivalent, the setting for the run option of that name, a name
+/// that contains it, or a similar name.
+pub(super) fn nearest(typed: &str, options: &[RunOption]) -> Option<&'static str> {
     // No setting has such a long name, so skip the edit distance computation.
     if typed.len() > 64 {
         return None;
     }
     let typed = typed.to_lowercase().replace(['-', '.', '_'], "");
-    let names = || SETTINGS.iter().map(|row| (row.name.replace('_', ""), row.name));
+    let all = || SETTINGS.iter().map(|row| row.name).chain(options.iter().map(|row| row.setting_name));
+    let names = || all().map(|name| (name.replace('_', ""), name));
+    let option = options.iter().find(|row| row.name.replace('_', "") == typed).map(|row| row.setting_name);
     let kafka_name = KAFKA_NAMES.iter().find(|(name, _)| *name == typed).map(|(_, name)| *name);
     let longer =
         || names().filter(|(name, _)| typed.len() >= 4 && name.contains(&typed)).min_by_key(|(name, _)| name.len());
@@ -52,5 +55,5 @@ pub(super) fn nearest(typed: &str) -> Option<&'static str> {
         let nearest = names().map(|(name, row)| (strsim::levenshtein(&typed, &name), row)).min();
         nearest.filter(|(d, _)| *d <= 3 && 2 * d <= typed.len())
     };
-    kafka_name.or_else(|| longer().map(|(_, name)| name)).or_else(|| similar().map(|(_, name)| name))
+    kafka_name.or(option).or_else(|| longer().map(|(_, name)| name)).or_else(|| similar().map(|(_, name)| name))
 }

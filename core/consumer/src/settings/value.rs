@@ -27,6 +27,8 @@ pub enum Value {
     Other(String),
     /// No value, such as Python's `None` or an empty variable. The setting takes its default.
     Unset,
+    /// A number that may have a fraction.
+    Number(f64),
 }
 
 impl Value {
@@ -36,6 +38,7 @@ impl Value {
             Self::Text(text) => format!("{text:?}"),
             Self::List(list) => format!("{list:?}"),
             Self::Integer(number) => number.to_string(),
+            Self::Number(number) => number.to_string(),
             Self::Boolean(flag) => flag.to_string(),
             Self::Other(other) => other.clone(),
             Self::Unset => "<unset>".to_owned(),
@@ -49,6 +52,7 @@ impl fmt::Debug for Value {
             Self::Text(_) => "a text",
             Self::List(_) => "a list",
             Self::Integer(_) => "a whole number",
+            Self::Number(_) => "a number",
             Self::Boolean(_) => "a boolean",
             Self::Other(_) => "a value of another kind",
             Self::Unset => "no value",
@@ -110,15 +114,15 @@ pub(crate) fn cut(text: &str) -> String {
 /// The setting being parsed, and the naming convention for its error messages.
 #[derive(Clone, Copy)]
 pub(super) struct Context {
-    pub(super) row: &'static Setting,
+    pub(super) row: Setting,
     pub(super) spelling: Spelling,
 }
 
 impl Context {
-    fn reject<T>(self, value: &Value, accepted: impl fmt::Display) -> Result<T> {
+    pub(super) fn reject<T>(self, value: &Value, accepted: impl fmt::Display) -> Result<T> {
         let shown = if self.row.secret { "<secret>".to_owned() } else { cut(&value.shown()) };
         let name = self.spelling.spell(self.row.name);
-        let hint = if let Value::Text(text) = value { hint(self.row, text) } else { "" };
+        let hint = if let Value::Text(text) = value { hint(&self.row, text) } else { "" };
         Err(Error::new(ErrorKind::InvalidSetting, format!("{name}={shown} is not accepted: {accepted}{hint}")))
     }
 
@@ -422,7 +426,7 @@ impl Field for Brokers {
                     } else {
                         format!("{:?}", cut(broker))
                     };
-                    let hint = hint(context.row, broker);
+                    let hint = hint(&context.row, broker);
                     let message = format!("{name} has {shown}, which is not host:port: {problem}{hint}");
                     return Err(Error::new(ErrorKind::InvalidSetting, message));
                 }
@@ -448,6 +452,21 @@ impl Field for u64 {
         match number.and_then(|number| Self::try_from(number).ok()) {
             Some(number) if (min..=max).contains(&number) => Ok(number),
             _ => context.reject(&value, format_args!("it must be a whole number from {min} to {max}")),
+        }
+    }
+
+    fn given(&self) -> Self {
+        *self
+    }
+}
+
+impl Field for f64 {
+    type Borrowed<'a> = Self;
+
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        match &value {
+            Value::Number(number) => Ok(*number),
+            _ => context.reject(&value, "it must be a number, such as 20 or 0.5"),
         }
     }
 
@@ -484,7 +503,7 @@ mod tests {
             secret: <Option<Secret> as Field>::SECRET,
             doc: "",
         };
-        let context = Context { row: &ROW, spelling: Spelling::Snake };
+        let context = Context { row: ROW, spelling: Spelling::Snake };
         let taken = <Option<Secret> as Field>::from_value(context, "hunter2".into()).unwrap();
         assert_eq!(format!("{taken:?}"), "Some(<secret>)");
         assert_eq!(taken.given().map(Secret::expose), Some("hunter2"));

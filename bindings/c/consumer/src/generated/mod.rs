@@ -2,5 +2,6 @@
 
 pub(crate) mod codes;
 mod details;
+mod run_options;
 mod setters;
 mod statistics;

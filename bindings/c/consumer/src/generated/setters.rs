@@ -205,7 +205,8 @@ pub extern "C" fn cursus_settings_set_request_timeout_ms(settings: Option<&cursu
     cursus_settings_t::set_deferred(settings, "request_timeout_ms", value);
 }
 
-/// The delay before the first retry, in milliseconds. It doubles with each failure, with jitter.
+/// The delay before the first retry of a request to a broker, in milliseconds. It doubles with each failure, with
+/// jitter.
 ///
 /// From 1 to 60000. Default: 50.
 #[unsafe(no_mangle)]
@@ -213,7 +214,7 @@ pub extern "C" fn cursus_settings_set_retry_backoff_ms(settings: Option<&cursus_
     cursus_settings_t::set_deferred(settings, "retry_backoff_ms", value);
 }
 
-/// The maximum delay between retries, in milliseconds.
+/// The maximum delay between retries of a request to a broker, in milliseconds.
 ///
 /// From 1 to 600000. Default: 2000.
 #[unsafe(no_mangle)]

@@ -1,0 +1,97 @@
+//! Setters for the run options. Generated from the core's tables by `make generate`. Do not edit.
+
+use cursus_c_pointers::Text;
+
+use crate::run_options::{cursus_run_options_t, set, set_milliseconds, set_text};
+
+/// The maximum number of handler calls that run at the same time.
+///
+/// Default: 16.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_concurrency(options: Option<&cursus_run_options_t>, value: usize) {
+    set(options, "concurrency", value);
+}
+
+/// Which records are handled one at a time and in offset order. `partition`: all records of a partition. `key`: the
+/// records of a partition that have the same key, where records without a key count as one key. `none`: any records
+/// may be handled concurrently. The order holds within an assignment.
+///
+/// NULL selects the default. Default: `partition`.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_ordering(options: Option<&cursus_run_options_t>, value: Text<'_>) {
+    set_text(options, "ordering", value);
+}
+
+/// How many times a failed handler call is retried. A retry delays only its own key or partition.
+///
+/// Default: 0.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_max_retries(options: Option<&cursus_run_options_t>, value: u32) {
+    set(options, "max_retries", value);
+}
+
+/// The delay before the first retry of a handler call. It doubles with each retry, and jitter shortens it by up to
+/// half.
+///
+/// `CURSUS_WAIT_FOREVER` means no limit. Default: 100 ms.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_retry_backoff_ms(options: Option<&cursus_run_options_t>, value: i64) {
+    set_milliseconds(options, "retry_backoff", value);
+}
+
+/// The longest delay before the retry of a handler call.
+///
+/// `CURSUS_WAIT_FOREVER` means no limit. Default: 10 s, or the first delay if that is longer.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_max_retry_backoff_ms(options: Option<&cursus_run_options_t>, value: i64) {
+    set_milliseconds(options, "max_retry_backoff", value);
+}
+
+/// The time after which a handler call is cancelled and counts as failed. It must be shorter than
+/// `max_poll_interval_ms`, after which calls restart at attempt 1. A thread or a promise is not interrupted, so the
+/// handler must check for cancellation. On an event loop, the time includes periods in which other code blocks the
+/// loop.
+///
+/// `CURSUS_WAIT_FOREVER` means no limit. Default: no timeout.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_handler_timeout_ms(options: Option<&cursus_run_options_t>, value: i64) {
+    set_milliseconds(options, "handler_timeout", value);
+}
+
+/// How many records handlers may run ahead in a partition, counted from its first unfinished record. Later records
+/// that have finished count too. If that record is stuck, the partition's delivery stops at this limit.
+///
+/// At most 4,000,000. Default: 1,000 with partition ordering and 10,000 otherwise, or more if the batch size or the
+/// concurrency needs it.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_max_pending(options: Option<&cursus_run_options_t>, value: usize) {
+    set(options, "max_pending", value);
+}
+
+/// The topic that receives a record after its last failed attempt, so that the run continues. The record is
+/// committed once the brokers have stored that copy. A failure callback is called before the write. The topic must
+/// exist, and the consumer must be allowed to read and write it, but must not subscribe to it.
+///
+/// NULL selects the default. Default: none.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_dead_letter_topic(options: Option<&cursus_run_options_t>, value: Text<'_>) {
+    set_text(options, "dead_letter_topic", value);
+}
+
+/// How many records or batches of a partition may go to the dead-letter topic or the failure callback in a row. The
+/// next one ends the run. 0 means no limit.
+///
+/// Default: 10 with a dead-letter topic, and otherwise 0.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_max_consecutive_failures(options: Option<&cursus_run_options_t>, value: u32) {
+    set(options, "max_consecutive_failures", value);
+}
+
+/// Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are
+/// alone. The handler then receives good records more than once. It has no effect on a handler for single records.
+///
+/// Default: false.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_split_on_failure(options: Option<&cursus_run_options_t>, value: bool) {
+    set(options, "split_on_failure", value);
+}

@@ -1,0 +1,321 @@
+//! Generates the run options of every language, and their reference page. The output matches each language's formatter.
+
+use std::fmt::Write as _;
+
+use cursus_consumer::settings::{OptionKind, OptionValue, RUN_OPTIONS, RunOption, Spelling};
+
+use crate::option_text::limits_and_default;
+use crate::pages::{cell, page, with_separators};
+use crate::{NOTICE, c, literals, node, paragraph, python, wrap};
+
+/// The `ColumnLimit` of .clang-format.
+const CPP_WIDTH: usize = 120;
+
+pub(crate) fn python() -> String {
+    let mut module = format!("\"\"\"Type hints for the run options. {NOTICE}\"\"\"\n\n");
+    module.push_str("from datetime import timedelta\nfrom typing import Literal, TypedDict\n\n\n");
+    module.push_str("class RunOptions(TypedDict, total=False):\n");
+    module.push_str("    \"\"\"The keyword arguments of `run` and `run_batches`. Times are in seconds.\n\n");
+    module.push_str("    An omitted option comes from the consumer's settings, or has its default. None counts as omitted.\n");
+    module.push_str("    \"\"\"\n\n");
+    for row in RUN_OPTIONS {
+        let kind = match row.kind {
+            OptionKind::Size | OptionKind::Count => "int".to_owned(),
+            OptionKind::Number => "float".to_owned(),
+            OptionKind::Duration => "float | timedelta".to_owned(),
+            OptionKind::Boolean => "bool".to_owned(),
+            OptionKind::Choice(choices) => format!("Literal[{}]", literals(choices, '"').join(", ")),
+            OptionKind::Text | OptionKind::Topic => "str".to_owned(),
+            other => unreachable!("no Python type for {}: {other:?}", row.name),
+        };
+        let _ = writeln!(module, "    {}: {kind}{}", row.name, if row.is_nullable() { " | None" } else { "" });
+        python::docstring(&mut module, row.doc, &limits_and_default(row));
+    }
+    module
+}
+
+pub(crate) fn node() -> String {
+    let mut module = format!("/**\n * The run options. {NOTICE}\n *\n * @module\n */\n");
+    for row in RUN_OPTIONS {
+        if let OptionKind::Choice(choices) = row.kind {
+            let _ = writeln!(module, "\n/**\n{} */", wrap(&paragraph(row.doc), " * ", node::WIDTH));
+            let _ = writeln!(module, "export type {} = {}", pascal_case(row.name), literals(choices, '\'').join(" | "));
+        }
+    }
+    let interfaces = [
+        (
+            "HandlerOptions",
+            false,
+            "The options of `run` and `runBatches` that the consumer's settings can also supply.",
+        ),
+        ("BatchHandlerOptions", true, "The further options of `runBatches` that the settings can also supply."),
+    ];
+    for (name, is_for_batches, about) in interfaces {
+        let _ = writeln!(module, "\n/** {about} */\nexport interface {name} {{");
+        for row in RUN_OPTIONS.iter().filter(|row| row.is_for_batches == is_for_batches) {
+            let kind = match row.kind {
+                OptionKind::Choice(_) => pascal_case(row.name),
+                _ => type_of(row).to_owned(),
+            };
+            let unlimited = if row.kind == OptionKind::Count { "May be `Infinity`. " } else { "" };
+            node::comment(&mut module, row.doc, &format!("{unlimited}{}", limits_and_default(row)));
+            let _ = writeln!(module, "  readonly {}?: {kind} | undefined", row.argument_name(Spelling::Camel));
+        }
+        module.push_str("}\n");
+    }
+    module.push_str(
+        "\n/** How to check the type of an option. @internal */\nexport interface OptionRule {\n  \
+         readonly name: keyof HandlerOptions | keyof BatchHandlerOptions\n  \
+         readonly kind: 'count' | 'duration' | 'number' | 'boolean' | 'string'\n  readonly min: number\n  \
+         readonly choices?: readonly string[]\n  readonly isForBatches: boolean\n}\n\n\
+         /** @internal */\nexport const RUN_OPTIONS: readonly OptionRule[] = [\n",
+    );
+    for row in RUN_OPTIONS {
+        let (kind, choices) = match row.kind {
+            OptionKind::Size | OptionKind::Count => ("count", String::new()),
+            OptionKind::Duration => ("duration", String::new()),
+            OptionKind::Choice(choices) => ("string", format!(", choices: [{}]", literals(choices, '\'').join(", "))),
+            _ => (type_of(row), String::new()),
+        };
+        let (name, min, batches) = (row.argument_name(Spelling::Camel), u8::from(row.is_positive), row.is_for_batches);
+        let _ =
+            writeln!(module, "  {{ name: '{name}', kind: '{kind}', min: {min}{choices}, isForBatches: {batches} }},");
+    }
+    module + "]\n"
+}
+
+/// Returns JavaScript's `typeof` of an option's values.
+fn type_of(row: &RunOption) -> &'static str {
+    match row.kind {
+        OptionKind::Size | OptionKind::Count | OptionKind::Number | OptionKind::Duration => "number",
+        OptionKind::Boolean => "boolean",
+        OptionKind::Choice(_) | OptionKind::Text | OptionKind::Topic => "string",
+        other => unreachable!("no TypeScript type for {}: {other:?}", row.name),
+    }
+}
+
+fn pascal_case(name: &str) -> String {
+    Spelling::Camel.spell(&format!("_{name}")).into_owned()
+}
+
+pub(crate) fn c() -> String {
+    let mut module = format!("//! Setters for the run options. {NOTICE}\n\nuse cursus_c_pointers::Text;\n\n");
+    module.push_str("use crate::run_options::{cursus_run_options_t, set, set_milliseconds, set_text};\n");
+    for row in RUN_OPTIONS {
+        let (argument, setter, note) = match row.kind {
+            OptionKind::Size => ("usize", "set", ""),
+            OptionKind::Count => ("u32", "set", ""),
+            OptionKind::Number => ("f64", "set", ""),
+            OptionKind::Duration => ("i64", "set_milliseconds", "`CURSUS_WAIT_FOREVER` means no limit. "),
+            OptionKind::Boolean => ("bool", "set", ""),
+            OptionKind::Choice(_) | OptionKind::Text | OptionKind::Topic => {
+                ("Text<'_>", "set_text", "NULL selects the default. ")
+            }
+            other => unreachable!("no C type for {}: {other:?}", row.name),
+        };
+        let more = wrap(&format!("{note}{}", limits_and_default(row)), "", 116);
+        let docs: Vec<_> = crate::lines(row.doc).chain([""]).chain(more.lines()).collect();
+        let arguments = ["options: Option<&cursus_run_options_t>", &format!("value: {argument}")];
+        let body = format!("{setter}(options, \"{}\", value);", row.name);
+        c::function(&mut module, &docs, &c_setter(row), &arguments, "", &body);
+    }
+    module
+}
+
+fn c_setter(row: &RunOption) -> String {
+    format!("cursus_run_options_set_{}", row.name_with_unit)
+}
+
+/// The limits of a batch, which only C and C++ keep among the run options. Their released position is after
+/// `max_pending`.
+const CPP_BATCHING: &str = "  /** The maximum number of records in a batch. Only for batch handlers. */
+  std::optional<std::size_t> max_records{};
+  /** How long a batch waits to fill after its first record. Only for batch handlers. */
+  std::optional<timeout> max_wait{};
+";
+
+pub(crate) fn cpp() -> String {
+    let (mut enums, mut fields, mut setters) = (String::new(), String::new(), String::new());
+    for row in RUN_OPTIONS {
+        let (name, kind) = (row.name, cpp_type(row));
+        if let OptionKind::Choice(choices) = row.kind {
+            enums.push_str(&cpp_comment(&paragraph(row.doc), ""));
+            let _ = writeln!(enums, "enum class {name} {{ {} }};\n", choices.join(", "));
+        }
+        fields.push_str(&cpp_comment(&format!("{} {}", paragraph(row.doc), limits_and_default(row)), "  "));
+        let _ = match (row.initial)().filter(|_| !row.is_nullable()) {
+            None => writeln!(fields, "  std::optional<{kind}> {name}{{}};"),
+            Some(OptionValue::Text(choice)) if matches!(row.kind, OptionKind::Choice(_)) => {
+                writeln!(fields, "  {kind} {name} = {kind}::{choice};")
+            }
+            Some(value) => writeln!(fields, "  {kind} {name} = {value};"),
+        };
+        if name == "max_pending" {
+            fields.push_str(CPP_BATCHING);
+        }
+        setters.push_str(&cpp_setter(row));
+    }
+    format!(
+        "// The run options. Part of cursus_consumer.hpp.
+// {NOTICE}
+
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include \"types.hpp\"
+
+namespace [[gnu::visibility(\"default\")]] cursus {{
+
+{enums}/** The options of `consumer::run` and `runner`. */
+struct run_options {{
+{fields}}};
+
+namespace detail {{
+
+inline auto to_c(const run_options &source) {{
+  unique<cursus_run_options_t, cursus_run_options_free> owner(cursus_run_options_new());
+  auto *options = owner.get();
+{setters}  if (source.max_records) cursus_run_options_set_max_records(options, *source.max_records);
+  if (source.max_wait) cursus_run_options_set_max_wait_ms(options, source.max_wait->milliseconds());
+  return owner;
+}}
+
+}}  // namespace detail
+
+}}  // namespace cursus
+"
+    )
+}
+
+fn cpp_type(row: &RunOption) -> String {
+    match row.kind {
+        OptionKind::Size => "std::size_t".to_owned(),
+        OptionKind::Count => "std::uint32_t".to_owned(),
+        OptionKind::Number => "double".to_owned(),
+        OptionKind::Duration => "timeout".to_owned(),
+        OptionKind::Boolean => "bool".to_owned(),
+        OptionKind::Choice(_) => format!("cursus::{}", row.name),
+        OptionKind::Text | OptionKind::Topic => "std::string".to_owned(),
+        other => unreachable!("no C++ type for {}: {other:?}", row.name),
+    }
+}
+
+/// Returns the statements that pass one field of `source` to its C setter.
+fn cpp_setter(row: &RunOption) -> String {
+    let (field, setter) = (format!("source.{}", row.name), c_setter(row));
+    let (value, member) = if row.is_nullable() {
+        (format!("*{field}"), format!("{field}->"))
+    } else {
+        (field.clone(), format!("{field}."))
+    };
+    let argument = match row.kind {
+        OptionKind::Choice(choices) => {
+            let set = |choice| {
+                cpp_if(&format!("{field} == {}::{choice}", cpp_type(row)), &format!("{setter}(options, \"{choice}\");"))
+            };
+            return choices.iter().map(set).collect();
+        }
+        OptionKind::Duration => format!("{member}milliseconds()"),
+        OptionKind::Text | OptionKind::Topic => format!("{member}c_str()"),
+        _ => value,
+    };
+    let call = format!("{setter}(options, {argument});");
+    if row.is_nullable() { cpp_if(&field, &call) } else { format!("  {call}\n") }
+}
+
+fn cpp_if(condition: &str, statement: &str) -> String {
+    let one = format!("  if ({condition}) {statement}");
+    if one.len() <= CPP_WIDTH { one + "\n" } else { format!("  if ({condition}) {{\n    {statement}\n  }}\n") }
+}
+
+fn cpp_comment(text: &str, indent: &str) -> String {
+    let one = format!("{indent}/** {text} */");
+    if one.len() <= CPP_WIDTH {
+        return one + "\n";
+    }
+    format!("{indent}/**\n{}{indent} */\n", wrap(text, &format!("{indent} * "), CPP_WIDTH))
+}
+
+/// Generates the part of the C++ runner of the shared cases that sets a field by name. The other runners need no list.
+pub(crate) fn cpp_cases() -> String {
+    let mut branches = String::new();
+    for row in RUN_OPTIONS {
+        let (name, kind) = (row.name, cpp_type(row));
+        let is_named = format!("name == \"{}\"", row.name_with_unit);
+        let mut branch = |condition: &str, value: &str| {
+            let _ = write!(branches, "if ({condition}) {{\n    options.{name} = {value};\n  }} else ");
+        };
+        match row.kind {
+            OptionKind::Choice(choices) => {
+                for choice in choices {
+                    branch(&format!("{is_named} && value == \"{choice}\""), &format!("{kind}::{choice}"));
+                }
+            }
+            OptionKind::Duration => branch(&is_named, "std::chrono::milliseconds(value.get<std::int64_t>())"),
+            _ => branch(&is_named, &format!("value.get<{kind}>()")),
+        }
+    }
+    format!(
+        "// Sets a run option from the `options` of a `run` step.
+// {NOTICE}
+
+#pragma once
+
+#include \"cases.hpp\"
+
+inline void set_option(cursus::run_options &options, const std::string &name, const json &value) {{
+  {branches}{{
+    throw mismatch(\"there is no run option \" + name + \" with the value \" + value.dump());
+  }}
+}}
+"
+    )
+}
+
+pub(crate) fn reference() -> String {
+    let mut page = page(
+        "Run options",
+        "These are the options of `run` and `run_batches`. [Handlers](handlers.md#options) has examples.\n\n\
+         | Language | Example |\n| --- | --- |\n\
+         | Python | `handler_timeout=30`, in seconds or as a `timedelta` |\n\
+         | Node | `handlerTimeoutMs: 30_000` |\n\
+         | Rust | `RunOptions::default().handler_timeout(Duration::from_secs(30))` |\n\
+         | C | `cursus_run_options_set_handler_timeout_ms(options, 30000)` |\n\
+         | C++ | `options.handler_timeout = 30s` |",
+    );
+    page.push_str("\n## Options\n\n| Option | Values | Default | Description |\n| --- | --- | --- | --- |\n");
+    for row in RUN_OPTIONS {
+        let min = u8::from(row.is_positive);
+        let positive = if row.is_positive { "positive " } else { "" };
+        let values = match row.kind {
+            OptionKind::Size | OptionKind::Count => {
+                row.max.map_or(format!("{min} or more"), |max| format!("{min} to {}", with_separators(max)))
+            }
+            OptionKind::Number => format!("{positive}number"),
+            OptionKind::Duration => format!("{positive}duration"),
+            OptionKind::Boolean => "true or false".to_owned(),
+            OptionKind::Choice(choices) => literals(choices, '`').join(", "),
+            OptionKind::Text => "string".to_owned(),
+            OptionKind::Topic => "topic name".to_owned(),
+            other => unreachable!("no description for the type of {}: {other:?}", row.name),
+        };
+        let _ = writeln!(page, "| `{}` | {values} | {} | {} |", row.name, row.default, cell(&paragraph(row.doc)));
+    }
+    page.push_str(
+        "\n## Settings and environment variables\n\n\
+         In Python and Node, each option is also a setting of the consumer, which its runs use \
+         [unless they pass the option](handlers.md#options-from-the-environment-or-a-file). Node's settings are in \
+         camelCase. Durations are whole milliseconds. The setting `retry_backoff_ms` is not among them: it applies to \
+         requests to the brokers.\n\n\
+         | Option | Setting, and key in a settings file | Environment variable |\n| --- | --- | --- |\n",
+    );
+    for row in RUN_OPTIONS {
+        let (name, setting) = (row.name, row.setting_name);
+        let _ = writeln!(page, "| `{name}` | `{setting}` | `CURSUS_CONSUMER_{}` |", setting.to_uppercase());
+    }
+    page
+}

@@ -1,0 +1,180 @@
+//! The table of run options. [`RunOptions`], the bindings' options, the settings that supply them and the reference
+//! page are generated from it.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::time::Duration;
+
+use super::run_option::{OptionField, OptionKind, OptionValue, RunOption};
+use crate::error::{Error, ErrorKind, Result};
+
+/// A row is `name(the setter's argument): the field's type = its initial value, the default in words`, and optionally
+/// further fields of [`RunOption`] in braces.
+macro_rules! run_options {
+    ($(
+        $(#[doc = $doc:literal])+
+        $name:ident($argument:ty): $type:ty = $initial:expr, $default:literal $(, { $($rule:ident: $value:expr),+ })?;
+    )*) => {
+        /// All run options, in the order in which they were added.
+        pub const RUN_OPTIONS: &[RunOption] = &[$(RunOption {
+            doc: concat!($($doc, "\n"),+),
+            default: $default,
+            $($($rule: $value,)+)?
+            ..RunOption::new::<$type>(stringify!($name), concat!(stringify!($name), "_ms"), || {
+                <$type as OptionField>::value(&$initial)
+            })
+        },)*];
+
+        /// The options of [`Consumer::run_with`](crate::Consumer::run_with).
+        #[derive(Debug, Clone)]
+        #[must_use]
+        pub struct RunOptions {
+            $(pub(crate) $name: $type,)*
+            /// The options that were set, by name.
+            pub(crate) given: BTreeMap<&'static str, OptionValue>,
+        }
+
+        impl Default for RunOptions {
+            fn default() -> Self {
+                Self { $($name: $initial,)* given: BTreeMap::new() }
+            }
+        }
+
+        impl RunOptions {
+            $(
+                $(#[doc = $doc])+
+                #[doc = ""]
+                #[doc = concat!("Default: ", $default, ".")]
+                pub fn $name(mut self, $name: $argument) -> Self {
+                    let value: <$type as OptionField>::Given = $name.into();
+                    self.set(stringify!($name), value.into()).expect("the argument has the field's type");
+                    self
+                }
+            )*
+
+            /// Sets an option by its name in [`RUN_OPTIONS`](crate::settings::RUN_OPTIONS). The range of the value is
+            /// checked when the run starts.
+            ///
+            /// # Errors
+            ///
+            /// [`ErrorKind::InvalidArgument`] for an unknown name, or a value of another kind.
+            pub fn set(&mut self, name: &str, value: OptionValue) -> Result<()> {
+                let row = RunOption::named(name)?;
+                match row.name {
+                    $(stringify!($name) => self.$name = OptionField::from_value(row, &value)?,)*
+                    other => unreachable!("run option {other} has no field"),
+                }
+                self.given.insert(row.name, value);
+                Ok(())
+            }
+        }
+    };
+}
+
+// Add rows at the end: C++ programs may initialize `run_options` by position.
+run_options! {
+    /// The maximum number of handler calls that run at the same time.
+    concurrency(usize): usize = 16, "16", { is_positive: true };
+    /// Which records are handled one at a time and in offset order. `partition`: all records of a partition. `key`: the
+    /// records of a partition that have the same key, where records without a key count as one key. `none`: any records
+    /// may be handled concurrently. The order holds within an assignment.
+    ordering(Ordering): Ordering = Ordering::Partition, "`partition`";
+    /// How many times a failed handler call is retried. A retry delays only its own key or partition.
+    max_retries(u32): u32 = 0, "0";
+    /// The delay before the first retry of a handler call. It doubles with each retry, and jitter shortens it by up to
+    /// half.
+    retry_backoff(Duration): Duration = Duration::from_millis(100), "100 ms",
+        // The setting `retry_backoff_ms` is for requests to the brokers.
+        { setting_name: "handler_retry_backoff_ms" };
+    /// The longest delay before the retry of a handler call.
+    max_retry_backoff(Duration): Option<Duration> = None, "10 s, or the first delay if that is longer",
+        { setting_name: "handler_max_retry_backoff_ms" };
+    /// The time after which a handler call is cancelled and counts as failed. It must be shorter than
+    /// `max_poll_interval_ms`, after which calls restart at attempt 1. A thread or a promise is not interrupted, so the
+    /// handler must check for cancellation. On an event loop, the time includes periods in which other code blocks the
+    /// loop.
+    handler_timeout(Duration): Option<Duration> = None, "no timeout", { is_positive: true };
+    /// How many records handlers may run ahead in a partition, counted from its first unfinished record. Later records
+    /// that have finished count too. If that record is stuck, the partition's delivery stops at this limit.
+    max_pending(usize): Option<usize> = None,
+        "1,000 with partition ordering and 10,000 otherwise, or more if the batch size or the concurrency needs it",
+        { is_positive: true, max: Some(MAX_PENDING as u64) };
+    /// The topic that receives a record after its last failed attempt, so that the run continues. The record is
+    /// committed once the brokers have stored that copy. A failure callback is called before the write. The topic must
+    /// exist, and the consumer must be allowed to read and write it, but must not subscribe to it.
+    dead_letter_topic(impl Into<String>): Option<String> = None, "none", { kind: OptionKind::Topic };
+    /// How many records or batches of a partition may go to the dead-letter topic or the failure callback in a row. The
+    /// next one ends the run. 0 means no limit.
+    max_consecutive_failures(u32): Option<u32> = None, "10 with a dead-letter topic, and otherwise 0";
+    /// Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are
+    /// alone. The handler then receives good records more than once. It has no effect on a handler for single records.
+    split_on_failure(bool): bool = false, "false", { is_for_batches: true };
+}
+
+/// The upper limit of `max_pending`: four of the largest batches.
+pub(crate) const MAX_PENDING: usize = 4_000_000;
+
+impl RunOption {
+    /// Returns the row of [`RUN_OPTIONS`] that has this name.
+    pub(crate) fn named(name: &str) -> Result<&'static Self> {
+        RUN_OPTIONS.iter().find(|row| row.name == name).ok_or_else(|| {
+            let all = Vec::from_iter(RUN_OPTIONS.iter().map(|row| row.name)).join(", ");
+            Error::new(ErrorKind::InvalidArgument, format!("there is no run option {name:?}: choose from {all}"))
+        })
+    }
+}
+
+/// Selects which records must be handled one at a time and in offset order.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Ordering {
+    /// The records of each partition are handled in order.
+    #[default]
+    Partition,
+    /// Records with the same partition and key are handled in order. Records without a key count as one key.
+    Key,
+    /// Any records may be handled concurrently.
+    None,
+}
+
+impl FromStr for Ordering {
+    type Err = Error;
+
+    fn from_str(name: &str) -> Result<Self> {
+        match name.trim().to_ascii_lowercase().as_str() {
+            "partition" => Ok(Self::Partition),
+            "key" => Ok(Self::Key),
+            "none" => Ok(Self::None),
+            _ => {
+                let message = format!("ordering={name:?} is not accepted: it must be partition, key or none");
+                Err(Error::new(ErrorKind::InvalidArgument, message))
+            }
+        }
+    }
+}
+
+impl From<Ordering> for OptionValue {
+    fn from(ordering: Ordering) -> Self {
+        let name = match ordering {
+            Ordering::Partition => "partition",
+            Ordering::Key => "key",
+            Ordering::None => "none",
+        };
+        Self::Text(name.to_owned())
+    }
+}
+
+impl OptionField for Ordering {
+    type Given = Self;
+    const KIND: OptionKind = OptionKind::Choice(&["partition", "key", "none"]);
+
+    fn from_value(row: &RunOption, value: &OptionValue) -> Result<Self> {
+        String::from_value(row, value)?.parse()
+    }
+
+    fn value(&self) -> Option<OptionValue> {
+        Some((*self).into())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,122 @@
+//! Tests of the table of run options, and of the settings that supply them.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::settings::{Settings, SettingsBuilder, Spelling, Value};
+
+fn builder() -> SettingsBuilder {
+    Settings::builder().with_run_options().brokers("127.0.0.1:9000").topic("orders")
+}
+
+fn refused(name: &str, value: &str) -> String {
+    let error = builder().set(name, value).expect_err("the setting should be rejected");
+    assert_eq!(error.kind(), ErrorKind::InvalidSetting);
+    error.to_string()
+}
+
+#[test]
+fn no_run_option_has_the_name_of_another_setting() {
+    let mut names = BTreeSet::new();
+    for row in builder().rows() {
+        assert!(names.insert(row.name), "{} names two settings: give the run option a setting_name", row.name);
+    }
+}
+
+#[test]
+fn the_documented_defaults_are_the_initial_values() {
+    for row in RUN_OPTIONS {
+        if let Some(initial) = (row.initial)() {
+            assert_eq!(row.default.replace([' ', '`', ','], ""), initial.to_string().replace('"', ""), "{}", row.name);
+        }
+    }
+}
+
+#[test]
+fn every_choice_of_an_option_can_be_set() {
+    for row in RUN_OPTIONS {
+        let OptionKind::Choice(choices) = row.kind else { continue };
+        for choice in choices {
+            RunOptions::default().set(row.name, OptionValue::Text((*choice).to_owned())).unwrap();
+        }
+    }
+}
+
+#[test]
+fn set_rejects_an_unknown_name_and_a_value_of_another_kind() {
+    let mut options = RunOptions::default();
+    for (name, value, expected) in [
+        ("retries", OptionValue::Integer(1), "choose from concurrency, ordering"),
+        ("handler_timeout", OptionValue::Integer(1), "handler_timeout=1 is not accepted: it must be a duration"),
+        ("max_retries", OptionValue::Integer(1 << 32), "below 2^32"),
+    ] {
+        let error = options.set(name, value).unwrap_err();
+        assert!(error.kind() == ErrorKind::InvalidArgument && error.message().contains(expected), "{error}");
+    }
+    assert!(options.given.is_empty());
+}
+
+#[test]
+fn settings_are_parsed_as_people_type_them() {
+    let mut builder = builder();
+    for (name, text) in [
+        ("ordering", " KEY\n"),
+        ("handler_timeout_ms", "30_000"),
+        ("split_on_failure", "yes"),
+        ("concurrency", "4"),
+        ("concurrency", ""),
+    ] {
+        builder.set(name, text).unwrap();
+    }
+    let expected = RunOptions::default().ordering(Ordering::Key).handler_timeout(Duration::from_secs(30));
+    assert_eq!(builder.build().unwrap().run_options, expected.split_on_failure(true).given);
+}
+
+#[test]
+fn an_invalid_setting_is_named_with_its_value_and_the_remedy() {
+    for (name, value, remedy) in [
+        ("concurrency", "0", "from 1 to"),
+        ("max_pending", "4000001", "from 1 to 4000000"),
+        ("handler_timeout_ms", "30s", "Give milliseconds, without a unit"),
+        ("ordering", "keys", "one of partition, key, none"),
+        ("dead_letter_topic", "dead.*", "without wildcards"),
+    ] {
+        let message = refused(name, value);
+        assert!(message.starts_with(&format!("{name}={value:?}")) && message.contains(remedy), "{message}");
+    }
+}
+
+#[test]
+fn a_misspelled_or_unitless_name_gets_a_suggestion() {
+    for (typed, meant) in [
+        ("concurency", "concurrency"),
+        ("deadletter_topic", "dead_letter_topic"),
+        ("handler_timeout", "handler_timeout_ms"),
+        ("retry_backoff", "handler_retry_backoff_ms"),
+        ("max_retry_backoff_ms", "handler_max_retry_backoff_ms"),
+    ] {
+        let message = refused(typed, "1");
+        assert!(message.contains(&format!("did you mean {meant}?")), "{message}");
+    }
+}
+
+#[test]
+fn a_builder_accepts_run_options_only_on_request() {
+    let error = Settings::builder().set("concurrency", "4").unwrap_err();
+    assert!(error.message().starts_with("there is no setting \"concurrency\""), "{error}");
+}
+
+#[test]
+fn a_rate_may_have_a_fraction_but_must_be_positive() {
+    let row = RunOption { is_positive: true, ..RunOption::new::<Option<f64>>("rate", "rate_ms", || None) };
+    let parse = |value: Value| row.parse(value, Spelling::Snake);
+    assert_eq!(parse("0.5".into()).unwrap(), Some(OptionValue::Number(0.5)));
+    assert_eq!(parse(Value::Other("0.25".to_owned())).unwrap(), Some(OptionValue::Number(0.25)));
+    assert_eq!(parse(Value::Integer(20)).unwrap(), Some(OptionValue::Number(20.0)));
+    for wrong in ["0", "-1", "nan", "inf", "0,5", "20/s"] {
+        assert!(parse(wrong.into()).unwrap_err().message().starts_with("rate="), "{wrong}");
+    }
+    for wrong in [0.0, -1.0, f64::NAN] {
+        assert!(row.check(&wrong.into(), Spelling::Snake).unwrap_err().message().contains("positive"), "{wrong}");
+    }
+}

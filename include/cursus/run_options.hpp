@@ -1,0 +1,108 @@
+// The run options. Part of cursus_consumer.hpp.
+// Generated from the core's tables by `make generate`. Do not edit.
+
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "types.hpp"
+
+namespace [[gnu::visibility("default")]] cursus {
+
+/**
+ * Which records are handled one at a time and in offset order. `partition`: all records of a partition. `key`: the
+ * records of a partition that have the same key, where records without a key count as one key. `none`: any records may
+ * be handled concurrently. The order holds within an assignment.
+ */
+enum class ordering { partition, key, none };
+
+/** The options of `consumer::run` and `runner`. */
+struct run_options {
+  /** The maximum number of handler calls that run at the same time. Default: 16. */
+  std::size_t concurrency = 16;
+  /**
+   * Which records are handled one at a time and in offset order. `partition`: all records of a partition. `key`: the
+   * records of a partition that have the same key, where records without a key count as one key. `none`: any records
+   * may be handled concurrently. The order holds within an assignment. Default: `partition`.
+   */
+  cursus::ordering ordering = cursus::ordering::partition;
+  /** How many times a failed handler call is retried. A retry delays only its own key or partition. Default: 0. */
+  std::uint32_t max_retries = 0;
+  /**
+   * The delay before the first retry of a handler call. It doubles with each retry, and jitter shortens it by up to
+   * half. Default: 100 ms.
+   */
+  std::optional<timeout> retry_backoff{};
+  /** The longest delay before the retry of a handler call. Default: 10 s, or the first delay if that is longer. */
+  std::optional<timeout> max_retry_backoff{};
+  /**
+   * The time after which a handler call is cancelled and counts as failed. It must be shorter than
+   * `max_poll_interval_ms`, after which calls restart at attempt 1. A thread or a promise is not interrupted, so the
+   * handler must check for cancellation. On an event loop, the time includes periods in which other code blocks the
+   * loop. Default: no timeout.
+   */
+  std::optional<timeout> handler_timeout{};
+  /**
+   * How many records handlers may run ahead in a partition, counted from its first unfinished record. Later records
+   * that have finished count too. If that record is stuck, the partition's delivery stops at this limit. At most
+   * 4,000,000. Default: 1,000 with partition ordering and 10,000 otherwise, or more if the batch size or the
+   * concurrency needs it.
+   */
+  std::optional<std::size_t> max_pending{};
+  /** The maximum number of records in a batch. Only for batch handlers. */
+  std::optional<std::size_t> max_records{};
+  /** How long a batch waits to fill after its first record. Only for batch handlers. */
+  std::optional<timeout> max_wait{};
+  /**
+   * The topic that receives a record after its last failed attempt, so that the run continues. The record is committed
+   * once the brokers have stored that copy. A failure callback is called before the write. The topic must exist, and
+   * the consumer must be allowed to read and write it, but must not subscribe to it. Default: none.
+   */
+  std::optional<std::string> dead_letter_topic{};
+  /**
+   * How many records or batches of a partition may go to the dead-letter topic or the failure callback in a row. The
+   * next one ends the run. 0 means no limit. Default: 10 with a dead-letter topic, and otherwise 0.
+   */
+  std::optional<std::uint32_t> max_consecutive_failures{};
+  /**
+   * Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are alone.
+   * The handler then receives good records more than once. It has no effect on a handler for single records. Default:
+   * false.
+   */
+  bool split_on_failure = false;
+};
+
+namespace detail {
+
+inline auto to_c(const run_options &source) {
+  unique<cursus_run_options_t, cursus_run_options_free> owner(cursus_run_options_new());
+  auto *options = owner.get();
+  cursus_run_options_set_concurrency(options, source.concurrency);
+  if (source.ordering == cursus::ordering::partition) cursus_run_options_set_ordering(options, "partition");
+  if (source.ordering == cursus::ordering::key) cursus_run_options_set_ordering(options, "key");
+  if (source.ordering == cursus::ordering::none) cursus_run_options_set_ordering(options, "none");
+  cursus_run_options_set_max_retries(options, source.max_retries);
+  if (source.retry_backoff) cursus_run_options_set_retry_backoff_ms(options, source.retry_backoff->milliseconds());
+  if (source.max_retry_backoff) {
+    cursus_run_options_set_max_retry_backoff_ms(options, source.max_retry_backoff->milliseconds());
+  }
+  if (source.handler_timeout) {
+    cursus_run_options_set_handler_timeout_ms(options, source.handler_timeout->milliseconds());
+  }
+  if (source.max_pending) cursus_run_options_set_max_pending(options, *source.max_pending);
+  if (source.dead_letter_topic) cursus_run_options_set_dead_letter_topic(options, source.dead_letter_topic->c_str());
+  if (source.max_consecutive_failures) {
+    cursus_run_options_set_max_consecutive_failures(options, *source.max_consecutive_failures);
+  }
+  cursus_run_options_set_split_on_failure(options, source.split_on_failure);
+  if (source.max_records) cursus_run_options_set_max_records(options, *source.max_records);
+  if (source.max_wait) cursus_run_options_set_max_wait_ms(options, source.max_wait->milliseconds());
+  return owner;
+}
+
+}  // namespace detail
+
+}  // namespace cursus

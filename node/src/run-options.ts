@@ -1,0 +1,90 @@
+/**
+ * The run options. Generated from the core's tables by `make generate`. Do not edit.
+ *
+ * @module
+ */
+
+/**
+ * Which records are handled one at a time and in offset order. `partition`: all records of a partition. `key`: the records of a
+ * partition that have the same key, where records without a key count as one key. `none`: any records may be handled
+ * concurrently. The order holds within an assignment.
+ */
+export type Ordering = 'partition' | 'key' | 'none'
+
+/** The options of `run` and `runBatches` that the consumer's settings can also supply. */
+export interface HandlerOptions {
+  /** The maximum number of handler calls that run at the same time. Default: 16. */
+  readonly concurrency?: number | undefined
+  /**
+   * Which records are handled one at a time and in offset order. `partition`: all records of a partition. `key`: the records of a
+   * partition that have the same key, where records without a key count as one key. `none`: any records may be handled
+   * concurrently. The order holds within an assignment. Default: `partition`.
+   */
+  readonly ordering?: Ordering | undefined
+  /**
+   * How many times a failed handler call is retried. A retry delays only its own key or partition. May be `Infinity`. Default: 0.
+   */
+  readonly maxRetries?: number | undefined
+  /**
+   * The delay before the first retry of a handler call. It doubles with each retry, and jitter shortens it by up to half.
+   * Default: 100 ms.
+   */
+  readonly retryBackoffMs?: number | undefined
+  /** The longest delay before the retry of a handler call. Default: 10 s, or the first delay if that is longer. */
+  readonly maxRetryBackoffMs?: number | undefined
+  /**
+   * The time after which a handler call is cancelled and counts as failed. It must be shorter than `maxPollIntervalMs`, after
+   * which calls restart at attempt 1. A thread or a promise is not interrupted, so the handler must check for cancellation. On an
+   * event loop, the time includes periods in which other code blocks the loop. Default: no timeout.
+   */
+  readonly handlerTimeoutMs?: number | undefined
+  /**
+   * How many records handlers may run ahead in a partition, counted from its first unfinished record. Later records that have
+   * finished count too. If that record is stuck, the partition's delivery stops at this limit. At most 4,000,000. Default: 1,000
+   * with partition ordering and 10,000 otherwise, or more if the batch size or the concurrency needs it.
+   */
+  readonly maxPending?: number | undefined
+  /**
+   * The topic that receives a record after its last failed attempt, so that the run continues. The record is committed once the
+   * brokers have stored that copy. A failure callback is called before the write. The topic must exist, and the consumer must be
+   * allowed to read and write it, but must not subscribe to it. Default: none.
+   */
+  readonly deadLetterTopic?: string | undefined
+  /**
+   * How many records or batches of a partition may go to the dead-letter topic or the failure callback in a row. The next one
+   * ends the run. 0 means no limit. May be `Infinity`. Default: 10 with a dead-letter topic, and otherwise 0.
+   */
+  readonly maxConsecutiveFailures?: number | undefined
+}
+
+/** The further options of `runBatches` that the settings can also supply. */
+export interface BatchHandlerOptions {
+  /**
+   * Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are alone. The
+   * handler then receives good records more than once. It has no effect on a handler for single records. Default: false.
+   */
+  readonly splitOnFailure?: boolean | undefined
+}
+
+/** How to check the type of an option. @internal */
+export interface OptionRule {
+  readonly name: keyof HandlerOptions | keyof BatchHandlerOptions
+  readonly kind: 'count' | 'duration' | 'number' | 'boolean' | 'string'
+  readonly min: number
+  readonly choices?: readonly string[]
+  readonly isForBatches: boolean
+}
+
+/** @internal */
+export const RUN_OPTIONS: readonly OptionRule[] = [
+  { name: 'concurrency', kind: 'count', min: 1, isForBatches: false },
+  { name: 'ordering', kind: 'string', min: 0, choices: ['partition', 'key', 'none'], isForBatches: false },
+  { name: 'maxRetries', kind: 'count', min: 0, isForBatches: false },
+  { name: 'retryBackoffMs', kind: 'duration', min: 0, isForBatches: false },
+  { name: 'maxRetryBackoffMs', kind: 'duration', min: 0, isForBatches: false },
+  { name: 'handlerTimeoutMs', kind: 'duration', min: 1, isForBatches: false },
+  { name: 'maxPending', kind: 'count', min: 1, isForBatches: false },
+  { name: 'deadLetterTopic', kind: 'string', min: 0, isForBatches: false },
+  { name: 'maxConsecutiveFailures', kind: 'count', min: 0, isForBatches: false },
+  { name: 'splitOnFailure', kind: 'boolean', min: 0, isForBatches: true },
+]

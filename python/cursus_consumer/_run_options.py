@@ -1,0 +1,58 @@
+"""Type hints for the run options. Generated from the core's tables by `make generate`. Do not edit."""
+
+from datetime import timedelta
+from typing import Literal, TypedDict
+
+
+class RunOptions(TypedDict, total=False):
+    """The keyword arguments of `run` and `run_batches`. Times are in seconds.
+
+    An omitted option comes from the consumer's settings, or has its default. None counts as omitted.
+    """
+
+    concurrency: int
+    """The maximum number of handler calls that run at the same time. Default: 16."""
+    ordering: Literal["partition", "key", "none"]
+    """Which records are handled one at a time and in offset order. `partition`: all records of a partition. `key`: the
+    records of a partition that have the same key, where records without a key count as one key. `none`: any records may
+    be handled concurrently. The order holds within an assignment.
+    Default: `partition`.
+    """
+    max_retries: int
+    """How many times a failed handler call is retried. A retry delays only its own key or partition. Default: 0."""
+    retry_backoff: float | timedelta | None
+    """The delay before the first retry of a handler call. It doubles with each retry, and jitter shortens it by up to
+    half.
+    Default: 100 ms.
+    """
+    max_retry_backoff: float | timedelta | None
+    """The longest delay before the retry of a handler call. Default: 10 s, or the first delay if that is longer."""
+    handler_timeout: float | timedelta | None
+    """The time after which a handler call is cancelled and counts as failed. It must be shorter than
+    `max_poll_interval_ms`, after which calls restart at attempt 1. A thread or a promise is not interrupted, so the
+    handler must check for cancellation. On an event loop, the time includes periods in which other code blocks the
+    loop.
+    Default: no timeout.
+    """
+    max_pending: int | None
+    """How many records handlers may run ahead in a partition, counted from its first unfinished record. Later records
+    that have finished count too. If that record is stuck, the partition's delivery stops at this limit.
+    At most 4,000,000. Default: 1,000 with partition ordering and 10,000 otherwise, or more if the batch size or the
+    concurrency needs it.
+    """
+    dead_letter_topic: str | None
+    """The topic that receives a record after its last failed attempt, so that the run continues. The record is
+    committed once the brokers have stored that copy. A failure callback is called before the write. The topic must
+    exist, and the consumer must be allowed to read and write it, but must not subscribe to it.
+    Default: none.
+    """
+    max_consecutive_failures: int | None
+    """How many records or batches of a partition may go to the dead-letter topic or the failure callback in a row. The
+    next one ends the run. 0 means no limit.
+    Default: 10 with a dead-letter topic, and otherwise 0.
+    """
+    split_on_failure: bool
+    """Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are
+    alone. The handler then receives good records more than once. It has no effect on a handler for single records.
+    Default: false.
+    """
