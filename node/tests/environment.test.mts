@@ -57,7 +57,9 @@ function load(variables: Record<string, string>) {
 /** Returns the list that receives the warnings about settings without effect. */
 function collectWarnings(t: TestContext): string[] {
   const lines: string[] = []
-  const warn = (line: string) => void (line.includes('no effect') && lines.push(line))
+  const warn = (line: string) => {
+    if (line.includes('no effect')) lines.push(line)
+  }
   setLogger({ ...console, warn }, 'warn')
   t.after(() => setLogger(undefined))
   return lines

@@ -16,7 +16,9 @@ pub(crate) fn python() -> String {
     module.push_str("from datetime import timedelta\nfrom typing import Literal, TypedDict\n\n\n");
     module.push_str("class RunOptions(TypedDict, total=False):\n");
     module.push_str("    \"\"\"The keyword arguments of `run` and `run_batches`. Times are in seconds.\n\n");
-    module.push_str("    An omitted option comes from the consumer's settings, or has its default. None counts as omitted.\n");
+    module.push_str(
+        "    An omitted option comes from the consumer's settings, or has its default. None counts as omitted.\n",
+    );
     module.push_str("    \"\"\"\n\n");
     for row in RUN_OPTIONS {
         let kind = match row.kind {
