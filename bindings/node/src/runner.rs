@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cursus_bindings_common::{Client, PollEvent, Runner as CommonRunner, Step, Timeout, callbacks};
-use cursus_consumer::driver::{Action, FramePart, Job, RecordId, RunEvent};
+use cursus_consumer::driver::{Action, FramePart, Job, RunEvent};
 use cursus_consumer::{Batching, Result, RunOptions};
 use napi::Env;
 use napi::bindgen_prelude::{BufferSlice, Either};
@@ -68,7 +68,7 @@ impl Jobs {
             // A retry gets a new copy of the record, because the failed attempt may have modified the cached one's
             // buffers.
             Action::Handle if self.has_batches || job.attempt() > 1 => HANDLE,
-            Action::Handle => self.cache.deliver(record_id(job), hint).map_or(LOAD, |location| location as i32),
+            Action::Handle => self.cache.deliver(job.record_id(), hint).map_or(LOAD, |location| location as i32),
             Action::Report => REPORT,
             Action::Fail => FAIL,
             Action::Exit => {
@@ -76,14 +76,6 @@ impl Jobs {
                 EXIT
             }
         }
-    }
-}
-
-/// Identifies a job's current record. For a leased one, this avoids the reference counting of a `Record`.
-fn record_id(job: &Job) -> RecordId {
-    match job.leased() {
-        Some((lease, index)) => lease.part().id(index),
-        None => RecordId::from(&job.record()),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Seeded runs of failing, slow and stuck handlers, while members restart, seek and pause, and brokers fail.
 //!
+//! In one seed of six, thousands of records arrive at once and few calls are unusual, so that leases reach their full size.
 //! In half of the seeds failed records go to a dead-letter topic, whose leader fails too.
 //!
 //! The checks never call the consumer from a handler, because that would revoke the leases of fast handlers.
@@ -23,6 +24,9 @@ const FAULTS: [&str; 6] = ["restart", "pause", "seek", "cut connections", "lost 
 const DEAD_LETTER_FAULTS: [&str; 4] =
     ["dead-letter leader killed", "dead-letter leader moved", "lost publish reply", "refused publish"];
 
+/// After this many immediate successes in a row, a job that may have leases has had the largest.
+const LONG_STREAK: u64 = 600;
+
 /// The number of times that each kind of event occurred, or the first violation.
 pub type HandlerOutcome = Result<BTreeMap<&'static str, u64>, String>;
 
@@ -38,6 +42,8 @@ struct History {
     /// The consumer, partition and lane of each record in progress.
     running: BTreeSet<(u64, u32, u64)>,
     calls: BTreeMap<u64, usize>,
+    /// The number of calls since the last that was not an immediate success.
+    streak: u64,
     is_settling: bool,
     counts: BTreeMap<&'static str, u64>,
     violation: Option<String>,
@@ -51,6 +57,8 @@ struct Trial {
     max_pending: u64,
     /// One call in this many is not an immediate success.
     rarity: u64,
+    /// The most records that arrive at once.
+    burst: u64,
     has_dead_letters: bool,
     history: Mutex<History>,
 }
@@ -84,8 +92,8 @@ impl<'a> Call<'a> {
         let records: Vec<_> = batch.iter().map(|it| (it.offset(), lane(it.offset(), it.key()[0].into()))).collect();
         let history = &mut *trial.history();
         for (index, &(offset, own)) in records.iter().enumerate() {
-            trial.expect_dead_letters(history, partition, |at, key| {
-                let is_overtaken = at < offset && lane(at, key) == own && !records[..index].contains(&(at, own));
+            trial.expect_dead_letters(history, partition, offset, |at, key| {
+                let is_overtaken = lane(at, key) == own && !records[..index].contains(&(at, own));
                 is_overtaken || at + trial.max_pending <= offset
             });
             let mut earlier = history.unfinished[&partition].range(..offset);
@@ -109,7 +117,7 @@ impl<'a> Call<'a> {
     fn finish(self) {
         let committed = self.trial.cluster.committed("g", "t").get(&self.partition).copied().unwrap_or(0);
         let mut history = self.trial.history();
-        self.trial.expect_dead_letters(&mut history, self.partition, |offset, _| offset < committed);
+        self.trial.expect_dead_letters(&mut history, self.partition, committed, |_, _| true);
         for &(offset, lane) in &self.records {
             let is_first = history.unfinished.entry(self.partition).or_default().remove(&offset).is_some();
             history.require(
@@ -141,21 +149,36 @@ impl Trial {
         kind
     }
 
+    fn track_streak(&self, is_fast: bool) {
+        let mut history = self.history();
+        history.streak = if is_fast { history.streak + 1 } else { 0 };
+        if history.streak == LONG_STREAK {
+            *history.counts.entry("long streak").or_default() += 1;
+        }
+    }
+
     fn millis(&self, choices: &[u64]) -> Duration {
         Duration::from_millis(self.draw.pick(choices))
     }
 
-    /// With a dead-letter topic, the unfinished records that `is_passed` selects by offset and key must be in it by now.
-    fn expect_dead_letters(&self, history: &mut History, partition: u32, is_passed: impl Fn(u64, u64) -> bool) {
+    /// With a dead-letter topic, the unfinished records below `end` that `is_passed` selects by offset and key must be in
+    /// it by now.
+    fn expect_dead_letters(
+        &self,
+        history: &mut History,
+        partition: u32,
+        end: u64,
+        is_passed: impl Fn(u64, u64) -> bool,
+    ) {
         let Some(unfinished) = history.unfinished.get_mut(&partition).filter(|_| self.has_dead_letters) else { return };
-        for (offset, _) in unfinished.extract_if(.., |offset, key| is_passed(*offset, *key)) {
+        for (offset, _) in unfinished.extract_if(..end, |offset, key| is_passed(*offset, *key)) {
             history.passed.insert((partition, offset), self.cluster.end_offsets(DEAD_LETTERS));
         }
     }
 
     fn check_commits(&self) {
         for (partition, committed) in self.cluster.committed("g", "t") {
-            self.expect_dead_letters(&mut self.history(), partition, |offset, _| offset < committed);
+            self.expect_dead_letters(&mut self.history(), partition, committed, |_, _| true);
         }
     }
 
@@ -216,6 +239,7 @@ impl Trial {
             1..10 => "failed call",
             _ => "slow call",
         };
+        self.track_streak(kind == "fast call");
         match self.count(kind) {
             "stuck call" => std::future::pending().await,
             "failed call" => {
@@ -298,7 +322,7 @@ impl Trial {
 
     fn produce(&self, partition: u32, key_count: u64) {
         let first = self.cluster.end_offsets("t")[&partition];
-        let keys: Vec<_> = (0..self.draw.between(1, 80)).map(|_| self.draw.below(key_count)).collect();
+        let keys: Vec<_> = (0..self.draw.between(1, self.burst)).map(|_| self.draw.below(key_count)).collect();
         let records = (first..).zip(&keys).map(|(offset, key)| (vec![*key as u8], value(partition, offset)));
         self.cluster.produce("t", partition, records).expect("the topic exists");
         self.history().unfinished.entry(partition).or_default().extend((first..).zip(keys));
@@ -324,13 +348,15 @@ pub fn run_handlers(seed: u64) -> HandlerOutcome {
     play(config, async |scene| {
         let (cluster, partitions, keys) = (&scene.cluster, draw.between(1, 4), draw.pick(&[1, 5, 100]));
         cluster.create_topic("t", partitions as u32).expect("the topic is new");
+        let has_bursts = draw.one_in(6);
         let trial = Arc::new(Trial {
             cluster: cluster.clone(),
             draw: draw.fork(),
             ordering: draw.pick(&[Ordering::Partition, Ordering::Key, Ordering::Key, Ordering::None]),
             concurrency: draw.pick(&[1, 3, 32]),
-            max_pending: draw.pick(&[1, 20, 1_000]),
-            rarity: draw.pick(&[1, 4, 30]),
+            max_pending: if has_bursts { 4_000 } else { draw.pick(&[1, 20, 1_000]) },
+            rarity: if has_bursts { draw.pick(&[100, 1_000]) } else { draw.pick(&[1, 4, 30]) },
+            burst: if has_bursts { 2_000 } else { 80 },
             has_dead_letters: draw.one_in(2),
             history: Mutex::default(),
         });

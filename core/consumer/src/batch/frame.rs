@@ -45,7 +45,8 @@ impl Frame {
 
     /// Adds the frame to `held_bytes` on its first delivery. Dropping the frame subtracts it again.
     pub(crate) fn mark_delivered(&self) {
-        if self.counted.swap(self.bytes(), Ordering::Relaxed) == 0 {
+        // Every record of a handler comes here, and a load costs less than a swap.
+        if self.counted.load(Ordering::Relaxed) == 0 && self.counted.swap(self.bytes(), Ordering::Relaxed) == 0 {
             self.held.fetch_add(self.bytes(), Ordering::Relaxed);
         }
     }

@@ -70,7 +70,7 @@ pub struct RecordId {
 
 impl RecordId {
     #[inline]
-    fn new(slice: &Slice, index: usize) -> Self {
+    pub(crate) fn new(slice: &Slice, index: usize) -> Self {
         Self { frame: (Arc::as_ptr(&slice.frame).addr(), slice.epoch, slice.seek_epoch), index }
     }
 

@@ -139,7 +139,15 @@ impl HandlerView<'_> {
 
     /// Discards the rebalancing and poll-timeout errors, because no poll runs to return them while handlers consume.
     /// After a poll timeout, it also asks the engine to rejoin the group.
+    #[inline]
     pub(crate) fn skip_poll_errors(&mut self) {
+        if self.inner.events.has_timeout() || !self.inner.events.stale().is_empty() {
+            self.discard_poll_errors();
+        }
+    }
+
+    #[cold]
+    fn discard_poll_errors(&mut self) {
         if self.inner.events.take_timeout().is_some() {
             self.requests.rejoin = true;
             // Restart the poll-interval timer, or a handler that ignores its cancellation would exceed the interval

@@ -1,10 +1,11 @@
 //! Sorts the dequeued records of one partition into lanes: queues, by key or for the whole partition, that are handled
 //! in order. Unless ordering is off, a lane has at most one item (record or batch) running or waiting for a retry.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::hash::{DefaultHasher, Hasher};
+use std::collections::{BTreeMap, BTreeSet, VecDeque, hash_map::Entry};
+use std::hash::Hasher;
 use std::sync::Arc;
 
+use rustc_hash::{FxHashMap, FxHasher};
 use tokio::time::{Duration, Instant};
 
 use super::item::Item;
@@ -49,9 +50,6 @@ impl Lane {
     }
 }
 
-#[expect(clippy::disallowed_types, reason = "every call looks up a lane, and nothing depends on their order")]
-type LanesById = std::collections::HashMap<u64, Lane>;
-
 enum Ready {
     Lane(u64),
     Again(Box<Item>),
@@ -60,13 +58,15 @@ enum Ready {
 pub(super) struct Lanes {
     ordering: Ordering,
     batching: Batching,
-    /// The number of lanes (ordered queues) that keys are hashed into. It is small with batching: a batch comes from
+    /// The number of lanes (ordered queues) that keys are hashed into. Only batching limits it: a batch comes from
     /// one lane, and a lane with a single key would rarely fill one.
-    lane_count: u64,
-    lanes: LanesById,
-    /// With key ordering, the records that are in no lane yet. Without batching they stay here while anything is ready,
-    /// which has a lower offset. That keeps the maps about as small as the number of running calls.
+    lane_count: Option<u64>,
+    lanes: FxHashMap<u64, Lane>,
+    /// With key ordering, the records that are in no lane yet. The first can start, because its key has no lane. Most
+    /// records thus start from here, and a key has a lane only while it is busy. Batches form in lanes, so this is empty.
     unsorted: VecDeque<Slice>,
+    /// The id of the lane that the first record of `unsorted` will occupy.
+    unsorted_lane: u64,
     /// The lanes and retries that can start, by the offset of their first record. The lowest offset goes first, which
     /// lets the committed offset advance.
     ready: BTreeMap<u64, Ready>,
@@ -81,9 +81,10 @@ impl Lanes {
         Self {
             ordering: policy.options.ordering,
             batching: policy.batching.unwrap_or(Batching { max_records: 1, max_wait: Duration::ZERO }),
-            lane_count: policy.batching.map_or(u64::MAX, |_| policy.options.concurrency as u64),
-            lanes: LanesById::new(),
+            lane_count: policy.batching.map(|_| policy.options.concurrency as u64),
+            lanes: FxHashMap::default(),
             unsorted: VecDeque::new(),
+            unsorted_lane: 0,
             ready: BTreeMap::new(),
             filling: BTreeSet::new(),
             retries: BTreeMap::new(),
@@ -103,32 +104,42 @@ impl Lanes {
         self.sort(now);
     }
 
+    /// Moves unsorted records into their lanes, up to the first that can start without one.
     fn sort(&mut self, now: Instant) {
-        while (self.ready.is_empty() || self.batching.max_records > 1)
-            && let Some(front) = self.unsorted.front_mut()
-        {
-            let index = front.records.start;
-            let record = front.with_records(index..index + 1);
-            front.records.start += 1;
-            if front.records.is_empty() {
-                self.unsorted.pop_front();
+        while let Some(front) = self.unsorted.front() {
+            self.unsorted_lane = self.lane_of(front);
+            if self.batching.max_records == 1 && !self.lanes.contains_key(&self.unsorted_lane) {
+                return;
             }
-            self.push_to(self.lane_of(&record), record, now);
+            if let Some(record) = self.pop_unsorted() {
+                self.push_to(self.unsorted_lane, record, now);
+            }
         }
+    }
+
+    fn pop_unsorted(&mut self) -> Option<Slice> {
+        let front = self.unsorted.front_mut()?;
+        if front.records.len() == 1 {
+            return self.unsorted.pop_front();
+        }
+        front.records.start += 1;
+        Some(front.with_records(front.records.start - 1..front.records.start))
     }
 
     fn lane_of(&self, record: &Slice) -> u64 {
         // Use another hash than the producer's partitioner, which would send all keys of a partition to the same few
         // lanes.
-        let mut hasher = DefaultHasher::new();
+        let mut hasher = FxHasher::default();
         hasher.write(record.frame.batch.marked_payload(record.records.start).payload.key);
-        hasher.finish() % self.lane_count
+        self.lane_count.map_or(hasher.finish(), |count| hasher.finish() % count)
     }
 
     fn push_to(&mut self, id: u64, slice: Slice, now: Instant) {
-        // Most lanes of a topic with many keys never have a second record.
-        let lane =
-            self.lanes.entry(id).or_insert_with(|| Lane { queue: VecDeque::with_capacity(1), ..Lane::default() });
+        let lane = self.lanes.entry(id).or_default();
+        if lane.queue.capacity() == 0 {
+            // Most lanes of a topic with many keys never have a second record waiting.
+            lane.queue.reserve_exact(1);
+        }
         lane.len += slice.records.len();
         lane.queue.push_back((slice, now));
         if !lane.is_scheduled {
@@ -139,8 +150,9 @@ impl Lanes {
     /// Adds a lane that has no call in progress to `ready`, or to `filling` if its batch is incomplete. Removes an
     /// empty lane.
     fn schedule(&mut self, id: u64, now: Instant) {
-        let Some(lane) = self.lanes.get_mut(&id) else { return };
-        let Some((front, since)) = lane.queue.front() else { return drop(self.lanes.remove(&id)) };
+        let Entry::Occupied(mut entry) = self.lanes.entry(id) else { return };
+        let lane = entry.get_mut();
+        let Some((front, since)) = lane.queue.front() else { return drop(entry.remove()) };
         let due = *since + self.batching.max_wait;
         lane.is_scheduled = lane.len >= self.batching.max_records || due <= now;
         if lane.is_scheduled {
@@ -151,8 +163,12 @@ impl Lanes {
         }
     }
 
+    pub(super) fn has_ready(&self) -> bool {
+        !self.ready.is_empty() || !self.unsorted.is_empty()
+    }
+
     pub(super) fn first_ready(&self) -> Option<u64> {
-        self.ready.keys().next().copied()
+        self.ready.keys().next().copied().or_else(|| self.unsorted.front().map(Slice::first_offset))
     }
 
     pub(super) fn has_incomplete_batch(&self) -> bool {
@@ -162,66 +178,35 @@ impl Lanes {
     /// Takes the ready record or batch with the lowest offset, which the caller has checked to be below `limit`. A
     /// newly formed batch contains only offsets below `limit`.
     pub(super) fn take(&mut self, limit: u64, now: Instant) -> Option<Item> {
-        let item = match self.ready.pop_first()?.1 {
-            Ready::Lane(id) => {
+        match self.ready.pop_first() {
+            Some((_, Ready::Lane(id))) => {
                 let slices = self.lanes.get_mut(&id)?.pop_item(self.batching.max_records, limit)?;
                 if self.ordering == Ordering::None {
                     self.schedule(id, now);
                 }
-                Item::new(id, slices)
+                Some(Item::new(id, slices))
             }
-            Ready::Again(item) => *item,
-        };
-        self.sort(now);
-        Some(item)
+            Some((_, Ready::Again(item))) => Some(*item),
+            None => {
+                let item = Item::new(self.unsorted_lane, Arc::new([self.pop_unsorted()?]));
+                self.lanes.insert(item.lane, Lane { is_scheduled: true, ..Lane::default() });
+                self.sort(now);
+                Some(item)
+            }
+        }
     }
 
-    /// Up to `max` of the records that follow `item`, the only one that is running, without removing them. Returns `None`
-    /// if a record has been put back, because it may lie before them.
+    /// Up to `max` of the records that follow `item` in its lane, without removing them.
     pub(super) fn peek(&self, item: &Item, max: usize) -> Option<Slice> {
-        if !self.retries.is_empty() || self.ready.values().any(|ready| matches!(ready, Ready::Again(_))) {
-            return None;
-        }
-        let (next, start) = if self.ordering == Ordering::Key {
-            // The first few are in lanes already, unless they have been handled.
-            let (next, start) = (self.unsorted.front()?, item.slices[0].records.end);
-            let sorted: usize = self.lanes.values().map(|lane| lane.len).sum();
-            (next.shares_frame(&item.slices[0]) && start + sorted == next.records.start).then_some((next, start))?
-        } else {
-            let (next, _) = self.lanes.get(&item.lane)?.queue.front()?;
-            (next, next.records.start)
-        };
-        Some(next.with_records(start..next.records.end.min(start + max)))
+        let (next, _) = self.lanes.get(&item.lane)?.queue.front()?;
+        Some(next.with_records(next.records.start..next.records.end.min(next.records.start + max)))
     }
 
-    /// Removes the first `count` records, which a job has taken from the result of [`peek`](Self::peek). Its item, which
-    /// now has the last of them, moves to that record's lane.
-    pub(super) fn skip(&mut self, item: &mut Item, mut count: usize, now: Instant) {
-        if self.ordering != Ordering::Key {
-            self.lanes.get_mut(&item.lane).and_then(|lane| lane.pop(count, u64::MAX));
-            self.ready.clear();
-            if self.ordering == Ordering::None {
-                self.schedule(item.lane, now);
-            }
-            return;
+    /// Removes the first `count` records of the result of [`peek`](Self::peek).
+    pub(super) fn skip(&mut self, item: &Item, count: usize) {
+        if let Some(lane) = self.lanes.get_mut(&item.lane) {
+            lane.pop(count, u64::MAX);
         }
-        let mut sorted: Vec<_> = self.lanes.drain().flat_map(|(_, lane)| lane.queue).map(|(slice, _)| slice).collect();
-        sorted.sort_by_key(Slice::first_offset);
-        sorted.into_iter().rev().for_each(|slice| self.unsorted.push_front(slice));
-        while count > 0
-            && let Some(front) = self.unsorted.front_mut()
-        {
-            let skipped = count.min(front.records.len());
-            front.records.start += skipped;
-            count -= skipped;
-            if front.records.is_empty() {
-                self.unsorted.pop_front();
-            }
-        }
-        item.lane = self.lane_of(&item.slices[0]);
-        self.lanes.insert(item.lane, Lane { is_scheduled: true, ..Lane::default() });
-        self.ready.clear();
-        self.sort(now);
     }
 
     pub(super) fn complete(&mut self, item: &Item, now: Instant) {
@@ -270,7 +255,14 @@ impl Lanes {
 
     /// Marks the retries whose backoff has ended, and the incomplete batches whose wait has ended, as ready to start.
     /// With `flushes`, all incomplete batches become ready.
+    #[inline]
     pub(super) fn expire(&mut self, now: Instant, flushes: bool) {
+        if !self.retries.is_empty() || !self.filling.is_empty() {
+            self.make_ready(now, flushes);
+        }
+    }
+
+    fn make_ready(&mut self, now: Instant, flushes: bool) {
         while let Some(due) = self.retries.first_entry().filter(|retry| retry.key().0 <= now) {
             let item = due.remove();
             self.put_back(item, None);

@@ -5,6 +5,7 @@
 //! after another. An *item* is the record or batch of one call. A [`Job`] is a thread or task of the application that
 //! takes items until none is ready.
 
+mod admission;
 mod failure;
 mod item;
 mod lanes;
@@ -16,8 +17,8 @@ mod reports;
 mod run;
 mod scheduler;
 mod slots;
-mod solo;
 mod streaks;
+mod timers;
 mod window;
 
 pub use failure::Failure;

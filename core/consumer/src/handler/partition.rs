@@ -4,7 +4,9 @@
 
 use tokio::time::{Duration, Instant};
 
-use super::{Policy, item::Item, lanes::Lanes, letters::LetterQueue, window::Window};
+use super::{
+    Policy, admission::Readiness, item::Item, lanes::Lanes, letters::LetterQueue, policy::Profile, window::Window,
+};
 use crate::batch::Slice;
 use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::types::TopicPartition;
@@ -74,7 +76,7 @@ impl PartitionQueue {
     }
 
     pub(super) fn configure(&mut self, partition: &HeldPartition, policy: &Policy, is_blocked: bool, max_bytes: usize) {
-        self.is_paused = partition.is_suspended || partition.is_paused && policy.pauses_queued_records;
+        self.is_paused = partition.is_suspended || partition.is_paused && policy.profile == Profile::Standard;
         self.is_throttled = partition.is_throttled;
         self.is_blocked = is_blocked;
         self.window.set_max_bytes(max_bytes);
@@ -110,6 +112,7 @@ impl PartitionQueue {
         self.drain.map_or(u64::MAX, |drain| drain.limit)
     }
 
+    #[inline]
     pub(super) fn is_drained(&self, view: &mut HandlerView<'_>) -> bool {
         self.drain.is_some()
             && self.running == 0
@@ -125,20 +128,31 @@ impl PartitionQueue {
         !self.is_paused && self.lanes.retries().any(|(_, item)| item.offset() < limit)
     }
 
-    pub(super) fn has_ready(&self) -> bool {
-        let has_record = self.has_oversized || self.lanes.first_ready().is_some_and(|offset| offset < self.limit());
+    #[inline]
+    pub(super) fn readiness(&self) -> Readiness {
+        if self.has_ready() {
+            return Readiness::Ready;
+        }
+        self.lanes.next_deadline().map_or(Readiness::NotReady, Readiness::At)
+    }
+
+    fn has_ready(&self) -> bool {
+        let has_record = match self.drain {
+            Some(drain) => self.lanes.first_ready().is_some_and(|offset| offset < drain.limit),
+            None => self.has_oversized || self.lanes.has_ready(),
+        };
         has_record && !self.is_paused && !self.is_blocked
     }
 
-    /// Takes the next record or batch for a job, and reports it as delivered.
+    /// Takes the next record or batch of a ready queue for a job, and reports it as delivered.
     pub(super) fn take(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Item> {
-        if !self.has_ready() {
-            return None;
-        }
-        if std::mem::take(&mut self.has_oversized) {
+        let is_oversized = std::mem::take(&mut self.has_oversized);
+        if is_oversized {
             self.dequeue(view, now);
-            self.lanes.expire(now, true);
+            // The window is full now, so the background task must time its stall.
+            view.notify();
         }
+        self.lanes.expire(now, is_oversized);
         let item = self.lanes.take(self.limit(), now)?;
         let progress = view.progress(&self.name);
         item.slices.iter().for_each(|slice| progress.deliver(slice.offsets(), now));
@@ -146,19 +160,19 @@ impl PartitionQueue {
         Some(item)
     }
 
-    /// The records after `item` that its job may take without locking: at most `max`, and none during a drain. Taking
-    /// one finishes all earlier records, so the partition must have no other call in progress.
+    /// The records after `item` that its job may take without locking: at most `max`, and none after a retry or during a
+    /// drain. Taking one finishes all earlier records, so this needs partition ordering.
     pub(super) fn leasable(&self, item: &Item, max: usize) -> Option<Slice> {
-        let is_allowed = max > 0 && self.running == 1 && self.drain.is_none() && self.is_source_of(item);
+        let is_allowed = item.is_first_call() && self.drain.is_none() && self.is_source_of(item);
         is_allowed.then(|| self.lanes.peek(item, max)).flatten()
     }
 
-    /// Removes the records that a job has taken from the result of [`leasable`](Self::leasable). `last` has the last one,
-    /// which takes the place of the job's first record.
-    pub(super) fn remove_leased(&mut self, last: &mut Item, count: usize, now: Instant) {
+    /// Removes the records that the job of `item` has taken from the result of [`leasable`](Self::leasable).
+    pub(super) fn remove_leased(&mut self, item: &Item, count: usize) {
         // A seek has already discarded the queued copies.
-        let count = if self.is_source_of(last) { count } else { 0 };
-        self.lanes.skip(last, count, now);
+        if self.is_source_of(item) {
+            self.lanes.skip(item, count);
+        }
     }
 
     /// Finishes a record or batch that was handled or dead-lettered. The next part of a split batch takes its place.
@@ -217,8 +231,8 @@ impl PartitionQueue {
         self.lanes.put_back(item, retry_at);
     }
 
-    /// Takes more records from the buffer, up to the pending limit, and applies expired timers. Returns the time of the
-    /// next timer.
+    /// Takes more records from the buffer, up to the pending limit, and applies expired timers. Returns the time at which
+    /// the window stalls or the drain ends.
     pub(super) fn advance(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Instant> {
         self.has_oversized = false;
         if self.letters.deadline().is_some_and(|deadline| deadline <= now) {
@@ -229,17 +243,16 @@ impl PartitionQueue {
             let has_time = now < drain.until;
             drain.limit = if has_time { drain.limit.min(progress.delivered_end()) } else { 0 };
             self.lanes.expire(now, true);
-            let next = has_time.then(|| self.lanes.next_deadline().map_or(drain.until, |due| due.min(drain.until)));
-            return next.or(self.letters.deadline());
+            return has_time.then_some(drain.until).or(self.letters.deadline());
         }
         self.window.release_below(progress.first_unfinished());
         self.refill(view, now);
         let throttle_at = self.throttle_if_stalled(view, now);
         // If the window is full and no call is running or ready, the incomplete batches cannot grow, so deliver them now.
-        let flushes = self.full_since.is_some() && self.running == 0 && self.lanes.first_ready().is_none();
+        let flushes = self.full_since.is_some() && self.running == 0 && !self.lanes.has_ready();
         self.has_cut_batch |= flushes && self.lanes.has_incomplete_batch();
         self.lanes.expire(now, flushes);
-        self.lanes.next_deadline().into_iter().chain(throttle_at).min()
+        throttle_at
     }
 
     fn refill(&mut self, view: &mut HandlerView<'_>, now: Instant) {

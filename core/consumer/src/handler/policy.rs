@@ -18,6 +18,17 @@ const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// The default of `max_consecutive_failures` with a dead-letter topic.
 const DEFAULT_MAX_FAILURES: u32 = 10;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Profile {
+    Standard,
+    /// The behaviour with which Rust's `run` and `run_on` were released:
+    /// - A job takes records of only one partition.
+    /// - A cancelled call is never abandoned.
+    /// - A pause does not hold back the records that have left the buffer.
+    /// - A failure ends the run even if a seek has discarded its record.
+    PartitionWorkers,
+}
+
 /// Validated options, with the defaults applied.
 pub(crate) struct Policy {
     pub(super) options: RunOptions,
@@ -26,14 +37,7 @@ pub(crate) struct Policy {
     pub(super) dead_letter_topic: Option<Topic>,
     pub(super) max_consecutive_failures: Option<u32>,
     pub(super) max_pending: usize,
-    /// The scheduler continues without a cancelled call that does not return. Otherwise it waits indefinitely.
-    pub(super) abandons_calls: bool,
-    /// A pause also holds back the records that have already left the buffer.
-    pub(super) pauses_queued_records: bool,
-    /// A job takes records of only one partition.
-    pub(super) keeps_jobs_on_partition: bool,
-    /// A failure ends the run even if a seek has discarded its record.
-    pub(super) reports_discarded_failures: bool,
+    pub(super) profile: Profile,
 }
 
 impl Policy {
@@ -66,10 +70,7 @@ impl Policy {
             dead_letter_topic,
             max_consecutive_failures: options.max_consecutive_failures.or(default_limit).filter(|limit| *limit > 0),
             max_pending,
-            abandons_calls: true,
-            pauses_queued_records: true,
-            keeps_jobs_on_partition: false,
-            reports_discarded_failures: false,
+            profile: Profile::Standard,
         })
     }
 
@@ -82,10 +83,7 @@ impl Policy {
             dead_letter_topic: None,
             max_consecutive_failures: None,
             max_pending: settings.max_poll_records() as usize,
-            abandons_calls: false,
-            pauses_queued_records: false,
-            keeps_jobs_on_partition: true,
-            reports_discarded_failures: true,
+            profile: Profile::PartitionWorkers,
         }
     }
 
@@ -105,14 +103,11 @@ impl Policy {
         }
     }
 
-    /// Whether every job may take consecutive records without locking the scheduler for each one.
+    /// Whether a job may take consecutive records without locking the scheduler for each one. A timeout rules that out,
+    /// because the scheduler must then know when each call starts.
     pub(super) fn allows_leases(&self) -> bool {
-        self.options.ordering == Ordering::Partition && self.batching.is_none()
-    }
-
-    /// Whether a job may do that only while it runs [solo](super::solo).
-    pub(super) fn allows_solo(&self) -> bool {
-        self.options.ordering != Ordering::Partition && self.batching.is_none()
+        let options = &self.options;
+        options.ordering == Ordering::Partition && self.batching.is_none() && options.handler_timeout.is_none()
     }
 }
 

@@ -51,6 +51,7 @@ pub(super) struct FailureLog {
     quiet_until: Option<Instant>,
     unlogged: u64,
     pending: Option<Report>,
+    has_explained_cut: bool,
 }
 
 /// Failures to publish once the delivery lock is released.
@@ -83,6 +84,21 @@ impl FailureLog {
         if is_logged {
             report.lines.push(reason.to_owned());
         }
+    }
+
+    /// Explains, once, why batches are smaller than the application has asked for.
+    pub(super) fn batch_cut(&mut self, partition: &TopicPartition, settings: &Settings) {
+        if std::mem::replace(&mut self.has_explained_cut, true) {
+            return;
+        }
+        let [records, pending, bytes] =
+            ["max_records", "max_pending", "max_buffered_bytes"].map(|it| settings.spelled(it));
+        tracing::info!(
+            target: "cursus_consumer::reading",
+            "a batch of {partition} has fewer than {records} records, because the partition has reached {pending} or its share \
+             of {bytes} ({}): raise them for larger batches",
+            settings.max_buffered_bytes()
+        );
     }
 
     pub(super) fn take(&mut self) -> Option<Report> {
@@ -127,17 +143,6 @@ pub(super) fn run_error(item: &Item, ending: &Ending, settings: &Settings) -> Er
         ),
     };
     Error::new(ErrorKind::HandlerFailed, message)
-}
-
-/// Explains why batches are smaller than the application has asked for.
-pub(super) fn batch_cut(partition: &TopicPartition, settings: &Settings) {
-    let [records, pending, bytes] = ["max_records", "max_pending", "max_buffered_bytes"].map(|it| settings.spelled(it));
-    tracing::info!(
-        target: "cursus_consumer::reading",
-        "a batch of {partition} has fewer than {records} records, because the partition has reached {pending} or its share \
-         of {bytes} ({}): raise them for larger batches",
-        settings.max_buffered_bytes()
-    );
 }
 
 pub(super) fn timeout_message(timeout: Duration, settings: &Settings) -> String {

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::scheduler::{Event, Outcome, Scheduler, Wait, Work};
 use super::slots::{CancelReason, Cancellation};
 use super::{Action, Failure, Ordering, Policy, letters::Write, reports};
-use crate::batch::{Batch, Record};
+use crate::batch::{Batch, Record, RecordId};
 use crate::dead_letters::{Letters, loop_error};
 use crate::delivery::{EngineRequests, HandlerView, Lease, PollGuard, RunOrder};
 use crate::engine::{Message, Query};
@@ -43,6 +43,7 @@ impl RunState {
         result
     }
 
+    #[inline]
     fn request(&self, requests: EngineRequests) {
         for (partition, epoch) in requests.refetch {
             (self.send)(Message::Moved(partition, epoch));
@@ -158,9 +159,7 @@ impl Run {
     /// letter that cannot be written; the consumer's fatal error.
     pub fn try_next(&self) -> Result<Option<RunEvent>> {
         let event = self.0.with(Scheduler::next_event).map(|event| match event {
-            Event::Start(id, cancellation, work) => {
-                Ok(RunEvent::Start(Job { run: self.0.clone(), id, cancellation, work }))
-            }
+            Event::Start(cancellation, work) => Ok(RunEvent::Start(Job { run: self.0.clone(), cancellation, work })),
             Event::Cancel(id) => Ok(RunEvent::Cancel(id)),
             Event::End(result) => result.map(|()| RunEvent::End),
         });
@@ -197,7 +196,6 @@ impl fmt::Debug for Run {
 /// error, unless the job was cancelled.
 pub struct Job {
     run: Arc<RunState>,
-    id: u64,
     cancellation: Cancellation,
     work: Work,
 }
@@ -205,7 +203,7 @@ pub struct Job {
 impl Job {
     /// Returns the id that [`RunEvent::Cancel`] refers to.
     pub fn id(&self) -> u64 {
-        self.id
+        self.work.slot.job
     }
 
     /// Returns the current action.
@@ -232,14 +230,14 @@ impl Job {
             self.work.suspended_at.get_or_init(Instant::now);
         }
         if self.run.handler_timeout.is_some() {
-            self.run.with(|scheduler, view| scheduler.suspend(self.id, view));
+            self.run.with(|scheduler, _| scheduler.suspend(self.work.slot));
         }
     }
 
     /// Reports the result of the current action, and returns the next. A cancelled call never counts as a success.
     #[inline]
     pub fn finish(&mut self, succeeded: bool) -> Action {
-        if succeeded && self.work.lease.as_ref().and_then(Lease::claim).is_some() {
+        if succeeded && self.work.lease.as_deref().and_then(Lease::claim).is_some() {
             self.work.claimed += 1;
             return Action::Handle;
         }
@@ -254,7 +252,7 @@ impl Job {
 
     fn report(&mut self, outcome: Outcome) -> Action {
         if self.action() != Action::Exit {
-            match self.run.with(|scheduler, view| scheduler.finish(self.id, &self.work, outcome, view)) {
+            match self.run.with(|scheduler, view| scheduler.finish(&self.work, outcome, view)) {
                 Some(work) => self.work = work,
                 None => self.work.item.action = Action::Exit,
             }
@@ -271,11 +269,18 @@ impl Job {
         }
     }
 
+    /// Identifies [`record`](Self::record), without the cost of sharing its frame.
+    #[inline]
+    pub fn record_id(&self) -> RecordId {
+        let first = &self.work.item.slices[0];
+        self.leased().map_or(RecordId::new(first, first.records.start), |(lease, index)| lease.part().id(index))
+    }
+
     /// Returns the current record as an index into a lease, if the job claimed it from one. A binding can then share
     /// the lease among its record objects. The binding must not claim records from the lease itself.
     #[inline]
     pub fn leased(&self) -> Option<(&Lease, usize)> {
-        self.work.lease.as_ref().zip(self.work.claimed.checked_sub(1))
+        self.work.lease.as_deref().zip(self.work.claimed.checked_sub(1))
     }
 
     /// Returns the current batch, whose records belong to one partition, or the current record as a batch.
@@ -340,6 +345,6 @@ impl Drop for Job {
 
 impl fmt::Debug for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Job({}: {:?} {:?})", self.id, self.action(), self.record())
+        write!(f, "Job({}: {:?} {:?})", self.id(), self.action(), self.record())
     }
 }

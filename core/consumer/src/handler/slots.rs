@@ -1,11 +1,13 @@
 //! The jobs that are running, each in one of the run's `concurrency` slots, and their cancellation.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
+use slab::Slab;
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
+use super::admission::Turn;
 use super::item::{Action, Item};
 use crate::delivery::{Activity, Lease};
 
@@ -41,14 +43,14 @@ impl Cancellation {
 
 /// The scheduler's state for one `Job`, a thread or task that calls handlers.
 pub(super) struct Slot {
+    pub(super) job: u64,
     pub(super) item: Item,
     pub(super) since: Instant,
     /// When the handler timeout expires or, once the job is cancelled, when to stop waiting for it.
     pub(super) deadline: Option<Instant>,
-    /// The records after `item` that the job may take without locking. Until the lease ends, `item` and `deadline` may
-    /// belong to a call that has long returned.
-    pub(super) lease: Option<Lease>,
-    pub(super) lease_length: usize,
+    /// The records after `item` that the job may take without locking. Until the lease ends, `item` may belong to a
+    /// call that has long returned.
+    pub(super) lease: Option<Arc<Lease>>,
     pub(super) cancellation: Cancellation,
 }
 
@@ -61,20 +63,27 @@ impl Slot {
         self.deadline.is_some_and(|deadline| deadline <= now)
     }
 
-    /// Adds `calls` handler calls, which together ran from `self.since` until `end`, to the statistics.
-    pub(super) fn record_calls(&self, calls: usize, end: Instant, activity: &mut Activity) {
-        if self.item.action == Action::Handle && calls > 0 {
-            activity.handler_seconds.observe_many(calls as u64, end - self.since);
+    /// Adds the job's calls to the statistics.
+    pub(super) fn record_calls(&self, turn: Turn, activity: &mut Activity) {
+        if self.item.action == Action::Handle && turn.calls > 0 {
+            activity.handler_seconds.observe_many(turn.calls as u64, turn.took);
             activity.handler_retries += u64::from(self.item.attempt > 1);
             activity.have_handlers_stalled &= self.is_cancelled();
         }
     }
 }
 
+/// Finds a job's slot. The index alone will not do, because another job reuses that of an abandoned one.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SlotKey {
+    pub(super) job: u64,
+    index: usize,
+}
+
 #[derive(Default)]
 pub(super) struct Slots {
-    /// Boxed, because every call removes and inserts one, which moves its neighbours.
-    slots: BTreeMap<u64, Box<Slot>>,
+    slots: Slab<Slot>,
+    last_job: u64,
     /// The cancelled jobs that the application has yet to interrupt.
     cancellations: VecDeque<u64>,
     /// The cancelled jobs that have lost their slot because they did not return.
@@ -87,11 +96,7 @@ impl Slots {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Slot> {
-        self.slots.values().map(Box::as_ref)
-    }
-
-    pub(super) fn with_leases(&self) -> Vec<u64> {
-        self.slots.iter().filter(|(_, slot)| slot.lease.is_some()).map(|(job, _)| *job).collect()
+        self.slots.iter().map(|(_, slot)| slot)
     }
 
     pub(super) fn abandoned_count(&self) -> usize {
@@ -102,18 +107,26 @@ impl Slots {
         self.iter().filter_map(|slot| slot.deadline).min()
     }
 
-    pub(super) fn insert(&mut self, job: u64, slot: Box<Slot>) {
-        self.slots.insert(job, slot);
+    pub(super) fn new_job(&mut self) -> u64 {
+        self.last_job += 1;
+        self.last_job
+    }
+
+    pub(super) fn insert(&mut self, slot: Slot) -> SlotKey {
+        SlotKey { job: slot.job, index: self.slots.insert(slot) }
     }
 
     /// Frees the slot of a job whose call has returned. Returns `None` if the job was abandoned or the run aborted.
-    pub(super) fn remove(&mut self, job: u64) -> Option<Box<Slot>> {
-        self.abandoned.remove(&job);
-        self.slots.remove(&job)
+    pub(super) fn remove(&mut self, key: SlotKey) -> Option<Slot> {
+        if self.get_mut(key).is_none() {
+            self.abandoned.remove(&key.job);
+            return None;
+        }
+        Some(self.slots.remove(key.index))
     }
 
-    pub(super) fn get_mut(&mut self, job: u64) -> Option<&mut Slot> {
-        self.slots.get_mut(&job).map(Box::as_mut)
+    pub(super) fn get_mut(&mut self, key: SlotKey) -> Option<&mut Slot> {
+        self.slots.get_mut(key.index).filter(|slot| slot.job == key.job)
     }
 
     /// Cancels the selected jobs, to be abandoned at `abandon_at` at the latest if that is given.
@@ -126,11 +139,11 @@ impl Slots {
     ) {
         // Never cancel a job whose action is `Fail`: it runs no application code, and must get to store the error that
         // ends the run.
-        for (job, slot) in self.slots.iter_mut().filter(|(_, slot)| slot.item.action != Action::Fail && which(slot)) {
+        for (_, slot) in self.slots.iter_mut().filter(|(_, slot)| slot.item.action != Action::Fail && which(slot)) {
             if !slot.is_cancelled() {
                 slot.deadline = slot.deadline.map(|timeout| timeout.max(now) + CANCEL_GRACE);
                 slot.cancellation.cancel(reason);
-                self.cancellations.push_back(*job);
+                self.cancellations.push_back(slot.job);
             }
             slot.deadline = slot.deadline.into_iter().chain(abandon_at).min();
         }
@@ -146,8 +159,10 @@ impl Slots {
 
     /// Frees and returns the slots of the cancelled jobs that have not returned in time.
     pub(super) fn abandon_overdue(&mut self, now: Instant) -> Vec<Slot> {
-        let mut overdue = Vec::new();
-        for (job, slot) in self.slots.extract_if(.., |_, slot| slot.is_cancelled() && slot.is_due(now)) {
+        let due = self.slots.iter().filter(|(_, slot)| slot.is_cancelled() && slot.is_due(now));
+        let indexes: Vec<_> = due.map(|(index, _)| index).collect();
+        let overdue: Vec<_> = indexes.into_iter().map(|index| self.slots.remove(index)).collect();
+        for slot in &overdue {
             if self.abandoned.is_empty() {
                 let (partition, offset) = (slot.item.partition(), slot.item.offset());
                 tracing::warn!(
@@ -156,15 +171,14 @@ impl Slots {
                      with later calls: make the handler return when it is cancelled"
                 );
             }
-            self.abandoned.insert(job);
-            overdue.push(*slot);
+            self.abandoned.insert(slot.job);
         }
         overdue
     }
 
     /// Cancels all jobs and frees their slots.
     pub(super) fn abort(&mut self) {
-        for slot in std::mem::take(&mut self.slots).values() {
+        for slot in self.slots.drain() {
             slot.cancellation.cancel(CancelReason::Aborted);
         }
     }

@@ -28,6 +28,7 @@ pub(super) struct Window {
     bytes: usize,
     max_records: usize,
     max_bytes: usize,
+    step_records: usize,
     /// The scheduler's memory for each record, besides the record itself.
     overhead: usize,
     /// The last known size of the partition's next record.
@@ -37,11 +38,12 @@ pub(super) struct Window {
 impl Window {
     pub(super) fn new(max_records: usize, overhead: usize) -> Self {
         let (steps, frame) = Default::default();
-        Self { steps, frame, records: 0, bytes: 0, max_records, max_bytes: 0, overhead, next_size: 0 }
+        Self { steps, frame, records: 0, bytes: 0, max_records, max_bytes: 0, step_records: 1, overhead, next_size: 0 }
     }
 
     pub(super) fn set_max_bytes(&mut self, max_bytes: usize) {
         self.max_bytes = max_bytes;
+        self.step_records = (self.max_records / 8).min(max_bytes / 8 / self.overhead.max(1)).clamp(1, MAX_STEP);
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -50,7 +52,7 @@ impl Window {
 
     /// Whether the next records must wait for earlier ones to finish.
     pub(super) fn is_full(&self) -> bool {
-        !self.is_empty() && (self.records + self.step().0 > self.max_records || !self.has_room())
+        !self.is_empty() && (self.records + self.step_records > self.max_records || !self.has_room())
     }
 
     /// Notes the size of the partition's next record, and returns whether it fits.
@@ -66,9 +68,7 @@ impl Window {
     /// The most records and bytes to take from the buffer at a time. The amounts are constant, because taking exactly
     /// the free space would produce ever smaller slices.
     pub(super) fn step(&self) -> (usize, usize) {
-        let bytes = self.max_bytes / 8;
-        let records = (self.max_records / 8).min(bytes / self.overhead.max(1));
-        (records.clamp(1, MAX_STEP), bytes)
+        (self.step_records, self.max_bytes / 8)
     }
 
     /// Counts records, and returns them. They are copied if keeping their whole frame in memory would crowd the window.

@@ -57,7 +57,11 @@ impl<'a> Group<'a> {
 
     fn produce(&self, partition: u32) {
         let (cluster, draw) = (&self.trial.cluster, &self.trial.draw);
-        let most = if self.trial.partitions > 4 { 3 } else { 15 };
+        let most = match self.trial.partitions {
+            _ if self.trial.has_bursts => 800,
+            ..=4 => 15,
+            _ => 3,
+        };
         for _ in 0..draw.between(1, 2) {
             let count = draw.between(1, most);
             let records: Vec<_> = (0..count).map(|_| (vec![draw.pick(&[0, 0, 1, 2, 3])], "v")).collect();

@@ -39,8 +39,8 @@ pub(super) async fn run(member: &Arc<Member>, held: &[Held]) {
     let handlers = Arc::new(Handlers {
         member: member.clone(),
         options: draw_options(member),
-        pace: draw.pick(&[&[0][..], &[0, 0, 1, 10], &[2, 15]]),
-        rarity: draw.pick(&[4, 15, 100]),
+        pace: if member.trial.has_bursts { &[0] } else { draw.pick(&[&[0][..], &[0, 0, 1, 10], &[2, 15]]) },
+        rarity: if member.trial.has_bursts { 500 } else { draw.pick(&[4, 15, 100]) },
         failures: Mutex::default(),
     });
     member.notice_handovers();
@@ -67,7 +67,7 @@ fn draw_options(member: &Member) -> Options {
     Options {
         ordering: Some(draw.pick(&[Ordering::Partition, Ordering::Key, Ordering::None])),
         concurrency: draw.pick(&[1, 3, 16]),
-        max_pending: draw.pick(&[2, 8, 1_000]),
+        max_pending: if member.trial.has_bursts { 4_000 } else { draw.pick(&[2, 8, 1_000]) },
         max_retries: draw.pick(&[0, 0, 2]),
         batch_size: draw.pick(&[None, None, None, Some(2), Some(6)]),
         has_timeout: draw.one_in(4),

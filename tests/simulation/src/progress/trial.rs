@@ -18,6 +18,8 @@ pub(super) struct Trial {
     pub(super) draw: Draw,
     pub(super) partitions: u32,
     pub(super) is_cooperative: bool,
+    /// Hundreds of records arrive at once and few handler calls are unusual, so that leases reach their full size.
+    pub(super) has_bursts: bool,
     is_traced: bool,
     began: Instant,
     is_settling: AtomicBool,
@@ -33,6 +35,7 @@ impl Trial {
     pub(super) fn new(cluster: Cluster, draw: Draw, partitions: u32, is_cooperative: bool, is_traced: bool) -> Self {
         Self {
             cluster,
+            has_bursts: partitions <= 4 && draw.one_in(30),
             draw,
             partitions,
             is_cooperative,

@@ -1,4 +1,4 @@
-//! The guarantees of handlers that are fast enough to take records without the lock, and of very large batches.
+//! The guarantees of very fast handlers, which may take records without the lock, and of very large batches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -16,8 +16,8 @@ use crate::handlers::next_job;
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn a_call_after_many_fast_ones_times_out_neither_early_nor_much_later() {
-    for (timeout, slack) in [(SECOND / 10, SECOND / 100), (30 * SECOND, SECOND / 9)] {
+fn a_call_after_many_fast_ones_times_out_on_time() {
+    for timeout in [SECOND / 10, 30 * SECOND] {
         for stuck in [1, 2, 7, 200, 256, 257, 700] {
             play(Options::default(), async |scene| {
                 scene.cluster.create_topic("t", 1).unwrap();
@@ -42,7 +42,7 @@ fn a_call_after_many_fast_ones_times_out_neither_early_nor_much_later() {
                 let calls = calls.lock().unwrap().clone();
                 assert!(calls.iter().map(|(offset, _)| *offset).eq(0..=stuck));
                 let took = calls[stuck as usize].1.elapsed();
-                assert!((timeout..timeout + slack).contains(&took), "offset {stuck} timed out after {took:?}");
+                assert_eq!(took, timeout, "offset {stuck}");
                 assert_eq!(records.get(0).unwrap().offset(), stuck);
                 assert_eq!(consumer.statistics().handler_seconds.count(), stuck + 1);
                 consumer.close(None).await;
@@ -106,31 +106,53 @@ fn fill_with_keys(scene: &Scene, partitions: u32, records: u64) {
 }
 
 #[test]
-fn one_job_takes_very_short_calls_until_one_blocks() {
+fn only_partition_ordering_without_a_timeout_takes_records_from_leases() {
+    let default = RunOptions::default().max_pending(4_000);
+    for (options, largest) in [
+        (default.clone(), 249),
+        (default.clone().handler_timeout(SECOND), 0),
+        (default.clone().ordering(Ordering::Key), 0),
+        (default.ordering(Ordering::None), 0),
+    ] {
+        play(Options::default(), async |scene| {
+            fill_with_keys(scene, 1, 1_000);
+            let consumer = scene.consumer(&[]);
+            let run = consumer.driver().run(&options, None, false).unwrap();
+            let (mut job, mut sizes) = (next_job(&consumer, &run).await, Vec::new());
+            sleep(SECOND).await;
+            let mut action = job.begin();
+            while action == Action::Handle {
+                assert_eq!(job.record().offset(), sizes.len() as u64);
+                sizes.push(job.leased().map_or(0, |(lease, _)| lease.part().len()));
+                action = job.finish(true);
+            }
+            assert_eq!((sizes.len(), sizes.into_iter().max()), (1_000, Some(largest)), "{options:?}");
+        });
+    }
+}
+
+#[test]
+fn a_call_that_blocks_after_many_fast_ones_delays_no_other_key() {
     for (ordering, partitions) in [(Ordering::Key, 1), (Ordering::Key, 60), (Ordering::None, 1), (Ordering::None, 60)] {
         play(Options::default(), async |scene| {
             fill_with_keys(scene, partitions, 1_000);
             let consumer = scene.consumer(&[]);
             let options = RunOptions::default().ordering(ordering).concurrency(8);
             let run = consumer.driver().run(&options, None, false).unwrap();
-            let (mut job, mut leased) = (next_job(&consumer, &run).await, 0);
+            let mut job = next_job(&consumer, &run).await;
             sleep(SECOND).await;
             job.begin();
-            while job.record().offset() < 600 || job.leased().is_none() {
+            while job.record().offset() < 600 {
                 assert_eq!(job.finish(true), Action::Handle);
-                leased += u64::from(job.leased().is_some());
             }
-            assert!(leased > 400, "only {leased} records were taken without the lock");
 
             let (blocked, begun) = (job.record(), Instant::now());
             let mut other = next_job(&consumer, &run).await;
-            assert!((4..=6).contains(&begun.elapsed().as_millis()), "{:?}", begun.elapsed());
+            assert_eq!(begun.elapsed(), Duration::ZERO);
             let mut overtaking = Vec::new();
             let mut action = other.begin();
             while action == Action::Handle {
                 overtaking.extend(Some(other.record()).filter(|record| record.partition() == blocked.partition()));
-                // Stay too slow to go solo.
-                sleep(Duration::from_millis(1)).await;
                 action = other.finish(true);
             }
             let may_overtake = |offset: &u64| ordering == Ordering::None || offset % 7 != blocked.offset() % 7;

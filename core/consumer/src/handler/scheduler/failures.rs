@@ -5,7 +5,7 @@ use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
 use crate::error::Result;
 use crate::handler::item::{Action, Ending, Failed, Item};
-use crate::handler::{Failure, failure::Retry, letters::Write, reports};
+use crate::handler::{Failure, failure::Retry, letters::Write, policy::Profile, reports};
 
 impl Scheduler {
     /// Handles a call that returned an error. Returns the item if its job must run the failure callback or fail the run.
@@ -33,7 +33,7 @@ impl Scheduler {
         let previous = item.failed.replace(Box::new(Failed { cause, ending: Ending::NoRetryLeft }));
 
         let is_discarded = !self.queues.contains_key(&item.epoch()) || !item.retain_valid(view);
-        if is_discarded && !self.policy.reports_discarded_failures {
+        if is_discarded && self.policy.profile == Profile::Standard {
             self.put_back(item, None, view);
             return None;
         }
@@ -126,7 +126,10 @@ impl Scheduler {
 
     pub(in crate::handler) fn on_topic_checked(&mut self, result: Result<()>, view: &mut HandlerView<'_>) {
         match result {
-            Ok(()) => self.awaits_topic_check = false,
+            Ok(()) => {
+                self.gate.on_topic_checked();
+                self.version = None;
+            }
             Err(_) if self.is_detached => {}
             Err(error) => self.fail(error, view),
         }

@@ -6,11 +6,14 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::time::{Duration, Instant};
 
+use super::admission::{Admission, Gate, Readiness, Turn};
 use super::item::{Action, Item};
 use super::letters::Write;
-use super::reports::{self, FailureLog, Report};
-use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, Slots};
-use super::{Failure, Policy, partition::PartitionQueue, solo::Solo, streaks::Streaks};
+use super::policy::Profile;
+use super::reports::{FailureLog, Report};
+use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots};
+use super::timers::{Timer, Timers};
+use super::{Failure, Policy, partition::PartitionQueue, streaks::Streaks};
 use crate::batch::{AssignmentEpoch, MemberInfo};
 use crate::dead_letters::loop_error;
 use crate::delivery::{HandlerView, HeldPartition, Lease, Version, stop_work_at};
@@ -27,23 +30,13 @@ const MAX_ABANDONED: usize = 1_000;
 /// revocation callback run.
 const DRAIN_SHARE: f64 = 0.9;
 
-/// A handler task that returns to the scheduler within this time gets a longer lease: more records to take without
-/// locking. A slower task gets no lease, so that partitions take turns.
-const FAST: Duration = Duration::from_millis(1);
-const MAX_LEASE: usize = 256;
-
-/// Calls that take their record from a lease do not read the clock. Instead, the scheduler ends the lease after this share
-/// of the handler timeout, or `MAX_LEASE_TIME` if that is shorter, and times the call that it then finds running. So
-/// that call may time out this much late, but never early.
-const LEASE_SHARE: u32 = 16;
-const MAX_LEASE_TIME: Duration = Duration::from_millis(100);
-
 /// The record or batch that a `Job` is working on.
 #[derive(Debug)]
 pub(super) struct Work {
+    pub(super) slot: SlotKey,
     pub(super) item: Item,
     pub(super) member: Option<Arc<MemberInfo>>,
-    pub(super) lease: Option<Lease>,
+    pub(super) lease: Option<Arc<Lease>>,
     /// How many records the job has taken from `lease` after `item`. The success or failure that the job reports
     /// applies to the last of those records.
     pub(super) claimed: usize,
@@ -81,7 +74,7 @@ impl Outcome {
 }
 
 pub(super) enum Event {
-    Start(u64, Cancellation, Work),
+    Start(Cancellation, Work),
     Cancel(u64),
     End(Result<()>),
 }
@@ -97,14 +90,8 @@ pub(super) struct Scheduler {
     /// The partition queues that may have a record or batch ready to start, in round-robin order.
     runnable: VecDeque<AssignmentEpoch>,
     slots: Slots,
-    solo: Solo,
-    last_job: u64,
-    /// When the earliest pending timer expires, apart from those of leases, which need no look at every queue.
-    wake_at: Option<Instant>,
-    /// When all leases must end, so that the handler timeout applies to the calls that have come from them.
-    leases_end_at: Option<Instant>,
-    /// The background task will check the deadline of `solo` without being woken.
-    is_solo_timed: bool,
+    gate: Gate,
+    timers: Timers,
     /// A call of `next_event` found nothing, so its caller must be woken when there is an event.
     is_awaited: bool,
     /// The result of the run. Once it is set, no further record is started, and the run ends when the last job has
@@ -113,11 +100,8 @@ pub(super) struct Scheduler {
     /// Why the run failed, for health checks.
     failure: Option<String>,
     is_detached: bool,
-    /// No call starts until the dead-letter topic is known to be usable.
-    awaits_topic_check: bool,
     /// The requests for the dead-letter topic that the background task has yet to send.
     writes: Vec<Write>,
-    has_reported_cut: bool,
     streaks: Streaks,
     log: FailureLog,
 }
@@ -126,24 +110,19 @@ impl Scheduler {
     pub(super) fn new(shared: Arc<Shared>, policy: Policy) -> Self {
         Self {
             shared,
-            awaits_topic_check: policy.dead_letter_topic.is_some(),
+            gate: Gate::new(policy.options.concurrency, policy.allows_leases(), policy.dead_letter_topic.is_some()),
             policy,
             now: Instant::now(),
             version: None,
             queues: BTreeMap::new(),
             runnable: VecDeque::new(),
             slots: Slots::default(),
-            solo: Solo::default(),
-            last_job: 0,
-            wake_at: None,
-            leases_end_at: None,
-            is_solo_timed: false,
+            timers: Timers::default(),
             is_awaited: false,
             result: None,
             failure: None,
             is_detached: false,
             writes: Vec::new(),
-            has_reported_cut: false,
             streaks: Streaks::default(),
             log: FailureLog::default(),
         }
@@ -171,8 +150,12 @@ impl Scheduler {
             self.queues.clear();
             view.detach(self.failure.take());
         }
-        let has_event = self.slots.has_cancellation() || self.has_free_slot() && !self.runnable.is_empty();
-        if has_event && std::mem::take(&mut self.is_awaited) {
+        let can_start = || {
+            let admission = self.gate.admit(Readiness::Ready, self.slots.len(), Turn::default());
+            matches!(admission, Admission::Now { .. }) && !self.runnable.is_empty()
+        };
+        if self.is_awaited && (self.slots.has_cancellation() || can_start()) {
+            self.is_awaited = false;
             view.notify();
         }
         result
@@ -184,14 +167,19 @@ impl Scheduler {
     }
 
     /// Updates the queues and jobs if the assignment, a partition's flags or the consumer's state have changed.
+    #[inline]
     fn reconcile(&mut self, view: &mut HandlerView<'_>) {
         if let Err(error) = view.check_open() {
             return self.on_closing(error, view);
         }
         view.skip_poll_errors();
-        if self.version == Some(view.version()) {
-            return;
+        if self.version != Some(view.version()) {
+            self.update_queues(view);
         }
+    }
+
+    #[cold]
+    fn update_queues(&mut self, view: &mut HandlerView<'_>) {
         // The broker expands a glob, so only now may it turn out to include the dead-letter topic.
         if let Some(topic) = self.policy.dead_letter_topic.as_ref().filter(|topic| view.is_subscribed(topic)) {
             self.fail(loop_error(&self.shared.settings, topic), view);
@@ -222,6 +210,7 @@ impl Scheduler {
         }
     }
 
+    #[cold]
     fn on_closing(&mut self, error: Error, view: &mut HandlerView<'_>) {
         let result = if error.kind() == ErrorKind::Closed { Ok(()) } else { Err(error) };
         self.halt(result, view);
@@ -234,7 +223,8 @@ impl Scheduler {
     fn blocked_queues(&self, view: &mut HandlerView<'_>) -> BTreeSet<AssignmentEpoch> {
         let outdated = self.slots.iter().filter(|slot| !self.is_current(&slot.item));
         let busy: BTreeSet<_> = outdated.map(|slot| slot.item.partition()).collect();
-        let awaits_cancelled = !self.policy.abandons_calls && self.slots.iter().any(Slot::is_cancelled);
+        let awaits_cancelled =
+            self.policy.profile == Profile::PartitionWorkers && self.slots.iter().any(Slot::is_cancelled);
         let blocked = self.queues.iter().filter(|(_, queue)| {
             busy.contains(&queue.name) || awaits_cancelled && view.progress(&queue.name).returned().is_none()
         });
@@ -269,23 +259,36 @@ impl Scheduler {
             self.queues.remove(&epoch);
             return;
         }
-        if queue.has_cut_batch && !std::mem::replace(&mut self.has_reported_cut, true) {
-            reports::batch_cut(&queue.name, &self.shared.settings);
+        if queue.has_cut_batch {
+            self.log.batch_cut(&queue.name, &self.shared.settings);
         }
-        if queue.has_ready() && !queue.is_listed {
-            queue.is_listed = true;
-            self.runnable.push_back(epoch);
-        }
-        if let Some(write) = queue.letters.next_write(&self.shared.settings) {
+        if !queue.letters.is_empty()
+            && let Some(write) = queue.letters.next_write(&self.shared.settings)
+        {
             self.writes.push(write);
             view.notify();
         }
-        self.wake_by(deadline, view);
+        self.offer(epoch, view);
+        self.set_timer(Timer::Queues, deadline, view);
     }
 
-    fn wake_by(&mut self, deadline: Option<Instant>, view: &mut HandlerView<'_>) {
-        if deadline.is_some_and(|deadline| self.wake_at.is_none_or(|earlier| deadline < earlier)) {
-            self.wake_at = deadline;
+    /// Lists a queue in `runnable` if its next call needs only a job, or sets the timer for that call.
+    #[inline]
+    fn offer(&mut self, epoch: AssignmentEpoch, view: &mut HandlerView<'_>) {
+        let Some(queue) = self.queues.get_mut(&epoch).filter(|queue| !queue.is_listed) else { return };
+        match self.gate.admit(queue.readiness(), self.slots.len(), Turn::default()) {
+            Admission::Now { .. } | Admission::WhenSlotIsFree => {
+                queue.is_listed = true;
+                self.runnable.push_back(epoch);
+            }
+            Admission::At(time) => self.set_timer(Timer::Queues, Some(time), view),
+            Admission::No => {}
+        }
+    }
+
+    #[inline]
+    fn set_timer(&mut self, timer: Timer, time: Option<Instant>, view: &mut HandlerView<'_>) {
+        if time.is_some_and(|time| self.timers.set(timer, time)) {
             view.notify();
         }
     }
@@ -295,16 +298,10 @@ impl Scheduler {
         if self.is_detached {
             return Wait::End;
         }
-        if self.solo.deadline().is_some_and(|deadline| deadline <= self.now) {
-            self.end_leases(view);
-            self.solo.end();
-        }
-        if self.leases_end_at.take_if(|time| *time <= self.now).is_some() {
-            self.end_leases(view);
-        }
-        let changed = if self.wake_at.is_some_and(|at| at <= self.now) {
-            self.wake_at = None;
+        if self.timers.take_expired(Timer::Calls, self.now) {
             self.expire_jobs(view);
+        }
+        let changed = if self.timers.take_expired(Timer::Queues, self.now) {
             self.queues.keys().copied().collect()
         } else {
             view.deliverable()
@@ -312,21 +309,16 @@ impl Scheduler {
         for epoch in changed {
             self.advance(epoch, view);
         }
-        self.is_solo_timed = self.solo.is_running();
-        [self.wake_at, self.leases_end_at, self.solo.deadline()]
-            .into_iter()
-            .flatten()
-            .min()
-            .map_or(Wait::Change, Wait::Timer)
+        self.timers.next().map_or(Wait::Change, Wait::Timer)
     }
 
     /// Abandons the cancelled calls that have not returned in time, and cancels those that have timed out.
     fn expire_jobs(&mut self, view: &mut HandlerView<'_>) {
         let now = self.now;
-        self.end_leases(view);
-        for slot in self.slots.abandon_overdue(now) {
+        for mut slot in self.slots.abandon_overdue(now) {
             let epoch = slot.item.epoch();
-            slot.record_calls(1, now, view.activity());
+            let calls = self.end_lease(&mut slot, view) + 1;
+            slot.record_calls(Turn { calls, took: now - slot.since }, view.activity());
             view.set_running(self.slots.len(), true, now);
             let outcome = slot.cancellation.reason().map_or(Outcome::Cancelled, Outcome::cancelled);
             self.settle(slot.item, outcome, view);
@@ -342,23 +334,6 @@ impl Scheduler {
         self.cancel(|slot| slot.is_due(now), CancelReason::TimedOut, CANCEL_GRACE, view);
     }
 
-    /// Ends all leases, and starts the handler timeout of the calls that took their record from one.
-    fn end_leases(&mut self, view: &mut HandlerView<'_>) {
-        for job in self.slots.with_leases() {
-            let Some(mut slot) = self.slots.remove(job) else { continue };
-            let returned = self.end_lease(&mut slot, view);
-            if returned > 0 && !slot.is_cancelled() {
-                slot.record_calls(returned, self.now, view.activity());
-                slot.since = self.now;
-                slot.deadline =
-                    slot.deadline.and(self.policy.options.handler_timeout).map(|timeout| self.now + timeout);
-            }
-            let epoch = slot.item.epoch();
-            self.slots.insert(job, slot);
-            self.advance(epoch, view);
-        }
-    }
-
     fn cancel(
         &mut self,
         which: impl Fn(&Slot) -> bool,
@@ -366,15 +341,16 @@ impl Scheduler {
         grace: Duration,
         view: &mut HandlerView<'_>,
     ) {
-        let abandon_at = self.policy.abandons_calls.then(|| self.now + grace);
+        let abandon_at = (self.policy.profile == Profile::Standard).then(|| self.now + grace);
         self.slots.cancel(which, reason, self.now, abandon_at);
-        self.wake_by(self.slots.next_deadline(), view);
+        self.set_timer(Timer::Calls, self.slots.next_deadline(), view);
     }
 
     /// Lets the running calls finish, and starts no others. `result` becomes the result of the run, unless it already
     /// has one.
     fn halt(&mut self, result: Result<()>, view: &mut HandlerView<'_>) {
         self.result.get_or_insert(result);
+        self.gate.close();
         self.version = None;
         view.revoke_leases(None);
     }
@@ -391,13 +367,9 @@ impl Scheduler {
     /// Ends the run without waiting for its jobs.
     pub(super) fn abort(&mut self) {
         self.result.get_or_insert_with(|| Err(Error::new(ErrorKind::InvalidState, "the handler run was aborted")));
+        self.gate.close();
         self.slots.abort();
         self.queues.clear();
-    }
-
-    fn has_free_slot(&self) -> bool {
-        let is_open = self.result.is_none() && !self.awaits_topic_check && !self.solo.is_running();
-        is_open && self.slots.len() < self.policy.options.concurrency
     }
 
     pub(super) fn next_cancellation(&mut self) -> Option<u64> {
@@ -412,43 +384,44 @@ impl Scheduler {
             // Report a normal end only after the final commit, because the program may exit as soon as the run returns.
             return self.result.clone().filter(|result| result.is_err() || view.is_closed()).map(Event::End);
         }
-        let Some(item) = self.take(None, view) else {
+        let Some((item, lease)) = self.take(None, Turn::default(), view) else {
             self.is_awaited = true;
             return None;
         };
-        self.last_job += 1;
-        let (job, cancellation) = (self.last_job, Cancellation::default());
-        let work = self.start(job, cancellation.clone(), item, 0, view);
-        self.suspend(job, view);
-        Some(Event::Start(job, cancellation, work))
+        let (job, cancellation) = (self.slots.new_job(), Cancellation::default());
+        let work = self.start(job, cancellation.clone(), item, lease, view);
+        self.suspend(work.slot);
+        Some(Event::Start(cancellation, work))
     }
 
     /// Stops the handler timeout of a job while it is between handler calls. A cancelled job keeps its deadline.
-    pub(super) fn suspend(&mut self, job: u64, view: &mut HandlerView<'_>) {
-        let Some(slot) = self.slots.get_mut(job).filter(|slot| !slot.is_cancelled()) else { return };
-        slot.deadline = None;
-        // The next call must take the lock, which starts the timeout again.
-        if slot.lease.is_some() {
-            view.revoke_leases(Some(slot.item.epoch()));
+    pub(super) fn suspend(&mut self, key: SlotKey) {
+        if let Some(slot) = self.slots.get_mut(key).filter(|slot| !slot.is_cancelled()) {
+            slot.deadline = None;
         }
     }
 
-    /// Takes a ready record or batch from the partition queue `only` if that is given, and otherwise from the next
-    /// queue in round-robin order. Returns `None` if none is ready, the concurrency limit is reached or the run is
-    /// ending.
-    fn take(&mut self, only: Option<AssignmentEpoch>, view: &mut HandlerView<'_>) -> Option<Item> {
-        if !self.has_free_slot() {
-            return None;
-        }
+    /// Takes the record or batch of the next call that may start now, with the size of its lease. It comes from the
+    /// partition queue `only` if that is given, and otherwise from the next queue in round-robin order.
+    #[inline]
+    fn take(&mut self, only: Option<AssignmentEpoch>, turn: Turn, view: &mut HandlerView<'_>) -> Option<(Item, usize)> {
         loop {
-            let epoch = match only {
-                Some(only) => self.runnable.remove(self.runnable.iter().rposition(|epoch| *epoch == only)?)?,
-                None => self.runnable.pop_front()?,
+            let index = only.map_or(Some(0), |only| self.runnable.iter().rposition(|epoch| *epoch == only))?;
+            let epoch = *self.runnable.get(index)?;
+            let Some(queue) = self.queues.get_mut(&epoch) else {
+                self.runnable.remove(index);
+                continue;
             };
-            let Some(queue) = self.queues.get_mut(&epoch) else { continue };
+            let taken = match self.gate.admit(queue.readiness(), self.slots.len(), turn) {
+                Admission::Now { lease } => queue.take(view, self.now).map(|item| (item, lease)),
+                Admission::WhenSlotIsFree => return None,
+                Admission::At(_) | Admission::No => None,
+            };
             queue.is_listed = false;
-            if let Some(item) = queue.take(view, self.now) {
-                return Some(item);
+            self.runnable.remove(index);
+            self.offer(epoch, view);
+            if taken.is_some() {
+                return taken;
             }
         }
     }
@@ -458,7 +431,7 @@ impl Scheduler {
         job: u64,
         cancellation: Cancellation,
         mut item: Item,
-        lease_length: usize,
+        lease_size: usize,
         view: &mut HandlerView<'_>,
     ) -> Work {
         item.follows_stop = view.stop_deadline().is_some();
@@ -467,49 +440,29 @@ impl Scheduler {
         }
         let timeout = self.policy.options.handler_timeout.filter(|_| item.action == Action::Handle);
         let deadline = timeout.map(|timeout| self.now + timeout);
-        self.wake_by(deadline, view);
-        self.advance(item.epoch(), view);
-        let is_solo = self.solo.on_start(job, self.now);
-        if is_solo && !std::mem::replace(&mut self.is_solo_timed, true) {
-            view.notify();
-        }
-        let may_lease = (is_solo || self.policy.allows_leases()) && item.is_first_call();
-        let queue = may_lease.then(|| self.queues.get(&item.epoch())).flatten();
-        let lease = queue.and_then(|queue| queue.leasable(&item, lease_length)).map(|slice| view.lease(slice));
-        if let Some(timeout) = timeout.filter(|_| lease.is_some() && self.leases_end_at.is_none()) {
-            self.leases_end_at = Some(self.now + MAX_LEASE_TIME.min(timeout / LEASE_SHARE));
-            view.notify();
-        }
+        self.set_timer(Timer::Calls, deadline, view);
+        let queue = (lease_size > 0).then(|| self.queues.get(&item.epoch())).flatten();
+        let lease = queue.and_then(|queue| queue.leasable(&item, lease_size)).map(|slice| Arc::new(view.lease(slice)));
         let member = self.policy.batching.and_then(|_| view.member(item.partition()));
-        let slot =
-            Slot { item: item.clone(), since: self.now, deadline, lease: lease.clone(), lease_length, cancellation };
-        self.slots.insert(job, Box::new(slot));
-        Work { item, member, lease, claimed: 0, suspended_at: OnceLock::new() }
+        let slot = Slot { job, item: item.clone(), since: self.now, deadline, lease: lease.clone(), cancellation };
+        Work { slot: self.slots.insert(slot), item, member, lease, claimed: 0, suspended_at: OnceLock::new() }
     }
 
     /// Records the outcome of a job's call, and returns its next record or batch. `None` ends the job.
-    pub(super) fn finish(
-        &mut self,
-        job: u64,
-        work: &Work,
-        outcome: Outcome,
-        view: &mut HandlerView<'_>,
-    ) -> Option<Work> {
-        let mut slot = self.slots.remove(job)?;
+    pub(super) fn finish(&mut self, work: &Work, outcome: Outcome, view: &mut HandlerView<'_>) -> Option<Work> {
+        let mut slot = self.slots.remove(work.slot)?;
         let (epoch, was_called) = (slot.item.epoch(), outcome != Outcome::NotStarted);
         let end = *work.suspended_at.get().filter(|_| !was_called).unwrap_or(&self.now);
         let calls = self.end_lease(&mut slot, view) + usize::from(was_called);
-        slot.record_calls(calls, end, view.activity());
-        if self.policy.allows_solo() {
-            self.solo.on_return(job, calls as u32, end - slot.since, self.slots.len() as u32 + 1, self.now);
-        }
+        let turn = Turn { calls, took: end - slot.since };
+        slot.record_calls(turn, view.activity());
         view.set_running(self.slots.len() + 1, was_called, self.now);
 
         let cancelled = slot.cancellation.reason();
         let outcome = cancelled.filter(|_| was_called).map_or(outcome, Outcome::cancelled);
         if let Some(failed) = self.settle(slot.item, outcome, view) {
             // This same job must run the failure callback or fail the run, because only it holds the handler's error.
-            return Some(self.start(job, slot.cancellation, failed, 0, view));
+            return Some(self.start(slot.job, slot.cancellation, failed, 0, view));
         }
         self.advance(epoch, view);
 
@@ -518,13 +471,14 @@ impl Scheduler {
         if cancelled.is_some() || was_called && view.has_runnable_callback() {
             return None;
         }
-        let next = self.take(self.policy.keeps_jobs_on_partition.then_some(epoch), view)?;
-        let lease_length = if self.now < slot.since + FAST { MAX_LEASE.min(slot.lease_length * 4 + 1) } else { 0 };
-        Some(self.start(job, slot.cancellation, next, lease_length, view))
+        let only = (self.policy.profile == Profile::PartitionWorkers).then_some(epoch);
+        let (next, lease) = self.take(only, turn, view)?;
+        Some(self.start(slot.job, slot.cancellation, next, lease, view))
     }
 
     /// Ends a job's lease, and replaces its item with the last record that the job took from it. Returns how many it took,
     /// which is also the number of calls that have returned meanwhile.
+    #[inline]
     fn end_lease(&mut self, slot: &mut Slot, view: &mut HandlerView<'_>) -> usize {
         let Some(lease) = slot.lease.take() else { return 0 };
         let item = &mut slot.item;
@@ -534,7 +488,7 @@ impl Scheduler {
         self.streaks.on_success(item);
         item.slices = Arc::new([lease.record(last).to_slice()]);
         if let Some(queue) = self.queues.get_mut(&item.epoch()) {
-            queue.remove_leased(item, claimed, self.now);
+            queue.remove_leased(item, claimed);
         }
         claimed
     }

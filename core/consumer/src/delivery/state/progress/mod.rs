@@ -191,11 +191,10 @@ impl Progress {
     }
 
     fn timestamp(&self, now: Instant) -> Instant {
-        let ends = self.open.first().zip(self.open.last());
-        match ends {
-            Some(((_, first), (_, last))) if now - last < RESOLUTION.max((now - first) / 64) => last,
-            _ => now,
-        }
+        let Some((_, last)) = self.open.last() else { return now };
+        let age = now - last;
+        let is_close = age < RESOLUTION || self.open.first().is_some_and(|(_, first)| age < (now - first) / 64);
+        if is_close { last } else { now }
     }
 
     #[cold]

@@ -1,55 +1,63 @@
 //! Disjoint ranges of offsets, each with a value.
 //!
-//! Every handler call changes these several times, usually by moving the start of a range. A map that is keyed by the end
-//! does that in place, whereas a general range map removes and inserts entries.
+//! Every handler call changes these several times, usually at one end of the last range. That range is therefore kept
+//! outside the map of the others.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::Range;
 
-/// The start and the value of each range, by its end. Adjacent ranges with equal values are merged. Without a value, this is
-/// a set of offsets.
+/// Adjacent ranges with equal values are merged. Without a value, this is a set of offsets.
 #[derive(Debug)]
-pub(super) struct Ranges<V = ()>(BTreeMap<u64, (u64, V)>);
+pub(super) struct Ranges<V = ()> {
+    /// The start and the value of each range, by its end. Moving a start needs no removal and insertion then.
+    map: BTreeMap<u64, (u64, V)>,
+    /// A range after all those in the map.
+    tail: Option<(Range<u64>, V)>,
+}
 
 impl<V> Default for Ranges<V> {
     fn default() -> Self {
-        Self(BTreeMap::new())
+        Self { map: BTreeMap::new(), tail: None }
     }
 }
 
 impl<V: Copy + PartialEq> Ranges<V> {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.tail.is_none() && self.map.is_empty()
     }
 
     /// The number of ranges.
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.map.len() + usize::from(self.tail.is_some())
     }
 
     pub(super) fn first(&self) -> Option<(Range<u64>, V)> {
-        self.0.first_key_value().map(entry)
+        if self.map.is_empty() { self.tail.clone() } else { self.map.first_key_value().map(entry) }
     }
 
     pub(super) fn last(&self) -> Option<(Range<u64>, V)> {
-        self.0.last_key_value().map(entry)
+        self.tail.clone().or_else(|| self.map.last_key_value().map(entry))
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (Range<u64>, V)> {
-        self.0.iter().map(entry)
+        self.map.iter().map(entry).chain(self.tail.clone())
     }
 
     /// Returns the range that contains `offset`.
     pub(super) fn get(&self, offset: u64) -> Option<(Range<u64>, V)> {
-        self.ending_after(offset).next().filter(|(range, _)| range.start <= offset)
+        self.first_ending_after(offset).filter(|(range, _)| range.start <= offset)
     }
 
     /// The parts of `offsets` that are in a range.
     pub(super) fn within(&self, offsets: Range<u64>) -> impl Iterator<Item = Range<u64>> {
-        self.ending_after(offsets.start)
-            .map(move |(range, _)| range.start.max(offsets.start)..range.end.min(offsets.end))
-            .take_while(|part| !part.is_empty())
+        let mut rest = offsets;
+        std::iter::from_fn(move || {
+            let (range, _) = (!rest.is_empty()).then(|| self.first_ending_after(rest.start))??;
+            let part = range.start.max(rest.start)..range.end.min(rest.end);
+            rest.start = range.end;
+            (!part.is_empty()).then_some(part)
+        })
     }
 
     /// The parts of `offsets` that are in no range.
@@ -65,43 +73,82 @@ impl<V: Copy + PartialEq> Ranges<V> {
     }
 
     /// Adds a range, which replaces whatever it overlaps.
+    #[inline]
     pub(super) fn insert(&mut self, offsets: Range<u64>, value: V) {
         if offsets.is_empty() {
             return;
         }
-        let mut start = offsets.start;
-        let is_last = self.last().is_none_or(|(last, _)| last.end <= start);
-        if !is_last {
-            self.remove(offsets.clone());
+        if let Some((tail, old)) = &mut self.tail
+            && (tail.end, *old) == (offsets.start, value)
+        {
+            tail.end = offsets.end;
+        } else if self.last().is_none_or(|(last, _)| last.end < offsets.start) {
+            self.move_tail_to_map();
+            self.tail = Some((offsets, value));
+        } else {
+            self.change_map(|ranges| ranges.insert_into_map(offsets, value));
         }
-        if let Entry::Occupied(previous) = self.0.entry(start)
+    }
+
+    #[inline]
+    pub(super) fn remove(&mut self, offsets: Range<u64>) {
+        match &mut self.tail {
+            Some((tail, _)) if tail.start == offsets.start && offsets.end >= tail.end => self.tail = None,
+            Some((tail, _)) if tail.start == offsets.start => tail.start = tail.start.max(offsets.end),
+            Some((tail, _)) if tail.start >= offsets.end => self.remove_from_map(offsets),
+            _ => self.change_map(|ranges| ranges.remove_from_map(offsets)),
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.map.clear();
+        self.tail = None;
+    }
+
+    /// Makes a change while all ranges are in the map.
+    #[inline(never)]
+    fn change_map(&mut self, change: impl FnOnce(&mut Self)) {
+        self.move_tail_to_map();
+        change(self);
+        self.tail = self.map.pop_last().map(|(end, (start, value))| (start..end, value));
+    }
+
+    fn move_tail_to_map(&mut self) {
+        if let Some((tail, value)) = self.tail.take() {
+            self.map.insert(tail.end, (tail.start, value));
+        }
+    }
+
+    fn insert_into_map(&mut self, offsets: Range<u64>, value: V) {
+        self.remove_from_map(offsets.clone());
+        let mut start = offsets.start;
+        if let Entry::Occupied(previous) = self.map.entry(start)
             && previous.get().1 == value
         {
             start = previous.remove().0;
         }
-        if !is_last
-            && let Some((_, next)) = self.0.range_mut((Excluded(offsets.end), Unbounded)).next()
+        if let Some((_, next)) = self.map.range_mut((Excluded(offsets.end), Unbounded)).next()
             && *next == (offsets.end, value)
         {
             next.0 = start;
         } else {
-            self.0.insert(offsets.end, (start, value));
+            self.map.insert(offsets.end, (start, value));
         }
     }
 
-    pub(super) fn remove(&mut self, offsets: Range<u64>) {
+    fn remove_from_map(&mut self, offsets: Range<u64>) {
         while !offsets.is_empty()
-            && let Some((&end, found)) = self.0.range_mut((Excluded(offsets.start), Unbounded)).next()
+            && let Some((&end, found)) = self.map.range_mut((Excluded(offsets.start), Unbounded)).next()
             && found.0 < offsets.end
         {
             let (start, value) = *found;
             if end > offsets.end {
                 found.0 = offsets.end;
             } else {
-                self.0.remove(&end);
+                self.map.remove(&end);
             }
             if start < offsets.start {
-                self.0.insert(offsets.start, (start, value));
+                self.map.insert(offsets.start, (start, value));
             }
             if end >= offsets.end {
                 return;
@@ -109,12 +156,11 @@ impl<V: Copy + PartialEq> Ranges<V> {
         }
     }
 
-    pub(super) fn clear(&mut self) {
-        self.0.clear();
-    }
-
-    fn ending_after(&self, offset: u64) -> impl Iterator<Item = (Range<u64>, V)> {
-        self.0.range((Excluded(offset), Unbounded)).map(entry)
+    fn first_ending_after(&self, offset: u64) -> Option<(Range<u64>, V)> {
+        match &self.tail {
+            Some((tail, _)) if tail.start <= offset => self.tail.clone().filter(|(tail, _)| tail.end > offset),
+            _ => self.map.range((Excluded(offset), Unbounded)).next().map(entry).or_else(|| self.tail.clone()),
+        }
     }
 }
 
