@@ -790,6 +790,9 @@ class Job:
     @property
     def cancelled(self) -> bool: ...
     def wait_cancelled(self, timeout: Timeout) -> bool: ...
+    def take_whole_slice(self) -> None:
+        """Let the job's task run for a whole time slice, because no other task resumes with it."""
+
     def finish(self) -> None:
         """Report that the current action is done.
 

@@ -103,6 +103,40 @@ def test_handlers_that_never_suspend_yield_to_other_tasks(
     assert max(calls_per_turn.values()) <= 16
 
 
+def test_busy_tasks_take_turns_and_all_resume_once_their_handlers_wait(
+    cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer
+) -> None:
+    cluster.fill("orders", 2000, 10)
+    busy_calls, turn, waiting = Counter[int](), 0, 0
+
+    async def main() -> None:
+        nonlocal turn
+        all_waiting = asyncio.Event()
+
+        async def handle(_: Record) -> None:
+            nonlocal waiting
+            if busy_calls.total() < 300:
+                time.sleep(0.003)
+                busy_calls[turn] += 1
+                return
+            waiting += 1
+            if waiting == 32:
+                all_waiting.set()
+                consumer.stop()
+            await all_waiting.wait()
+
+        running = asyncio.create_task(consumer.run(handle, concurrency=32, ordering="none"))
+        while not running.done():
+            turn += 1
+            await asyncio.sleep(0)
+        await running
+
+    run(main())
+    # A new task makes its first call at once. After that, one call uses up the whole iteration.
+    assert sum(calls - 1 for calls in busy_calls.values()) <= 32
+    assert waiting >= 32
+
+
 @pytest.mark.parametrize("ending", ["return", "signal.raise_signal(signal.SIGINT); await running"])
 def test_loop_shutdown_does_not_call_on_failure(cluster: EmbeddedCluster, ending: str) -> None:
     cluster.fill("orders", 40, 10)

@@ -3,7 +3,7 @@
 //! Python code iterates over the job and calls the handler. That is cheaper than a call from Rust, and leaves no Rust
 //! frames under a handler that is still running at interpreter exit.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use cursus_bindings_common::ForkGuard;
@@ -27,6 +27,8 @@ use crate::time_slice::TimeSlice;
 #[derive(Default)]
 pub(crate) struct LoopBudget {
     last_job: AtomicU64,
+    /// `last_job` has resumed alone, so it need not share the slice.
+    is_undivided: AtomicBool,
     slice: TimeSlice,
 }
 
@@ -35,16 +37,22 @@ impl LoopBudget {
         // If another job has called `must_yield` since this job last did, this job's handler must have yielded to the
         // event loop in between, so start a new time slice.
         if self.last_job.load(Relaxed) != job {
-            self.last_job.store(job, Relaxed);
-            self.slice.reset();
+            self.start_slice(job, false);
         }
         // Divide the time slice by the number of live jobs. That is the reference count minus one, because each job and
         // the `Runner` hold one reference to this budget.
-        let must_yield = self.slice.is_exhausted(Arc::strong_count(self) - 1);
+        let tasks = if self.is_undivided.load(Relaxed) { 1 } else { Arc::strong_count(self) - 1 };
+        let must_yield = self.slice.is_exhausted(tasks);
         if must_yield {
-            self.slice.reset();
+            self.start_slice(job, false);
         }
         must_yield
+    }
+
+    fn start_slice(&self, job: u64, is_undivided: bool) {
+        self.last_job.store(job, Relaxed);
+        self.is_undivided.store(is_undivided, Relaxed);
+        self.slice.reset();
     }
 }
 
@@ -251,6 +259,11 @@ impl Job {
             wait(py, token.cancelled_owned(), timeout.0.deadline())?;
         }
         Ok(self.cancelled())
+    }
+
+    /// Let the job's task run for a whole time slice, because no other task resumes with it.
+    fn take_whole_slice(&self, py: Python<'_>) -> PyResult<()> {
+        self.with_active(py, |active| active.budget.as_ref().map(|budget| budget.start_slice(self.id, true))).map(drop)
     }
 
     /// Report that the current action is done.

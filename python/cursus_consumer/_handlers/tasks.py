@@ -11,6 +11,7 @@ from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallSc
 from cursus_consumer._handlers.coroutines import NEW_CONTEXT, Work, waiting_place, with_contexts
 from cursus_consumer._handlers.failures import CallNotes, report_failure
 from cursus_consumer._handlers.results import reject_deferred
+from cursus_consumer._handlers.turns import Turns
 from cursus_consumer._native import Job
 
 # Keeps handler tasks from being garbage collected. The event loop holds only weak references, and a task that ignores
@@ -33,6 +34,7 @@ class TaskRun(BaseRun):
         """
         uncancelled: dict[int, asyncio.Task[None]] = {}
         working: dict[int, tuple[Job, Work]] = {}
+        turns = Turns()
 
         def on_done(job: Job, task: "asyncio.Task[None]") -> None:
             _all_tasks.discard(task)
@@ -44,7 +46,7 @@ class TaskRun(BaseRun):
             with self.worker_errors():
                 while (event := await next_event()) is not None:
                     if isinstance(event, Job):
-                        work: Any = self._work(event)
+                        work: Any = self._work(event, turns)
                         working[event.id] = event, work
                         task = asyncio.create_task(self._work_or_interrupt(event, work), name="cursus-handler")
                         uncancelled[event.id] = task
@@ -87,7 +89,7 @@ class TaskRun(BaseRun):
             self.interrupt(job, error)
 
     @coroutine
-    def _work(self, job: Job) -> Work:
+    def _work(self, job: Job, turns: Turns) -> Work:
         handler, last_error = self.handler, None
         while True:
             try:
@@ -105,7 +107,8 @@ class TaskRun(BaseRun):
                 continue
             match job.action:
                 case "yield":
-                    yield from asyncio.sleep(0)
+                    if (yield from turns.wait(job.id)):
+                        job.take_whole_slice()
                 case "report":
                     yield NEW_CONTEXT
                     yield from self._report(job, self.cause_of(job, last_error))
