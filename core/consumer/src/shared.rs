@@ -13,7 +13,7 @@ use crate::environment::Environment;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Health;
 use crate::series::SeriesState;
-use crate::settings::{GroupProtocol, Reset, Settings};
+use crate::settings::{GroupKind, Reset, Settings};
 use crate::transport::Credentials;
 
 /// Why the consumer's group is limited to one topic.
@@ -61,7 +61,7 @@ impl Shared {
             settings.effective_commit_mode(),
             settings.spelling(),
         ));
-        let is_classic = matches!(settings.protocol(), GroupProtocol::Classic | GroupProtocol::Cooperative);
+        let is_classic = matches!(settings.protocol(), GroupKind::Classic | GroupKind::Cooperative);
         let single_topic = if is_classic { OnceLock::from(SingleTopic::Configured) } else { OnceLock::new() };
         let only_topic = settings.topic().cloned().map_or_else(OnceLock::new, OnceLock::from);
         Self {
@@ -85,7 +85,7 @@ impl Shared {
     /// Called when the consumer starts. With `group_protocol=auto` and no call to `subscribe` so far, this limits the
     /// group to one topic, so that the consumer need not ask the brokers for subscription groups.
     pub(crate) fn on_start(&self) {
-        if self.settings.protocol() == GroupProtocol::Auto && !self.is_subscribed.load(Ordering::Relaxed) {
+        if self.settings.protocol() == GroupKind::Auto && !self.is_subscribed.load(Ordering::Relaxed) {
             self.set_single_topic(SingleTopic::Started);
         }
     }

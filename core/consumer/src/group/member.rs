@@ -19,7 +19,7 @@ use crate::context::{Context, Spawner};
 use crate::error::Error;
 use crate::offsets::{GroupOffsets, Handover, OffsetResolver, QueryClient, ResetError, Starts};
 use crate::protocol::{Fencing, scratch_group};
-use crate::settings::GroupProtocol;
+use crate::settings::GroupKind;
 use crate::transport::{Coordinator, RequestError};
 use crate::types::{OffsetMap, TopicPartition, listed};
 use crate::{backoff::Backoff, batch::MemberInfo, delivery::Refetch, health::Operation, metadata::LogClient};
@@ -327,7 +327,7 @@ impl TopicMember {
                 self.prepared = prepared;
                 self.respond(ticket, Input::Prepared);
             }
-            Response::MultiTopic(ticket) if self.cx.settings.protocol() == GroupProtocol::Auto => {
+            Response::MultiTopic(ticket) if self.cx.settings.protocol() == GroupKind::Auto => {
                 self.pending.actual_kind = Some(Kind::MultiTopic);
                 self.respond(ticket, Input::Failed(MembershipFailure::UnknownMember));
             }
@@ -370,7 +370,7 @@ impl TopicMember {
     /// Whether the member is about to join a group that may turn out to be cooperative.
     fn may_join_any_kind(&self) -> bool {
         self.state().identity().is_none()
-            && self.cx.settings.protocol() == GroupProtocol::Auto
+            && self.cx.settings.protocol() == GroupKind::Auto
             && self.cx.negotiator.protocol().has_group_kinds()
     }
 

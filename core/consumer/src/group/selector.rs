@@ -12,7 +12,7 @@ use super::{cooperative::Cooperative, multi_topic::MultiTopic};
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{Coordinator, RequestError, is_retryable};
-use crate::{backoff::Backoff, health::Operation, settings::GroupProtocol as Setting, shared::SingleTopic};
+use crate::{backoff::Backoff, health::Operation, settings::GroupKind, shared::SingleTopic};
 
 pub(crate) enum Response {
     Discovered(Result<Choice, JoinError>),
@@ -39,7 +39,7 @@ pub(crate) struct Selector {
 impl Selector {
     pub(crate) fn new(cx: Arc<Context>, spawner: Spawner<Response>) -> Self {
         let protocol: Box<dyn GroupProtocol> = match cx.settings.group() {
-            Some(_) if cx.settings.protocol() == Setting::Cooperative => {
+            Some(_) if cx.settings.protocol() == GroupKind::Cooperative => {
                 Box::new(Cooperative::new(cx.clone(), true, spawner.child(Response::Protocol)))
             }
             Some(_) => Box::new(Classic(cx.clone())),
@@ -150,13 +150,13 @@ impl Selector {
     }
 
     fn check_fallback(&self, reason: &str) -> Result<()> {
-        if self.cx.settings.protocol() == Setting::Subscription { Err(unavailable(&self.cx, reason)) } else { Ok(()) }
+        if self.cx.settings.protocol() == GroupKind::Subscription { Err(unavailable(&self.cx, reason)) } else { Ok(()) }
     }
 }
 
 async fn discover(cx: &Context) -> Result<Choice, JoinError> {
     let (Some(group), setting) = (cx.settings.group(), cx.settings.protocol()) else { return Ok(Choice::SingleTopic) };
-    if setting == Setting::MultiTopic {
+    if setting == GroupKind::MultiTopic {
         return Ok(Choice::MultiTopic);
     }
     let has_subscription_groups = match cx.pool.call_any(&ProtocolInfo {}).await {
@@ -169,7 +169,7 @@ async fn discover(cx: &Context) -> Result<Choice, JoinError> {
     if has_subscription_groups && !cx.settings.require_existing_group() {
         return Ok(Choice::Subscription);
     }
-    if setting == Setting::Subscription || !cx.negotiator.protocol().has_group_kinds() {
+    if setting == GroupKind::Subscription || !cx.negotiator.protocol().has_group_kinds() {
         return Ok(Choice::SingleTopic);
     }
     let purpose = if cx.delivery.subscription.topics().len() > 1 {

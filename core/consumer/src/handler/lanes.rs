@@ -276,3 +276,51 @@ impl Lanes {
         self.retries.keys().next().into_iter().chain(self.filling.first()).map(|(due, _)| *due).min()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use cursus_wire::Topic;
+
+    use super::*;
+    use crate::{Record, RunOptions, Settings, TopicPartition};
+
+    /// Lanes with one record for each letter of `keys`, which is its key.
+    fn keyed(keys: &str, now: Instant) -> Lanes {
+        let settings = Settings::builder().brokers("127.0.0.1:9000").topic("t").build().unwrap();
+        let options = RunOptions::default().ordering(Ordering::Key);
+        let mut lanes = Lanes::new(&Policy::new(&settings, &options, None, false).unwrap());
+        for (offset, key) in (0..).zip(keys.bytes()) {
+            let partition = TopicPartition::new(Topic::new("t").unwrap(), 0);
+            lanes.push(Record::new(partition, offset, &[key], b"").unwrap().to_slice(), now);
+        }
+        lanes
+    }
+
+    fn take_all(lanes: &mut Lanes, now: Instant) -> Vec<u64> {
+        std::iter::from_fn(|| lanes.take(u64::MAX, now)).map(|item| item.offset()).collect()
+    }
+
+    #[test]
+    fn a_record_waits_for_its_key_and_then_goes_before_later_ones() {
+        let now = Instant::now();
+        let mut lanes = keyed("aabacb", now);
+        let (first, second) = (lanes.take(u64::MAX, now).unwrap(), lanes.take(u64::MAX, now).unwrap());
+        assert_eq!((first.offset(), second.offset()), (0, 2));
+        lanes.complete(&first, now);
+        assert_eq!(take_all(&mut lanes, now), [1, 4]);
+        lanes.complete(&second, now);
+        assert_eq!(take_all(&mut lanes, now), [5]);
+    }
+
+    #[test]
+    fn a_retry_holds_up_only_its_key() {
+        let (now, due) = (Instant::now(), Instant::now() + Duration::from_secs(1));
+        let mut lanes = keyed("aab", now);
+        let failed = lanes.take(u64::MAX, now).unwrap();
+        lanes.put_back(failed, Some(due));
+        lanes.expire(now, false);
+        assert_eq!((take_all(&mut lanes, now), lanes.next_deadline()), (vec![2], Some(due)));
+        lanes.expire(due, false);
+        assert_eq!((take_all(&mut lanes, due), lanes.next_deadline()), (vec![0], None));
+    }
+}

@@ -10,7 +10,6 @@ mod failure;
 mod item;
 mod lanes;
 mod letters;
-mod options;
 mod partition;
 mod policy;
 mod reports;
@@ -21,8 +20,8 @@ mod streaks;
 mod timers;
 mod window;
 
+pub use crate::settings::run_options::{Ordering, RunOptions};
 pub use failure::Failure;
 pub use item::Action;
-pub use options::{Ordering, RunOptions};
 pub(crate) use policy::Policy;
 pub use run::{Job, Run, RunEvent};

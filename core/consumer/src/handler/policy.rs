@@ -5,13 +5,12 @@ use std::time::Duration;
 use cursus_net::Randomness;
 use cursus_wire::Topic;
 
-use super::options::{Ordering, RunOptions, timeout_name};
-use super::{failure::Retry, item::Item};
+use super::{failure::Retry, item::Item, reports::timeout_name};
 use crate::backoff;
 use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::Settings;
-use crate::settings::run_options::MAX_PENDING;
+use crate::settings::run_options::{MAX_PENDING, Ordering, RunOptions};
 
 const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(10);
 

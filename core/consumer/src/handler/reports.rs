@@ -4,7 +4,8 @@ use tokio::time::{Duration, Instant};
 
 use super::item::{Ending, Item};
 use crate::error::{Error, ErrorKind};
-use crate::{health::Health, settings::Settings, types::TopicPartition};
+use crate::settings::{Settings, Spelling};
+use crate::{health::Health, types::TopicPartition};
 
 /// At most one failure is logged in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -50,13 +51,13 @@ fn escaped_forms(value: &[u8]) -> Vec<String> {
 pub(super) struct FailureLog {
     quiet_until: Option<Instant>,
     unlogged: u64,
-    pending: Option<Report>,
+    pending: Option<FailureReport>,
     has_explained_cut: bool,
 }
 
 /// Failures to publish once the delivery lock is released.
 #[derive(Default)]
-pub(super) struct Report {
+pub(super) struct FailureReport {
     last_error: String,
     lines: Vec<String>,
 }
@@ -101,12 +102,12 @@ impl FailureLog {
         );
     }
 
-    pub(super) fn take(&mut self) -> Option<Report> {
+    pub(super) fn take(&mut self) -> Option<FailureReport> {
         self.pending.take()
     }
 }
 
-impl Report {
+impl FailureReport {
     pub(super) fn publish(self, health: &Health) {
         for line in self.lines {
             tracing::warn!(target: "cursus_consumer::handlers", "{line}");
@@ -145,8 +146,13 @@ pub(super) fn run_error(item: &Item, ending: &Ending, settings: &Settings) -> Er
     Error::new(ErrorKind::HandlerFailed, message)
 }
 
+/// The name of the handler timeout option, for messages. In JavaScript it includes the unit.
+pub(super) fn timeout_name(settings: &Settings) -> &'static str {
+    if settings.spelling() == Spelling::Camel { "handlerTimeoutMs" } else { "handler_timeout" }
+}
+
 pub(super) fn timeout_message(timeout: Duration, settings: &Settings) -> String {
-    let name = super::options::timeout_name(settings);
+    let name = timeout_name(settings);
     format!("the handler did not return within {timeout:?}: make it faster, or raise {name}")
 }
 

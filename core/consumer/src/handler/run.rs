@@ -2,6 +2,7 @@
 //! or tasks.
 
 use std::fmt;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cursus_wire::Topic;
@@ -10,7 +11,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::scheduler::{Event, Outcome, Scheduler, Wait, Work};
+use super::scheduler::{Event, Outcome, Scheduler, Work};
 use super::slots::{CancelReason, Cancellation};
 use super::{Action, Failure, Ordering, Policy, letters::Write, reports};
 use crate::batch::{Batch, Record, RecordId};
@@ -32,18 +33,23 @@ struct RunState {
 
 impl RunState {
     fn with<T>(&self, operation: impl FnOnce(&mut Scheduler, &mut HandlerView<'_>) -> T) -> T {
-        let ((result, report), requests) = self.shared.delivery.handlers.access(|view| {
+        let mut report = None;
+        let (result, requests) = self.shared.delivery.handlers.access(|view| {
             let mut scheduler = self.scheduler.lock().unwrap_or_else(PoisonError::into_inner);
-            (scheduler.enter(view, operation), scheduler.take_report())
+            let result = scheduler.enter(view, operation);
+            report = scheduler.take_report();
+            result
         });
         if let Some(report) = report {
             report.publish(&self.shared.health);
         }
-        self.request(requests);
+        if requests.rejoin || !requests.refetch.is_empty() {
+            self.request(requests);
+        }
         result
     }
 
-    #[inline]
+    #[cold]
     fn request(&self, requests: EngineRequests) {
         for (partition, epoch) in requests.refetch {
             (self.send)(Message::Moved(partition, epoch));
@@ -60,12 +66,12 @@ impl RunState {
         requests.push(self.check_topic().boxed());
         loop {
             let changed = self.shared.delivery.lifecycle.changed();
-            let (wait, writes) = self.with(|scheduler, view| (scheduler.tick(view), scheduler.take_writes()));
+            let (timer, writes) = self.with(|scheduler, view| (scheduler.tick(view), scheduler.take_writes()));
             requests.extend(writes.into_iter().map(|write| self.write(write).boxed()));
-            let changed = match wait {
-                Wait::End => return,
-                Wait::Change => changed.left_future(),
-                Wait::Timer(deadline) => timeout_at(deadline, changed).map(drop).right_future(),
+            let changed = match timer {
+                ControlFlow::Break(()) => return,
+                ControlFlow::Continue(None) => changed.left_future(),
+                ControlFlow::Continue(Some(deadline)) => timeout_at(deadline, changed).map(drop).right_future(),
             };
             tokio::select! {
                 biased;

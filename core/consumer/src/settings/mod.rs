@@ -286,7 +286,7 @@ settings! {
 
 /// The group protocol that the settings select.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum GroupProtocol {
+pub(crate) enum GroupKind {
     Auto,
     Classic,
     Subscription,
@@ -483,13 +483,13 @@ impl Settings {
     }
 
     /// Returns the group protocol. `auto` means classic if there is a group template or no group.
-    pub(crate) fn protocol(&self) -> GroupProtocol {
+    pub(crate) fn protocol(&self) -> GroupKind {
         match self.group_protocol.as_str() {
-            "subscription" => GroupProtocol::Subscription,
-            "cooperative" => GroupProtocol::Cooperative,
-            "multi_topic" => GroupProtocol::MultiTopic,
-            "auto" if self.group_id.is_some() && self.group_template.is_none() => GroupProtocol::Auto,
-            _ => GroupProtocol::Classic,
+            "subscription" => GroupKind::Subscription,
+            "cooperative" => GroupKind::Cooperative,
+            "multi_topic" => GroupKind::MultiTopic,
+            "auto" if self.group_id.is_some() && self.group_template.is_none() => GroupKind::Auto,
+            _ => GroupKind::Classic,
         }
     }
 
@@ -536,19 +536,19 @@ impl Settings {
                 .map(|name| self.spelled(name));
         let (kind, protocol) = (self.protocol(), format!("{name}={}", self.group_protocol));
         Err(match kind {
-            GroupProtocol::Subscription | GroupProtocol::MultiTopic if self.group_template.is_some() => {
+            GroupKind::Subscription | GroupKind::MultiTopic if self.group_template.is_some() => {
                 format!("{protocol} has one group for all topics, and {template} one for each: unset one of them")
             }
-            _ if kind != GroupProtocol::Classic && self.group_id.is_none() => {
+            _ if kind != GroupKind::Classic && self.group_id.is_none() => {
                 format!("{protocol} is given without {group}: set {group}")
             }
             _ if self.require_existing_group && self.group_id.is_none() => {
                 format!("{require} is given without {group}: set {group}")
             }
-            GroupProtocol::Subscription if self.require_existing_group => {
+            GroupKind::Subscription if self.require_existing_group => {
                 format!("{require} cannot check a group with {protocol}: unset one of them")
             }
-            _ if self.topic_glob.is_some() && (kind != GroupProtocol::MultiTopic || self.topic.is_some()) => {
+            _ if self.topic_glob.is_some() && (kind != GroupKind::MultiTopic || self.topic.is_some()) => {
                 format!("{glob} needs {name}=multi_topic, and cannot be combined with {topic}")
             }
             _ => return Ok(()),

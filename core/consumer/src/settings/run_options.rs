@@ -1,6 +1,8 @@
 //! The table of run options. [`RunOptions`], the bindings' options, the settings that supply them and the reference
 //! page are generated from it.
 
+mod resolve;
+
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;

@@ -11,7 +11,7 @@ use rustls::{ClientConfig, RootCertStore};
 
 use super::Settings;
 use super::files::{self, Contents};
-use super::verifier::Verifier;
+use super::verifier::PinningVerifier;
 use crate::error::{Error, ErrorKind, Result};
 
 /// The size limit of a PEM file, which is enough for more than a thousand CA certificates.
@@ -64,7 +64,8 @@ impl TlsLoader<'_> {
         let verifier = verifier.map_err(|error| self.file_error("tls_ca_file", &error.to_string()))?;
         let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(versions);
         let builder = builder.map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))?;
-        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(Verifier::new(verifier, pinned)));
+        let builder =
+            builder.dangerous().with_custom_certificate_verifier(Arc::new(PinningVerifier::new(verifier, pinned)));
         let Some((cert, key)) = &files.identity else { return Ok(builder.with_no_client_auth()) };
         let chain = self.certificates("tls_cert_file", cert)?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| {

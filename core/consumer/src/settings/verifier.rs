@@ -11,12 +11,12 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 /// `openssl req -x509` marks a self-signed certificate as a CA, which webpki rejects as a server certificate. Like
 /// other clients, this verifier accepts such a certificate if the CA file contains exactly that one.
 #[derive(Debug)]
-pub(super) struct Verifier {
+pub(super) struct PinningVerifier {
     authorities: Arc<WebPkiServerVerifier>,
     pinned: Vec<CertificateDer<'static>>,
 }
 
-impl Verifier {
+impl PinningVerifier {
     pub(super) fn new(authorities: Arc<WebPkiServerVerifier>, pinned: Vec<CertificateDer<'static>>) -> Self {
         Self { authorities, pinned }
     }
@@ -29,7 +29,7 @@ fn is_authority(error: &Error) -> bool {
     matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
 }
 
-impl ServerCertVerifier for Verifier {
+impl ServerCertVerifier for PinningVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,

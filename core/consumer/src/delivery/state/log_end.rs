@@ -6,7 +6,7 @@ use tokio::time::{Duration, Instant};
 
 #[derive(Debug, Default)]
 pub(crate) struct LogEnd {
-    report: Option<Report>,
+    report: Option<LeaderBounds>,
     /// The offset after the last fetched record, which may be beyond the end offset that the leader last reported.
     fetched: u64,
     /// Offsets at which a fetch found no record. They hold control records or aborted transactions.
@@ -14,7 +14,7 @@ pub(crate) struct LogEnd {
 }
 
 #[derive(Debug)]
-struct Report {
+struct LeaderBounds {
     bounds: Range<u64>,
     requested: Instant,
     /// When this end offset first became known.
@@ -27,7 +27,7 @@ impl LogEnd {
     pub(crate) fn on_report(&mut self, bounds: Range<u64>, requested: Instant, may_be_outdated: bool) {
         let unchanged = self.report.take().filter(|report| report.bounds.end == bounds.end);
         let known_since = unchanged.map_or_else(Instant::now, |report| report.known_since);
-        self.report = Some(Report { bounds, requested, known_since });
+        self.report = Some(LeaderBounds { bounds, requested, known_since });
         if !may_be_outdated {
             self.fetched = 0;
         }

@@ -10,7 +10,7 @@ use crate::error::{Error, ErrorKind};
 use crate::group::interface::Registration;
 use crate::group::lookup::{JoinError, Kind, LookupPurpose, check_not_closing, lookup, unsupported};
 use crate::transport::{Coordinator, RequestError};
-use crate::{context::Context, settings::GroupProtocol};
+use crate::{context::Context, settings::GroupKind};
 
 /// How many partitions of each topic `fetch_epoch` tries at most, to find one for which FETCH_OFFSET succeeds.
 const MAX_EPOCH_PARTITIONS: u32 = 64;
@@ -26,7 +26,7 @@ pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Re
         }
         result => result?,
     };
-    let may_register = cx.settings.protocol() == GroupProtocol::MultiTopic;
+    let may_register = cx.settings.protocol() == GroupKind::MultiTopic;
     let (group, glob) = (coordinator.group(), cx.settings.topic_glob());
     let [protocol, glob_setting] = ["group_protocol", "topic_glob"].map(|name| cx.settings.spelled(name));
     let mismatch = |problem| {

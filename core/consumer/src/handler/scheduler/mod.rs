@@ -2,6 +2,7 @@
 //! each call. It runs under the delivery lock and never waits.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 
 use tokio::time::{Duration, Instant};
@@ -10,7 +11,7 @@ use super::admission::{Admission, Gate, Readiness, Turn};
 use super::item::{Action, Item};
 use super::letters::Write;
 use super::policy::Profile;
-use super::reports::{FailureLog, Report};
+use super::reports::{FailureLog, FailureReport};
 use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots};
 use super::timers::{Timer, Timers};
 use super::{Failure, Policy, partition::PartitionQueue, streaks::Streaks};
@@ -55,16 +56,6 @@ pub(super) enum Outcome {
     Cancelled,
     NotStarted,
     Dropped,
-}
-
-/// The event that the scheduler's background task waits for next.
-pub(super) enum Wait {
-    /// Nothing, because the run has ended.
-    End,
-    /// A change of the delivery state.
-    Change,
-    /// Such a change, or this time.
-    Timer(Instant),
 }
 
 impl Outcome {
@@ -162,7 +153,7 @@ impl Scheduler {
     }
 
     /// Takes the failures to log, which must happen without the delivery lock.
-    pub(super) fn take_report(&mut self) -> Option<Report> {
+    pub(super) fn take_report(&mut self) -> Option<FailureReport> {
         self.log.take()
     }
 
@@ -293,10 +284,10 @@ impl Scheduler {
         }
     }
 
-    /// Takes newly fetched records and applies expired timers.
-    pub(super) fn tick(&mut self, view: &mut HandlerView<'_>) -> Wait {
+    /// Takes newly fetched records and applies expired timers. Returns the time of the next timer, until the run ends.
+    pub(super) fn tick(&mut self, view: &mut HandlerView<'_>) -> ControlFlow<(), Option<Instant>> {
         if self.is_detached {
-            return Wait::End;
+            return ControlFlow::Break(());
         }
         if self.timers.take_expired(Timer::Calls, self.now) {
             self.expire_jobs(view);
@@ -309,7 +300,7 @@ impl Scheduler {
         for epoch in changed {
             self.advance(epoch, view);
         }
-        self.timers.next().map_or(Wait::Change, Wait::Timer)
+        ControlFlow::Continue(self.timers.next())
     }
 
     /// Abandons the cancelled calls that have not returned in time, and cancels those that have timed out.

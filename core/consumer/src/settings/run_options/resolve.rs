@@ -1,14 +1,13 @@
-//! Combines the arguments of a run with the run options among the consumer's settings. The options themselves are
-//! defined in `settings/run_options.rs`.
+//! Combines the arguments of a run with the run options among the consumer's settings.
 
+use super::{RUN_OPTIONS, RunOptions};
 use crate::batch::MAX_DURATION;
 use crate::error::Result;
-pub use crate::settings::run_options::{Ordering, RunOptions};
-use crate::settings::{RUN_OPTIONS, Settings, Spelling};
+use crate::settings::Settings;
 
 impl RunOptions {
     /// Checks the range of each option that was set, and takes the others from the settings.
-    pub(super) fn resolve(&self, settings: &Settings) -> Result<Self> {
+    pub(crate) fn resolve(&self, settings: &Settings) -> Result<Self> {
         let mut options = self.clone();
         for row in RUN_OPTIONS {
             let (argument, setting) = (self.given.get(row.name), settings.run_option(row));
@@ -33,16 +32,12 @@ impl RunOptions {
     }
 }
 
-/// The name of the handler timeout option, for messages. In JavaScript it includes the unit.
-pub(super) fn timeout_name(settings: &Settings) -> &'static str {
-    if settings.spelling() == Spelling::Camel { "handlerTimeoutMs" } else { "handler_timeout" }
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::Ordering;
 
     fn settings() -> Settings {
         let mut builder = Settings::builder().with_run_options().brokers("127.0.0.1:9000").topic("orders");
