@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Timer {
+pub(super) enum TimerKind {
     /// A call times out, or a cancelled one must be abandoned.
     Calls,
     /// A partition's next call may start, its window has stalled, or its drain ends.
@@ -13,11 +13,11 @@ pub(super) enum Timer {
 /// Keeps only the earliest time of each timer, so that a call costs no insertion or removal. A timer may therefore
 /// expire for nothing. Whoever handles it must set it again for the later times.
 #[derive(Default)]
-pub(super) struct Timers([Option<Instant>; 2]);
+pub(super) struct TimerTable([Option<Instant>; 2]);
 
-impl Timers {
+impl TimerTable {
     /// Makes the timer expire by `time`. Returns true if that is now the earliest time of all.
-    pub(super) fn set(&mut self, timer: Timer, time: Instant) -> bool {
+    pub(super) fn set(&mut self, timer: TimerKind, time: Instant) -> bool {
         if self.0[timer as usize].is_some_and(|earlier| earlier <= time) {
             return false;
         }
@@ -26,7 +26,7 @@ impl Timers {
     }
 
     /// Clears the timer and returns true, if it has expired.
-    pub(super) fn take_expired(&mut self, timer: Timer, now: Instant) -> bool {
+    pub(super) fn take_expired(&mut self, timer: TimerKind, now: Instant) -> bool {
         self.0[timer as usize].take_if(|time| *time <= now).is_some()
     }
 
@@ -43,12 +43,12 @@ mod tests {
 
     #[test]
     fn each_timer_expires_once_at_its_earliest_time() {
-        let (mut timers, start) = (Timers::default(), Instant::now());
+        let (mut timers, start) = (TimerTable::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        assert!(timers.set(Timer::Calls, at(3)) && timers.set(Timer::Calls, at(1)));
-        assert!(!timers.set(Timer::Calls, at(2)) && !timers.set(Timer::Queues, at(4)));
-        assert!(!timers.take_expired(Timer::Calls, at(0)) && !timers.take_expired(Timer::Queues, at(1)));
-        assert!(timers.take_expired(Timer::Calls, at(1)) && !timers.take_expired(Timer::Calls, at(3)));
+        assert!(timers.set(TimerKind::Calls, at(3)) && timers.set(TimerKind::Calls, at(1)));
+        assert!(!timers.set(TimerKind::Calls, at(2)) && !timers.set(TimerKind::Queues, at(4)));
+        assert!(!timers.take_expired(TimerKind::Calls, at(0)) && !timers.take_expired(TimerKind::Queues, at(1)));
+        assert!(timers.take_expired(TimerKind::Calls, at(1)) && !timers.take_expired(TimerKind::Calls, at(3)));
         assert_eq!(timers.next(), Some(at(4)));
     }
 }

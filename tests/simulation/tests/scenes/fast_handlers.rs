@@ -132,6 +132,26 @@ fn only_partition_ordering_without_a_timeout_takes_records_from_leases() {
 }
 
 #[test]
+fn partitions_take_turns_even_if_the_job_yields_after_each_call() {
+    for ordering in [Ordering::Partition, Ordering::Key, Ordering::None] {
+        play(Options::default(), async |scene| {
+            fill_with_keys(scene, 4, 1_000);
+            let consumer = scene.consumer(&[]);
+            let run = consumer.driver().run(&RunOptions::default().ordering(ordering), None, false).unwrap();
+            let (mut job, mut calls) = (next_job(&consumer, &run).await, [0; 4]);
+            sleep(SECOND).await;
+            for _ in 0..400 {
+                assert_eq!(job.begin(), Action::Handle);
+                calls[job.record().partition().partition as usize] += 1;
+                job.finish(true);
+                job.suspend();
+            }
+            assert!(calls.iter().all(|count| (99..=101).contains(count)), "{ordering:?}: {calls:?}");
+        });
+    }
+}
+
+#[test]
 fn a_call_that_blocks_after_many_fast_ones_delays_no_other_key() {
     for (ordering, partitions) in [(Ordering::Key, 1), (Ordering::Key, 60), (Ordering::None, 1), (Ordering::None, 60)] {
         play(Options::default(), async |scene| {

@@ -13,7 +13,7 @@ use super::letters::Write;
 use super::policy::Profile;
 use super::reports::{FailureLog, FailureReport};
 use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots};
-use super::timers::{Timer, Timers};
+use super::timers::{TimerKind, TimerTable};
 use super::{Failure, Policy, partition::PartitionQueue, streaks::Streaks};
 use crate::batch::{AssignmentEpoch, MemberInfo};
 use crate::dead_letters::loop_error;
@@ -82,7 +82,7 @@ pub(super) struct Scheduler {
     runnable: VecDeque<AssignmentEpoch>,
     slots: Slots,
     gate: Gate,
-    timers: Timers,
+    timers: TimerTable,
     /// A call of `next_event` found nothing, so its caller must be woken when there is an event.
     is_awaited: bool,
     /// The result of the run. Once it is set, no further record is started, and the run ends when the last job has
@@ -108,7 +108,7 @@ impl Scheduler {
             queues: BTreeMap::new(),
             runnable: VecDeque::new(),
             slots: Slots::default(),
-            timers: Timers::default(),
+            timers: TimerTable::default(),
             is_awaited: false,
             result: None,
             failure: None,
@@ -260,7 +260,7 @@ impl Scheduler {
             view.notify();
         }
         self.offer(epoch, view);
-        self.set_timer(Timer::Queues, deadline, view);
+        self.set_timer(TimerKind::Queues, deadline, view);
     }
 
     /// Lists a queue in `runnable` if its next call needs only a job, or sets the timer for that call.
@@ -272,13 +272,13 @@ impl Scheduler {
                 queue.is_listed = true;
                 self.runnable.push_back(epoch);
             }
-            Admission::At(time) => self.set_timer(Timer::Queues, Some(time), view),
+            Admission::At(time) => self.set_timer(TimerKind::Queues, Some(time), view),
             Admission::No => {}
         }
     }
 
     #[inline]
-    fn set_timer(&mut self, timer: Timer, time: Option<Instant>, view: &mut HandlerView<'_>) {
+    fn set_timer(&mut self, timer: TimerKind, time: Option<Instant>, view: &mut HandlerView<'_>) {
         if time.is_some_and(|time| self.timers.set(timer, time)) {
             view.notify();
         }
@@ -289,10 +289,10 @@ impl Scheduler {
         if self.is_detached {
             return ControlFlow::Break(());
         }
-        if self.timers.take_expired(Timer::Calls, self.now) {
+        if self.timers.take_expired(TimerKind::Calls, self.now) {
             self.expire_jobs(view);
         }
-        let changed = if self.timers.take_expired(Timer::Queues, self.now) {
+        let changed = if self.timers.take_expired(TimerKind::Queues, self.now) {
             self.queues.keys().copied().collect()
         } else {
             view.deliverable()
@@ -334,7 +334,7 @@ impl Scheduler {
     ) {
         let abandon_at = (self.policy.profile == Profile::Standard).then(|| self.now + grace);
         self.slots.cancel(which, reason, self.now, abandon_at);
-        self.set_timer(Timer::Calls, self.slots.next_deadline(), view);
+        self.set_timer(TimerKind::Calls, self.slots.next_deadline(), view);
     }
 
     /// Lets the running calls finish, and starts no others. `result` becomes the result of the run, unless it already
@@ -394,7 +394,6 @@ impl Scheduler {
 
     /// Takes the record or batch of the next call that may start now, with the size of its lease. It comes from the
     /// partition queue `only` if that is given, and otherwise from the next queue in round-robin order.
-    #[inline]
     fn take(&mut self, only: Option<AssignmentEpoch>, turn: Turn, view: &mut HandlerView<'_>) -> Option<(Item, usize)> {
         loop {
             let index = only.map_or(Some(0), |only| self.runnable.iter().rposition(|epoch| *epoch == only))?;
@@ -431,7 +430,7 @@ impl Scheduler {
         }
         let timeout = self.policy.options.handler_timeout.filter(|_| item.action == Action::Handle);
         let deadline = timeout.map(|timeout| self.now + timeout);
-        self.set_timer(Timer::Calls, deadline, view);
+        self.set_timer(TimerKind::Calls, deadline, view);
         let queue = (lease_size > 0).then(|| self.queues.get(&item.epoch())).flatten();
         let lease = queue.and_then(|queue| queue.leasable(&item, lease_size)).map(|slice| Arc::new(view.lease(slice)));
         let member = self.policy.batching.and_then(|_| view.member(item.partition()));
@@ -462,8 +461,14 @@ impl Scheduler {
         if cancelled.is_some() || was_called && view.has_runnable_callback() {
             return None;
         }
-        let only = (self.policy.profile == Profile::PartitionWorkers).then_some(epoch);
-        let (next, lease) = self.take(only, turn, view)?;
+        // A partition keeps its turn until it has had a call. Otherwise jobs that yield after each call would pass over
+        // every second partition.
+        let is_bound = self.policy.profile == Profile::PartitionWorkers;
+        let mut next = if is_bound || calls == 0 { self.take(Some(epoch), turn, view) } else { None };
+        if next.is_none() && !is_bound {
+            next = self.take(None, turn, view);
+        }
+        let (next, lease) = next?;
         Some(self.start(slot.job, slot.cancellation, next, lease, view))
     }
 
