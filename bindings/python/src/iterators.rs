@@ -11,7 +11,7 @@ use pyo3::prelude::*;
 use crate::async_result::lock;
 use crate::batch::Batch;
 use crate::errors::OrRaise;
-use crate::lease::Lease;
+use crate::lease::LoopLease;
 use crate::record::Record;
 use crate::record_pool::RecordPool;
 use crate::shared::Shared;
@@ -23,7 +23,7 @@ pub(crate) struct Records {
     pub(crate) shared: Arc<Shared>,
     pub(crate) iteration: IteratorState,
     /// The buffered records that this iterator can take without a poll. No Python code runs under this lock.
-    pub(crate) lease: Mutex<Option<Lease>>,
+    pub(crate) lease: Mutex<Option<LoopLease>>,
     pub(crate) pool: RecordPool,
 }
 
@@ -38,7 +38,7 @@ impl Records {
         let next = PollState::record(Caller::this_thread(), &self.iteration);
         let Some(record) = self.shared.poll(self.consumer.bind(py), next)? else { return Ok(None) };
         if let Some(lease) = self.shared.client.driver().or_raise(py)?.lease(&self.iteration) {
-            let lease = Lease::new(py, lease)?;
+            let lease = LoopLease::new(py, lease)?;
             *lock(&self.lease) = Some(lease);
         }
         self.shared.record(py, record).map(Some)

@@ -11,9 +11,9 @@ use crate::record::{Record, SharedLease, Source};
 use crate::record_pool::RecordPool;
 use crate::shared::Shared;
 
-pub(crate) struct Lease(ForkGuard<Py<SharedLease>>);
+pub(crate) struct LoopLease(ForkGuard<Py<SharedLease>>);
 
-impl Lease {
+impl LoopLease {
     pub(crate) fn new(py: Python<'_>, lease: driver::Lease) -> PyResult<Self> {
         Ok(Self(ForkGuard::new(Py::new(py, SharedLease(lease))?)))
     }
@@ -31,7 +31,7 @@ impl Lease {
 /// It also ends when the task must yield to the event loop.
 #[pyclass(frozen, module = "cursus_consumer._native")]
 pub(crate) struct LeasedRecords {
-    pub(crate) lease: Lease,
+    pub(crate) lease: LoopLease,
     pub(crate) shared: Arc<Shared>,
     pub(crate) pool: RecordPool,
 }

@@ -9,7 +9,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyEllipsis, PyList};
 
 use crate::async_result::{AsyncResult, lock, to_none};
-use crate::lease::{Lease, LeasedRecords};
+use crate::lease::{LeasedRecords, LoopLease};
 use crate::partition::TopicPartition;
 use crate::record_pool::RecordPool;
 use crate::runner::Runner;
@@ -97,7 +97,7 @@ impl Poller {
         let Operation::Poll(poller) = &self.operation else { return Ok(None) };
         let Some(lease) = lock(poller).lease() else { return Ok(None) };
         Ok(Some(LeasedRecords {
-            lease: Lease::new(py, lease)?,
+            lease: LoopLease::new(py, lease)?,
             shared: Arc::clone(&self.shared),
             pool: RecordPool::default(),
         }))

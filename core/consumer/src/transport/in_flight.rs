@@ -92,12 +92,12 @@ struct InFlight {
     request_id: u64,
     written: Instant,
     timeout: Duration,
-    admission: Admission,
+    admission: MemoryGrant,
     responder: Option<Responder>,
 }
 
 /// Whether buffer memory has been reserved for a response, so that it may be read from the socket.
-enum Admission {
+enum MemoryGrant {
     /// The response's header has not arrived, so the amount of memory to reserve is not known yet.
     NotRequested(Admit),
     Waiting(BoxFuture<'static, ()>),
@@ -253,7 +253,7 @@ impl RequestQueue {
                 return Ok(());
             }
         };
-        let admission = call.conditions.admit.map_or(Admission::Granted, Admission::NotRequested);
+        let admission = call.conditions.admit.map_or(MemoryGrant::Granted, MemoryGrant::NotRequested);
         self.pending.push_back(InFlight {
             request_id,
             written: Instant::now(),
@@ -273,10 +273,10 @@ async fn receive(connection: &mut FramedSocket, in_flight: &mut VecDeque<InFligh
     };
     let Some(index) = in_flight.iter().position(is_answered) else { return Ok(Received::Unsolicited) };
     let InFlight { admission, responder, .. } = &mut in_flight[index];
-    if let Admission::NotRequested(admit) = admission {
-        *admission = Admission::Waiting(admit(head.memory()));
+    if let MemoryGrant::NotRequested(admit) = admission {
+        *admission = MemoryGrant::Waiting(admit(head.memory()));
     }
-    if let Admission::Waiting(admitted) = admission {
+    if let MemoryGrant::Waiting(admitted) = admission {
         connection.pause();
         tokio::select! {
             biased;
@@ -285,7 +285,7 @@ async fn receive(connection: &mut FramedSocket, in_flight: &mut VecDeque<InFligh
             () = closed(responder) => {}
         }
         connection.resume();
-        *admission = Admission::Granted;
+        *admission = MemoryGrant::Granted;
         return Ok(Received::Nothing);
     }
     if responder.as_ref().is_some_and(Responder::is_closed) && head.memory() > LARGEST_ERROR {
