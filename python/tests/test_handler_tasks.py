@@ -1,6 +1,8 @@
 """`AsyncConsumer.run`: task cancellation and fairness."""
 
 import asyncio
+import math
+import statistics
 import time
 from collections import Counter
 from typing import Any
@@ -8,6 +10,7 @@ from typing import Any
 import pytest
 from conftest import Run
 from cursus_consumer import AsyncConsumer, HandlerFailedError, Record, TimedOutError, handler_context
+from cursus_consumer._handlers import turns
 from cursus_consumer.testing import EmbeddedCluster
 from support import SETTINGS, run_python
 
@@ -103,9 +106,16 @@ def test_handlers_that_never_suspend_yield_to_other_tasks(
     assert max(calls_per_turn.values()) <= 16
 
 
+@pytest.mark.parametrize(("max_wait", "usual_calls"), [(math.inf, 1), (0, 32)])
 def test_busy_tasks_take_turns_and_all_resume_once_their_handlers_wait(
-    cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer
+    cluster: EmbeddedCluster,
+    run: Run,
+    consumer: AsyncConsumer,
+    monkeypatch: pytest.MonkeyPatch,
+    max_wait: float,
+    usual_calls: int,
 ) -> None:
+    monkeypatch.setattr(turns, "MAX_WAIT", max_wait)
     cluster.fill("orders", 2000, 10)
     busy_calls, turn, waiting = Counter[int](), 0, 0
 
@@ -132,8 +142,7 @@ def test_busy_tasks_take_turns_and_all_resume_once_their_handlers_wait(
         await running
 
     run(main())
-    # A new task makes its first call at once. After that, one call uses up the whole iteration.
-    assert sum(calls - 1 for calls in busy_calls.values()) <= 32
+    assert statistics.mode(busy_calls.values()) == usual_calls
     assert waiting >= 32
 
 
