@@ -7,7 +7,8 @@ from typing import Literal, TypedDict
 class RunOptions(TypedDict, total=False):
     """The keyword arguments of `run` and `run_batches`. Times are in seconds.
 
-    An omitted option comes from the consumer's settings, or has its default. None counts as omitted.
+    An omitted option comes from the consumer's settings, or has its default.
+    None, where its type allows it, counts as omitted.
     """
 
     concurrency: int

@@ -17,7 +17,7 @@ pub(crate) fn python() -> String {
     module.push_str("class RunOptions(TypedDict, total=False):\n");
     module.push_str("    \"\"\"The keyword arguments of `run` and `run_batches`. Times are in seconds.\n\n");
     module.push_str(
-        "    An omitted option comes from the consumer's settings, or has its default. None counts as omitted.\n",
+        "    An omitted option comes from the consumer's settings, or has its default.\n    None, where its type allows it, counts as omitted.\n",
     );
     module.push_str("    \"\"\"\n\n");
     for row in RUN_OPTIONS {
