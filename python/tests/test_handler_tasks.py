@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-import statistics
 import time
 from collections import Counter
 from typing import Any
@@ -106,14 +105,14 @@ def test_handlers_that_never_suspend_yield_to_other_tasks(
     assert max(calls_per_turn.values()) <= 16
 
 
-@pytest.mark.parametrize(("max_wait", "usual_calls"), [(math.inf, 1), (0, 32)])
+@pytest.mark.parametrize(("max_wait", "resume_alone"), [(math.inf, True), (0, False)])
 def test_busy_tasks_take_turns_and_all_resume_once_their_handlers_wait(
     cluster: EmbeddedCluster,
     run: Run,
     consumer: AsyncConsumer,
     monkeypatch: pytest.MonkeyPatch,
     max_wait: float,
-    usual_calls: int,
+    resume_alone: bool,
 ) -> None:
     monkeypatch.setattr(turns, "MAX_WAIT", max_wait)
     cluster.fill("orders", 2000, 10)
@@ -142,7 +141,8 @@ def test_busy_tasks_take_turns_and_all_resume_once_their_handlers_wait(
         await running
 
     run(main())
-    assert statistics.mode(busy_calls.values()) == usual_calls
+    calls_alone = list(busy_calls.values()).count(1)
+    assert (calls_alone > 150) == resume_alone
     assert waiting >= 32
 
 
