@@ -12,7 +12,7 @@ import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
-from cursus_consumer import Consumer, PermanentError, Record
+from cursus_consumer import Consumer, PermanentError, Record, load_settings
 from cursus_consumer.prometheus import register_metrics
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
@@ -60,7 +60,7 @@ def serve(consumer: Consumer, port: int) -> ThreadingHTTPServer:
 
 def main(brokers: str, topic: str, group: str, dead_letter_topic: str, port: str) -> None:
     """Process records until SIGTERM or Ctrl-C."""
-    with Consumer(brokers=brokers, topic=topic, group_id=group) as consumer:
+    with Consumer(**load_settings(brokers=brokers, topic=topic, group_id=group)) as consumer:
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda _number, _frame: consumer.stop())
         server = serve(consumer, int(port))

@@ -9,12 +9,12 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 
-import { Consumer, PermanentError } from 'cursus-consumer'
+import { Consumer, loadSettings, PermanentError } from 'cursus-consumer'
 import { registerMetrics } from 'cursus-consumer/prometheus'
 import { register } from 'prom-client'
 
 const [brokers, topic, groupId, port = 8000, deadLetterTopic] = process.argv.slice(2)
-const consumer = new Consumer({ brokers, topic, groupId })
+const consumer = new Consumer(loadSettings({ brokers, topic, groupId }))
 registerMetrics(consumer)
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => consumer.stop())
 

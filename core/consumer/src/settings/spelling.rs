@@ -35,7 +35,7 @@ impl Spelling {
 }
 
 /// Kafka setting names that are too different from ours to be matched by similarity.
-const KAFKA_NAMES: [(&str, &str); 1] = [("bootstrapservers", "brokers")];
+const KAFKA_NAMES: [(&str, &str); 2] = [("bootstrapservers", "brokers"), ("dlqtopic", "dead_letter_topic")];
 
 /// Suggests a setting for an unknown name: its Kafka equivalent, the setting for the run option of that name, a name
 /// that contains it, or a similar name.
@@ -49,11 +49,14 @@ pub(super) fn nearest(typed: &str, options: &[RunOption]) -> Option<&'static str
     let names = || all().map(|name| (name.replace('_', ""), name));
     let option = options.iter().find(|row| row.name.replace('_', "") == typed).map(|row| row.setting_name);
     let kafka_name = KAFKA_NAMES.iter().find(|(name, _)| *name == typed).map(|(_, name)| *name);
+    if kafka_name.is_some() {
+        return all().find(|name| Some(*name) == kafka_name);
+    }
     let longer =
         || names().filter(|(name, _)| typed.len() >= 4 && name.contains(&typed)).min_by_key(|(name, _)| name.len());
     let similar = || {
         let nearest = names().map(|(name, row)| (strsim::levenshtein(&typed, &name), row)).min();
         nearest.filter(|(d, _)| *d <= 3 && 2 * d <= typed.len())
     };
-    kafka_name.or(option).or_else(|| longer().map(|(_, name)| name)).or_else(|| similar().map(|(_, name)| name))
+    option.or_else(|| longer().map(|(_, name)| name)).or_else(|| similar().map(|(_, name)| name))
 }

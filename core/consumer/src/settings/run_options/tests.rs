@@ -91,6 +91,7 @@ fn a_misspelled_or_unitless_name_gets_a_suggestion() {
     for (typed, meant) in [
         ("concurency", "concurrency"),
         ("deadletter_topic", "dead_letter_topic"),
+        ("dlq_topic", "dead_letter_topic"),
         ("handler_timeout", "handler_timeout_ms"),
         ("retry_backoff", "handler_retry_backoff_ms"),
         ("max_retry_backoff_ms", "handler_max_retry_backoff_ms"),
