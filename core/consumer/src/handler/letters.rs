@@ -2,18 +2,14 @@
 //! their lane, until they are durable there.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
-use cursus_wire::publish::NewRecord;
-use serde_json::json;
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::item::Item;
 use crate::batch::AssignmentEpoch;
-use crate::{dead_letters::Letters, settings::Settings};
-
-/// The size at which a request takes no further record.
-const MAX_REQUEST_BYTES: usize = 1 << 20;
+use crate::dead_letters::{FailedRecords, Letters};
 
 /// The time that writes get even if a partition is given up at once, as it is when the run fails.
 const MIN_DRAIN: Duration = Duration::from_secs(2);
@@ -30,9 +26,7 @@ pub(super) struct Write {
 #[derive(Default)]
 pub(super) struct LetterQueue {
     items: VecDeque<Item>,
-    /// How many records from the front of `items` are durable. A large batch takes several requests.
-    written: usize,
-    /// The number of records in the request in flight, and the guard that cancels it.
+    /// The number of items in the request in flight, and the guard that cancels it.
     in_flight: Option<(usize, DropGuard)>,
     give_up_at: Option<Instant>,
 }
@@ -47,41 +41,24 @@ impl LetterQueue {
     }
 
     /// Returns the next request, unless one is in flight or no record waits.
-    pub(super) fn next_write(&mut self, settings: &Settings) -> Option<Write> {
+    pub(super) fn next_write(&mut self) -> Option<Write> {
         let first = self.items.front().filter(|_| self.in_flight.is_none())?;
-        let (mut records, mut bytes) = (Vec::new(), 0);
-        let waiting = self.items.iter().flat_map(|item| item.records().map(move |record| (item, record)));
-        for (item, record) in waiting.skip(self.written) {
-            let metadata = json!({
-                "topic": item.partition().topic.as_str(),
-                "partition": item.partition().partition,
-                "offset": record.offset,
-                "group": settings.group_id(),
-                "attempts": item.attempt,
-                "cause": item.cause(),
-            });
-            let metadata = metadata.to_string().into_bytes();
-            bytes += record.key.len() + record.value.len() + metadata.len();
-            if bytes > MAX_REQUEST_BYTES && !records.is_empty() {
-                break;
+        let mut failed = Vec::new();
+        for item in &self.items {
+            let cause: Arc<str> = item.cause().into();
+            for slice in item.slices.iter().cloned() {
+                failed.push(FailedRecords { slice, attempts: item.attempt, cause: cause.clone(), location: None });
             }
-            records.push(NewRecord { key: record.key.to_vec(), value: record.value.to_vec(), metadata });
         }
         let cancellation = CancellationToken::new();
-        self.in_flight = Some((records.len(), cancellation.clone().drop_guard()));
-        let letters = Letters { origin: first.partition().clone(), offset: first.offset(), records: records.into() };
-        Some(Write { epoch: first.epoch(), letters, cancellation })
+        self.in_flight = Some((self.items.len(), cancellation.clone().drop_guard()));
+        Some(Write { epoch: first.epoch(), letters: Letters::new(failed), cancellation })
     }
 
     /// Notes that the request in flight has succeeded. Returns the items whose records are now all durable.
     pub(super) fn on_written(&mut self) -> Vec<Item> {
-        self.written += self.in_flight.take().map_or(0, |(count, _)| count);
-        let mut durable = Vec::new();
-        while let Some(length) = self.items.front().map(Item::len).filter(|length| *length <= self.written) {
-            self.written -= length;
-            durable.extend(self.items.pop_front());
-        }
-        durable
+        let count = self.in_flight.take().map_or(0, |(count, _)| count);
+        self.items.drain(..count).collect()
     }
 
     /// Limits the time for writes, because the handlers must give up the partition.
@@ -98,7 +75,6 @@ impl LetterQueue {
     /// Cancels the request in flight, and returns all items.
     pub(super) fn give_up(&mut self) -> VecDeque<Item> {
         self.in_flight = None;
-        self.written = 0;
         std::mem::take(&mut self.items)
     }
 }

@@ -254,7 +254,7 @@ impl Scheduler {
             self.log.batch_cut(&queue.name, &self.shared.settings);
         }
         if !queue.letters.is_empty()
-            && let Some(write) = queue.letters.next_write(&self.shared.settings)
+            && let Some(write) = queue.letters.next_write()
         {
             self.writes.push(write);
             view.notify();

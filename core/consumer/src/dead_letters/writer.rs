@@ -9,22 +9,15 @@ use cursus_wire::publish::{NewRecord, PublishBatch};
 use cursus_wire::{BrokerError, Meaning, Topic};
 use tokio::time::{Duration, Instant, sleep};
 
+use super::Letters;
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{Purpose, RequestError, UNSUPPORTED_COMMAND};
-use crate::{address::Address, context::Context, health::Operation, types::TopicPartition};
+use crate::{address::Address, context::Context, health::Operation};
 
 /// The errors for a batch that no retry can write. Others are retried even if the broker calls them permanent, because
 /// it reports a failed replication or forwarding as a generic `broker_error`.
 const REJECTIONS: [&str; 5] =
     [UNSUPPORTED_COMMAND, "encode_failed", "batch_decode_failed", "internal_topic_write_forbidden", "invalid_acks"];
-
-/// The dead letters for records of one partition.
-pub(crate) struct Letters {
-    pub(crate) origin: TopicPartition,
-    /// The offset of the first failed record or batch.
-    pub(crate) offset: u64,
-    pub(crate) records: Arc<[NewRecord]>,
-}
 
 /// Serves one request for a dead-letter topic.
 pub(crate) struct DeadLetterWriter {
@@ -41,11 +34,22 @@ impl DeadLetterWriter {
 
     /// Returns once the letters are durable.
     pub(crate) async fn run(self) -> Result<()> {
+        let Some(letters) = &self.letters else { return self.send(Arc::default()).await };
+        let mut written = 0;
+        while written < letters.len() {
+            let records = letters.request(written, self.cx.settings.group_id());
+            written += records.len();
+            self.send(records).await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&self, records: Arc<[NewRecord]>) -> Result<()> {
         let (health, mut backoff, mut missing_since) = (&self.cx.health, self.cx.backoff(), None);
         let missing_timeout = Duration::from_millis(self.cx.settings.topic_missing_timeout_ms());
         loop {
             let requested = Instant::now();
-            let Err(error) = self.attempt().await else {
+            let Err(error) = self.attempt(records.clone()).await else {
                 health.recovered(&self.operation());
                 return Ok(());
             };
@@ -71,19 +75,18 @@ impl DeadLetterWriter {
         }
     }
 
-    async fn attempt(&self) -> Result<(), RequestError> {
+    async fn attempt(&self, records: Arc<[NewRecord]>) -> Result<(), RequestError> {
         let pool = &self.cx.pool;
         let (reply, source) = pool.call_any(&DetailedMetadata { topic: self.topic.clone() }).await?;
         let Some(letters) = &self.letters else { return self.check_permission(&source).await };
 
         // The records of one partition all go to one partition, which keeps them in order.
         let leaders = pool.locate_leaders(&reply.metadata, &source).await?;
-        let partition = letters.origin.partition % leaders.len().max(1) as u32;
+        let partition = letters.origin().partition % leaders.len().max(1) as u32;
         let Some(Some(leader)) = leaders.get(partition as usize) else {
             return Err(RequestError::Unsent(format!("no broker leads {}-{partition}", self.topic)));
         };
-        let (topic, records) = (self.topic.clone(), letters.records.clone());
-        let batch = PublishBatch { topic, partition, acks: "all", records };
+        let batch = PublishBatch { topic: self.topic.clone(), partition, acks: "all", records };
         let connection = pool.control(leader, Purpose::DeadLetters);
         let Err(error) = self.cx.negotiator.protocol().publish(&connection, batch).await else { return Ok(()) };
 
@@ -105,12 +108,13 @@ impl DeadLetterWriter {
     }
 
     fn operation(&self) -> Operation {
-        Operation::DeadLetters(self.topic.clone(), self.letters.as_ref().map(|letters| letters.origin.clone()))
+        Operation::DeadLetters(self.topic.clone(), self.letters.as_ref().map(|letters| letters.origin().clone()))
     }
 
     fn error(&self, kind: ErrorKind, problem: &str, cause: BrokerError) -> Error {
         let (name, topic) = (self.cx.settings.spelled("dead_letter_topic"), self.topic.as_str());
-        let what = self.letters.as_ref().map(|letters| format!(" offset {} of {}", letters.offset, letters.origin));
+        let what =
+            self.letters.as_ref().map(|letters| format!(" offset {} of {}", letters.first_offset(), letters.origin()));
         let what = what.unwrap_or_default();
         Error::from_broker(kind, format!("cannot write{what} to {name}={topic:?}: {problem} ({cause})"), cause)
     }
@@ -120,15 +124,4 @@ impl Drop for DeadLetterWriter {
     fn drop(&mut self) {
         self.cx.health.cancelled(&self.operation());
     }
-}
-
-/// The error for a consumer that would read its own dead letters.
-pub(crate) fn loop_error(settings: &crate::Settings, topic: &Topic) -> Error {
-    let message = format!(
-        "{}={:?} is a topic that this consumer's subscription includes, so failed records would circle forever: choose \
-         another topic, or narrow the subscription",
-        settings.spelled("dead_letter_topic"),
-        topic.as_str()
-    );
-    Error::new(ErrorKind::InvalidArgument, message)
 }
