@@ -202,6 +202,9 @@ statistics! {
     handlers_in_flight: u64 = Integer;
     /// How often a position was moved back because the broker had lost the end of a partition's log.
     log_truncations: u64 = Integer;
+    /// How long the run has been backing off, in seconds, because a dependency is unavailable or
+    /// `max_failures_per_minute` is reached; absent otherwise.
+    handler_backoff_seconds: Option<f64> = Number;
 }
 
 statistics! {
@@ -285,6 +288,7 @@ mod tests {
             handler_timeouts: 0,
             dead_letters: 0,
             handlers_in_flight: 0,
+            handler_backoff_seconds: None,
             fetch_seconds: Histogram::default(),
             commit_seconds: Histogram::default(),
             handler_seconds: Histogram::default(),

@@ -17,7 +17,7 @@ use crate::types::Iteration;
 
 pub use crate::batch::{FramePart, Origin, RecordId, RecordLayout};
 pub use crate::delivery::{Changed, IteratorState, Lease, RebalanceEvent, WakeUp};
-pub use crate::handler::{Action, Job, Run, RunEvent};
+pub use crate::handler::{Action, Job, KeptErrors, Run, RunEvent};
 pub use cursus_wire::batch::SMALLEST_RECORD;
 pub use tokio_util::sync::CancellationToken;
 

@@ -6,7 +6,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 
 use crate::batch::{Batch, Batching, Record};
 use crate::error::Error;
-use crate::handler::{Action, Failure, Job};
+use crate::handler::{Action, Failure, Job, KeptErrors};
 
 /// A handler that never suspends yields to its executor after this many calls.
 const CALLS_PER_YIELD: u64 = 256;
@@ -40,7 +40,7 @@ impl<H: Fn(Batch) -> F, F: Future<Output = Result<(), E>>, E> Handler<Batch, H, 
 impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
     /// Calls `callback` after the last failed attempt, instead of ending the run. The record or batch counts as processed once
     /// the callback returns `Ok` and, with a dead-letter topic, it has been written there. An error from the callback
-    /// ends the run.
+    /// ends the run, unless it is [`Failure::unavailable`]. The calls for a partition are made one at a time, in offset order.
     #[must_use]
     pub fn on_failure<C>(self, callback: impl Fn(T, Cause<E>) -> C + Send + Sync + 'static) -> Self
     where
@@ -61,29 +61,36 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
 
     /// Calls the handler and the failure callback as `job` directs, until the job ends. Returns an error if a record or
     /// batch has failed permanently, which ends the run.
-    pub(super) async fn perform(&self, job: &mut Job) -> Result<(), HandlerError<E>>
+    pub(super) async fn perform(&self, job: &mut Job, errors: &KeptErrors<E>) -> Result<(), HandlerError<E>>
     where
         E: 'static,
     {
-        let (mut error, mut calls) = (None, 0);
-        let cause = |job: &Job, error: Option<E>| {
-            job.timeout_error().map(Cause::TimedOut).or(error.map(Cause::Error)).expect("the last call failed")
+        let mut calls = 0;
+        let cause = |job: &Job| {
+            job.timeout_error()
+                .map(Cause::TimedOut)
+                .or(errors.take(job).map(Cause::Error))
+                .expect("the last call failed")
         };
         let mut action = job.begin();
         loop {
-            error = match (action, &self.on_failure) {
+            let error = match (action, &self.on_failure) {
                 (Action::Exit, _) => return Ok(()),
                 (Action::Handle, _) => (self.function)((self.item)(job)).await.err(),
-                (Action::Report, Some(callback)) => callback((self.item)(job), cause(job, error)).await.err(),
+                (Action::Report, Some(callback)) => callback((self.item)(job), cause(job)).await.err(),
                 (Action::Report | Action::Fail, _) => {
-                    let (records, attempts, cause) = (job.batch(), job.attempt(), cause(job, error));
+                    let (records, attempts, cause) = (job.batch(), job.attempt(), cause(job));
                     return Err(HandlerError::Failed { records, attempts, cause });
                 }
             };
-            action = match (&error, &self.classifier) {
-                (None, _) => job.finish(true),
-                (Some(error), Some(classify)) => job.fail(classify(error)),
-                (Some(error), None) => job.fail(Failure::of(error)),
+            action = match error {
+                None => job.finish(true),
+                Some(error) => {
+                    let failure =
+                        self.classifier.as_ref().map_or_else(|| Failure::of(&error), |classify| classify(&error));
+                    errors.fail(job, &failure, error);
+                    job.action()
+                }
             };
             calls += 1;
             if calls % CALLS_PER_YIELD == 0 {

@@ -18,7 +18,7 @@ pub struct HealthReport {
     pub live: bool,
     /// True if the consumer is live, has had its first assignment, is not stopping, can use its brokers, and has no
     /// record that has waited for its handler or acknowledgement for longer than `max_poll_interval_ms`. After a
-    /// run has failed, it is false until the application consumes again.
+    /// run has failed, it is false until the application consumes again. It is also false while a run backs off.
     pub ready: bool,
     /// Why the consumer is not ready; `None` if it is.
     pub reason: Option<String>,
@@ -63,10 +63,14 @@ impl Consumer {
         if let Some(cause) = self.shared().health.outage.unreachable() {
             return Some(format!("no broker is reachable: {cause}"));
         }
+        let activity = delivery.statistics.activity();
+        if let Some((_, reason)) = activity.backoff {
+            return Some(reason);
+        }
         if let Some(stall) = delivery.statistics.stall(self.settings().max_poll_interval()) {
             return Some(stall);
         }
-        let has_run = delivery.statistics.activity().has_run;
+        let has_run = activity.has_run;
         let failures = self.shared().health.status().failures.clone();
         let mut lasting = failures.iter().filter(|(_, failure)| failure.since.elapsed() >= FAILURE_GRACE);
         match lasting.find(|(operation, _)| !has_run || self.depends_on(operation)) {

@@ -254,6 +254,7 @@ impl Consumer {
             handler_timeouts: activity.handler_timeouts,
             dead_letters: activity.dead_letters,
             handlers_in_flight: activity.handlers_in_flight,
+            handler_backoff_seconds: activity.backoff.map(|(since, _)| age(since)),
             handler_seconds: activity.handler_seconds,
             rebalance_seconds: activity.rebalance_seconds,
         }

@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use super::{Cause, Consumer, Handler, HandlerError};
 use crate::batch::{Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
-use crate::handler::{Policy, Run, RunEvent, RunOptions};
+use crate::handler::{KeptErrors, Policy, Run, RunEvent, RunOptions};
 use crate::types::TopicPartition;
 
 /// The task that handles one partition. [`Consumer::run_on`] passes it to the application's executor.
@@ -247,6 +247,7 @@ where
     E: Send + 'static,
 {
     let (handler, mut failure) = (Arc::new(handler), None);
+    let errors = Arc::new(KeptErrors::default());
     let (report, mut reports) = unbounded_channel();
     loop {
         let changed = consumer.shared().delivery.lifecycle.changed();
@@ -254,12 +255,13 @@ where
         let report_received = match event {
             Ok(Some(RunEvent::Start(mut job))) => {
                 let (source, handler, report) = (job.record().slice, handler.clone(), report.clone());
+                let errors = errors.clone();
                 let task = async move {
                     let cancellation = job.cancellation();
                     let result = tokio::select! {
                         biased;
                         () = cancellation.cancelled() => return,
-                        result = AssertUnwindSafe(handler.perform(&mut job)).catch_unwind() => result,
+                        result = AssertUnwindSafe(handler.perform(&mut job, &errors)).catch_unwind() => result,
                     };
                     // Send the failure or panic before `job` is dropped, because dropping it may end the run.
                     if let Some(failed) = result.map(Result::err).transpose() {

@@ -74,6 +74,7 @@ impl Handlers {
 pub(crate) struct EngineRequests {
     pub(crate) refetch: Refetch,
     pub(crate) rejoin: bool,
+    pub(crate) commit: bool,
 }
 
 /// A value that changes whenever a stop begins or is shortened, or the result of
@@ -131,6 +132,20 @@ impl HandlerView<'_> {
 
     pub(crate) fn is_subscribed(&self, topic: &Topic) -> bool {
         self.inner.topics.is_active(topic)
+    }
+
+    /// Whether no rebalance or stop is in progress, so that the handlers hold the whole assignment.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.inner.state == State::Running && !self.inner.events.has_callback() && self.inner.stop_deadline.is_none()
+    }
+
+    /// Brings the next automatic commit forward, so that a crash is unlikely to repeat a record that was given up.
+    pub(crate) fn commit_soon(&mut self) {
+        self.requests.commit = true;
+    }
+
+    pub(crate) fn is_running_callback(&self) -> bool {
+        self.inner.events.is_in_callback()
     }
 
     pub(crate) fn has_runnable_callback(&self) -> bool {
@@ -290,6 +305,7 @@ impl HandlerView<'_> {
         self.inner.dead_letter_topic = None;
         self.inner.polls.failed_run = failure;
         self.inner.activity.have_handlers_stalled = false;
+        self.inner.activity.backoff = None;
         self.notify();
     }
 }

@@ -83,8 +83,12 @@ impl Statistics {
         (age > limit).then(|| self.describe_stall(&partition, offset, limit))
     }
 
-    /// Logs one warning for each record that has blocked its partition's commits for longer than `limit`.
+    /// Logs one warning for each record that has blocked its partition's commits for longer than `limit`. A run that backs
+    /// off has already said why.
     pub(crate) fn warn_of_stalls(&self, limit: Duration) {
+        if self.0.lock_keeping_leases().activity.backoff.is_some() {
+            return;
+        }
         for (partition, (offset, _)) in self.unfinished().into_iter().filter(|(_, (_, age))| *age > limit) {
             let reported =
                 self.0.lock().buffer.get_mut(&partition).and_then(|state| state.reported_stall.replace(offset));

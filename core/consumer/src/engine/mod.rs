@@ -243,6 +243,7 @@ impl Engine {
                 let pending = request.fan_out(&self.cx, &mut self.sessions);
                 self.running.extend(pending.map(|pending| pending.map(|()| Response::Done).boxed()));
             }
+            Message::CommitSoon => self.timers.commit_soon(),
             Message::Query(query) => {
                 let pending = query.run(&self.cx, &self.sessions, self.group.protocol.check_describable());
                 self.spawner.spawn(pending.map(|()| Response::Done));

@@ -26,6 +26,8 @@ pub(super) type Sessions = BTreeMap<usize, Session>;
 pub(crate) enum Message {
     Start,
     Commit(CommitRequest),
+    /// A run has given up on records, which should not wait for the commit interval.
+    CommitSoon,
     Query(Query),
     /// A manual assignment, with optional start offsets.
     Assign(BTreeMap<TopicPartition, Option<u64>>),

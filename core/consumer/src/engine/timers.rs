@@ -21,6 +21,9 @@ const COMMIT_SPEEDUP: u32 = 50;
 const MIN_PERIOD: Duration = Duration::from_millis(50);
 const MIN_PERIOD_PER_MEMBER: Duration = Duration::from_millis(10);
 
+/// The delay of a commit that is brought forward. It limits their rate while a run gives up on many records.
+const EARLY_COMMIT_DELAY: Duration = Duration::from_millis(100);
+
 struct Timer {
     interval: Duration,
     speedup: u32,
@@ -88,6 +91,10 @@ impl Timers {
         for timer in [&mut self.heartbeats, &mut self.commits] {
             timer.due = timer.due.min(now + timer.period(Some(members)));
         }
+    }
+
+    pub(super) fn commit_soon(&mut self) {
+        self.commits.due = self.commits.due.min(Instant::now() + EARLY_COMMIT_DELAY);
     }
 
     pub(super) fn next(&self) -> Instant {

@@ -2,6 +2,8 @@
 
 use tokio::time::{Duration, Instant};
 
+use super::{breaker::Breaker, limits::RateLimit};
+
 /// A lease is sized to last about this long, so that the partitions take turns.
 const LEASE_TIME: Duration = Duration::from_millis(1);
 const MAX_LEASE: usize = 256;
@@ -10,6 +12,10 @@ const MAX_LEASE: usize = 256;
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Readiness {
     Ready,
+    /// The queue is ready, and one of its records has made the run back off.
+    Probe,
+    /// The call is not one of the handler: it runs the failure callback, or fails the run.
+    Report,
     /// A retry's backoff or an incomplete batch's wait ends at this time.
     At(Instant),
     /// The queue is empty, paused or blocked, or its records wait for running calls.
@@ -23,12 +29,22 @@ pub(super) struct Turn {
     pub(super) took: Duration,
 }
 
+/// The job that a call is for.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Applicant {
+    /// A job that has yet to be started. It leaves the rate limit's next calls to the jobs that are suspended.
+    NewJob,
+    After(Turn),
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Admission {
     /// The call may start. Its job may then take up to `lease` following records without the lock.
     Now { lease: usize },
-    /// The scheduler must ask again at this time.
+    /// The scheduler must ask again for this queue at this time.
     At(Instant),
+    /// No handler call of the run may start before this time. The queue keeps its turn.
+    Held(Instant),
     /// The scheduler must ask again when a running call has returned.
     WhenSlotIsFree,
     /// The call cannot start unless the queue or the gate changes.
@@ -41,12 +57,30 @@ pub(super) struct Gate {
     grants_leases: bool,
     awaits_topic_check: bool,
     is_closed: bool,
+    pub(super) breaker: Breaker,
+    rate: Option<RateLimit>,
+    /// The number of jobs that wait to begin a handler call.
+    suspended: usize,
 }
 
 impl Gate {
     /// With `awaits_topic_check`, no call starts until the dead-letter topic is known to be usable.
-    pub(super) fn new(concurrency: usize, grants_leases: bool, awaits_topic_check: bool) -> Self {
-        Self { concurrency, grants_leases, awaits_topic_check, is_closed: false }
+    pub(super) fn new(
+        concurrency: usize,
+        grants_leases: bool,
+        awaits_topic_check: bool,
+        rate: Option<RateLimit>,
+    ) -> Self {
+        let grants_leases = grants_leases && rate.is_none();
+        Self {
+            concurrency,
+            grants_leases,
+            awaits_topic_check,
+            is_closed: false,
+            breaker: Breaker::default(),
+            rate,
+            suspended: 0,
+        }
     }
 
     pub(super) fn on_topic_checked(&mut self) {
@@ -58,16 +92,52 @@ impl Gate {
         self.is_closed = true;
     }
 
-    /// Decides on a queue's next call. `running` counts the other jobs, and `last_turn` is that of the job that asks.
+    /// Decides on a queue's next call. `running` counts the other jobs.
     #[inline]
-    pub(super) fn admit(&self, queue: Readiness, running: usize, last_turn: Turn) -> Admission {
+    pub(super) fn admit(&self, queue: Readiness, running: usize, job: Applicant, now: Instant) -> Admission {
+        let probe_at = self.breaker.probe_at();
         match queue {
-            _ if self.is_closed || self.awaits_topic_check => Admission::No,
-            Readiness::NotReady => Admission::No,
-            Readiness::At(time) => Admission::At(time),
-            Readiness::Ready if running >= self.concurrency => Admission::WhenSlotIsFree,
-            Readiness::Ready if self.grants_leases => Admission::Now { lease: lease_after(last_turn) },
-            Readiness::Ready => Admission::Now { lease: 0 },
+            _ if self.is_closed || self.awaits_topic_check => return Admission::No,
+            Readiness::NotReady => return Admission::No,
+            Readiness::At(time) => return Admission::At(time),
+            Readiness::Ready if self.breaker.is_open() => return Admission::No,
+            _ if running >= self.concurrency => return Admission::WhenSlotIsFree,
+            Readiness::Report => return Admission::Now { lease: 0 },
+            Readiness::Probe if self.breaker.is_open() && probe_at.is_none() => return Admission::WhenSlotIsFree,
+            Readiness::Ready | Readiness::Probe => {}
+        }
+        let (ahead, last_turn) = match job {
+            Applicant::NewJob => (self.suspended, Turn::default()),
+            Applicant::After(turn) => (0, turn),
+        };
+        match self.rate.as_ref().map(|rate| rate.start_at(ahead, now)).max(probe_at) {
+            Some(time) if now < time => Admission::Held(time),
+            None if self.grants_leases => Admission::Now { lease: lease_after(last_turn) },
+            _ => Admission::Now { lease: 0 },
+        }
+    }
+
+    /// Counts an admitted handler call.
+    #[inline]
+    pub(super) fn on_call(&mut self, now: Instant) {
+        if let Some(rate) = &mut self.rate {
+            rate.charge(now);
+        }
+    }
+
+    /// Takes back a call whose job has yet to begin it. Jobs that wait for a busy thread would otherwise all call at once.
+    pub(super) fn on_suspended(&mut self) {
+        self.suspended += 1;
+        if let Some(rate) = &mut self.rate {
+            rate.refund();
+        }
+    }
+
+    /// Notes that a suspended job has left its slot.
+    pub(super) fn on_resumed(&mut self, has_called: bool, now: Instant) {
+        self.suspended -= 1;
+        if has_called {
+            self.on_call(now);
         }
     }
 }
@@ -83,32 +153,60 @@ fn lease_after(Turn { calls, took }: Turn) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::handler::breaker::BackoffReason;
 
-    const FAST: Turn = Turn { calls: 100, took: Duration::from_micros(100) };
+    const FAST: Applicant = Applicant::After(Turn { calls: 100, took: Duration::from_micros(100) });
 
     #[test]
     fn a_ready_call_starts_only_in_a_free_slot() {
-        let gate = Gate::new(2, false, false);
-        assert_eq!(gate.admit(Readiness::Ready, 1, FAST), Admission::Now { lease: 0 });
-        assert_eq!(gate.admit(Readiness::Ready, 2, FAST), Admission::WhenSlotIsFree);
-        assert_eq!(gate.admit(Readiness::NotReady, 0, FAST), Admission::No);
+        let gate = Gate::new(2, false, false, None);
+        assert_eq!(gate.admit(Readiness::Ready, 1, FAST, Instant::now()), Admission::Now { lease: 0 });
+        assert_eq!(gate.admit(Readiness::Ready, 2, FAST, Instant::now()), Admission::WhenSlotIsFree);
+        assert_eq!(gate.admit(Readiness::NotReady, 0, FAST, Instant::now()), Admission::No);
     }
 
     #[test]
     fn a_later_call_gets_its_time_even_if_all_slots_are_taken() {
         let due = Instant::now() + LEASE_TIME;
-        assert_eq!(Gate::new(1, true, false).admit(Readiness::At(due), 1, FAST), Admission::At(due));
+        assert_eq!(
+            Gate::new(1, true, false, None).admit(Readiness::At(due), 1, FAST, Instant::now()),
+            Admission::At(due)
+        );
     }
 
     #[test]
     fn no_call_starts_before_the_topic_check_or_after_the_close() {
-        let mut gate = Gate::new(1, true, true);
-        assert_eq!(gate.admit(Readiness::Ready, 0, FAST), Admission::No);
+        let mut gate = Gate::new(1, true, true, None);
+        assert_eq!(gate.admit(Readiness::Ready, 0, FAST, Instant::now()), Admission::No);
         gate.on_topic_checked();
-        assert_eq!(gate.admit(Readiness::Ready, 0, FAST), Admission::Now { lease: MAX_LEASE });
+        assert_eq!(gate.admit(Readiness::Ready, 0, FAST, Instant::now()), Admission::Now { lease: MAX_LEASE });
         gate.close();
         gate.on_topic_checked();
-        assert_eq!(gate.admit(Readiness::Ready, 0, FAST), Admission::No);
+        assert_eq!(gate.admit(Readiness::Ready, 0, FAST, Instant::now()), Admission::No);
+    }
+
+    #[test]
+    fn an_open_breaker_admits_one_probe_at_a_time() {
+        let (mut gate, now) = (Gate::new(8, true, false, None), Instant::now());
+        let due = now + Duration::from_secs(1);
+        gate.breaker.trip(BackoffReason::Unavailable, false, now, |_| due - now);
+        assert_eq!(gate.admit(Readiness::Probe, 0, FAST, now), Admission::Held(due));
+        assert_eq!(gate.admit(Readiness::Ready, 0, FAST, due), Admission::No);
+        assert_eq!(gate.admit(Readiness::Probe, 0, FAST, due), Admission::Now { lease: 0 });
+        gate.breaker.set_probing(true);
+        assert_eq!(gate.admit(Readiness::Probe, 1, FAST, due), Admission::WhenSlotIsFree);
+    }
+
+    #[test]
+    fn a_rate_limit_grants_no_lease_and_counts_a_call_when_it_begins() {
+        let now = Instant::now();
+        let mut gate = Gate::new(8, true, false, Some(RateLimit::new(1.0, now)));
+        gate.on_call(now);
+        assert!(matches!(gate.admit(Readiness::Ready, 1, FAST, now), Admission::Held(_)));
+        assert_eq!(gate.admit(Readiness::Report, 1, FAST, now), Admission::Now { lease: 0 });
+        gate.on_suspended();
+        assert!(matches!(gate.admit(Readiness::Ready, 1, Applicant::NewJob, now), Admission::Held(_)));
+        assert_eq!(gate.admit(Readiness::Ready, 0, FAST, now), Admission::Now { lease: 0 });
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! A handler's classification of a failed call: the cause, and whether to retry.
 
 use std::any::{Any, type_name};
-use std::{fmt, time::Duration};
+use std::{fmt, panic::Location, sync::Arc, time::Duration};
 
 use crate::batch::MAX_DURATION;
 
@@ -11,39 +11,93 @@ pub(super) enum Retry {
     WithBackoff,
     After(Duration),
     Never,
+    /// The whole run backs off, for this time if it is given.
+    WhenAvailable(Option<Duration>),
+}
+
+impl Retry {
+    /// The delay that the handler has asked for.
+    pub(super) fn delay(self) -> Option<Duration> {
+        match self {
+            Self::After(delay) | Self::WhenAvailable(Some(delay)) => Some(delay.min(MAX_DURATION)),
+            _ => None,
+        }
+    }
 }
 
 /// The cause of a failed call, and whether to retry it. A handler can return it as its error, or derive it from its own
 /// error type with [`Handler::classify`](crate::Handler::classify).
 ///
-/// The cause appears in the log, in `last_error` and in the dead letter's metadata.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The cause appears in the log, in `last_error` and in the dead letter's metadata. Comparisons ignore the location and
+/// the traceback.
+#[derive(Debug, Clone, Eq)]
 pub struct Failure {
     pub(super) cause: String,
     pub(super) retry: Retry,
+    pub(super) location: String,
+    pub(super) traceback: Option<Arc<str>>,
 }
 
 impl Failure {
     /// A failure that is retried with the usual backoff.
+    #[track_caller]
     pub fn new(cause: impl fmt::Display) -> Self {
-        Self { cause: cause.to_string(), retry: Retry::WithBackoff }
+        let caller = Location::caller();
+        // In `map_err(Failure::new)`, the caller is the standard library.
+        if caller.file().ends_with("function.rs") && caller.file().contains("library") {
+            return Self::unlocated(cause);
+        }
+        Self::unlocated(cause).with_location(format!("{}:{}", caller.file(), caller.line()))
     }
 
-    /// A failure that no retry can fix, so the remaining retries are skipped.
+    /// A failure that no retry can fix, so the remaining retries are skipped. It does not count towards
+    /// `max_failures_per_minute`.
+    #[track_caller]
     pub fn permanent(cause: impl fmt::Display) -> Self {
-        Self { cause: cause.to_string(), retry: Retry::Never }
+        Self { retry: Retry::Never, ..Self::new(cause) }
     }
 
     /// A failure that is retried after `delay` instead of the backoff. The retry counts towards `max_retries`.
+    #[track_caller]
     pub fn retry_after(delay: Duration, cause: impl fmt::Display) -> Self {
-        Self { cause: cause.to_string(), retry: Retry::After(delay.min(MAX_DURATION)) }
+        Self { retry: Retry::After(delay), ..Self::new(cause) }
+    }
+
+    /// A dependency is down, and the record is fine. The whole run backs off, and repeats one failed call at a time until
+    /// one succeeds. No attempt is spent and no record is given up, however long that takes.
+    #[track_caller]
+    pub fn unavailable(cause: impl fmt::Display) -> Self {
+        Self { retry: Retry::WhenAvailable(None), ..Self::new(cause) }
+    }
+
+    /// Like [`unavailable`](Self::unavailable), with the time until the next call.
+    #[track_caller]
+    pub fn unavailable_for(delay: Duration, cause: impl fmt::Display) -> Self {
+        Self { retry: Retry::WhenAvailable(Some(delay)), ..Self::new(cause) }
+    }
+
+    /// Says where the handler failed, for the log and the dead letter. The default is the line that created this value.
+    /// An empty text means that the place is unknown.
+    #[must_use]
+    pub fn with_location(self, location: impl Into<String>) -> Self {
+        Self { location: location.into(), ..self }
+    }
+
+    /// Adds a stack trace, whose first 4,000 bytes are logged with the first failure of each kind.
+    #[must_use]
+    pub fn with_traceback(self, traceback: &str) -> Self {
+        Self { traceback: (!traceback.is_empty()).then(|| traceback.into()), ..self }
+    }
+
+    pub(super) fn unlocated(cause: impl fmt::Display) -> Self {
+        Self { cause: cause.to_string(), retry: Retry::WithBackoff, location: String::new(), traceback: None }
     }
 
     /// Describes an error of any type: by its message if the type is a common one, and otherwise by the type's name.
     pub(crate) fn of<E: 'static>(error: &E) -> Self {
         type Boxed = Box<dyn std::error::Error + Send + Sync>;
         fn shown<T: fmt::Display + 'static>(error: &dyn Any) -> Option<Failure> {
-            error.downcast_ref::<T>().map(Failure::new)
+            error.downcast_ref::<T>().map(Failure::unlocated)
         }
         let error: &dyn Any = error;
         let boxed = error.downcast_ref::<Boxed>().and_then(|boxed| boxed.downcast_ref::<Self>());
@@ -52,7 +106,13 @@ impl Failure {
         }
         let common = [shown::<Boxed>, shown::<std::io::Error>, shown::<crate::Error>, shown::<String>, shown::<&str>];
         let described = common.iter().find_map(|describe| describe(error));
-        described.unwrap_or_else(|| Self::new(format_args!("an error of type {}", type_name::<E>())))
+        described.unwrap_or_else(|| Self::unlocated(format_args!("an error of type {}", type_name::<E>())))
+    }
+}
+
+impl PartialEq for Failure {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.cause, self.retry) == (&other.cause, other.retry)
     }
 }
 
@@ -67,6 +127,12 @@ impl std::error::Error for Failure {}
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_location_is_in_the_application_or_unknown() {
+        assert_eq!(Failure::unavailable("down").location, format!("{}:{}", file!(), line!()));
+        assert_eq!(["bad"].map(Failure::permanent)[0].location, "");
+    }
 
     #[test]
     fn errors_of_common_types_keep_their_message_and_classification() {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cursus_wire::Record;
 
+use super::{Failure, failure::Retry, redaction};
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::{delivery::HandlerView, types::TopicPartition};
 
@@ -26,18 +27,37 @@ pub enum Action {
 pub(super) enum Ending {
     NoRetryLeft,
     CallbackFailed {
-        handler_cause: String,
+        handler_cause: Arc<str>,
     },
     /// The partition has reached this limit of consecutive failures.
     Limit(u32),
 }
 
-/// The last failure of an item.
-#[derive(Debug, Clone)]
+/// The failure of a call, with its cause and location in printable form.
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Failed {
-    /// The cause, in printable form.
-    pub(super) cause: String,
-    pub(super) ending: Ending,
+    pub(super) cause: Arc<str>,
+    pub(super) location: Option<Arc<str>>,
+    /// It is rarely logged, so it is not redacted yet.
+    pub(super) traceback: Option<Arc<str>>,
+    pub(super) retry: Retry,
+    pub(super) is_timeout: bool,
+    /// The application's error is in a [`KeptErrors`](super::KeptErrors).
+    pub(super) is_kept: bool,
+}
+
+impl Failed {
+    /// `values` are those of the call's records.
+    pub(super) fn new<'a>(failure: &Failure, values: impl Iterator<Item = &'a [u8]>) -> Self {
+        Self {
+            cause: redaction::cause(&failure.cause, values).into(),
+            location: (!failure.location.is_empty()).then(|| redaction::one_line(&failure.location).into()),
+            traceback: failure.traceback.clone(),
+            retry: failure.retry,
+            is_timeout: false,
+            is_kept: false,
+        }
+    }
 }
 
 /// The remaining parts of a failed batch that was split.
@@ -54,14 +74,19 @@ pub(super) struct Item {
     pub(super) slices: Arc<[Slice]>,
     pub(super) action: Action,
     pub(super) attempt: u32,
-    pub(super) timed_out: bool,
+    /// The handler has failed on this item before, even if that spent no attempt.
+    pub(super) is_retry: bool,
+    /// The current call started while the run was backing off.
+    pub(super) is_probe: bool,
+    /// The limits have counted the item. If the failure callback reports an outage, the handler is called again, which
+    /// gives the callback a new error.
+    pub(super) is_given_up: bool,
     /// This is the retry of a call that timed out. It may hang again, so a stop or revocation does not start it.
     pub(super) follows_timeout: bool,
     /// The last handler call started after a stop.
     pub(super) follows_stop: bool,
-    pub(super) failed: Option<Box<Failed>>,
-    /// The id of the partition's streak of failures in which the handler first failed on this item.
-    pub(super) streak: Option<u32>,
+    pub(super) failed: Option<Arc<Failed>>,
+    pub(super) ending: Option<Box<Ending>>,
     split: Option<Box<Split>>,
 }
 
@@ -72,17 +97,41 @@ impl Item {
             slices,
             action: Action::Handle,
             attempt: 1,
-            timed_out: false,
+            is_retry: false,
+            is_probe: false,
+            is_given_up: false,
             follows_timeout: false,
             follows_stop: false,
             failed: None,
-            streak: None,
+            ending: None,
             split: None,
         }
     }
 
     pub(super) fn cause(&self) -> &str {
         self.failed.as_ref().map_or("", |failed| &failed.cause)
+    }
+
+    /// Whether and when the failed call should be repeated.
+    pub(super) fn retry(&self) -> Retry {
+        self.failed.as_ref().map_or(Retry::WithBackoff, |failed| failed.retry)
+    }
+
+    pub(super) fn is_permanent(&self) -> bool {
+        self.retry() == Retry::Never
+    }
+
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.failed.as_ref().is_some_and(|failed| failed.is_timeout)
+    }
+
+    /// Prepares a failed item for another call of the handler.
+    pub(super) fn again(self) -> Self {
+        Self { action: Action::Handle, is_retry: true, follows_timeout: self.has_timed_out(), failed: None, ..self }
+    }
+
+    pub(super) fn contains(&self, offset: u64) -> bool {
+        self.slices.iter().any(|slice| slice.offsets().contains(&offset))
     }
 
     /// Whether the item is a part of a failed batch that was split.
@@ -108,10 +157,11 @@ impl Item {
             second.push(slice.with_records(middle..slice.records.end));
         }
         let nonempty = |slices: Vec<Slice>| slices.into_iter().filter(|slice| !slice.records.is_empty()).collect();
+        let follows_timeout = self.has_timed_out();
         let mut split = self.split.unwrap_or_default();
         split.later_parts.push(nonempty(second));
         let part = Self::new(self.lane, nonempty(first));
-        Self { split: Some(split), follows_timeout: self.timed_out, ..part }
+        Self { split: Some(split), follows_timeout, ..part }
     }
 
     /// Removes and returns the part of a split batch that follows this one, if there is one.
@@ -134,7 +184,7 @@ impl Item {
 
     /// Whether the handler has not been called with these records yet.
     pub(super) fn is_first_call(&self) -> bool {
-        self.action == Action::Handle && self.attempt == 1 && !self.is_part()
+        self.action == Action::Handle && !self.is_retry && !self.is_part()
     }
 
     /// Removes the records that a seek has discarded. Returns false, and changes nothing, if that is all of them.

@@ -196,6 +196,14 @@ impl Lanes {
         }
     }
 
+    /// Takes the ready item that was requeued with this first offset, even if earlier ones are ready too.
+    pub(super) fn take_requeued(&mut self, offset: u64) -> Option<Item> {
+        match self.ready.extract_if(offset..=offset, |_, ready| matches!(ready, Ready::Again(_))).next()? {
+            (_, Ready::Again(item)) => Some(*item),
+            (_, Ready::Lane(_)) => None,
+        }
+    }
+
     /// Up to `max` of the records that follow `item` in its lane, without removing them.
     pub(super) fn peek(&self, item: &Item, max: usize) -> Option<Slice> {
         let (next, _) = self.lanes.get(&item.lane)?.queue.front()?;

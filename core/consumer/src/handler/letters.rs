@@ -1,15 +1,18 @@
-//! The failed records of one partition that wait to be written to the dead-letter topic. They stay unfinished, and hold up
-//! their lane, until they are durable there.
+//! The records of one partition that were given up, and wait to be written to the dead-letter topic. They stay unfinished
+//! until they are durable there.
+//!
+//! A letter is written only when every earlier record is finished or is written before it, so its record can always be
+//! committed.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::item::Item;
-use crate::batch::AssignmentEpoch;
+use crate::batch::{AssignmentEpoch, Slice};
 use crate::dead_letters::{FailedRecords, Letters};
+use crate::delivery::{HandlerView, Progress};
 
 /// The time that writes get even if a partition is given up at once, as it is when the run fails.
 const MIN_DRAIN: Duration = Duration::from_secs(2);
@@ -22,59 +25,89 @@ pub(super) struct Write {
     pub(super) cancellation: CancellationToken,
 }
 
-/// One request is in flight at a time. Records that fail meanwhile share the next.
+/// One write is in flight at a time. Records that are given up meanwhile share the next.
 #[derive(Default)]
 pub(super) struct LetterQueue {
-    items: VecDeque<Item>,
-    /// The number of items in the request in flight, and the guard that cancels it.
-    in_flight: Option<(usize, DropGuard)>,
-    give_up_at: Option<Instant>,
+    /// The records that wait for earlier ones, by offset. With key ordering, other records lie between those of a batch.
+    waiting: BTreeMap<u64, FailedRecords>,
+    ready: Vec<FailedRecords>,
+    /// The records of the write in flight, and the guard that cancels it.
+    in_flight: Option<(Vec<Slice>, DropGuard)>,
+    abandon_at: Option<Instant>,
 }
 
 impl LetterQueue {
-    pub(super) fn push(&mut self, item: Item) {
-        self.items.push_back(item);
+    pub(super) fn push(&mut self, item: &Item) {
+        let failed = item.failed.as_ref().expect("only a failed item is given up");
+        for slice in item.slices.iter() {
+            let (cause, location) = (failed.cause.clone(), failed.location.clone());
+            let records = FailedRecords { slice: slice.clone(), attempts: item.attempt, cause, location };
+            self.waiting.insert(slice.first_offset(), records);
+        }
     }
 
+    #[inline]
     pub(super) fn is_empty(&self) -> bool {
-        self.items.is_empty()
+        self.waiting.is_empty() && !self.is_writing()
     }
 
-    /// Returns the next request, unless one is in flight or no record waits.
-    pub(super) fn next_write(&mut self) -> Option<Write> {
-        let first = self.items.front().filter(|_| self.in_flight.is_none())?;
-        let mut failed = Vec::new();
-        for item in &self.items {
-            let cause: Arc<str> = item.cause().into();
-            for slice in item.slices.iter().cloned() {
-                failed.push(FailedRecords { slice, attempts: item.attempt, cause: cause.clone(), location: None });
+    #[inline]
+    pub(super) fn is_writing(&self) -> bool {
+        self.in_flight.is_some() || !self.ready.is_empty()
+    }
+
+    /// Readies the letters that need not wait any longer. Returns the first offset that is neither finished nor given up.
+    pub(super) fn advance(&mut self, progress: &Progress) -> u64 {
+        loop {
+            let in_flight = self.in_flight.as_ref().and_then(|(slices, _)| slices.last());
+            let last = self.ready.last().map(|records| &records.slice).or(in_flight);
+            let first = progress.next_unfinished(last.map_or(0, Slice::next_offset));
+            match self.waiting.first_entry() {
+                Some(entry) if *entry.key() <= first => self.ready.push(entry.remove()),
+                _ => return first,
             }
         }
-        let cancellation = CancellationToken::new();
-        self.in_flight = Some((self.items.len(), cancellation.clone().drop_guard()));
-        Some(Write { epoch: first.epoch(), letters: Letters::new(failed), cancellation })
     }
 
-    /// Notes that the request in flight has succeeded. Returns the items whose records are now all durable.
-    pub(super) fn on_written(&mut self) -> Vec<Item> {
-        let count = self.in_flight.take().map_or(0, |(count, _)| count);
-        self.items.drain(..count).collect()
+    /// Returns the next write, unless one is in flight or no letter is ready.
+    pub(super) fn next_write(&mut self) -> Option<Write> {
+        let epoch = self.ready.first().filter(|_| self.in_flight.is_none())?.slice.epoch;
+        let slices = self.ready.iter().map(|records| records.slice.clone()).collect();
+        let cancellation = CancellationToken::new();
+        self.in_flight = Some((slices, cancellation.clone().drop_guard()));
+        Some(Write { epoch, letters: Letters::new(std::mem::take(&mut self.ready)), cancellation })
+    }
+
+    /// Notes that the write in flight has succeeded, and returns its records.
+    pub(super) fn on_written(&mut self) -> Vec<Slice> {
+        self.in_flight.take().map(|(slices, _)| slices).unwrap_or_default()
+    }
+
+    /// Removes the records that a seek has discarded. If that leaves none in the write in flight, it is cancelled.
+    pub(super) fn retain_valid(&mut self, view: &HandlerView<'_>) {
+        let retain = |slice: &mut Slice| view.valid_part(slice).map(|valid| *slice = valid).is_some();
+        self.waiting.retain(|_, records| retain(&mut records.slice));
+        self.ready.retain_mut(|records| retain(&mut records.slice));
+        self.in_flight.take_if(|(slices, _)| {
+            slices.retain_mut(retain);
+            slices.is_empty()
+        });
     }
 
     /// Limits the time for writes, because the handlers must give up the partition.
     pub(super) fn drain(&mut self, until: Instant, now: Instant) {
         let until = until.max(now + MIN_DRAIN);
-        self.give_up_at = Some(self.give_up_at.map_or(until, |earlier| earlier.min(until)));
+        self.abandon_at = Some(self.abandon_at.map_or(until, |earlier| earlier.min(until)));
     }
 
-    /// When to [give up](Self::give_up), if records wait and their time is limited.
+    /// When to [abandon](Self::abandon) the letters, if some are being written and their time is limited.
+    #[inline]
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.give_up_at.filter(|_| !self.is_empty())
+        self.abandon_at.filter(|_| self.is_writing())
     }
 
-    /// Cancels the request in flight, and returns all items.
-    pub(super) fn give_up(&mut self) -> VecDeque<Item> {
-        self.in_flight = None;
-        std::mem::take(&mut self.items)
+    /// Cancels the write in flight, and leaves all records unfinished. No further call may start in the partition.
+    pub(super) fn abandon(&mut self) {
+        *self = Self { abandon_at: self.abandon_at, ..Self::default() };
     }
 }

@@ -2,8 +2,11 @@
 //! backpressure, and completes the started work before a revocation or stop (draining). Which records are started or
 //! finished is recorded only in the partition's [`Progress`].
 
+use std::collections::BTreeMap;
+
 use tokio::time::{Duration, Instant};
 
+use super::{Ordering, history::FailureHistory, limits::ConsecutiveFailures};
 use super::{
     Policy, admission::Readiness, item::Item, lanes::Lanes, letters::LetterQueue, policy::Profile, window::Window,
 };
@@ -37,16 +40,23 @@ pub(super) struct PartitionQueue {
     seek_epoch: u64,
     lanes: Lanes,
     window: Window,
+    /// The items that have failed their last attempt and wait for the earlier records, by offset. Each occupies its lane.
+    exhausted: BTreeMap<u64, Item>,
+    consecutive_failures: ConsecutiveFailures,
+    pub(super) history: FailureHistory,
     pub(super) letters: LetterQueue,
+    /// Records must finish in offset order, so none starts while a letter is being written.
+    is_sequential: bool,
     full_since: Option<Instant>,
     /// The next record alone exceeds the window. It stays in the buffer, which bounds the memory of such records over
     /// all partitions, until a job can start it.
     has_oversized: bool,
     is_throttled: bool,
     is_paused: bool,
+    is_suspended: bool,
     /// No handler call may start, because one from before the last seek or assignment is still running.
     is_blocked: bool,
-    /// The number of records or batches that jobs have taken and not returned, or that are in `letters`.
+    /// The number of records or batches that jobs have taken and not returned, or that wait for a job to report them.
     running: usize,
     drain: Option<Drain>,
     /// An incomplete batch has been delivered before its time, because the window was full.
@@ -56,17 +66,22 @@ pub(super) struct PartitionQueue {
 }
 
 impl PartitionQueue {
-    pub(super) fn new(partition: &HeldPartition, policy: &Policy) -> Self {
+    pub(super) fn new(partition: &HeldPartition, policy: &Policy, history: FailureHistory) -> Self {
         Self {
             name: partition.name.clone(),
             seek_epoch: partition.seek_epoch,
             lanes: Lanes::new(policy),
             window: Window::new(policy.max_pending, Lanes::overhead(policy)),
+            exhausted: BTreeMap::new(),
+            consecutive_failures: ConsecutiveFailures::default(),
+            history,
             letters: LetterQueue::default(),
+            is_sequential: policy.options.ordering == Ordering::Partition,
             full_since: None,
             has_oversized: false,
             is_throttled: false,
             is_paused: false,
+            is_suspended: false,
             is_blocked: false,
             running: 0,
             drain: None,
@@ -76,17 +91,23 @@ impl PartitionQueue {
     }
 
     pub(super) fn configure(&mut self, partition: &HeldPartition, policy: &Policy, is_blocked: bool, max_bytes: usize) {
-        self.is_paused = partition.is_suspended || partition.is_paused && policy.profile == Profile::Standard;
+        self.is_suspended = partition.is_suspended;
+        self.is_paused = partition.is_paused && policy.profile == Profile::Standard;
         self.is_throttled = partition.is_throttled;
         self.is_blocked = is_blocked;
         self.window.set_max_bytes(max_bytes);
     }
 
     /// Discards the queued records if the partition has been repositioned since they were fetched.
-    pub(super) fn follow_seek(&mut self, seek_epoch: u64, view: &HandlerView<'_>) {
+    pub(super) fn follow_seek(&mut self, seek_epoch: u64, view: &HandlerView<'_>, now: Instant) {
         if seek_epoch != self.seek_epoch {
             self.seek_epoch = seek_epoch;
             self.lanes.discard_queued(|item| item.retain_valid(view));
+            for (_, item) in self.exhausted.extract_if(.., |_, item| !item.retain_valid(view)) {
+                self.lanes.complete(&item, now);
+            }
+            self.letters.retain_valid(view);
+            self.history = FailureHistory::default();
             self.window.release_below(u64::MAX);
         }
     }
@@ -108,6 +129,10 @@ impl PartitionQueue {
         }
     }
 
+    pub(super) fn is_draining(&self) -> bool {
+        self.drain.is_some()
+    }
+
     fn limit(&self) -> u64 {
         self.drain.map_or(u64::MAX, |drain| drain.limit)
     }
@@ -117,6 +142,7 @@ impl PartitionQueue {
         self.drain.is_some()
             && self.running == 0
             && !self.is_blocked
+            && !self.letters.is_writing()
             && !self.has_ready()
             && !self.awaits_retry(view.progress(&self.name))
     }
@@ -125,13 +151,13 @@ impl PartitionQueue {
     /// committed without it.
     fn awaits_retry(&self, progress: &Progress) -> bool {
         let limit = self.limit().min(progress.finished_end());
-        !self.is_paused && self.lanes.retries().any(|(_, item)| item.offset() < limit)
+        !self.is_paused && !self.is_suspended && self.lanes.retries().any(|(_, item)| item.offset() < limit)
     }
 
     #[inline]
     pub(super) fn readiness(&self) -> Readiness {
         if self.has_ready() {
-            return Readiness::Ready;
+            return if self.history.probes().is_empty() { Readiness::Ready } else { Readiness::Probe };
         }
         self.lanes.next_deadline().map_or(Readiness::NotReady, Readiness::At)
     }
@@ -141,7 +167,8 @@ impl PartitionQueue {
             Some(drain) => self.lanes.first_ready().is_some_and(|offset| offset < drain.limit),
             None => self.has_oversized || self.lanes.has_ready(),
         };
-        has_record && !self.is_paused && !self.is_blocked
+        let awaits_letter = self.is_sequential && !self.letters.is_empty();
+        has_record && !self.is_paused && !self.is_suspended && !self.is_blocked && !awaits_letter
     }
 
     /// Takes the next record or batch of a ready queue for a job, and reports it as delivered.
@@ -153,17 +180,71 @@ impl PartitionQueue {
             view.notify();
         }
         self.lanes.expire(now, is_oversized);
-        let item = self.lanes.take(self.limit(), now)?;
+        let probe = self.history.probes().iter().find_map(|offset| self.lanes.take_requeued(*offset));
+        let mut item = probe.or_else(|| self.lanes.take(self.limit(), now))?;
         let progress = view.progress(&self.name);
         item.slices.iter().for_each(|slice| progress.deliver(slice.offsets(), now));
         self.running += 1;
+        if !self.history.is_empty()
+            && item.is_first_call()
+            && let Some((attempt, due)) = self.history.retry_of(&item)
+        {
+            item.attempt = attempt;
+            item.is_retry = true;
+            if now < due {
+                self.put_back(item, Some(due), progress);
+                return None;
+            }
+        }
         Some(item)
+    }
+
+    /// Whether a run that backs off can count on this queue for a probe, now or later.
+    pub(super) fn expects_probe(&self) -> bool {
+        !self.history.probes().is_empty() && !self.is_paused
+    }
+
+    /// Gives the exhausted items another call, because the cause of the backoff may have made them fail too.
+    pub(super) fn end_backoff(&mut self) {
+        self.history.clear_probes();
+        for (_, item) in self.exhausted.extract_if(.., |_, item| !item.is_permanent()) {
+            self.lanes.put_back(item.again(), None);
+        }
+    }
+
+    #[inline]
+    pub(super) fn has_failed_records(&self) -> bool {
+        !self.exhausted.is_empty() || !self.letters.is_empty()
+    }
+
+    pub(super) fn add_exhausted(&mut self, item: Item) {
+        self.running -= 1;
+        self.exhausted.insert(item.offset(), item);
+    }
+
+    /// Takes the exhausted item at `first_unfinished`, unless it may be too late to commit it.
+    pub(super) fn take_exhausted(&mut self, first_unfinished: u64, now: Instant) -> Option<Item> {
+        let can_commit = !self.is_suspended && self.drain.is_none_or(|drain| now < drain.until);
+        let entry = self.exhausted.first_entry().filter(|entry| can_commit && *entry.key() <= first_unfinished)?;
+        self.running += 1;
+        Some(entry.remove())
+    }
+
+    /// How many records or batches directly before this one were given up.
+    pub(super) fn failures_before(&self, item: &Item) -> u32 {
+        self.window.sequence_of(&item.slices[0]).map_or(0, |records| self.consecutive_failures.before(records.start))
+    }
+
+    pub(super) fn count_failure(&mut self, item: &Item) {
+        let records: Vec<_> = item.slices.iter().filter_map(|slice| self.window.sequence_of(slice)).collect();
+        self.consecutive_failures.add(&records);
     }
 
     /// The records after `item` that its job may take without locking: at most `max`, and none after a retry or during a
     /// drain. Taking one finishes all earlier records, so this needs partition ordering.
     pub(super) fn leasable(&self, item: &Item, max: usize) -> Option<Slice> {
-        let is_allowed = item.is_first_call() && self.drain.is_none() && self.is_source_of(item);
+        let is_allowed =
+            item.is_first_call() && self.history.is_empty() && self.drain.is_none() && self.is_source_of(item);
         is_allowed.then(|| self.lanes.peek(item, max)).flatten()
     }
 
@@ -175,9 +256,18 @@ impl PartitionQueue {
         }
     }
 
-    /// Finishes a record or batch that was handled or dead-lettered. The next part of a split batch takes its place.
-    pub(super) fn complete(&mut self, mut item: Item, view: &mut HandlerView<'_>, now: Instant) {
+    /// Finishes a record or batch.
+    pub(super) fn complete(&mut self, item: Item, view: &mut HandlerView<'_>, now: Instant) {
         item.slices.iter().for_each(|slice| view.finish(slice));
+        self.continue_after(item, view, now);
+    }
+
+    /// Frees the lane of an item that needs no further call. The next part of a split batch takes its place.
+    #[inline]
+    pub(super) fn continue_after(&mut self, mut item: Item, view: &mut HandlerView<'_>, now: Instant) {
+        if item.is_retry {
+            self.history.forget(&item);
+        }
         if let Some(mut next) = item.next_part()
             && next.retain_valid(view)
         {
@@ -194,13 +284,6 @@ impl PartitionQueue {
             drain.limit = drain.limit.min(item.offset());
         }
         self.lanes.put_back(item, None);
-    }
-
-    /// Stops waiting for dead letters. The queue must be draining, or its run failing.
-    pub(super) fn give_up_letters(&mut self) {
-        for item in self.letters.give_up() {
-            self.leave_unfinished(item);
-        }
     }
 
     /// Lets the records that are ordered after a job's record or batch start.
@@ -222,6 +305,9 @@ impl PartitionQueue {
     /// records either, because they could not be committed.
     pub(super) fn put_back(&mut self, item: Item, retry_at: Option<Instant>, progress: &Progress) {
         self.running -= 1;
+        if let Some(due) = retry_at {
+            self.history.add_retry(&item, due);
+        }
         if let Some((due, drain)) = retry_at.zip(self.drain.as_mut()) {
             let is_last = self.running == 0 && progress.finished_end() <= item.offset();
             if is_last || !drain.allows_retry(&item, due) {
@@ -236,7 +322,7 @@ impl PartitionQueue {
     pub(super) fn advance(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Instant> {
         self.has_oversized = false;
         if self.letters.deadline().is_some_and(|deadline| deadline <= now) {
-            self.give_up_letters();
+            self.letters.abandon();
         }
         let progress = view.progress(&self.name);
         if let Some(drain) = &mut self.drain {
@@ -245,11 +331,16 @@ impl PartitionQueue {
             self.lanes.expire(now, true);
             return has_time.then_some(drain.until).or(self.letters.deadline());
         }
-        self.window.release_below(progress.first_unfinished());
+        let first_unfinished = progress.first_unfinished();
+        self.window.release_below(first_unfinished);
+        if !self.history.is_empty() {
+            self.history.forget_below(first_unfinished);
+        }
         self.refill(view, now);
         let throttle_at = self.throttle_if_stalled(view, now);
         // If the window is full and no call is running or ready, the incomplete batches cannot grow, so deliver them now.
-        let flushes = self.full_since.is_some() && self.running == 0 && !self.lanes.has_ready();
+        let flushes =
+            self.full_since.is_some() && self.running == 0 && !self.letters.is_writing() && !self.lanes.has_ready();
         self.has_cut_batch |= flushes && self.lanes.has_incomplete_batch();
         self.lanes.expire(now, flushes);
         throttle_at

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cursus_net::Randomness;
 use cursus_wire::Topic;
 
-use super::{failure::Retry, item::Item, reports::timeout_name};
+use super::{breaker::MIN_PROBE_DELAY, failure::Retry, item::Item, reports::timeout_name};
 use crate::backoff;
 use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};
@@ -14,7 +14,7 @@ use crate::settings::run_options::{MAX_PENDING, Ordering, RunOptions};
 
 const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// The default of `max_consecutive_failures` with a dead-letter topic.
+/// The default of `max_consecutive_failures` with a dead-letter topic and no failure budget.
 const DEFAULT_MAX_FAILURES: u32 = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,7 +61,8 @@ impl Policy {
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         let dead_letter_topic = options.dead_letter_topic.as_ref().map(|name| topic(name, settings)).transpose()?;
-        let default_limit = dead_letter_topic.as_ref().map(|_| DEFAULT_MAX_FAILURES);
+        let budget = options.max_failures_per_minute;
+        let default_limit = (dead_letter_topic.is_some() && budget.is_none()).then_some(DEFAULT_MAX_FAILURES);
         Ok(Self {
             options: options.clone(),
             batching,
@@ -86,20 +87,43 @@ impl Policy {
         }
     }
 
+    /// Whether a failed record has somewhere to go.
+    pub(super) fn can_give_up(&self) -> bool {
+        self.has_failure_callback || self.dead_letter_topic.is_some()
+    }
+
+    /// The most records that may be given up in a minute, apart from permanent failures.
+    pub(super) fn failure_budget(&self) -> Option<u32> {
+        self.options.max_failures_per_minute.map(|limit| if self.can_give_up() { limit } else { 0 })
+    }
+
     /// Returns the delay before the retry of a failed handler call, or `None` if it is not retried.
-    pub(super) fn retry_delay(&self, item: &Item, retry: Retry, random: &dyn Randomness) -> Option<Duration> {
-        let options = &self.options;
-        match retry {
-            _ if item.attempt > options.max_retries => None,
-            Retry::Never => None,
-            Retry::After(delay) => Some(delay),
+    pub(super) fn retry_delay(&self, item: &Item, random: &dyn Randomness) -> Option<Duration> {
+        match item.retry() {
+            _ if item.attempt > self.options.max_retries => None,
             // The whole batch has had its retries, so its parts are split at once. Single records get their own.
             Retry::WithBackoff if item.is_part() && item.len() > 1 => None,
-            Retry::WithBackoff => {
-                let longest = options.max_retry_backoff.unwrap_or(DEFAULT_MAX_BACKOFF.max(options.retry_backoff));
-                Some(backoff::delay(options.retry_backoff, longest, item.attempt - 1, random))
-            }
+            Retry::WithBackoff => Some(self.backoff(self.options.retry_backoff, item.attempt - 1, random)),
+            retry => retry.delay(),
         }
+    }
+
+    /// Returns the delay before the next probe of a run that backs off.
+    pub(super) fn probe_delay(&self, retry: Retry, failed_probes: u32, random: &dyn Randomness) -> Duration {
+        let first = self.options.retry_backoff.max(MIN_PROBE_DELAY);
+        retry.delay().unwrap_or_else(|| self.backoff(first, failed_probes, random))
+    }
+
+    fn backoff(&self, first: Duration, doublings: u32, random: &dyn Randomness) -> Duration {
+        let longest = self.options.max_retry_backoff.unwrap_or(DEFAULT_MAX_BACKOFF.max(first));
+        backoff::delay(first, longest, doublings, random)
+    }
+
+    /// Whether to halve an item after its last attempt. A batch that exceeds the whole failure budget could never be given
+    /// up otherwise.
+    pub(super) fn splits(&self, item: &Item) -> bool {
+        let exceeds_budget = self.failure_budget().is_some_and(|limit| limit > 0 && item.len() > limit as usize);
+        item.len() > 1 && (self.options.split_on_failure || exceeds_budget && !item.is_permanent())
     }
 
     /// Whether a job may take consecutive records without locking the scheduler for each one. A timeout rules that out,

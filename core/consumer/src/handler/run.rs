@@ -3,7 +3,7 @@
 
 use std::fmt;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use cursus_wire::Topic;
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::scheduler::{Event, Outcome, Scheduler, Work};
 use super::slots::{CancelReason, Cancellation};
-use super::{Action, Failure, Ordering, Policy, letters::Write, reports};
+use super::{Action, Failure, Ordering, Policy, item::Failed, letters::Write, reports};
 use crate::batch::{Batch, Record, RecordId};
 use crate::dead_letters::{Letters, loop_error};
 use crate::delivery::{EngineRequests, HandlerView, Lease, PollGuard, RunOrder};
@@ -28,6 +28,7 @@ struct RunState {
     scheduler: Mutex<Scheduler>,
     send: Box<dyn Fn(Message) + Send + Sync>,
     handler_timeout: Option<Duration>,
+    has_rate_limit: bool,
     dead_letter_topic: Option<Topic>,
 }
 
@@ -43,7 +44,7 @@ impl RunState {
         if let Some(report) = report {
             report.publish(&self.shared.health);
         }
-        if requests.rejoin || !requests.refetch.is_empty() {
+        if requests.rejoin || requests.commit || !requests.refetch.is_empty() {
             self.request(requests);
         }
         result
@@ -53,6 +54,9 @@ impl RunState {
     fn request(&self, requests: EngineRequests) {
         for (partition, epoch) in requests.refetch {
             (self.send)(Message::Moved(partition, epoch));
+        }
+        if requests.commit {
+            (self.send)(Message::CommitSoon);
         }
         if requests.rejoin {
             (self.send)(Message::Rejoin);
@@ -147,11 +151,12 @@ impl Run {
         let state = Arc::new(RunState {
             shared: shared.clone(),
             handler_timeout: policy.options.handler_timeout,
+            has_rate_limit: policy.options.max_calls_per_second.is_some(),
             dead_letter_topic,
             scheduler: Mutex::new(Scheduler::new(shared.clone(), policy)),
             send: Box::new(send),
         });
-        state.request(EngineRequests { refetch, rejoin: false });
+        state.request(EngineRequests { refetch, ..EngineRequests::default() });
         shared.environment.runtime.spawn(state.clone().supervise(delivery.polls.begin_wait()));
         Ok(Self(state))
     }
@@ -165,7 +170,9 @@ impl Run {
     /// letter that cannot be written; the consumer's fatal error.
     pub fn try_next(&self) -> Result<Option<RunEvent>> {
         let event = self.0.with(Scheduler::next_event).map(|event| match event {
-            Event::Start(cancellation, work) => Ok(RunEvent::Start(Job { run: self.0.clone(), cancellation, work })),
+            Event::Start(cancellation, work) => {
+                Ok(RunEvent::Start(Job { run: self.0.clone(), cancellation, work, last_failure: Weak::new() }))
+            }
             Event::Cancel(id) => Ok(RunEvent::Cancel(id)),
             Event::End(result) => result.map(|()| RunEvent::End),
         });
@@ -175,7 +182,13 @@ impl Run {
     /// Like [`try_next`](Self::try_next), but returns only the job id of the next [`RunEvent::Cancel`], and leaves all
     /// other events pending.
     pub fn next_cancellation(&self) -> Option<u64> {
-        self.0.with(|scheduler, _| scheduler.next_cancellation())
+        self.0.with(Scheduler::next_cancellation)
+    }
+
+    /// Declares that the jobs run on the same event loop as the calls of [`try_next`](Self::try_next). Time in which that
+    /// loop is blocked then does not count towards the handler timeout.
+    pub fn watch_event_loop(&self) {
+        self.0.with(|scheduler, _| scheduler.watch_event_loop());
     }
 
     /// Ends the run immediately, and marks its jobs as cancelled. The next run or poll starts at the first unfinished record
@@ -204,6 +217,7 @@ pub struct Job {
     run: Arc<RunState>,
     cancellation: Cancellation,
     work: Work,
+    last_failure: Weak<Failed>,
 }
 
 impl Job {
@@ -230,12 +244,12 @@ impl Job {
     }
 
     /// Stops the handler timeout until the next `begin` or `finish`. Call it before the job yields or runs other callbacks, so
-    /// that a record cannot time out before its handler is called.
+    /// that a record cannot time out before its handler is called. With a rate limit, call it only between `finish` and `begin`.
     pub fn suspend(&self) {
         if self.work.claimed > 0 {
             self.work.suspended_at.get_or_init(Instant::now);
         }
-        if self.run.handler_timeout.is_some() {
+        if self.run.handler_timeout.is_some() || self.run.has_rate_limit {
             self.run.with(|scheduler, _| scheduler.suspend(self.work.slot));
         }
     }
@@ -247,13 +261,33 @@ impl Job {
             self.work.claimed += 1;
             return Action::Handle;
         }
-        if succeeded { self.report(Outcome::Succeeded) } else { self.fail(Failure::new("no cause was given")) }
+        self.last_failure = Weak::new();
+        if succeeded { self.report(Outcome::Succeeded) } else { self.fail(Failure::unlocated("no cause was given")) }
     }
 
     /// Like `finish(false)`, with the cause of the failure and whether to retry the call.
+    /// [`KeptErrors::fail`](super::KeptErrors::fail) also keeps the application's error object.
     #[cold]
+    #[expect(clippy::needless_pass_by_value, reason = "the signature is released")]
     pub fn fail(&mut self, failure: Failure) -> Action {
-        self.report(Outcome::Failed(failure))
+        self.report_failure(Arc::new(self.describe(&failure)))
+    }
+
+    pub(super) fn describe(&self, failure: &Failure) -> Failed {
+        match self.leased() {
+            Some((lease, index)) => Failed::new(failure, std::iter::once(lease.record(index).value())),
+            None => Failed::new(failure, self.work.item.records().map(|record| record.value)),
+        }
+    }
+
+    pub(super) fn report_failure(&mut self, failed: Arc<Failed>) -> Action {
+        self.last_failure = Arc::downgrade(&failed);
+        self.report(Outcome::Failed(failed))
+    }
+
+    /// The failure that the action `Report` or `Fail` is about.
+    pub(super) fn failed(&self) -> Option<&Arc<Failed>> {
+        self.work.item.failed.as_ref()
     }
 
     fn report(&mut self, outcome: Outcome) -> Action {
@@ -302,11 +336,24 @@ impl Job {
         self.work.item.attempt
     }
 
+    /// Returns true if the handler has failed on the current record or batch before, even if that spent no attempt.
+    #[inline]
+    pub fn is_retry(&self) -> bool {
+        self.work.item.is_retry
+    }
+
     /// Returns the cause for [`Action::Report`] or [`Action::Fail`] if the last attempt timed out. Otherwise returns
-    /// `None`, and the cause is the error that this job's previous call returned.
+    /// `None`, and [`KeptErrors`](super::KeptErrors) has the cause.
+    ///
+    /// Without `KeptErrors`, `None` means that the cause is the error of this job's previous call. If it is that of
+    /// another call, this returns its text as an [`ErrorKind::HandlerFailed`].
     pub fn timeout_error(&self) -> Option<Error> {
-        let timeout = self.run.handler_timeout.filter(|_| self.work.item.timed_out)?;
-        Some(Error::new(ErrorKind::TimedOut, reports::timeout_message(timeout, &self.run.shared.settings)))
+        let failed = self.failed()?;
+        if failed.is_kept || std::ptr::eq(self.last_failure.as_ptr(), Arc::as_ptr(failed)) {
+            return None;
+        }
+        let kind = if failed.is_timeout { ErrorKind::TimedOut } else { ErrorKind::HandlerFailed };
+        Some(Error::new(kind, failed.cause.to_string()))
     }
 
     /// Returns true if the current call should return as soon as possible.

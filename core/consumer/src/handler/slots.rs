@@ -52,6 +52,8 @@ pub(super) struct Slot {
     /// call that has long returned.
     pub(super) lease: Option<Arc<Lease>>,
     pub(super) cancellation: Cancellation,
+    /// The job has not begun its call, and must be admitted again before it does.
+    pub(super) is_suspended: bool,
 }
 
 impl Slot {
@@ -67,7 +69,7 @@ impl Slot {
     pub(super) fn record_calls(&self, turn: Turn, activity: &mut Activity) {
         if self.item.action == Action::Handle && turn.calls > 0 {
             activity.handler_seconds.observe_many(turn.calls as u64, turn.took);
-            activity.handler_retries += u64::from(self.item.attempt > 1);
+            activity.handler_retries += u64::from(self.item.is_retry);
             activity.have_handlers_stalled &= self.is_cancelled();
         }
     }
@@ -97,6 +99,13 @@ impl Slots {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Slot> {
         self.slots.iter().map(|(_, slot)| slot)
+    }
+
+    /// Postpones the timeouts of the running calls, which could make no progress in the last `time`.
+    pub(super) fn postpone_timeouts(&mut self, time: Duration, now: Instant) {
+        for (_, slot) in self.slots.iter_mut().filter(|(_, slot)| !slot.is_cancelled()) {
+            slot.deadline = slot.deadline.map(|deadline| deadline + time.min(now - slot.since));
+        }
     }
 
     pub(super) fn abandoned_count(&self) -> usize {

@@ -2,6 +2,7 @@
 //! record. Finished records count until all earlier ones are finished too.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use crate::batch::{Frame, Slice};
@@ -11,8 +12,10 @@ const MAX_STEP: usize = 250;
 
 /// Records that were taken from the buffer together.
 struct Step {
+    slice: Slice,
     next_offset: u64,
-    records: usize,
+    /// The number of records that the window had taken before these.
+    sequence: u64,
     /// The bookkeeping for the records, and their size if they were copied out of their frame.
     bytes: usize,
     /// The size of the frame that the records keep in memory, unless a later step counts that frame.
@@ -24,6 +27,7 @@ pub(super) struct Window {
     steps: VecDeque<Step>,
     /// The frame that the newest step keeps in memory, if its records were not copied.
     frame: Weak<Frame>,
+    taken: u64,
     records: usize,
     bytes: usize,
     max_records: usize,
@@ -38,7 +42,18 @@ pub(super) struct Window {
 impl Window {
     pub(super) fn new(max_records: usize, overhead: usize) -> Self {
         let (steps, frame) = Default::default();
-        Self { steps, frame, records: 0, bytes: 0, max_records, max_bytes: 0, step_records: 1, overhead, next_size: 0 }
+        Self {
+            steps,
+            frame,
+            taken: 0,
+            records: 0,
+            bytes: 0,
+            max_records,
+            max_bytes: 0,
+            step_records: 1,
+            overhead,
+            next_size: 0,
+        }
     }
 
     pub(super) fn set_max_bytes(&mut self, max_bytes: usize) {
@@ -74,8 +89,13 @@ impl Window {
     /// Counts records, and returns them. They are copied if keeping their whole frame in memory would crowd the window.
     pub(super) fn add(&mut self, mut slice: Slice) -> Slice {
         let (records, size) = (slice.records.len(), slice.frame.batch.encoded_length(slice.records.clone()));
-        let mut step =
-            Step { next_offset: slice.next_offset(), records, bytes: records * self.overhead, frame_bytes: 0 };
+        let mut step = Step {
+            slice: slice.clone(),
+            next_offset: slice.next_offset(),
+            sequence: self.taken,
+            bytes: records * self.overhead,
+            frame_bytes: 0,
+        };
         let frame_bytes = slice.frame.bytes() as usize;
         let is_counted = std::ptr::eq(self.frame.as_ptr(), Arc::as_ptr(&slice.frame));
         if let Some(previous) = self.steps.back_mut().filter(|_| is_counted) {
@@ -89,7 +109,9 @@ impl Window {
             step.bytes += size;
             self.frame = Weak::new();
             slice = slice.detach();
+            step.slice = slice.clone();
         }
+        self.taken += records as u64;
         self.records += records;
         self.bytes += step.bytes + step.frame_bytes;
         self.steps.push_back(step);
@@ -97,10 +119,18 @@ impl Window {
         slice
     }
 
+    /// The sequence numbers of records in the window. Unlike offsets, they have no gaps.
+    pub(super) fn sequence_of(&self, slice: &Slice) -> Option<Range<u64>> {
+        let index = self.steps.partition_point(|step| step.next_offset <= slice.first_offset());
+        let step = self.steps.get(index).filter(|step| step.slice.shares_frame(slice))?;
+        let first = step.sequence + slice.records.start.checked_sub(step.slice.records.start)? as u64;
+        Some(first..first + slice.records.len() as u64)
+    }
+
     /// Stops counting the records that were taken together and all lie below `offset`.
     pub(super) fn release_below(&mut self, offset: u64) {
         while let Some(step) = self.steps.front().filter(|step| step.next_offset <= offset) {
-            self.records -= step.records;
+            self.records -= step.slice.records.len();
             self.bytes -= step.bytes + step.frame_bytes;
             self.steps.pop_front();
         }
@@ -115,10 +145,19 @@ mod tests {
     use crate::batch::{AssignmentEpoch, tests::frame};
     use crate::types::TopicPartition;
 
-    fn fetched(offsets: std::ops::Range<u64>) -> Slice {
+    fn fetched(offsets: Range<u64>) -> Slice {
         let partition = TopicPartition::new(Topic::new("t").unwrap(), 0);
         let frame = Arc::new(Frame::new(frame("t", 0, offsets), Arc::default()));
         Slice { partition, epoch: AssignmentEpoch(1), seek_epoch: 0, records: 0..frame.batch.len(), frame }
+    }
+
+    #[test]
+    fn sequence_numbers_ignore_gaps_between_offsets() {
+        let mut window = Window::new(1_000, 0);
+        window.set_max_bytes(1 << 20);
+        let (first, second) = (window.add(fetched(5..10)), window.add(fetched(20..30).with_records(2..6)));
+        window.release_below(10);
+        assert_eq!((window.sequence_of(&first), window.sequence_of(&second.with_records(3..5))), (None, Some(6..8)));
     }
 
     #[test]

@@ -92,9 +92,8 @@ run_options! {
     max_retry_backoff(Duration): Option<Duration> = None, "10 s, or the first delay if that is longer",
         { setting_name: "handler_max_retry_backoff_ms" };
     /// The time after which a handler call is cancelled and counts as failed. It must be shorter than
-    /// `max_poll_interval_ms`, after which calls restart at attempt 1. A thread or a promise is not interrupted, so the
-    /// handler must check for cancellation. On an event loop, the time includes periods in which other code blocks the
-    /// loop.
+    /// `max_poll_interval_ms`. A thread or a promise is not interrupted, so the handler must check for cancellation. In
+    /// asyncio and Node, time in which the event loop is blocked does not count.
     handler_timeout(Duration): Option<Duration> = None, "no timeout", { is_positive: true };
     /// How many records handlers may run ahead in a partition, counted from its first unfinished record. Later records
     /// that have finished count too. If that record is stuck, the partition's delivery stops at this limit.
@@ -105,12 +104,20 @@ run_options! {
     /// committed once the brokers have stored that copy. A failure callback is called before the write. The topic must
     /// exist, and the consumer must be allowed to read and write it, but must not subscribe to it.
     dead_letter_topic(impl Into<String>): Option<String> = None, "none", { kind: OptionKind::Topic };
-    /// How many records or batches of a partition may go to the dead-letter topic or the failure callback in a row. The
+    /// How many adjacent records or batches of a partition may go to the dead-letter topic or the failure callback. The
     /// next one ends the run. 0 means no limit.
-    max_consecutive_failures(u32): Option<u32> = None, "10 with a dead-letter topic, and otherwise 0";
+    max_consecutive_failures(u32): Option<u32> = None,
+        "10 with a dead-letter topic and no limit per minute, and otherwise 0";
     /// Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are
     /// alone. The handler then receives good records more than once. It has no effect on a handler for single records.
     split_on_failure(bool): bool = false, "false", { is_for_batches: true };
+    /// How many records the run may give up within any minute. Permanent failures do not count. Beyond this limit, the
+    /// run backs off and keeps retrying. With 0, or without a dead-letter topic and a failure callback, it does so from
+    /// the first record. A failed batch with more records than the limit is halved.
+    max_failures_per_minute(u32): Option<u32> = None, "no limit";
+    /// How many handler calls the whole run may start per second, retries included. The calls are evenly spaced. A batch
+    /// counts as one call.
+    max_calls_per_second(f64): Option<f64> = None, "no limit", { is_positive: true };
 }
 
 /// The upper limit of `max_pending`: four of the largest batches.

@@ -12,6 +12,8 @@ pub(crate) struct Activity {
     pub(crate) handler_timeouts: u64,
     pub(crate) dead_letters: u64,
     pub(crate) handlers_in_flight: u64,
+    /// Since when the run has been backing off, and why.
+    pub(crate) backoff: Option<(Instant, String)>,
     /// The handlers exceeded `max_poll_interval_ms`, and no call has finished since.
     pub(crate) have_handlers_stalled: bool,
     pub(crate) rebalance_seconds: Histogram,

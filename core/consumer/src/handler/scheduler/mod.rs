@@ -7,14 +7,15 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::time::{Duration, Instant};
 
-use super::admission::{Admission, Gate, Readiness, Turn};
-use super::item::{Action, Item};
+use super::admission::{Admission, Applicant, Gate, Readiness, Turn};
+use super::item::{Action, Failed, Item};
 use super::letters::Write;
+use super::limits::{FailureBudget, RateLimit};
+use super::log::{FailureLog, FailureReport};
 use super::policy::Profile;
-use super::reports::{FailureLog, FailureReport};
 use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots};
 use super::timers::{TimerKind, TimerTable};
-use super::{Failure, Policy, partition::PartitionQueue, streaks::Streaks};
+use super::{Policy, event_loop::LoopWatch, history::LostHistories, partition::PartitionQueue};
 use crate::batch::{AssignmentEpoch, MemberInfo};
 use crate::dead_letters::loop_error;
 use crate::delivery::{HandlerView, HeldPartition, Lease, Version, stop_work_at};
@@ -49,7 +50,7 @@ pub(super) struct Work {
 #[derive(PartialEq, Eq)]
 pub(super) enum Outcome {
     Succeeded,
-    Failed(Failure),
+    Failed(Arc<Failed>),
     /// The handler timeout cancelled the call, so its result does not count.
     TimedOut,
     /// A rebalance or close cancelled the call, so its result does not count.
@@ -80,6 +81,8 @@ pub(super) struct Scheduler {
     queues: BTreeMap<AssignmentEpoch, PartitionQueue>,
     /// The partition queues that may have a record or batch ready to start, in round-robin order.
     runnable: VecDeque<AssignmentEpoch>,
+    /// The items whose action is `Report` or `Fail`, and that wait for a job. They go before all handler calls.
+    reports: VecDeque<Item>,
     slots: Slots,
     gate: Gate,
     timers: TimerTable,
@@ -93,20 +96,32 @@ pub(super) struct Scheduler {
     is_detached: bool,
     /// The requests for the dead-letter topic that the background task has yet to send.
     writes: Vec<Write>,
-    streaks: Streaks,
+    budget: Option<FailureBudget>,
+    lost_histories: LostHistories,
+    /// Only for calls that have a timeout and share an event loop.
+    event_loop: Option<LoopWatch>,
     log: FailureLog,
 }
 
 impl Scheduler {
     pub(super) fn new(shared: Arc<Shared>, policy: Policy) -> Self {
+        let now = Instant::now();
+        let rate = policy.options.max_calls_per_second.map(|rate| RateLimit::new(rate, now));
         Self {
             shared,
-            gate: Gate::new(policy.options.concurrency, policy.allows_leases(), policy.dead_letter_topic.is_some()),
+            gate: Gate::new(
+                policy.options.concurrency,
+                policy.allows_leases(),
+                policy.dead_letter_topic.is_some(),
+                rate,
+            ),
+            budget: policy.failure_budget().map(FailureBudget::new),
             policy,
-            now: Instant::now(),
+            now,
             version: None,
             queues: BTreeMap::new(),
             runnable: VecDeque::new(),
+            reports: VecDeque::new(),
             slots: Slots::default(),
             timers: TimerTable::default(),
             is_awaited: false,
@@ -114,7 +129,8 @@ impl Scheduler {
             failure: None,
             is_detached: false,
             writes: Vec::new(),
-            streaks: Streaks::default(),
+            lost_histories: LostHistories::default(),
+            event_loop: None,
             log: FailureLog::default(),
         }
     }
@@ -132,28 +148,46 @@ impl Scheduler {
         self.now = Instant::now();
         self.reconcile(view);
         let result = operation(self, view);
+        if self.gate.breaker.is_open() {
+            self.check_backoff(view);
+        }
         self.reconcile(view);
         view.set_running(self.slots.len(), false, self.now);
         view.activity().handlers_in_flight = self.slots.len() as u64;
-        if self.result.is_some() && self.slots.len() == 0 && self.queues.values().all(|queue| queue.letters.is_empty())
+        if self.result.is_some()
+            && self.slots.len() == 0
+            && self.queues.values().all(|queue| !queue.letters.is_writing())
         {
             self.is_detached = true;
             self.queues.clear();
+            self.reports.clear();
+            self.log.summarise(self.policy.options.dead_letter_topic.as_deref());
             view.detach(self.failure.take());
         }
-        let can_start = || {
-            let admission = self.gate.admit(Readiness::Ready, self.slots.len(), Turn::default());
-            matches!(admission, Admission::Now { .. }) && !self.runnable.is_empty()
-        };
-        if self.is_awaited && (self.slots.has_cancellation() || can_start()) {
+        if self.is_awaited && (self.slots.has_cancellation() || self.can_start_job(view)) {
             self.is_awaited = false;
             view.notify();
         }
         result
     }
 
+    /// Whether a new job may find a call to make. If it is too early for that, sets the timer.
+    #[inline]
+    fn can_start_job(&mut self, view: &mut HandlerView<'_>) -> bool {
+        if self.reports.is_empty() && self.runnable.is_empty() {
+            return false;
+        }
+        // Assume the best of the queues. `take` removes those that are not admitted.
+        let readiness = if self.reports.is_empty() { Readiness::Probe } else { Readiness::Report };
+        let admission = self.gate.admit(readiness, self.slots.len(), Applicant::NewJob, self.now);
+        if let Admission::Held(time) = admission {
+            self.set_timer(TimerKind::Gate, Some(time), view);
+        }
+        matches!(admission, Admission::Now { .. })
+    }
+
     /// Takes the failures to log, which must happen without the delivery lock.
-    pub(super) fn take_report(&mut self) -> Option<FailureReport> {
+    pub(super) fn take_report(&mut self) -> Option<Box<FailureReport>> {
         self.log.take()
     }
 
@@ -178,13 +212,25 @@ impl Scheduler {
         self.version = Some(view.version());
 
         let held = view.hold_partitions();
-        self.queues.retain(|epoch, _| held.contains_key(epoch));
+        self.lost_histories.expire(self.now);
+        for (_, lost) in self.queues.extract_if(.., |epoch, _| !held.contains_key(epoch)) {
+            self.lost_histories.keep(lost.name, lost.history, self.now);
+        }
         let reason = if view.stop_deadline().is_some() { CancelReason::Closing } else { CancelReason::PartitionLost };
         let grace = self.shared.settings.revocation_timeout();
         self.cancel(|slot| !held.contains_key(&slot.item.epoch()), reason, grace, view);
         for (epoch, partition) in &held {
-            let queue = self.queues.entry(*epoch).or_insert_with(|| PartitionQueue::new(partition, &self.policy));
-            queue.follow_seek(partition.seek_epoch, view);
+            let queue = self.queues.entry(*epoch).or_insert_with(|| {
+                PartitionQueue::new(partition, &self.policy, self.lost_histories.take(&partition.name))
+            });
+            queue.follow_seek(partition.seek_epoch, view, self.now);
+        }
+        for mut item in std::mem::take(&mut self.reports) {
+            if self.result.is_some() {
+                self.put_back(item, None, view);
+            } else if self.queue_for_rest(&mut item, view).is_some() {
+                self.reports.push_back(item);
+            }
         }
 
         let blocked = self.blocked_queues(view);
@@ -236,6 +282,9 @@ impl Scheduler {
         let release = partition.is_revoking.then(|| partition.release_at.unwrap_or(default_release));
         let close = view.stop_deadline().map(|deadline| stop_work_at(deadline, self.now));
         let end = release.into_iter().chain(close).min()?;
+        if self.gate.breaker.is_open() {
+            return Some(self.now);
+        }
         Some(self.now + end.duration_since(self.now).mul_f64(DRAIN_SHARE))
     }
 
@@ -243,21 +292,21 @@ impl Scheduler {
     /// stop has nothing left to wait for in the queue, removes it and releases the partition instead. Call it after any
     /// change to the queue.
     fn advance(&mut self, epoch: AssignmentEpoch, view: &mut HandlerView<'_>) {
-        let Some(queue) = self.queues.get_mut(&epoch) else { return };
+        let mut queue = self.queues.get_mut(&epoch);
+        if queue.as_ref().is_some_and(|queue| queue.has_failed_records()) {
+            self.give_up_exhausted(epoch, view);
+            queue = self.queues.get_mut(&epoch);
+        }
+        let Some(queue) = queue else { return };
         let deadline = queue.advance(view, self.now);
         if queue.is_drained(view) {
             view.release(&queue.name);
+            self.lost_histories.keep(queue.name.clone(), std::mem::take(&mut queue.history), self.now);
             self.queues.remove(&epoch);
             return;
         }
         if queue.has_cut_batch {
             self.log.batch_cut(&queue.name, &self.shared.settings);
-        }
-        if !queue.letters.is_empty()
-            && let Some(write) = queue.letters.next_write()
-        {
-            self.writes.push(write);
-            view.notify();
         }
         self.offer(epoch, view);
         self.set_timer(TimerKind::Queues, deadline, view);
@@ -267,8 +316,8 @@ impl Scheduler {
     #[inline]
     fn offer(&mut self, epoch: AssignmentEpoch, view: &mut HandlerView<'_>) {
         let Some(queue) = self.queues.get_mut(&epoch).filter(|queue| !queue.is_listed) else { return };
-        match self.gate.admit(queue.readiness(), self.slots.len(), Turn::default()) {
-            Admission::Now { .. } | Admission::WhenSlotIsFree => {
+        match self.gate.admit(queue.readiness(), self.slots.len(), Applicant::NewJob, self.now) {
+            Admission::Now { .. } | Admission::Held(_) | Admission::WhenSlotIsFree => {
                 queue.is_listed = true;
                 self.runnable.push_back(epoch);
             }
@@ -289,9 +338,15 @@ impl Scheduler {
         if self.is_detached {
             return ControlFlow::Break(());
         }
-        if self.timers.take_expired(TimerKind::Calls, self.now) {
+        let may_be_blocked = self.ping_event_loop(view);
+        if self.timers.take_expired(TimerKind::Calls, self.now) && !may_be_blocked {
             self.expire_jobs(view);
         }
+        if self.timers.take_expired(TimerKind::Log, self.now) {
+            self.log.summarise(self.policy.options.dead_letter_topic.as_deref());
+        }
+        // `enter` asks the gate after every operation.
+        self.timers.take_expired(TimerKind::Gate, self.now);
         let changed = if self.timers.take_expired(TimerKind::Queues, self.now) {
             self.queues.keys().copied().collect()
         } else {
@@ -303,11 +358,45 @@ impl Scheduler {
         ControlFlow::Continue(self.timers.next())
     }
 
+    pub(super) fn watch_event_loop(&mut self) {
+        self.event_loop = self.policy.options.handler_timeout.map(LoopWatch::new);
+    }
+
+    /// Pings the event loop if that is due. Returns true if the loop has yet to answer.
+    fn ping_event_loop(&mut self, view: &mut HandlerView<'_>) -> bool {
+        let Some(watch) = &mut self.event_loop else { return false };
+        if self.timers.take_expired(TimerKind::EventLoop, self.now) && self.slots.len() > 0 {
+            watch.ping(self.now);
+            view.notify();
+        }
+        if view.is_running_callback() {
+            // The task that would answer may be waiting for that callback.
+            self.on_event_loop_turn(view);
+            return false;
+        }
+        watch.awaits_answer()
+    }
+
+    fn on_event_loop_turn(&mut self, view: &mut HandlerView<'_>) {
+        let Some(watch) = &mut self.event_loop else { return };
+        let Some(blocked) = watch.answer(self.now) else { return };
+        let next_ping = watch.next_ping(self.now);
+        self.slots.postpone_timeouts(blocked, self.now);
+        if self.policy.options.handler_timeout.is_some_and(|timeout| blocked > timeout / 2) {
+            self.log.loop_blocked(blocked, &self.shared.settings, self.now);
+        }
+        self.set_timer(TimerKind::EventLoop, Some(next_ping), view);
+        self.set_timer(TimerKind::Calls, self.slots.next_deadline(), view);
+    }
+
     /// Abandons the cancelled calls that have not returned in time, and cancels those that have timed out.
     fn expire_jobs(&mut self, view: &mut HandlerView<'_>) {
         let now = self.now;
         for mut slot in self.slots.abandon_overdue(now) {
             let epoch = slot.item.epoch();
+            if slot.is_suspended {
+                self.gate.on_resumed(false, now);
+            }
             let calls = self.end_lease(&mut slot, view) + 1;
             slot.record_calls(Turn { calls, took: now - slot.since }, view.activity());
             view.set_running(self.slots.len(), true, now);
@@ -363,19 +452,20 @@ impl Scheduler {
         self.queues.clear();
     }
 
-    pub(super) fn next_cancellation(&mut self) -> Option<u64> {
+    pub(super) fn next_cancellation(&mut self, view: &mut HandlerView<'_>) -> Option<u64> {
+        self.on_event_loop_turn(view);
         self.slots.next_cancellation()
     }
 
     pub(super) fn next_event(&mut self, view: &mut HandlerView<'_>) -> Option<Event> {
-        if let Some(job) = self.next_cancellation() {
+        if let Some(job) = self.next_cancellation(view) {
             return Some(Event::Cancel(job));
         }
         if self.is_detached {
             // Report a normal end only after the final commit, because the program may exit as soon as the run returns.
             return self.result.clone().filter(|result| result.is_err() || view.is_closed()).map(Event::End);
         }
-        let Some((item, lease)) = self.take(None, Turn::default(), view) else {
+        let Some((item, lease)) = self.take(None, Applicant::NewJob, view) else {
             self.is_awaited = true;
             return None;
         };
@@ -389,12 +479,25 @@ impl Scheduler {
     pub(super) fn suspend(&mut self, key: SlotKey) {
         if let Some(slot) = self.slots.get_mut(key).filter(|slot| !slot.is_cancelled()) {
             slot.deadline = None;
+            if slot.item.action == Action::Handle && !std::mem::replace(&mut slot.is_suspended, true) {
+                self.gate.on_suspended();
+            }
         }
     }
 
     /// Takes the record or batch of the next call that may start now, with the size of its lease. It comes from the
     /// partition queue `only` if that is given, and otherwise from the next queue in round-robin order.
-    fn take(&mut self, only: Option<AssignmentEpoch>, turn: Turn, view: &mut HandlerView<'_>) -> Option<(Item, usize)> {
+    fn take(
+        &mut self,
+        only: Option<AssignmentEpoch>,
+        job: Applicant,
+        view: &mut HandlerView<'_>,
+    ) -> Option<(Item, usize)> {
+        if !self.reports.is_empty()
+            && let Admission::Now { lease } = self.gate.admit(Readiness::Report, self.slots.len(), job, self.now)
+        {
+            return self.reports.pop_front().map(|item| (item, lease));
+        }
         loop {
             let index = only.map_or(Some(0), |only| self.runnable.iter().rposition(|epoch| *epoch == only))?;
             let epoch = *self.runnable.get(index)?;
@@ -402,9 +505,9 @@ impl Scheduler {
                 self.runnable.remove(index);
                 continue;
             };
-            let taken = match self.gate.admit(queue.readiness(), self.slots.len(), turn) {
+            let taken = match self.gate.admit(queue.readiness(), self.slots.len(), job, self.now) {
                 Admission::Now { lease } => queue.take(view, self.now).map(|item| (item, lease)),
-                Admission::WhenSlotIsFree => return None,
+                Admission::Held(_) | Admission::WhenSlotIsFree => return None,
                 Admission::At(_) | Admission::No => None,
             };
             queue.is_listed = false;
@@ -425,16 +528,31 @@ impl Scheduler {
         view: &mut HandlerView<'_>,
     ) -> Work {
         item.follows_stop = view.stop_deadline().is_some();
-        if item.action == Action::Fail {
+        if item.action == Action::Handle {
+            self.gate.on_call(self.now);
+            item.is_probe = self.gate.breaker.is_open();
+        } else if item.action == Action::Fail {
             self.fail_at(&item, view);
+        }
+        if item.is_probe {
+            self.gate.breaker.set_probing(true);
         }
         let timeout = self.policy.options.handler_timeout.filter(|_| item.action == Action::Handle);
         let deadline = timeout.map(|timeout| self.now + timeout);
         self.set_timer(TimerKind::Calls, deadline, view);
+        self.set_timer(TimerKind::EventLoop, self.event_loop.as_ref().map(|watch| watch.next_ping(self.now)), view);
         let queue = (lease_size > 0).then(|| self.queues.get(&item.epoch())).flatten();
         let lease = queue.and_then(|queue| queue.leasable(&item, lease_size)).map(|slice| Arc::new(view.lease(slice)));
         let member = self.policy.batching.and_then(|_| view.member(item.partition()));
-        let slot = Slot { job, item: item.clone(), since: self.now, deadline, lease: lease.clone(), cancellation };
+        let slot = Slot {
+            job,
+            item: item.clone(),
+            since: self.now,
+            deadline,
+            lease: lease.clone(),
+            cancellation,
+            is_suspended: false,
+        };
         Work { slot: self.slots.insert(slot), item, member, lease, claimed: 0, suspended_at: OnceLock::new() }
     }
 
@@ -442,6 +560,9 @@ impl Scheduler {
     pub(super) fn finish(&mut self, work: &Work, outcome: Outcome, view: &mut HandlerView<'_>) -> Option<Work> {
         let mut slot = self.slots.remove(work.slot)?;
         let (epoch, was_called) = (slot.item.epoch(), outcome != Outcome::NotStarted);
+        if slot.is_suspended {
+            self.gate.on_resumed(was_called, self.now);
+        }
         let end = *work.suspended_at.get().filter(|_| !was_called).unwrap_or(&self.now);
         let calls = self.end_lease(&mut slot, view) + usize::from(was_called);
         let turn = Turn { calls, took: end - slot.since };
@@ -451,7 +572,6 @@ impl Scheduler {
         let cancelled = slot.cancellation.reason();
         let outcome = cancelled.filter(|_| was_called).map_or(outcome, Outcome::cancelled);
         if let Some(failed) = self.settle(slot.item, outcome, view) {
-            // This same job must run the failure callback or fail the run, because only it holds the handler's error.
             return Some(self.start(slot.job, slot.cancellation, failed, 0, view));
         }
         self.advance(epoch, view);
@@ -464,9 +584,9 @@ impl Scheduler {
         // A partition keeps its turn until it has had a call. Otherwise jobs that yield after each call would pass over
         // every second partition.
         let is_bound = self.policy.profile == Profile::PartitionWorkers;
-        let mut next = if is_bound || calls == 0 { self.take(Some(epoch), turn, view) } else { None };
+        let mut next = if is_bound || calls == 0 { self.take(Some(epoch), Applicant::After(turn), view) } else { None };
         if next.is_none() && !is_bound {
-            next = self.take(None, turn, view);
+            next = self.take(None, Applicant::After(turn), view);
         }
         let (next, lease) = next?;
         Some(self.start(slot.job, slot.cancellation, next, lease, view))
@@ -481,7 +601,6 @@ impl Scheduler {
         view.revoke_leases(Some(item.epoch()));
         let claimed = lease.claimed();
         let Some(last) = claimed.checked_sub(1) else { return 0 };
-        self.streaks.on_success(item);
         item.slices = Arc::new([lease.record(last).to_slice()]);
         if let Some(queue) = self.queues.get_mut(&item.epoch()) {
             queue.remove_leased(item, claimed);
@@ -489,18 +608,22 @@ impl Scheduler {
         claimed
     }
 
-    /// Applies the outcome of a call to its record or batch. Returns the item if it has failed its last attempt, and
-    /// its job must report that.
+    /// Applies the outcome of a call to its record or batch. Returns the item if its job must report the failure at once.
     fn settle(&mut self, mut item: Item, outcome: Outcome, view: &mut HandlerView<'_>) -> Option<Item> {
         if !self.is_current(&item) {
             // The partition's queue may be waiting for this call to end, so force a `reconcile`, which unblocks it.
             self.version = None;
         }
+        if item.is_probe {
+            self.gate.breaker.set_probing(false);
+            if outcome == Outcome::Succeeded && item.action != Action::Fail {
+                self.on_probe_succeeded(&item, view);
+            }
+        }
         match outcome {
             _ if item.action == Action::Fail => self.put_back(item, None, view),
             Outcome::Succeeded if item.action == Action::Report => self.dead_letter(item, view),
             Outcome::Succeeded => {
-                self.streaks.on_success(&item);
                 if let Some(queue) = self.queues.get_mut(&item.epoch()) {
                     queue.complete(item, view, self.now);
                 }
@@ -517,7 +640,7 @@ impl Scheduler {
                 self.fail(Error::new(ErrorKind::InvalidState, message), view);
                 self.put_back(item, None, view);
             }
-            Outcome::Failed(failure) => return self.on_failure(item, &failure, view),
+            Outcome::Failed(failed) => return self.on_failure(item, failed, view),
         }
         None
     }

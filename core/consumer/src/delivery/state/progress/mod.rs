@@ -102,6 +102,12 @@ impl Progress {
         self.first_open().map_or(self.position(), |open| open.min(self.position()))
     }
 
+    /// The first offset from `offset` on that is not finished.
+    pub(crate) fn next_unfinished(&self, offset: u64) -> u64 {
+        let (open, queued) = (self.open.within(offset..u64::MAX).next(), self.queued.within(offset..u64::MAX).next());
+        open.into_iter().chain(queued).map(|range| range.start).min().unwrap_or(self.next.max(offset))
+    }
+
     /// The offset for an automatic commit. `None` until the first record is finished.
     pub(crate) fn processed(&self) -> Option<u64> {
         self.processed

@@ -1,0 +1,281 @@
+//! Decides which of a run's failures are logged, and summarises the others.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tokio::time::{Duration, Instant};
+
+use super::item::Item;
+use super::{limits::MINUTE, redaction, reports};
+use crate::{health::Health, settings::Settings, types::TopicPartition};
+
+/// The time that a summary covers. Other repeated messages are at least this far apart too.
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// The most kinds of failure that are logged between two summaries. An error's text may make each failure a new kind.
+const MAX_NEW_KINDS: usize = 10;
+
+/// After this time, each kind of failure is logged in full again.
+const KIND_MEMORY: Duration = Duration::from_secs(3_600);
+
+/// Without a failure budget, a warning recommends one if this many records are given up in a minute.
+const MANY_GIVEN_UP: usize = 50;
+
+/// A period that starts with the first event after the previous period has ended.
+#[derive(Default)]
+struct Period(Option<Instant>);
+
+impl Period {
+    /// Returns true if an event at `now` starts a new period.
+    fn restart_if_over(&mut self, length: Duration, now: Instant) -> bool {
+        let is_over = self.0.is_none_or(|end| end <= now);
+        if is_over {
+            self.0 = Some(now + length);
+        }
+        is_over
+    }
+}
+
+/// The events since the last summary.
+#[derive(Default)]
+struct Summary {
+    due: Option<Instant>,
+    new_kinds: usize,
+    unlogged: u64,
+    last_unlogged: String,
+    given_up: usize,
+}
+
+#[derive(Default)]
+pub(super) struct FailureLog {
+    pending: Option<Box<FailureReport>>,
+    summary: Summary,
+    kinds: BTreeSet<(String, Option<Arc<str>>)>,
+    kinds_period: Period,
+    unbudgeted: usize,
+    unbudgeted_period: Period,
+    has_logged_backoff: bool,
+    backoff_period: Period,
+    blocked_loop_period: Period,
+    has_explained_cut: bool,
+}
+
+/// Failures to publish once the delivery lock is released.
+#[derive(Default)]
+pub(super) struct FailureReport {
+    last_error: Option<String>,
+    /// Each message, and the item whose traceback follows it.
+    lines: Vec<(String, Option<Item>)>,
+}
+
+impl FailureLog {
+    /// Notes that the handler or the failure callback has failed on this item.
+    pub(super) fn failed(&mut self, item: &Item, now: Instant) {
+        let message = reports::failure_message(item);
+        let report = self.pending.get_or_insert_default();
+        report.last_error = Some(message.clone());
+        if self.kinds_period.restart_if_over(KIND_MEMORY, now) {
+            self.kinds.clear();
+        }
+        self.summary.due.get_or_insert(now + INTERVAL);
+        if self.summary.new_kinds < MAX_NEW_KINDS && self.kinds.insert(kind_of(item)) {
+            self.summary.new_kinds += 1;
+            report.lines.push((message, Some(item.clone())));
+        } else {
+            self.summary.unlogged += 1;
+            self.summary.last_unlogged = message;
+        }
+    }
+
+    /// Counts records that the dead-letter topic or the failure callback has finished.
+    pub(super) fn given_up(&mut self, records: usize, now: Instant) {
+        self.summary.due.get_or_insert(now + INTERVAL);
+        self.summary.given_up += records;
+    }
+
+    /// Counts records that a run without a failure budget gives up, although their failure is not known to be permanent.
+    pub(super) fn unbudgeted(&mut self, records: usize, settings: &Settings, now: Instant) {
+        if self.unbudgeted_period.restart_if_over(MINUTE, now) {
+            self.unbudgeted = 0;
+        }
+        let was_below = self.unbudgeted < MANY_GIVEN_UP;
+        self.unbudgeted += records;
+        if was_below && self.unbudgeted >= MANY_GIVEN_UP {
+            self.warn(format!(
+                "the run has given up on {} records within a minute. If a dependency is down or the handler is broken, \
+                 these are good records: set {} to make the run wait instead",
+                self.unbudgeted,
+                settings.spelled("max_failures_per_minute")
+            ));
+        }
+    }
+
+    /// When to call [`summarise`](Self::summarise).
+    pub(super) fn summary_at(&self) -> Option<Instant> {
+        self.summary.due
+    }
+
+    pub(super) fn summarise(&mut self, dead_letter_topic: Option<&str>) {
+        let Summary { unlogged, last_unlogged, given_up, .. } = std::mem::take(&mut self.summary);
+        if unlogged > 0 {
+            self.warn(format!(
+                "further failed calls in the last {INTERVAL:?}: {unlogged}. Most recently, {last_unlogged}"
+            ));
+        }
+        if given_up > 0 {
+            let target = match dead_letter_topic {
+                Some(topic) => format!("the dead-letter topic {topic:?}"),
+                None => "the failure callback".to_owned(),
+            };
+            self.warn(format!("records that went to {target} in the last {INTERVAL:?}: {given_up}"));
+        }
+    }
+
+    /// Logs that the run backs off, once for each backoff. One that soon follows another is logged only if it lasts.
+    pub(super) fn backing_off(&mut self, reason: &str, now: Instant) {
+        if !self.has_logged_backoff && self.backoff_period.restart_if_over(INTERVAL, now) {
+            self.has_logged_backoff = true;
+            self.warn(reason.to_owned());
+        }
+    }
+
+    pub(super) fn resumed(&mut self, after: Duration, why: &str) {
+        if std::mem::take(&mut self.has_logged_backoff) {
+            self.warn(format!("the run resumes after backing off for {after:.1?}, because {why}"));
+        }
+    }
+
+    pub(super) fn loop_blocked(&mut self, time: Duration, settings: &Settings, now: Instant) {
+        if self.blocked_loop_period.restart_if_over(INTERVAL, now) {
+            self.warn(format!(
+                "the event loop was blocked for {time:.1?}, which delays every handler call and does not count towards \
+                 {}: move blocking code to a thread",
+                reports::timeout_name(settings)
+            ));
+        }
+    }
+
+    /// Notes why a run ends. `is_logged` is for reasons that the run's error does not give in every language.
+    pub(super) fn ended(&mut self, reason: &str, is_logged: bool) {
+        self.pending.get_or_insert_default().last_error = Some(reason.to_owned());
+        if is_logged {
+            self.warn(reason.to_owned());
+        }
+    }
+
+    /// Explains, once, why batches are smaller than the application has asked for.
+    pub(super) fn batch_cut(&mut self, partition: &TopicPartition, settings: &Settings) {
+        if std::mem::replace(&mut self.has_explained_cut, true) {
+            return;
+        }
+        let [records, pending, bytes] =
+            ["max_records", "max_pending", "max_buffered_bytes"].map(|it| settings.spelled(it));
+        tracing::info!(
+            target: "cursus_consumer::reading",
+            "a batch of {partition} has fewer than {records} records, because the partition has reached {pending} or its share \
+             of {bytes} ({}): raise them for larger batches",
+            settings.max_buffered_bytes()
+        );
+    }
+
+    fn warn(&mut self, message: String) {
+        self.pending.get_or_insert_default().lines.push((message, None));
+    }
+
+    pub(super) fn take(&mut self) -> Option<Box<FailureReport>> {
+        self.pending.take()
+    }
+}
+
+/// Failures are of one kind if they have the same location, and the same words before the first colon, which usually
+/// name the error's type.
+fn kind_of(item: &Item) -> (String, Option<Arc<str>>) {
+    let words = item.cause().chars().take_while(|character| *character != ':').filter(|it| it.is_alphabetic());
+    (words.collect(), item.failed.as_ref().and_then(|failed| failed.location.clone()))
+}
+
+impl FailureReport {
+    pub(super) fn publish(self, health: &Health) {
+        for (message, item) in self.lines {
+            let traceback = item.as_ref().and_then(traceback_of).unwrap_or_default();
+            tracing::warn!(target: "cursus_consumer::handlers", "{message}{traceback}");
+        }
+        if self.last_error.is_some() {
+            health.status().last_error = self.last_error;
+        }
+    }
+}
+
+fn traceback_of(item: &Item) -> Option<String> {
+    let failed = item.failed.as_ref()?;
+    let text = failed.traceback.as_ref().or(failed.location.as_ref())?;
+    Some(redaction::traceback(text, item.records().map(|record| record.value)))
+}
+
+#[cfg(test)]
+mod tests {
+    use cursus_wire::Topic;
+
+    use super::*;
+    use crate::handler::item::Failed;
+    use crate::{Failure, batch::Record};
+
+    fn failed(cause: &str, location: &str) -> Item {
+        let record = Record::new(TopicPartition::new(Topic::new("t").unwrap(), 0), 7, b"", b"").unwrap();
+        let mut item = Item::new(0, [record.to_slice()].into());
+        item.failed = Some(Arc::new(Failed::new(&Failure::new(cause).with_location(location), std::iter::empty())));
+        item
+    }
+
+    fn lines(log: &mut FailureLog) -> Vec<String> {
+        log.take().unwrap_or_default().lines.into_iter().map(|(message, _)| message).collect()
+    }
+
+    #[test]
+    fn each_new_kind_is_logged_and_the_rest_is_summarised() {
+        let (mut log, now) = (FailureLog::default(), Instant::now());
+        for (cause, location) in [("OSError", "a"), ("KeyError: x", "a"), ("KeyError: y", "a"), ("KeyError: z", "b")] {
+            log.failed(&failed(cause, location), now);
+        }
+        let message = |cause| format!("the handler failed at offset 7 of t-0, on attempt 1: {cause}");
+        assert_eq!(lines(&mut log), ["OSError", "KeyError: x", "KeyError: z"].map(message));
+        log.given_up(3, now);
+        assert_eq!(log.summary_at(), Some(now + INTERVAL));
+        log.summarise(Some("dead"));
+        let failures = format!("further failed calls in the last 10s: 1. Most recently, {}", message("KeyError: y"));
+        assert_eq!(
+            lines(&mut log),
+            [&failures, "records that went to the dead-letter topic \"dead\" in the last 10s: 3"]
+        );
+        assert_eq!(log.summary_at(), None);
+    }
+
+    #[test]
+    fn ever_new_kinds_do_not_flood_the_log() {
+        let (mut log, now) = (FailureLog::default(), Instant::now());
+        (1..100).for_each(|length| log.failed(&failed(&"x".repeat(length), ""), now));
+        assert_eq!(lines(&mut log).len(), MAX_NEW_KINDS);
+    }
+
+    #[test]
+    fn a_backoff_soon_after_another_is_logged_only_if_it_lasts() {
+        let (mut log, now) = (FailureLog::default(), Instant::now());
+        for expected in [2, 0] {
+            log.backing_off("down", now);
+            log.resumed(Duration::ZERO, "up");
+            assert_eq!(lines(&mut log).len(), expected);
+        }
+        (0..3).for_each(|probe| log.backing_off("down", now + INTERVAL * probe));
+        assert_eq!(lines(&mut log), ["down"]);
+    }
+
+    #[test]
+    fn giving_up_on_many_records_recommends_the_budget() {
+        let settings = Settings::builder().brokers("127.0.0.1:9000").topic("t").build().unwrap();
+        let (mut log, now) = (FailureLog::default(), Instant::now());
+        (0..3).for_each(|minute| log.unbudgeted(MANY_GIVEN_UP - 1, &settings, now + MINUTE * minute));
+        assert!(lines(&mut log).is_empty());
+        (0..3).for_each(|_| log.unbudgeted(1, &settings, now + MINUTE * 2));
+        assert!(matches!(&lines(&mut log)[..], [line] if line.contains("set max_failures_per_minute")));
+    }
+}
