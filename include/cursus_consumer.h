@@ -1650,9 +1650,8 @@ void cursus_run_options_set_max_retry_backoff_ms(cursus_run_options_t *options,
 
 /**
  * The time after which a handler call is cancelled and counts as failed. It must be shorter than
- * `max_poll_interval_ms`, after which calls restart at attempt 1. A thread or a promise is not
- * interrupted, so the handler must check for cancellation. On an event loop, the time includes
- * periods in which other code blocks the loop.
+ * `max_poll_interval_ms`. A thread or a promise is not interrupted, so the handler must check for
+ * cancellation. In asyncio and Node, time in which the event loop is blocked does not count.
  *
  * `CURSUS_WAIT_FOREVER` means no limit. Default: no timeout.
  */
@@ -1682,10 +1681,10 @@ void cursus_run_options_set_dead_letter_topic(cursus_run_options_t *options,
                                               const char *value);
 
 /**
- * How many records or batches of a partition may go to the dead-letter topic or the failure
- * callback in a row. The next one ends the run. 0 means no limit.
+ * How many adjacent records or batches of a partition may go to the dead-letter topic or the
+ * failure callback. The next one ends the run. 0 means no limit.
  *
- * Default: 10 with a dead-letter topic, and otherwise 0.
+ * Default: 10 with a dead-letter topic and no limit per minute, and otherwise 0.
  */
 void cursus_run_options_set_max_consecutive_failures(cursus_run_options_t *options,
                                                      uint32_t value);
@@ -1699,6 +1698,26 @@ void cursus_run_options_set_max_consecutive_failures(cursus_run_options_t *optio
  */
 void cursus_run_options_set_split_on_failure(cursus_run_options_t *options,
                                              bool value);
+
+/**
+ * How many records the run may give up within any minute. Permanent failures do not count. Beyond
+ * this limit, the run backs off and keeps retrying. With 0, or without a dead-letter topic and a
+ * failure callback, it does so from the first record. A failed batch with more records than the
+ * limit is halved.
+ *
+ * Default: no limit.
+ */
+void cursus_run_options_set_max_failures_per_minute(cursus_run_options_t *options,
+                                                    uint32_t value);
+
+/**
+ * How many handler calls the whole run may start per second, retries included. The calls are evenly
+ * spaced. A batch counts as one call.
+ *
+ * Default: no limit.
+ */
+void cursus_run_options_set_max_calls_per_second(cursus_run_options_t *options,
+                                                 double value);
 
 /**
  * Create a run that passes each record to `handler`, and start the consumer. Call `cursus_run_work`
@@ -2170,6 +2189,14 @@ uint64_t cursus_stats_handlers_in_flight(const cursus_stats_t *stats);
 
 /** How often a position was moved back because the broker had lost the end of a partition's log. */
 uint64_t cursus_stats_log_truncations(const cursus_stats_t *stats);
+
+/**
+ * How long the run has been backing off, in seconds, because a dependency is unavailable or
+ * `max_failures_per_minute` is reached; absent otherwise.
+ *
+ * Returns false, and leaves `value` unchanged, if absent.
+ */
+bool cursus_stats_handler_backoff_seconds(const cursus_stats_t *stats, double *value);
 
 /** The first offset that the application has not received from a poll or loop, or in a handler. */
 uint64_t cursus_partition_stats_position(const cursus_partition_stats_t *stats);

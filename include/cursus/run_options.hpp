@@ -40,9 +40,8 @@ struct run_options {
   std::optional<timeout> max_retry_backoff{};
   /**
    * The time after which a handler call is cancelled and counts as failed. It must be shorter than
-   * `max_poll_interval_ms`, after which calls restart at attempt 1. A thread or a promise is not interrupted, so the
-   * handler must check for cancellation. On an event loop, the time includes periods in which other code blocks the
-   * loop. Default: no timeout.
+   * `max_poll_interval_ms`. A thread or a promise is not interrupted, so the handler must check for cancellation. In
+   * asyncio and Node, time in which the event loop is blocked does not count. Default: no timeout.
    */
   std::optional<timeout> handler_timeout{};
   /**
@@ -63,8 +62,9 @@ struct run_options {
    */
   std::optional<std::string> dead_letter_topic{};
   /**
-   * How many records or batches of a partition may go to the dead-letter topic or the failure callback in a row. The
-   * next one ends the run. 0 means no limit. Default: 10 with a dead-letter topic, and otherwise 0.
+   * How many adjacent records or batches of a partition may go to the dead-letter topic or the failure callback. The
+   * next one ends the run. 0 means no limit. Default: 10 with a dead-letter topic and no limit per minute, and
+   * otherwise 0.
    */
   std::optional<std::uint32_t> max_consecutive_failures{};
   /**
@@ -73,6 +73,17 @@ struct run_options {
    * false.
    */
   bool split_on_failure = false;
+  /**
+   * How many records the run may give up within any minute. Permanent failures do not count. Beyond this limit, the run
+   * backs off and keeps retrying. With 0, or without a dead-letter topic and a failure callback, it does so from the
+   * first record. A failed batch with more records than the limit is halved. Default: no limit.
+   */
+  std::optional<std::uint32_t> max_failures_per_minute{};
+  /**
+   * How many handler calls the whole run may start per second, retries included. The calls are evenly spaced. A batch
+   * counts as one call. Default: no limit.
+   */
+  std::optional<double> max_calls_per_second{};
 };
 
 namespace detail {
@@ -98,6 +109,10 @@ inline auto to_c(const run_options &source) {
     cursus_run_options_set_max_consecutive_failures(options, *source.max_consecutive_failures);
   }
   cursus_run_options_set_split_on_failure(options, source.split_on_failure);
+  if (source.max_failures_per_minute) {
+    cursus_run_options_set_max_failures_per_minute(options, *source.max_failures_per_minute);
+  }
+  if (source.max_calls_per_second) cursus_run_options_set_max_calls_per_second(options, *source.max_calls_per_second);
   if (source.max_records) cursus_run_options_set_max_records(options, *source.max_records);
   if (source.max_wait) cursus_run_options_set_max_wait_ms(options, source.max_wait->milliseconds());
   return owner;

@@ -33,9 +33,9 @@ export interface HandlerOptions {
   /** The longest delay before the retry of a handler call. Default: 10 s, or the first delay if that is longer. */
   readonly maxRetryBackoffMs?: number | undefined
   /**
-   * The time after which a handler call is cancelled and counts as failed. It must be shorter than `maxPollIntervalMs`, after
-   * which calls restart at attempt 1. A thread or a promise is not interrupted, so the handler must check for cancellation. On an
-   * event loop, the time includes periods in which other code blocks the loop. Default: no timeout.
+   * The time after which a handler call is cancelled and counts as failed. It must be shorter than `maxPollIntervalMs`. A thread
+   * or a promise is not interrupted, so the handler must check for cancellation. In asyncio and Node, time in which the event
+   * loop is blocked does not count. Default: no timeout.
    */
   readonly handlerTimeoutMs?: number | undefined
   /**
@@ -51,10 +51,22 @@ export interface HandlerOptions {
    */
   readonly deadLetterTopic?: string | undefined
   /**
-   * How many records or batches of a partition may go to the dead-letter topic or the failure callback in a row. The next one
-   * ends the run. 0 means no limit. May be `Infinity`. Default: 10 with a dead-letter topic, and otherwise 0.
+   * How many adjacent records or batches of a partition may go to the dead-letter topic or the failure callback. The next one
+   * ends the run. 0 means no limit. May be `Infinity`. Default: 10 with a dead-letter topic and no limit per minute, and
+   * otherwise 0.
    */
   readonly maxConsecutiveFailures?: number | undefined
+  /**
+   * How many records the run may give up within any minute. Permanent failures do not count. Beyond this limit, the run backs off
+   * and keeps retrying. With 0, or without a dead-letter topic and a failure callback, it does so from the first record. A failed
+   * batch with more records than the limit is halved. May be `Infinity`. Default: no limit.
+   */
+  readonly maxFailuresPerMinute?: number | undefined
+  /**
+   * How many handler calls the whole run may start per second, retries included. The calls are evenly spaced. A batch counts as
+   * one call. Default: no limit.
+   */
+  readonly maxCallsPerSecond?: number | undefined
 }
 
 /** The further options of `runBatches` that the settings can also supply. */
@@ -87,4 +99,6 @@ export const RUN_OPTIONS: readonly OptionRule[] = [
   { name: 'deadLetterTopic', kind: 'string', min: 0, isForBatches: false },
   { name: 'maxConsecutiveFailures', kind: 'count', min: 0, isForBatches: false },
   { name: 'splitOnFailure', kind: 'boolean', min: 0, isForBatches: true },
+  { name: 'maxFailuresPerMinute', kind: 'count', min: 0, isForBatches: false },
+  { name: 'maxCallsPerSecond', kind: 'number', min: 1, isForBatches: false },
 ]

@@ -222,9 +222,9 @@ export interface ConsumerSettings {
   readonly handlerMaxRetryBackoffMs?: number | null | undefined
   /**
    * The option `handlerTimeoutMs` of each run that does not pass it, in milliseconds. The time after which a handler call is
-   * cancelled and counts as failed. It must be shorter than `maxPollIntervalMs`, after which calls restart at attempt 1. A thread
-   * or a promise is not interrupted, so the handler must check for cancellation. On an event loop, the time includes periods in
-   * which other code blocks the loop. Default: no timeout.
+   * cancelled and counts as failed. It must be shorter than `maxPollIntervalMs`. A thread or a promise is not interrupted, so the
+   * handler must check for cancellation. In asyncio and Node, time in which the event loop is blocked does not count. Default: no
+   * timeout.
    */
   readonly handlerTimeoutMs?: number | null | undefined
   /**
@@ -242,9 +242,9 @@ export interface ConsumerSettings {
    */
   readonly deadLetterTopic?: string | null | undefined
   /**
-   * The option `maxConsecutiveFailures` of each run that does not pass it. How many records or batches of a partition may go to
-   * the dead-letter topic or the failure callback in a row. The next one ends the run. 0 means no limit. Default: 10 with a
-   * dead-letter topic, and otherwise 0.
+   * The option `maxConsecutiveFailures` of each run that does not pass it. How many adjacent records or batches of a partition
+   * may go to the dead-letter topic or the failure callback. The next one ends the run. 0 means no limit. Default: 10 with a
+   * dead-letter topic and no limit per minute, and otherwise 0.
    */
   readonly maxConsecutiveFailures?: number | null | undefined
   /**
@@ -253,4 +253,16 @@ export interface ConsumerSettings {
    * effect on a handler for single records. Default: false.
    */
   readonly splitOnFailure?: boolean | null | undefined
+  /**
+   * The option `maxFailuresPerMinute` of each run that does not pass it. How many records the run may give up within any minute.
+   * Permanent failures do not count. Beyond this limit, the run backs off and keeps retrying. With 0, or without a dead-letter
+   * topic and a failure callback, it does so from the first record. A failed batch with more records than the limit is halved.
+   * Default: no limit.
+   */
+  readonly maxFailuresPerMinute?: number | null | undefined
+  /**
+   * The option `maxCallsPerSecond` of each run that does not pass it. How many handler calls the whole run may start per second,
+   * retries included. The calls are evenly spaced. A batch counts as one call. Default: no limit.
+   */
+  readonly maxCallsPerSecond?: number | null | undefined
 }

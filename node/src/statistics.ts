@@ -134,4 +134,9 @@ export interface Statistics {
   readonly handlersInFlight: number
   /** How often a position was moved back because the broker had lost the end of a partition's log. */
   readonly logTruncations: number
+  /**
+   * How long the run has been backing off, in seconds, because a dependency is unavailable or `max_failures_per_minute` is
+   * reached; absent otherwise.
+   */
+  readonly handlerBackoffSeconds: number | undefined
 }

@@ -30,9 +30,8 @@ class RunOptions(TypedDict, total=False):
     """The longest delay before the retry of a handler call. Default: 10 s, or the first delay if that is longer."""
     handler_timeout: float | timedelta | None
     """The time after which a handler call is cancelled and counts as failed. It must be shorter than
-    `max_poll_interval_ms`, after which calls restart at attempt 1. A thread or a promise is not interrupted, so the
-    handler must check for cancellation. On an event loop, the time includes periods in which other code blocks the
-    loop.
+    `max_poll_interval_ms`. A thread or a promise is not interrupted, so the handler must check for cancellation. In
+    asyncio and Node, time in which the event loop is blocked does not count.
     Default: no timeout.
     """
     max_pending: int | None
@@ -48,12 +47,23 @@ class RunOptions(TypedDict, total=False):
     Default: none.
     """
     max_consecutive_failures: int | None
-    """How many records or batches of a partition may go to the dead-letter topic or the failure callback in a row. The
+    """How many adjacent records or batches of a partition may go to the dead-letter topic or the failure callback. The
     next one ends the run. 0 means no limit.
-    Default: 10 with a dead-letter topic, and otherwise 0.
+    Default: 10 with a dead-letter topic and no limit per minute, and otherwise 0.
     """
     split_on_failure: bool
     """Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are
     alone. The handler then receives good records more than once. It has no effect on a handler for single records.
     Default: false.
+    """
+    max_failures_per_minute: int | None
+    """How many records the run may give up within any minute. Permanent failures do not count. Beyond this limit, the
+    run backs off and keeps retrying. With 0, or without a dead-letter topic and a failure callback, it does so from the
+    first record. A failed batch with more records than the limit is halved.
+    Default: no limit.
+    """
+    max_calls_per_second: float | None
+    """How many handler calls the whole run may start per second, retries included. The calls are evenly spaced. A batch
+    counts as one call.
+    Default: no limit.
     """

@@ -231,9 +231,9 @@ class OptionalSettings(TypedDict, total=False):
     """
     handler_timeout_ms: int | None
     """The option `handler_timeout` of each run that does not pass it, in milliseconds. The time after which a handler
-    call is cancelled and counts as failed. It must be shorter than `max_poll_interval_ms`, after which calls restart at
-    attempt 1. A thread or a promise is not interrupted, so the handler must check for cancellation. On an event loop,
-    the time includes periods in which other code blocks the loop.
+    call is cancelled and counts as failed. It must be shorter than `max_poll_interval_ms`. A thread or a promise is not
+    interrupted, so the handler must check for cancellation. In asyncio and Node, time in which the event loop is
+    blocked does not count.
     Default: no timeout.
     """
     max_pending: int | None
@@ -251,16 +251,27 @@ class OptionalSettings(TypedDict, total=False):
     Default: none.
     """
     max_consecutive_failures: int | None
-    """The option `max_consecutive_failures` of each run that does not pass it. How many records or batches of a
-    partition may go to the dead-letter topic or the failure callback in a row. The next one ends the run. 0 means no
-    limit.
-    Default: 10 with a dead-letter topic, and otherwise 0.
+    """The option `max_consecutive_failures` of each run that does not pass it. How many adjacent records or batches of
+    a partition may go to the dead-letter topic or the failure callback. The next one ends the run. 0 means no limit.
+    Default: 10 with a dead-letter topic and no limit per minute, and otherwise 0.
     """
     split_on_failure: bool | None
     """The option `split_on_failure` of each run that does not pass it. Whether to halve a batch after its last failed
     attempt, and each half that fails, until the bad records are alone. The handler then receives good records more than
     once. It has no effect on a handler for single records.
     Default: false.
+    """
+    max_failures_per_minute: int | None
+    """The option `max_failures_per_minute` of each run that does not pass it. How many records the run may give up
+    within any minute. Permanent failures do not count. Beyond this limit, the run backs off and keeps retrying. With 0,
+    or without a dead-letter topic and a failure callback, it does so from the first record. A failed batch with more
+    records than the limit is halved.
+    Default: no limit.
+    """
+    max_calls_per_second: float | None
+    """The option `max_calls_per_second` of each run that does not pass it. How many handler calls the whole run may
+    start per second, retries included. The calls are evenly spaced. A batch counts as one call.
+    Default: no limit.
     """
 
 
@@ -282,5 +293,7 @@ RUN_SETTINGS = (
     "dead_letter_topic",
     "max_consecutive_failures",
     "split_on_failure",
+    "max_failures_per_minute",
+    "max_calls_per_second",
 )
 """The settings that supply run options."""

@@ -131,3 +131,7 @@ class Statistics(JsonForm):
     """The number of calls of the handler or the failure callback that are running."""
     log_truncations: int = 0
     """How often a position was moved back because the broker had lost the end of a partition's log."""
+    handler_backoff_seconds: float | None = None
+    """How long the run has been backing off, in seconds, because a dependency is unavailable or
+    `max_failures_per_minute` is reached; absent otherwise.
+    """

@@ -30,6 +30,10 @@ inline void set_option(cursus::run_options &options, const std::string &name, co
     options.max_consecutive_failures = value.get<std::uint32_t>();
   } else if (name == "split_on_failure") {
     options.split_on_failure = value.get<bool>();
+  } else if (name == "max_failures_per_minute") {
+    options.max_failures_per_minute = value.get<std::uint32_t>();
+  } else if (name == "max_calls_per_second") {
+    options.max_calls_per_second = value.get<double>();
   } else {
     throw mismatch("there is no run option " + name + " with the value " + value.dump());
   }

@@ -39,6 +39,9 @@ struct History {
     passed: BTreeMap<(u32, u64), BTreeMap<u32, u64>>,
     /// Per assignment and lane, the last offset that finished.
     last: BTreeMap<([u64; 3], u64), u64>,
+    /// The assignment and offset of each record that a call has left unfinished. With key ordering, its key may continue
+    /// before its letter is written. `last` then shows any further call for it.
+    failed: BTreeSet<([u64; 3], u64)>,
     /// The consumer, partition and lane of each record in progress.
     running: BTreeSet<(u64, u32, u64)>,
     calls: BTreeMap<u64, usize>,
@@ -91,14 +94,18 @@ impl<'a> Call<'a> {
         };
         let records: Vec<_> = batch.iter().map(|it| (it.offset(), lane(it.offset(), it.key()[0].into()))).collect();
         let history = &mut *trial.history();
+        let letters_free_keys = trial.has_dead_letters && trial.ordering == Ordering::Key;
         for (index, &(offset, own)) in records.iter().enumerate() {
             trial.expect_dead_letters(history, partition, offset, |at, key| {
                 let is_overtaken = lane(at, key) == own && !records[..index].contains(&(at, own));
-                is_overtaken || at + trial.max_pending <= offset
+                is_overtaken && !letters_free_keys || at + trial.max_pending <= offset
             });
             let mut earlier = history.unfinished[&partition].range(..offset);
             let is_bounded = earlier.clone().next().is_none_or(|(first, _)| offset < first + trial.max_pending);
-            let overtakes = earlier.any(|(at, key)| lane(*at, *key) == own && !records[..index].contains(&(*at, own)));
+            let overtakes = earlier.any(|(at, key)| {
+                let is_given_up = || letters_free_keys && history.failed.contains(&(origin, *at));
+                lane(*at, *key) == own && !records[..index].contains(&(*at, own)) && !is_given_up()
+            });
             let rules = [
                 (is_bounded, "max_pending was exceeded"),
                 (!overtakes, "an unfinished record was overtaken"),
@@ -135,6 +142,11 @@ impl Drop for Call<'_> {
     fn drop(&mut self) {
         let mut history = self.trial.history();
         self.records.iter().for_each(|(_, lane)| _ = history.running.remove(&(self.origin[0], self.partition, *lane)));
+        for (offset, _) in &self.records {
+            if history.unfinished[&self.partition].contains_key(offset) {
+                history.failed.insert((self.origin, *offset));
+            }
+        }
         history.calls.entry(self.origin[0]).and_modify(|calls| *calls -= 1);
     }
 }
@@ -243,9 +255,10 @@ impl Trial {
         match self.count(kind) {
             "stuck call" => std::future::pending().await,
             "failed call" => {
-                return Err(match self.draw.below(4) {
+                return Err(match self.draw.below(5) {
                     0 => Failure::permanent("drawn"),
                     1 => Failure::retry_after(self.millis(&[0, 700]), "drawn"),
+                    2 => Failure::unavailable("drawn"),
                     _ => Failure::new("drawn"),
                 });
             }
@@ -264,6 +277,12 @@ impl Trial {
         let mut options = options.max_pending(self.max_pending as usize).max_retries(draw.pick(&[0, 1, 3]));
         if draw.one_in(2) {
             options = options.handler_timeout(self.millis(&[10, 300]));
+        }
+        if draw.one_in(4) {
+            options = options.max_failures_per_minute(draw.pick(&[0, 5, 100]));
+        }
+        if draw.one_in(6) {
+            options = options.max_calls_per_second(1_000.0);
         }
         if self.has_dead_letters {
             options = options.dead_letter_topic(DEAD_LETTERS);

@@ -17,12 +17,14 @@ pub(super) struct FailureHistory {
     retries: BTreeMap<u64, (u32, Instant)>,
     /// The first offsets of the items that made the run back off, in the order in which probes repeat them.
     probes: VecDeque<u64>,
+    /// The offset after the record that was last given up, and the count of consecutive failures there.
+    pub(super) consecutive: Option<(u64, u32)>,
 }
 
 impl FailureHistory {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
-        self.retries.is_empty() && self.probes.is_empty()
+        self.retries.is_empty() && self.probes.is_empty() && self.consecutive.is_none()
     }
 
     pub(super) fn add_retry(&mut self, item: &Item, due: Instant) {
@@ -59,6 +61,7 @@ impl FailureHistory {
             entry.remove();
         }
         self.probes.retain(|probe| *probe >= offset);
+        self.consecutive.take_if(|(next, _)| *next < offset);
     }
 }
 

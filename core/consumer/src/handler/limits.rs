@@ -84,6 +84,15 @@ pub(super) struct ConsecutiveFailures {
 }
 
 impl ConsecutiveFailures {
+    /// Continues the count of an earlier assignment.
+    pub(super) fn after(count: u32) -> Self {
+        Self { count, ..Self::default() }
+    }
+
+    pub(super) fn count(&self) -> u32 {
+        self.count
+    }
+
     /// How many failures directly precede this record.
     pub(super) fn before(&self, record: u64) -> u32 {
         if record == self.next { self.count } else { 0 }

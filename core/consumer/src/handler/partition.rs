@@ -66,14 +66,20 @@ pub(super) struct PartitionQueue {
 }
 
 impl PartitionQueue {
-    pub(super) fn new(partition: &HeldPartition, policy: &Policy, history: FailureHistory) -> Self {
+    pub(super) fn new(
+        partition: &HeldPartition,
+        policy: &Policy,
+        history: FailureHistory,
+        progress: &Progress,
+    ) -> Self {
+        let consecutive = history.consecutive.filter(|(next, _)| *next == progress.first_unfinished());
         Self {
             name: partition.name.clone(),
             seek_epoch: partition.seek_epoch,
             lanes: Lanes::new(policy),
             window: Window::new(policy.max_pending, Lanes::overhead(policy)),
             exhausted: BTreeMap::new(),
-            consecutive_failures: ConsecutiveFailures::default(),
+            consecutive_failures: ConsecutiveFailures::after(consecutive.map_or(0, |(_, count)| count)),
             history,
             letters: LetterQueue::default(),
             is_sequential: policy.options.ordering == Ordering::Partition,
@@ -238,6 +244,8 @@ impl PartitionQueue {
     pub(super) fn count_failure(&mut self, item: &Item) {
         let records: Vec<_> = item.slices.iter().filter_map(|slice| self.window.sequence_of(slice)).collect();
         self.consecutive_failures.add(&records);
+        self.history.consecutive =
+            item.slices.last().map(|last| (last.next_offset(), self.consecutive_failures.count()));
     }
 
     /// The records after `item` that its job may take without locking: at most `max`, and none after a retry or during a

@@ -43,7 +43,8 @@ fn options() -> RunOptions {
 
 /// Runs a handler that fails at offset 2.
 fn spawn(consumer: &Consumer, options: RunOptions) -> JoinHandle<Result<(), HandlerError<Failure>>> {
-    let handle = |record: Record| ready(if record.offset() == 2 { Err(Failure::new("bad")) } else { Ok(()) });
+    let handle =
+        |record: Record| ready(if record.offset() == 2 { Err(Failure::new("bad").with_location("")) } else { Ok(()) });
     let consumer = consumer.clone();
     tokio::spawn(async move { consumer.run_with(options, Handler::records(handle)).await })
 }
@@ -147,13 +148,13 @@ fn scattered_bad_records_are_not_consecutive_failures_although_they_end_together
 }
 
 #[test]
-fn a_handler_that_breaks_ends_the_run_after_a_few_rounds_of_concurrent_calls() {
+fn a_handler_that_breaks_ends_the_run_at_the_limit_whatever_the_concurrency() {
     let rules: [IsBad; 2] = [|_| true, |offset| offset >= 300];
     for is_bad in rules {
         for fails_fast in [false, true] {
             play_concurrently(is_bad, fails_fast, async |scene, run| {
                 sleep(600 * SECOND).await;
-                assert!(run.is_finished() && (10..=4 * 64).contains(&letters(scene)), "{} letters", letters(scene));
+                assert!(run.is_finished() && letters(scene) == 10, "{} letters", letters(scene));
                 assert!(matches!(run.await.unwrap(), Err(HandlerError::Failed { .. })));
             });
         }

@@ -48,9 +48,8 @@ pub extern "C" fn cursus_run_options_set_max_retry_backoff_ms(options: Option<&c
 }
 
 /// The time after which a handler call is cancelled and counts as failed. It must be shorter than
-/// `max_poll_interval_ms`, after which calls restart at attempt 1. A thread or a promise is not interrupted, so the
-/// handler must check for cancellation. On an event loop, the time includes periods in which other code blocks the
-/// loop.
+/// `max_poll_interval_ms`. A thread or a promise is not interrupted, so the handler must check for cancellation. In
+/// asyncio and Node, time in which the event loop is blocked does not count.
 ///
 /// `CURSUS_WAIT_FOREVER` means no limit. Default: no timeout.
 #[unsafe(no_mangle)]
@@ -78,10 +77,10 @@ pub extern "C" fn cursus_run_options_set_dead_letter_topic(options: Option<&curs
     set_text(options, "dead_letter_topic", value);
 }
 
-/// How many records or batches of a partition may go to the dead-letter topic or the failure callback in a row. The
+/// How many adjacent records or batches of a partition may go to the dead-letter topic or the failure callback. The
 /// next one ends the run. 0 means no limit.
 ///
-/// Default: 10 with a dead-letter topic, and otherwise 0.
+/// Default: 10 with a dead-letter topic and no limit per minute, and otherwise 0.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_consecutive_failures(options: Option<&cursus_run_options_t>, value: u32) {
     set(options, "max_consecutive_failures", value);
@@ -94,4 +93,23 @@ pub extern "C" fn cursus_run_options_set_max_consecutive_failures(options: Optio
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_split_on_failure(options: Option<&cursus_run_options_t>, value: bool) {
     set(options, "split_on_failure", value);
+}
+
+/// How many records the run may give up within any minute. Permanent failures do not count. Beyond this limit, the
+/// run backs off and keeps retrying. With 0, or without a dead-letter topic and a failure callback, it does so from
+/// the first record. A failed batch with more records than the limit is halved.
+///
+/// Default: no limit.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_max_failures_per_minute(options: Option<&cursus_run_options_t>, value: u32) {
+    set(options, "max_failures_per_minute", value);
+}
+
+/// How many handler calls the whole run may start per second, retries included. The calls are evenly spaced. A batch
+/// counts as one call.
+///
+/// Default: no limit.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_max_calls_per_second(options: Option<&cursus_run_options_t>, value: f64) {
+    set(options, "max_calls_per_second", value);
 }

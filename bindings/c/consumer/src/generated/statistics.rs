@@ -265,6 +265,15 @@ pub extern "C" fn cursus_stats_log_truncations(stats: Option<&cursus_stats_t>) -
     stats.map_or(0, |stats| stats.integer("log_truncations").unwrap_or_default())
 }
 
+/// How long the run has been backing off, in seconds, because a dependency is unavailable or
+/// `max_failures_per_minute` is reached; absent otherwise.
+///
+/// Returns false, and leaves `value` unchanged, if absent.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_handler_backoff_seconds(stats: Option<&cursus_stats_t>, value: Out<'_, f64>) -> bool {
+    value.put_some(stats.and_then(|stats| stats.number("handler_backoff_seconds")))
+}
+
 /// The first offset that the application has not received from a poll or loop, or in a handler.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_position(stats: Option<&cursus_partition_stats_t>) -> u64 {

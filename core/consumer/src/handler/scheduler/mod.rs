@@ -221,7 +221,12 @@ impl Scheduler {
         self.cancel(|slot| !held.contains_key(&slot.item.epoch()), reason, grace, view);
         for (epoch, partition) in &held {
             let queue = self.queues.entry(*epoch).or_insert_with(|| {
-                PartitionQueue::new(partition, &self.policy, self.lost_histories.take(&partition.name))
+                PartitionQueue::new(
+                    partition,
+                    &self.policy,
+                    self.lost_histories.take(&partition.name),
+                    view.progress(&partition.name),
+                )
             });
             queue.follow_seek(partition.seek_epoch, view, self.now);
         }
