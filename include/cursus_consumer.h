@@ -156,6 +156,15 @@ typedef struct cursus_call_t cursus_call_t;
 typedef struct cursus_consumer_t cursus_consumer_t;
 
 /**
+ * Where a dead letter came from and how it failed. The caller must free it, which also frees its
+ * strings.
+ *
+ * A letter that fails again keeps its first original and group. The attempts, cause, location and
+ * time are those of the latest failure.
+ */
+typedef struct cursus_dead_letter_t cursus_dead_letter_t;
+
+/**
  * An error. Fallible functions return NULL on success, or an error that the caller must free.
  *
  * Pointers returned by the accessors are valid until the error is freed.
@@ -355,6 +364,19 @@ typedef bool (*cursus_batch_handler_t)(const cursus_batch_t *batch,
 
 /** A function that frees the `payload` that was passed to `cursus_call_fail_with`. */
 typedef void (*cursus_free_payload_t)(void *payload);
+
+/** A field of a record that a test constructs. */
+typedef struct {
+  /**
+   * "key", "value", or the name of an optional field, such as "event_type" for
+   * `cursus_record_event_type`.
+   */
+  const char *name;
+  /** The field's bytes, or the decimal digits of a number. */
+  const uint8_t *data;
+  /** The length of `data` in bytes. */
+  size_t length;
+} cursus_field_t;
 
 /**
  * A log callback. `level` is "error", "warn", "info" or "debug". Both strings are valid during the
@@ -1089,6 +1111,47 @@ bool cursus_record_event_id(const cursus_batch_t *batch, size_t i, cursus_bytes_
  * The bytes are not NUL-terminated, and are valid until the batch is freed.
  */
 bool cursus_record_payload_digest(const cursus_batch_t *batch, size_t i, cursus_bytes_t *value);
+
+/**
+ * Return the origin and the failure of record `i`, or NULL if that record does not exist or is not
+ * a dead letter. The result may outlive the batch. The caller must free it.
+ */
+cursus_dead_letter_t *cursus_record_dead_letter(const cursus_batch_t *batch,
+                                                size_t i);
+
+/**
+ * Return a batch with one record: the original, with its topic, partition, offset, metadata and
+ * other optional fields. The batch cannot be committed, and is valid until the letter is freed.
+ */
+const cursus_batch_t *cursus_dead_letter_original(const cursus_dead_letter_t *letter);
+
+/** Return the "group_id" of the consumer that gave up on the original, or NULL if it had none. */
+const char *cursus_dead_letter_group(const cursus_dead_letter_t *letter);
+
+/** Return the number of attempts that were made. */
+uint32_t cursus_dead_letter_attempts(const cursus_dead_letter_t *letter);
+
+/** Return the handler's error. */
+const char *cursus_dead_letter_cause(const cursus_dead_letter_t *letter);
+
+/** Return where the handler raised the error, or NULL if that is unknown. */
+const char *cursus_dead_letter_location(const cursus_dead_letter_t *letter);
+
+/**
+ * Get when the letter was written, in milliseconds since the Unix epoch. Returns false, and leaves
+ * `value` unchanged, for a letter without a time, such as one from version 0.2.0.
+ */
+bool cursus_dead_letter_time_ms(const cursus_dead_letter_t *letter,
+                                int64_t *value);
+
+/**
+ * Return true if the original's metadata, producer and transaction fields were too large for the
+ * letter.
+ */
+bool cursus_dead_letter_details_omitted(const cursus_dead_letter_t *letter);
+
+/** Free the result of `cursus_record_dead_letter`. NULL is allowed. */
+void cursus_dead_letter_free(cursus_dead_letter_t *letter);
 
 /**
  * Commit a batch: for each partition, the offset after its last record in the batch. Blocks until
@@ -1841,6 +1904,33 @@ bool cursus_call_fail_with(cursus_call_t *call,
                            const char *message,
                            void *payload,
                            cursus_free_payload_t free_payload);
+
+/**
+ * Create a batch of one record with copies of `count` fields, to test a handler. It cannot be
+ * committed. The caller must free it.
+ */
+cursus_error_t *cursus_test_record_new(const char *topic,
+                                       uint32_t partition,
+                                       uint64_t offset,
+                                       const cursus_field_t *fields,
+                                       size_t count,
+                                       cursus_batch_t **batch);
+
+/**
+ * Create the context of a call for the records in `batch`, to test a handler. `attempt` starts at
+ * 1. A cancelled call has the reason `CURSUS_ERR_TIMED_OUT`. The caller must free the context with
+ * `cursus_test_call_free`.
+ */
+cursus_error_t *cursus_test_call_new(const cursus_batch_t *batch,
+                                     uint32_t attempt,
+                                     bool is_cancelled,
+                                     cursus_call_t **call);
+
+/**
+ * Free the result of `cursus_test_call_new`. Never pass the context that a run gave to a handler.
+ * NULL is allowed.
+ */
+void cursus_test_call_free(cursus_call_t *call);
 
 /**
  * Set the log callback for all consumers in the process. It receives messages at `level` or above:

@@ -24,6 +24,7 @@
 #include "cursus/handlers.hpp"
 #include "cursus/log.hpp"
 #include "cursus/records.hpp"
+#include "cursus/testing.hpp"
 
 namespace [[gnu::visibility("default")]] cursus {
 
@@ -434,6 +435,8 @@ public:
 
   /** Decodes the optional fields of the current record. The views are valid until the iterator advances. */
   record_details details() const { return last().details(0); }
+  /** The origin and the failure of the current record, if it is a dead letter. */
+  std::optional<cursus::dead_letter> dead_letter() const { return last().dead_letter(0); }
 
   iterator begin() { return next(), iterator(this); }
   end_of_iteration end() const { return {}; }

@@ -35,6 +35,11 @@ static_assert(sizeof(cursus_group_partition_t) == 40, "cursus_group_partition_t"
 FIELD_AT(cursus_group_partition_t, partition, 0, 24);
 FIELD_AT(cursus_group_partition_t, member, 24, 8);
 FIELD_AT(cursus_group_partition_t, lag, 32, 8);
+
+static_assert(sizeof(cursus_field_t) == 24, "cursus_field_t");
+FIELD_AT(cursus_field_t, name, 0, 8);
+FIELD_AT(cursus_field_t, data, 8, 8);
+FIELD_AT(cursus_field_t, length, 16, 8);
 #endif
 
 /* Compiled programs contain these values. */

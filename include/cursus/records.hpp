@@ -2,9 +2,12 @@
 
 #pragma once
 
+#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <iterator>
+#include <optional>
+#include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
@@ -41,6 +44,8 @@ private:
 
   const cursus_record_t *record_;
 };
+
+struct dead_letter;
 
 /** An immutable range of records. Copies share the record data. */
 class batch {
@@ -102,6 +107,8 @@ public:
   record operator[](std::size_t i) const { return record(records_ + i); }
   /** Decodes the optional fields of record `i`: producer, event and transaction data. */
   record_details details(std::size_t i) const { return detail::read_details(get(), i); }
+  /** The origin and the failure of record `i`, if it is a dead letter. */
+  std::optional<cursus::dead_letter> dead_letter(std::size_t i) const;
 
   /** The offsets that committing this batch would commit: the last offset plus one, per partition. */
   offsets next_offsets() const {
@@ -153,6 +160,55 @@ private:
   const cursus_record_t *records_ = nullptr;
   std::size_t count_ = 0;
 };
+
+/**
+ * Where a dead letter came from and how it failed. A letter that fails again keeps its first origin and group. The
+ * attempts, cause, location and time are those of the latest failure.
+ */
+struct dead_letter {
+  /** The original's topic. */
+  std::string topic;
+  /** The original's partition. */
+  std::uint32_t partition = 0;
+  /** The original's offset. */
+  std::uint64_t offset = 0;
+  /** The `group_id` of the consumer that gave up on the original, if it had one. */
+  std::optional<std::string> group;
+  /** The number of attempts that were made. */
+  std::uint32_t attempts = 0;
+  /** The handler's error. */
+  std::string cause;
+  /** Where the handler raised the error, if that is known. */
+  std::optional<std::string> location;
+  /** When the letter was written. Letters from version 0.2.0 have no time. */
+  std::optional<std::chrono::time_point<std::chrono::system_clock, std::chrono::milliseconds>> time;
+  /** The original's metadata. */
+  std::optional<std::string> metadata;
+  /** True if the original's metadata, producer and transaction fields were too large for the letter. */
+  bool details_omitted = false;
+  /** One record, as the handler first received it. It cannot be committed; commit the letter instead. */
+  batch original;
+};
+
+inline std::optional<dead_letter> batch::dead_letter(std::size_t i) const {
+  const unique<cursus_dead_letter_t, cursus_dead_letter_free> source(cursus_record_dead_letter(get(), i));
+  if (!source) return std::nullopt;
+  cursus::dead_letter letter;
+  letter.original = batch(cursus_batch_copy(cursus_dead_letter_original(source.get())));
+  letter.topic = letter.original[0].topic();
+  letter.partition = letter.original[0].partition();
+  letter.offset = letter.original[0].offset();
+  letter.metadata = letter.original.details(0).metadata;
+  letter.attempts = cursus_dead_letter_attempts(source.get());
+  letter.cause = cursus_dead_letter_cause(source.get());
+  letter.details_omitted = cursus_dead_letter_details_omitted(source.get());
+  if (const char *group = cursus_dead_letter_group(source.get())) letter.group = group;
+  if (const char *location = cursus_dead_letter_location(source.get())) letter.location = location;
+  if (std::int64_t time = 0; cursus_dead_letter_time_ms(source.get(), &time)) {
+    letter.time.emplace(std::chrono::milliseconds(time));
+  }
+  return letter;
+}
 
 inline batch handler_failed_error::records() const { return batch(cursus_batch_copy(cursus_error_records(get()))); }
 

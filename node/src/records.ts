@@ -16,7 +16,7 @@ import { native } from './engine.js'
 import { InvalidStateError } from './errors.js'
 import { type GroupMetadata, withRedaction } from './group.js'
 import { withJson } from './json.js'
-import { warnOfUnknownFields } from './options.js'
+import { checkObject, warnOfUnknownFields } from './options.js'
 import { offset as checkedOffset, type Offset, TopicPartition, typeName } from './partition.js'
 
 // The sizes, in 32-bit words, of the index buffer's header, of one part entry and of one record entry. `CONTROL` is the
@@ -130,6 +130,39 @@ export interface RecordFields<K = Buffer, V = Buffer> extends Deserializers<K, V
   readonly value: Uint8Array | string
   /** The key, up to 65,535 bytes. Empty by default. */
   readonly key?: Uint8Array | string
+  /** The optional fields, such as `{ eventType: 'OrderPlaced' }`. */
+  readonly details?: RecordDetails | undefined
+}
+
+/**
+ * Where a dead letter came from and how it failed, from {@link Record.deadLetter}.
+ *
+ * A letter that fails again keeps its first origin and group. The attempts, cause, location and time are those of the
+ * latest failure.
+ */
+export interface DeadLetter<K = Buffer, V = Buffer> {
+  /** The original's topic. */
+  readonly topic: string
+  /** The original's partition. */
+  readonly partition: number
+  /** The original's offset. */
+  readonly offset: bigint
+  /** The `groupId` of the consumer that gave up on the original, if it had one. */
+  readonly group?: string
+  /** The number of attempts that were made. */
+  readonly attempts: number
+  /** The handler's error. */
+  readonly cause: string
+  /** Where the handler threw the error, if that is known. */
+  readonly location?: string
+  /** When the letter was written. Letters from version 0.2.0 have no time. */
+  readonly time?: Date
+  /** The original's metadata. */
+  readonly metadata?: Buffer
+  /** True if the original's metadata, producer and transaction fields were too large for the letter. */
+  readonly detailsOmitted: boolean
+  /** The record as the handler first received it. It cannot be committed; commit the letter instead. */
+  readonly original: Record<K, V>
 }
 
 /** Converts a key or a value to bytes. @internal */
@@ -139,12 +172,33 @@ export function payload(name: string, input: unknown): Uint8Array {
   throw new TypeError(`the ${name} must be a Buffer, a Uint8Array or a string, not ${typeName(input)}`)
 }
 
+/** Converts optional fields for the addon, which takes numbers as digits and checks the names and ranges. */
+function detailEntries(details: RecordDetails): [string, Buffer][] {
+  checkObject('details', details)
+  const entries: [string, Buffer][] = []
+  for (const [name, value] of Object.entries(details) as [string, unknown][]) {
+    if (value === undefined) continue
+    const isNumber = typeof value === 'number' || typeof value === 'bigint'
+    if (!isNumber && typeof value !== 'string' && !types.isUint8Array(value)) {
+      throw new TypeError(`details.${name} must be a string, a Buffer or a number, not ${typeName(value)}`)
+    }
+    entries.push([name, Buffer.from(isNumber ? String(value) : value)])
+  }
+  return entries
+}
+
 function chunkOf(fields: RecordFields<unknown, unknown>): Chunk {
-  const names = ['topic', 'partition', 'offset', 'key', 'value', 'keyDeserializer', 'valueDeserializer']
+  const names = ['topic', 'partition', 'offset', 'key', 'value', 'keyDeserializer', 'valueDeserializer', 'details']
   warnOfUnknownFields('new Record', fields, ...names)
-  const { topic, partition, offset, key = '', value } = fields
+  const { topic, partition, offset, key = '', value, details = {} } = fields
   const topicPartition = new TopicPartition(topic, partition)
-  const buffers = native.newRecord(topicPartition, checkedOffset(offset), payload('key', key), payload('value', value))
+  const buffers = native.newRecord(
+    topicPartition,
+    checkedOffset(offset),
+    payload('key', key),
+    payload('value', value),
+    detailEntries(details),
+  )
   return Chunk.all(buffers, deserializersOf(fields))[0]!
 }
 
@@ -249,6 +303,17 @@ export class Record<K = Buffer, V = Buffer> {
   /** Decodes the optional fields: producer, event and transaction data. Invalid UTF-8 in a text field becomes U+FFFD. */
   details(): RecordDetails {
     return withJson({ ...native.recordDetails(this.#chunk.index, this.#i, this.keyBytes, this.valueBytes) })
+  }
+
+  /** Returns the origin and the failure of a dead letter, or `undefined` for any other record. */
+  deadLetter(): DeadLetter<K, V> | undefined {
+    const letter = native.recordDeadLetter(this.#chunk.index, this.#i, this.keyBytes, this.valueBytes)
+    if (letter === null) return undefined
+    const { original: buffers, timeMs, ...fields } = letter
+    const original = new Record<K, V>(Chunk.all(buffers, this.#chunk.deserializers)[0]!, 0)
+    const { topic, partition, offset } = original
+    const time = timeMs === undefined ? {} : { time: new Date(timeMs) }
+    return withJson({ topic, partition, offset, ...fields, ...time, original })
   }
 
   /**

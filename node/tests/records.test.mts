@@ -215,3 +215,20 @@ void test('a record packed by the first release is unpacked', () => {
   assert.deepEqual(record, new Record({ topic: 'orders', partition: 1, offset: 1, value: Buffer.of(255, 0) }))
   assert.equal(record.details().producerId, 'embedded')
 })
+
+void test('a constructed record keeps its details, and invalid ones are named', () => {
+  const details = { eventId: 'é', schemaVersion: 2, aggregateVersion: 2n ** 64n - 1n, metadata: Buffer.of(255) }
+  assert.deepEqual(Record.unpack(made({ details }).detach().pack()).details(), details)
+  assert.throws(() => made({ details: { schemaVersion: 1.5 } }), /schemaVersion=1.5 .* whole number/)
+  assert.throws(() => made({ details: { event_type: 'placed' } as never }), /no detail "event_type".* eventType/)
+  assert.throws(() => made({ details: { metadata: {} as never } }), /details.metadata must be/)
+})
+
+void test('a dead letter has a date, a JSON form and an original with the deserializers', () => {
+  const origin = { topic: 'orders', partition: 2, offset: 17, group: null, attempts: 4, cause: 'bad' }
+  const metadata = Buffer.from(JSON.stringify({ ...origin, time_ms: 1001, details: { metadata_base64: '/w==' } }))
+  const letter = made({ details: { metadata }, valueDeserializer: String }).deadLetter()!
+  assert.deepEqual([letter.offset, letter.group, letter.time], [17n, undefined, new Date(1001)])
+  assert.deepEqual([letter.original.value, letter.original.details()], ['v', { metadata: Buffer.of(255) }])
+  assert.match(JSON.stringify(letter), /"offset":"17".*"time":"1970-01-01T00:00:01.001Z"/)
+})

@@ -13,6 +13,7 @@
 from typing import TYPE_CHECKING, Any
 
 from cursus_consumer import errors
+from cursus_consumer._dead_letter import DeadLetter
 from cursus_consumer._details import RecordDetails
 from cursus_consumer._group import GroupDescription, GroupMember, GroupMetadata, PartitionDescription
 from cursus_consumer._handlers import HandlerContext, handler_context
@@ -71,6 +72,7 @@ __all__ = [
     "Consumer",
     "ConsumerSettings",
     "CursusError",
+    "DeadLetter",
     "ForkedError",
     "GroupDescription",
     "GroupMember",

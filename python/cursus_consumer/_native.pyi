@@ -7,6 +7,7 @@ from typing import Any, Generic, Literal, SupportsIndex, final, overload
 
 from typing_extensions import CapsuleType, Self, TypeVar, Unpack, disjoint_base
 
+from cursus_consumer._dead_letter import DeadLetter
 from cursus_consumer._details import RecordDetails
 from cursus_consumer._group import GroupDescription, GroupMetadata
 from cursus_consumer._monitoring import Health, MetricFamily
@@ -107,6 +108,7 @@ class Record(Generic[_K, _V]):
         offset: int,
         value: bytes | bytearray,
         key: bytes | bytearray = b"",
+        details: RecordDetails | None = None,
         key_deserializer: Callable[[bytes], _K] | None = None,
         value_deserializer: Callable[[bytes], _V] | None = None,
     ) -> Self: ...
@@ -151,6 +153,9 @@ class Record(Generic[_K, _V]):
 
         Invalid UTF-8 in a text field becomes U+FFFD.
         """
+
+    def dead_letter(self) -> DeadLetter[_K, _V] | None:
+        """Return the origin and the failure of a dead letter, or None for any other record."""
 
     def detach(self) -> Self:
         """Return a copy that does not keep the whole fetch response in memory.

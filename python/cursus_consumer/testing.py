@@ -30,6 +30,7 @@ from dataclasses import dataclass
 from typing import final
 
 from cursus_consumer._cluster import ClusterCommands
+from cursus_consumer._handler_call import HandlerCall
 from cursus_consumer._native import Hold, Transaction, TransactionalWriter
 from cursus_consumer.errors import CursusError
 
@@ -37,6 +38,7 @@ __all__ = [
     "EmbeddedCluster",
     "FencedError",
     "Group",
+    "HandlerCall",
     "Hold",
     "Request",
     "SubscriptionGroup",

@@ -1,7 +1,10 @@
 //! The table of a record's optional fields. Every language's accessors and types for these fields, and the Arrow
 //! columns, are derived from this table.
 
-use cursus_consumer::RecordDetails;
+use std::time::UNIX_EPOCH;
+
+use cursus_consumer::settings::Spelling;
+use cursus_consumer::{DeadLetter, Error, ErrorKind, Record, RecordDetails, Result};
 
 /// An optional field of a record.
 #[derive(Debug)]
@@ -12,6 +15,8 @@ pub struct Field {
     pub doc: &'static str,
     /// The function that reads this field from a record. Its variant gives the field's type.
     pub getter: Getter,
+    /// Sets the field, from decimal digits if it is a number. An error says what was expected.
+    setter: for<'a> fn(&mut RecordDetails<'a>, &'a [u8]) -> Result<(), String>,
 }
 
 /// A function that reads one optional field of a record. The variant is the field's type.
@@ -31,9 +36,38 @@ pub enum Getter {
     U64(fn(&RecordDetails<'_>) -> Option<u64>),
 }
 
+/// The type of an optional field.
+trait FieldValue<'a>: Sized {
+    fn parse(bytes: &'a [u8]) -> Result<Self, String>;
+}
+
+impl<'a> FieldValue<'a> for &'a [u8] {
+    fn parse(bytes: &'a [u8]) -> Result<Self, String> {
+        Ok(bytes)
+    }
+}
+
+macro_rules! integer_values {
+    ($($type:ty),*) => {
+        $(impl FieldValue<'_> for $type {
+            fn parse(digits: &[u8]) -> Result<Self, String> {
+                let number = String::from_utf8_lossy(digits).parse();
+                number.map_err(|_| format!("a whole number from {} to {}", Self::MIN, Self::MAX))
+            }
+        })*
+    };
+}
+
+integer_values!(i16, u32, i64, u64);
+
 macro_rules! fields {
     ($($name:ident: $kind:ident, $doc:literal;)*) => {
-        &[$(Field { name: stringify!($name), doc: $doc, getter: Getter::$kind(|details| details.$name) }),*]
+        &[$(Field {
+            name: stringify!($name),
+            doc: $doc,
+            getter: Getter::$kind(|details| details.$name),
+            setter: |details, bytes| FieldValue::parse(bytes).map(|value| details.$name = Some(value)),
+        }),*]
     };
 }
 
@@ -58,3 +92,39 @@ pub const FIELDS: &[Field] = fields! {
     event_id: Text, "Event sourcing: the id of the event. Requires record version 3.";
     payload_digest: Text, "Event sourcing: a digest of the value. Requires record version 3.";
 };
+
+/// Returns the field with this name.
+fn field(name: &str, spelling: Spelling) -> Result<&'static Field> {
+    FIELDS.iter().find(|field| spelling.spell(field.name) == name).ok_or_else(|| {
+        let names: Vec<_> = FIELDS.iter().map(|field| spelling.spell(field.name)).collect();
+        Error::new(
+            ErrorKind::InvalidArgument,
+            format!("a record has no detail {name:?}: choose from {}", names.join(", ")),
+        )
+    })
+}
+
+/// Gives a constructed record these optional fields, each as a name and a value. A number is given in decimal digits.
+pub fn with_details(
+    record: Record,
+    fields: &[(impl AsRef<str>, impl AsRef<[u8]>)],
+    spelling: Spelling,
+) -> Result<Record> {
+    if fields.is_empty() {
+        return Ok(record);
+    }
+    let mut details = RecordDetails::default();
+    for (name, value) in fields {
+        let (name, value) = (name.as_ref(), value.as_ref());
+        (field(name, spelling)?.setter)(&mut details, value).map_err(|expected| {
+            let message = format!("{name}={} is not accepted: it must be {expected}", value.escape_ascii());
+            Error::new(ErrorKind::InvalidArgument, message)
+        })?;
+    }
+    record.with_details(details)
+}
+
+/// Returns a dead letter's time in milliseconds since the Unix epoch.
+pub fn time_ms(letter: &DeadLetter) -> Option<i64> {
+    letter.time?.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()
+}

@@ -35,7 +35,7 @@ class RecordDetails:
 
 "#
     );
-    for Field { name, doc, getter } in FIELDS {
+    for Field { name, doc, getter, .. } in FIELDS {
         let [kind, ..] = types(*getter);
         let _ = writeln!(module, "    {name}: {kind} | None = None\n    \"\"\"{doc}\"\"\"");
     }
@@ -47,7 +47,7 @@ pub(crate) fn node() -> String {
         "/**\n * {ABOUT} {NOTICE}\n *\n * @module\n */\n\n\
          /** {ABOUT} A field is absent if the broker did not send it. */\nexport interface RecordDetails {{\n"
     );
-    for Field { name, doc, getter } in FIELDS {
+    for Field { name, doc, getter, .. } in FIELDS {
         let [_, kind, ..] = types(*getter);
         let _ = writeln!(module, "  /** {doc} */\n  readonly {}?: {kind}", Spelling::Camel.spell(name));
     }
@@ -58,7 +58,7 @@ pub(crate) fn c() -> String {
     let mut module = format!(
         "//! {ABOUT} {NOTICE}\n\nuse cursus_c_pointers::{{Out, cursus_bytes_t}};\n\nuse crate::{{batch::detail, record::cursus_batch_t}};\n"
     );
-    for Field { name, doc, getter } in FIELDS {
+    for Field { name, doc, getter, .. } in FIELDS {
         let [_, _, kind, _] = types(*getter);
         let mut docs = vec![
             *doc,
@@ -77,7 +77,7 @@ pub(crate) fn c() -> String {
 
 pub(crate) fn cpp() -> String {
     let (mut members, mut reads) = (String::new(), String::new());
-    for Field { name, doc, getter } in FIELDS {
+    for Field { name, doc, getter, .. } in FIELDS {
         let [.., kind] = types(*getter);
         let _ = writeln!(members, "  /** {doc} */\n  std::optional<{kind}> {name};");
         let _ = writeln!(reads, "      optional_field(cursus_record_{name}, batch, i),");

@@ -22,7 +22,7 @@
 use std::cell::Cell;
 use std::ops::Range;
 
-use cursus_bindings_common::details::{FIELDS, Getter};
+use cursus_bindings_common::details::{FIELDS, Getter, time_ms, with_details};
 use cursus_consumer::driver::{FramePart, Origin, RecordLayout, pack, unpack};
 use cursus_consumer::settings::Spelling;
 use cursus_consumer::{Batch, Error, ErrorKind, Record, Result, TopicPartition};
@@ -323,12 +323,11 @@ pub fn new_record<'env>(
     offset: BigInt,
     key: &[u8],
     value: &[u8],
+    details: Vec<(String, Buffer)>,
 ) -> napi::Result<Vec<BufferSlice<'env>>> {
     let partition = || arguments::partition(argument.topic.as_deref().unwrap_or_default(), argument.partition);
-    single_record_chunk(
-        env,
-        partition().and_then(|partition| Record::new(partition, arguments::offset(&offset)?, key, value)),
-    )
+    let record = partition().and_then(|partition| Record::new(partition, arguments::offset(&offset)?, key, value));
+    single_record_chunk(env, record.and_then(|record| with_details(record, &details, Spelling::Camel)))
 }
 
 /// Copies a record into its own chunk.
@@ -367,6 +366,41 @@ pub fn record_details<'env>(
         written.transpose()?;
     }
     Ok(object)
+}
+
+/// A dead letter's fields, apart from those that are read from its original.
+#[napi(object, object_from_js = false)]
+pub struct Letter<'env> {
+    pub group: Option<String>,
+    pub attempts: u32,
+    pub cause: String,
+    pub location: Option<String>,
+    pub time_ms: Option<i64>,
+    pub metadata: Option<Buffer>,
+    pub details_omitted: bool,
+    pub original: Vec<BufferSlice<'env>>,
+}
+
+/// Reads a record as a dead letter.
+#[napi]
+pub fn record_dead_letter<'env>(
+    env: &'env Env,
+    index: &[u8],
+    i: u32,
+    key: &[u8],
+    value: &[u8],
+) -> napi::Result<Option<Letter<'env>>> {
+    let Some(letter) = enter(env, || Ok(record(index, i, key, value)?.dead_letter()))? else { return Ok(None) };
+    Ok(Some(Letter {
+        time_ms: time_ms(&letter),
+        group: letter.group,
+        attempts: letter.attempts,
+        cause: letter.cause,
+        location: letter.location,
+        metadata: letter.metadata.map(Buffer::from),
+        details_omitted: letter.details_omitted,
+        original: single_record_chunk(env, Ok(letter.original))?,
+    }))
 }
 
 /// Serializes a record for another process or thread.

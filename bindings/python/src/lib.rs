@@ -17,6 +17,7 @@ mod commits;
 mod consumer;
 mod deserializers;
 mod detail_columns;
+mod details;
 #[cfg(feature = "testing")]
 mod embedded;
 mod errors;

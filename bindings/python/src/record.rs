@@ -3,9 +3,10 @@
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 
-use cursus_bindings_common::details::{FIELDS, Getter};
+use cursus_bindings_common::details::{time_ms, with_details};
 use cursus_consumer::Topic;
 use cursus_consumer::driver::{Lease, pack, unpack};
+use cursus_consumer::settings::Spelling;
 use pyo3::PyTraverseError;
 use pyo3::exceptions::PyTypeError;
 use pyo3::gc::PyVisit;
@@ -182,9 +183,10 @@ impl Record {
     #[new]
     #[pyo3(
         signature = (
-            *, topic, partition, offset, value, key=Payload(Vec::new()), key_deserializer=None, value_deserializer=None
+            *, topic, partition, offset, value, key=Payload(Vec::new()), details=None, key_deserializer=None,
+            value_deserializer=None
         ),
-        text_signature = "(*, topic, partition, offset, value, key=b'', key_deserializer=None, value_deserializer=None)"
+        text_signature = "(*, topic, partition, offset, value, key=b'', details=None, key_deserializer=None, value_deserializer=None)"
     )]
     // The parameters are not grouped in a struct, because each is a keyword argument in Python.
     #[allow(clippy::too_many_arguments)]
@@ -195,6 +197,7 @@ impl Record {
         offset: Unsigned<u64>,
         value: Payload,
         key: Payload,
+        details: Option<Bound<'py, PyAny>>,
         key_deserializer: Option<Bound<'py, PyAny>>,
         value_deserializer: Option<Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, Self>> {
@@ -202,6 +205,8 @@ impl Record {
         let partition = cursus_consumer::TopicPartition::new(topic, partition.0);
         let (Payload(key), Payload(value)) = (key, value);
         let record = enter(py, || cursus_consumer::Record::new(partition, offset.0, &key, &value))?;
+        let details = details.as_ref().map(crate::details::from_python).transpose()?.unwrap_or_default();
+        let record = enter(py, || with_details(record, &details, Spelling::Snake))?;
         Self::wrap(py, record, &DeserializersRef::new(key_deserializer, value_deserializer)?)
     }
 
@@ -266,21 +271,27 @@ impl Record {
     ///
     /// Invalid UTF-8 in a text field becomes U+FFFD.
     fn details<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let record = self.record();
-        let (details, fields) = (record.details(), PyDict::new(py));
-        for field in FIELDS {
-            let name = field.name;
-            let written = match field.getter {
-                Getter::Text(get) => get(&details).map(|text| fields.set_item(name, String::from_utf8_lossy(text))),
-                Getter::Bytes(get) => get(&details).map(|bytes| fields.set_item(name, bytes)),
-                Getter::I16(get) => get(&details).map(|number| fields.set_item(name, number)),
-                Getter::U32(get) => get(&details).map(|number| fields.set_item(name, number)),
-                Getter::I64(get) => get(&details).map(|number| fields.set_item(name, number)),
-                Getter::U64(get) => get(&details).map(|number| fields.set_item(name, number)),
-            };
-            written.transpose()?;
-        }
-        call_python(|| py.import("cursus_consumer._details")?.getattr("RecordDetails")?.call((), Some(&fields)))
+        crate::details::to_python(py, &self.record().details())
+    }
+
+    /// Return the origin and the failure of a dead letter, or None for any other record.
+    fn dead_letter<'py>(slf: &Bound<'py, Self>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        let Some(letter) = slf.get().record().dead_letter() else { return Ok(None) };
+        let py = slf.py();
+        let fields = PyDict::new(py);
+        fields.set_item("time_ms", time_ms(&letter))?;
+        fields.set_item("topic", letter.topic.as_str())?;
+        fields.set_item("partition", letter.partition)?;
+        fields.set_item("offset", letter.offset)?;
+        fields.set_item("group", letter.group)?;
+        fields.set_item("attempts", letter.attempts)?;
+        fields.set_item("cause", letter.cause)?;
+        fields.set_item("location", letter.location)?;
+        fields.set_item("metadata", letter.metadata)?;
+        fields.set_item("details_omitted", letter.details_omitted)?;
+        fields.set_item("original", Self::wrap(py, letter.original, &Self::deserializers(slf))?)?;
+        call_python(|| py.import("cursus_consumer._dead_letter")?.call_method("from_native", (), Some(&fields)))
+            .map(Some)
     }
 
     /// Return a copy that does not keep the whole fetch response in memory.

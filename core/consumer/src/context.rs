@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio_util::task::TaskTracker;
 
+use crate::dead_letters::RecentLeaders;
 use crate::protocol::{LocalScratchGroups, Negotiator};
 use crate::shared::Shared;
 use crate::transport::{ConnectionPool, ProbeConnections};
@@ -15,6 +16,7 @@ pub(crate) struct Context {
     pub(crate) probes: ProbeConnections,
     pub(crate) negotiator: Arc<Negotiator>,
     pub(crate) scratch_groups: LocalScratchGroups,
+    pub(crate) dead_letter_leaders: RecentLeaders,
     /// The fetcher and connection tasks, so that `close` can wait for them.
     pub(crate) tasks: TaskTracker,
 }
@@ -26,8 +28,8 @@ impl Context {
         negotiator: Arc<Negotiator>,
         tasks: TaskTracker,
     ) -> Self {
-        let (probes, scratch_groups) = Default::default();
-        Self { shared, pool, probes, negotiator, scratch_groups, tasks }
+        let (probes, scratch_groups, dead_letter_leaders) = Default::default();
+        Self { shared, pool, probes, negotiator, scratch_groups, dead_letter_leaders, tasks }
     }
 }
 

@@ -1,15 +1,23 @@
 //! The services that are injected into a consumer.
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use cursus_net::{Network, Randomness, SystemRandomness, Tcp};
 
-/// The runtime, network and randomness that a consumer uses. Tests and simulations can replace each of them.
+/// The runtime, network, randomness and wall clock that a consumer uses. Tests and simulations can replace each of them.
 #[derive(Clone)]
 pub struct Environment {
     pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) randomness: Arc<dyn Randomness>,
+    pub(crate) wall_clock: Arc<dyn Fn() -> SystemTime + Send + Sync>,
+}
+
+/// Returns the date and time, which tokio's clock does not provide.
+#[allow(clippy::disallowed_methods)]
+fn system_time() -> SystemTime {
+    SystemTime::now()
 }
 
 impl Environment {
@@ -24,7 +32,12 @@ impl Environment {
 
     /// Like [`current`](Self::current), on the given runtime.
     pub fn on(runtime: tokio::runtime::Handle) -> Self {
-        Self { runtime, network: Arc::new(Tcp), randomness: Arc::new(SystemRandomness) }
+        Self {
+            runtime,
+            network: Arc::new(Tcp),
+            randomness: Arc::new(SystemRandomness),
+            wall_clock: Arc::new(system_time),
+        }
     }
 
     /// Uses `network` to resolve host names and open connections, instead of the system's DNS and TCP.
@@ -37,5 +50,11 @@ impl Environment {
     #[must_use]
     pub fn with_randomness(self, randomness: Arc<dyn Randomness>) -> Self {
         Self { randomness, ..self }
+    }
+
+    /// Replaces the source of the time in dead letters. Timers use the runtime's clock.
+    #[must_use]
+    pub fn with_wall_clock(self, now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
+        Self { wall_clock: Arc::new(now), ..self }
     }
 }

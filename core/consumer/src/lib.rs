@@ -55,6 +55,7 @@ pub use consumer::aliases::RecordRef;
 pub use consumer::{
     Batches, Cause, Commit, Consumer, Handler, HandlerError, HealthReport, Records, RunError, Worker, driver,
 };
+pub use dead_letters::DeadLetter;
 pub use environment::Environment;
 pub use error::{Error, ErrorKind, Result};
 pub use handler::{Failure, Ordering, RunOptions};

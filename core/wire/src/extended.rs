@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::command::{Argument, Command, CommandError, Request};
 use crate::cooperative::{self, Acknowledgement, Token};
 use crate::name::{Group, Member, Text, Topic};
-use crate::publish::PublishBatch;
+use crate::publish::{PublishBatch, PublishEvents};
 use crate::reply;
 
 /// A [`Request`] or a request from this module, with the type of its reply.
@@ -61,7 +61,27 @@ impl From<PublishBatch> for AnyCommand {
     }
 }
 
+impl AnyRequest for PublishEvents {
+    type Reply = reply::Published;
+    const NAME: &'static str = "PUBLISH";
+}
+
+impl From<PublishEvents> for AnyCommand {
+    fn from(batch: PublishEvents) -> Self {
+        Self::Events(batch)
+    }
+}
+
 impl AnyCommand {
+    /// Returns the records to append for `Batch` and `Events`, and `None` for the other variants.
+    pub fn events(&self) -> Option<PublishEvents> {
+        match self {
+            Self::Batch(batch) => Some(batch.to_events()),
+            Self::Events(batch) => Some(batch.clone()),
+            _ => None,
+        }
+    }
+
     /// Returns the wrapped [`command`](crate::command) for `Base` and `Fenced`, and `None` for the other variants.
     pub fn base(&self) -> Option<&Command> {
         if let Self::Base(command) | Self::Fenced(command, _) = self { Some(command) } else { None }
@@ -126,6 +146,8 @@ macro_rules! requests {
             Fenced(Command, Vec<Token>),
             /// A record batch to append.
             Batch(PublishBatch),
+            /// A record batch with event-sourcing fields to append.
+            Events(PublishEvents),
             $($(#[$doc])* $name($name),)*
         }
 
@@ -134,7 +156,7 @@ macro_rules! requests {
             pub fn name(&self) -> &'static str {
                 match self {
                     Self::Base(command) | Self::Fenced(command, _) => command.name(),
-                    Self::Batch(_) => PublishBatch::NAME,
+                    Self::Batch(_) | Self::Events(_) => PublishBatch::NAME,
                     $(Self::$name(_) => $word,)*
                 }
             }
@@ -145,7 +167,9 @@ macro_rules! requests {
                 match self {
                     Self::Base(command) => return command.text(),
                     Self::Fenced(command, tokens) => return fenced_text(command, tokens),
-                    Self::Batch(batch) => return format!("PUBLISH topic={} partition={}", batch.topic, batch.partition),
+                    Self::Batch(PublishBatch { topic, partition, .. }) | Self::Events(PublishEvents { topic, partition, .. }) => {
+                        return format!("PUBLISH topic={topic} partition={partition}");
+                    }
                     $(Self::$name($name { $($field),* }) => {
                         out.push_str(concat!($word $(, " ", $fixed)?));
                         $($field.write(stringify!($field), &mut out);)*

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::batch::{self, Record};
 use crate::binary::record::{Entry, RecordVersion};
-use crate::{Topic, binary};
+use crate::{MAX_BODY, RecordDetails, Topic, WireVersion, binary};
 
 /// A record to publish.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,29 +33,121 @@ pub struct PublishBatch {
 }
 
 impl PublishBatch {
-    /// The records have no producer id, so a broker never discards one as a duplicate.
-    fn records(&self) -> impl Iterator<Item = Record<'_>> {
-        self.records.iter().map(|NewRecord { key, value, metadata }| Record {
-            key,
-            value,
-            metadata,
-            ..Record::default()
-        })
-    }
-
     /// Encodes the body of a Wire v1 frame. Returns `None` if a field exceeds that version's length limits.
     pub fn encode_v1(&self) -> Option<Bytes> {
-        let records: Vec<_> = self.records().collect();
+        self.to_events().encode_v1()
+    }
+
+    pub(crate) fn to_events(&self) -> PublishEvents {
+        let event = |NewRecord { key, value, metadata }| NewEvent { key, value, metadata, ..NewEvent::default() };
+        let events = self.records.iter().cloned().map(event).collect();
+        PublishEvents { topic: self.topic.clone(), partition: self.partition, acks: self.acks, events }
+    }
+}
+
+/// A record to publish, with the event-sourcing fields. A field that is empty or zero is absent.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NewEvent {
+    key: Vec<u8>,
+    value: Vec<u8>,
+    metadata: Vec<u8>,
+    event_type: Vec<u8>,
+    schema_version: u32,
+    aggregate_version: u64,
+    event_id: Vec<u8>,
+    payload_digest: Vec<u8>,
+}
+
+impl NewEvent {
+    /// Copies a key, a value and the event type, id, versions and digest in `details`.
+    pub fn new(key: &[u8], value: &[u8], details: &RecordDetails<'_>) -> Self {
+        Self {
+            key: key.to_vec(),
+            value: value.to_vec(),
+            metadata: Vec::new(),
+            event_type: details.event_type.unwrap_or_default().to_vec(),
+            schema_version: details.schema_version.unwrap_or_default(),
+            aggregate_version: details.aggregate_version.unwrap_or_default(),
+            event_id: details.event_id.unwrap_or_default().to_vec(),
+            payload_digest: details.payload_digest.unwrap_or_default().to_vec(),
+        }
+    }
+
+    /// Sets the metadata.
+    #[must_use]
+    pub fn with_metadata(self, metadata: Vec<u8>) -> Self {
+        Self { metadata, ..self }
+    }
+
+    /// Returns the total length of the fields that have no fixed size.
+    pub fn size(&self) -> usize {
+        let fields = [&self.key, &self.value, &self.metadata, &self.event_type, &self.event_id, &self.payload_digest];
+        fields.iter().map(|field| field.len()).sum()
+    }
+
+    /// Returns how long the metadata may be for this event to fit an uncompressed frame of its own.
+    pub fn metadata_room(&self, version: WireVersion, topic: &Topic) -> usize {
+        // The overheads are upper bounds of the fixed-size fields, in a frame and in a broker's log.
+        let (limit, overhead) = match version {
+            WireVersion::V1 => (MAX_BODY, 96 + topic.as_str().len()),
+            WireVersion::V2 => (binary::frame::MAX_PAYLOAD, 1024 + 2 * topic.as_str().len()),
+        };
+        let room = limit.saturating_sub(overhead + self.size() - self.metadata.len());
+        // Brokers store the length in 16 bits.
+        room.min(u16::MAX.into())
+    }
+
+    /// The record has no producer id, so a broker never discards it as a duplicate.
+    fn record(&self) -> Record<'_> {
+        Record {
+            key: &self.key,
+            value: &self.value,
+            metadata: &self.metadata,
+            event_type: &self.event_type,
+            schema_version: self.schema_version,
+            aggregate_version: self.aggregate_version,
+            ..Record::default()
+        }
+    }
+
+    fn entry(&self) -> Entry<'_> {
+        let details = RecordDetails {
+            event_id: (!self.event_id.is_empty()).then_some(&self.event_id[..]),
+            payload_digest: (!self.payload_digest.is_empty()).then_some(&self.payload_digest[..]),
+            ..self.record().into()
+        };
+        Entry { offset: 0, key: &self.key, value: &self.value, details }
+    }
+}
+
+/// Like [`PublishBatch`], for records with event-sourcing fields.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PublishEvents {
+    /// The topic.
+    pub topic: Topic,
+    /// The partition, below 2^31.
+    pub partition: u32,
+    /// The acknowledgement level: `1` or `all`.
+    pub acks: &'static str,
+    /// The records.
+    pub events: Arc<[NewEvent]>,
+}
+
+impl PublishEvents {
+    /// Encodes the body of a Wire v1 frame, which has no event ids or digests. Returns `None` if a field exceeds that
+    /// version's length limits.
+    pub fn encode_v1(&self) -> Option<Bytes> {
+        let records: Vec<_> = self.events.iter().map(NewEvent::record).collect();
         let fits = records.iter().all(batch::fits);
         fits.then(|| batch::encode(self.topic.as_str(), self.partition, self.acks, false, &records))
     }
 
-    /// Encodes the payload of a Wire v2 frame, in the record version that all v2 brokers read.
+    /// Encodes the payload of a Wire v2 frame. Early brokers cannot read record version 3, so it is used only if a field
+    /// needs it.
     pub(crate) fn encode_v2(&self) -> Bytes {
-        let entries: Vec<_> = self
-            .records()
-            .map(|record| Entry { offset: 0, key: record.key, value: record.value, details: record.into() })
-            .collect();
-        binary::batch::encode(RecordVersion::V2, self.topic.as_str(), self.partition, self.acks, false, &entries)
+        let entries: Vec<_> = self.events.iter().map(NewEvent::entry).collect();
+        let needs_v3 = entries.iter().any(|entry| entry.details.event_id.or(entry.details.payload_digest).is_some());
+        let version = if needs_v3 { RecordVersion::V3 } else { RecordVersion::V2 };
+        binary::batch::encode(version, self.topic.as_str(), self.partition, self.acks, false, &entries)
     }
 }

@@ -1,13 +1,23 @@
 """The public types of `Consumer.run`. The Rust engine schedules the handler calls, and the submodules make them."""
 
 from contextvars import ContextVar
-from typing import final
+from typing import Protocol, final
 
-from cursus_consumer._native import Job
 from cursus_consumer._typing import Timeout
 from cursus_consumer.errors import InvalidStateError
 
-current_job: ContextVar[Job] = ContextVar("cursus_consumer_job")
+
+class CallState(Protocol):
+    """What a `HandlerContext` reads: the engine's `Job`, or a test's `HandlerCall`."""
+
+    @property
+    def attempt(self) -> int: ...
+    @property
+    def cancelled(self) -> bool: ...
+    def wait_cancelled(self, timeout: Timeout, /) -> bool: ...
+
+
+current_job: ContextVar[CallState] = ContextVar("cursus_consumer_job")
 
 
 @final
@@ -16,7 +26,7 @@ class HandlerContext:
 
     __slots__ = ("_job",)
 
-    def __init__(self, job: Job) -> None:
+    def __init__(self, job: CallState) -> None:
         self._job = job
 
     @property
@@ -45,5 +55,8 @@ def handler_context() -> HandlerContext:
     """Return the state of the current handler or `on_failure` call. Raises `InvalidStateError` elsewhere."""
     job = current_job.get(None)
     if job is None:
-        raise InvalidStateError("no handler is running here: call handler_context() inside a handler or on_failure")
+        raise InvalidStateError(
+            "no handler is running here: call handler_context() inside a handler or on_failure. "
+            "In a unit test, call the handler inside `with cursus_consumer.testing.HandlerCall():`"
+        )
     return HandlerContext(job)

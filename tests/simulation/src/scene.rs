@@ -54,6 +54,7 @@ impl Scene {
     pub fn consumer_with(&self, settings: Settings) -> Consumer {
         let environment = Environment::on(Handle::current())
             .with_network(self.network())
+            .with_wall_clock(|| UNIX_EPOCH)
             .with_randomness(self.draw.fork().randomness());
         Consumer::new(settings, environment)
     }

@@ -3,12 +3,11 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use cursus_bindings_common::ForkGuard;
 use cursus_bindings_common::future::blocking::block_until;
 use cursus_c_pointers::{Out, Required as _, Text, UserData};
-use cursus_consumer::driver::Job;
 use cursus_consumer::{Error, ErrorKind, Failure, Result};
 
+use crate::call_source::CallSource;
 use crate::consumer::timeout;
 use crate::errors::{Payload, cursus_error_t, cursus_free_payload_t, ffi_result, or_on_panic};
 use crate::generated::codes::cursus_code_t;
@@ -16,7 +15,7 @@ use crate::record::cursus_batch_t;
 
 /// The context of one invocation of a handler or failure callback. Any thread may use it until that invocation returns.
 pub struct cursus_call_t {
-    pub(crate) job: ForkGuard<Job>,
+    pub(crate) source: CallSource,
     /// The reason for the failure, if the application has given one with `cursus_call_fail`.
     cause: Mutex<Option<Box<cursus_error_t>>>,
     retry: Mutex<Retry>,
@@ -38,8 +37,8 @@ fn handler_error(message: &str) -> cursus_error_t {
 }
 
 impl cursus_call_t {
-    pub(crate) fn new(job: Job) -> Self {
-        Self { job: ForkGuard::new(job), cause: Mutex::default(), retry: Mutex::default() }
+    pub(crate) fn new(source: impl Into<CallSource>) -> Self {
+        Self { source: source.into(), cause: Mutex::default(), retry: Mutex::default() }
     }
 
     pub(crate) fn clear_cause(&mut self) -> Option<Box<cursus_error_t>> {
@@ -62,27 +61,23 @@ impl cursus_call_t {
     /// timed out, else the cause given to `cursus_call_fail`, else a generic error.
     pub(crate) fn take_cause(&mut self) -> Result<cursus_error_t> {
         let given = self.clear_cause().map(|cause| *cause);
-        let cause = self.job.get()?.timeout_error().map(Into::into).or(given);
+        let cause = self.source.job()?.timeout_error().map(Into::into).or(given);
         Ok(cause.unwrap_or_else(|| handler_error(NO_CAUSE)))
     }
-}
-
-fn job(call: Option<&cursus_call_t>) -> Option<&Job> {
-    call?.job.get().ok()
 }
 
 /// Return the number of this attempt to handle the record or batch, starting at 1. In a failure callback, this is the
 /// number of attempts that were made.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_attempt(call: Option<&cursus_call_t>) -> u32 {
-    job(call).map_or(0, Job::attempt)
+    call.map_or(0, |call| call.source.attempt())
 }
 
 /// Return true if the handler should return as soon as possible: the call has timed out, its partition was lost, the
 /// run was aborted, or the consumer is closing. A cancelled call never counts as a success.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_is_cancelled(call: Option<&cursus_call_t>) -> bool {
-    job(call).is_none_or(Job::is_cancelled)
+    call.is_none_or(|call| call.source.is_cancelled())
 }
 
 /// Return why the call was cancelled: `CURSUS_ERR_TIMED_OUT` for the handler timeout, `CURSUS_ERR_REBALANCING` for a
@@ -90,16 +85,16 @@ pub extern "C" fn cursus_call_is_cancelled(call: Option<&cursus_call_t>) -> bool
 /// Returns `CURSUS_OK` if it was not cancelled.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_cancellation_reason(call: Option<&cursus_call_t>) -> cursus_code_t {
-    let Some(job) = job(call) else { return ErrorKind::InvalidState.into() };
-    job.cancellation_error().map_or(cursus_code_t::CURSUS_OK, |error| error.kind().into())
+    let Some(call) = call else { return ErrorKind::InvalidState.into() };
+    call.source.cancellation_reason().map_or(cursus_code_t::CURSUS_OK, Into::into)
 }
 
 /// Block until the call is cancelled or the timeout has passed, and return `cursus_call_is_cancelled`. Use it instead of
 /// sleeping. An invalid timeout counts as 0.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_wait_for_cancellation(call: Option<&cursus_call_t>, timeout_ms: i64) -> bool {
-    if let (Some(job), Ok(timeout)) = (job(call), timeout(timeout_ms)) {
-        or_on_panic(None, || block_until(job.cancellation().cancelled(), timeout.deadline()));
+    if let (Some(call), Ok(timeout)) = (call.filter(|call| !call.source.is_cancelled()), timeout(timeout_ms)) {
+        or_on_panic(None, || block_until(call.source.cancellation(), timeout.deadline()));
     }
     cursus_call_is_cancelled(call)
 }
@@ -114,7 +109,7 @@ pub extern "C" fn cursus_call_batch(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let batch = batch.cleared("batch")?;
-        batch.put(Some(Box::new(call.required("call")?.job.get()?.batch().into())));
+        batch.put(Some(Box::new(call.required("call")?.source.batch()?.into())));
         Ok(())
     })
 }

@@ -11,10 +11,12 @@ mod assignment;
 mod batch;
 mod blocking;
 mod call;
+mod call_source;
 mod callbacks;
 mod commit;
 mod commit_callbacks;
 mod consumer;
+mod dead_letter;
 mod errors;
 #[cfg_attr(windows, path = "event_handle.rs")]
 mod event_fd;
@@ -36,4 +38,5 @@ mod shared;
 mod statistics;
 mod stop;
 mod stop_channel;
+mod testing;
 mod version;

@@ -130,14 +130,14 @@ impl cursus_run_t {
             let succeeded = match action {
                 Action::Handle => self.handle(&mut call)?,
                 Action::Report => {
-                    let (cause, records) = (call.take_cause()?, call.job.get()?.batch().into());
+                    let (cause, records) = (call.take_cause()?, call.source.job()?.batch().into());
                     let succeeded =
                         self.on_failure.is_some_and(|callback| callback(&records, &cause, &call, self.user_data));
                     handler_cause = Some(cause);
                     succeeded
                 }
                 Action::Fail => {
-                    let (cause, job) = (call.take_cause()?, call.job.get()?);
+                    let (cause, job) = (call.take_cause()?, call.source.job()?);
                     let (records, attempts) = (job.batch().into(), job.attempt());
                     let failure = HandlerFailure { records, attempts, cause, handler_cause: handler_cause.take() };
                     self.failure.get_or_init(|| Arc::new(failure));
@@ -148,15 +148,15 @@ impl cursus_run_t {
             // Run log and commit callbacks between handler calls too. A job keeps its thread for as long as records are
             // waiting, so there may be no idle thread to run them.
             if self.shared.has_queued_callbacks() {
-                call.job.get()?.suspend();
+                call.source.job()?.suspend();
                 self.run_callback(|| self.shared.run_queued_callbacks());
             }
             self.shared.apply_stop()?;
             action = if succeeded {
-                call.job.get_mut()?.finish(true)
+                call.source.job_mut()?.finish(true)
             } else {
                 let failure = call.failure();
-                call.job.get_mut()?.fail(failure)
+                call.source.job_mut()?.fail(failure)
             };
             if action != Action::Fail {
                 handler_cause = None;
@@ -166,7 +166,7 @@ impl cursus_run_t {
 
     fn handle(&self, call: &mut cursus_call_t) -> Result<bool> {
         call.clear_cause();
-        let job = call.job.get()?;
+        let job = call.source.job()?;
         let succeeded = match self.handler {
             Handler::Batch(handler) => handler(&job.batch().into(), call, self.user_data),
             Handler::Record(handler) => {
@@ -176,7 +176,7 @@ impl cursus_run_t {
             }
         };
         // A child that the handler has forked must not continue the run.
-        call.job.get().map(|_| succeeded)
+        call.source.job().map(|_| succeeded)
     }
 }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use cursus_wire::batch::{CorruptBatch, Head, MarkedPayload};
+use cursus_wire::binary::{self, record::Entry, record::RecordVersion};
 use cursus_wire::{RecordBatch, RecordDetails, WireVersion};
 
 use super::frame::{Frame, Slice};
@@ -21,7 +22,7 @@ pub struct RecordView<'a> {
 
 impl<'a> RecordView<'a> {
     #[inline(always)]
-    pub(super) fn new(slice: &'a Slice, index: usize) -> Self {
+    pub(crate) fn new(slice: &'a Slice, index: usize) -> Self {
         Self { slice, index, record: slice.frame.batch.marked_payload(index) }
     }
 
@@ -81,6 +82,30 @@ impl Record {
     /// encodes to more than 16 MiB, a partition of 2^31 or more, or the offset 2^64 - 1.
     pub fn new(partition: TopicPartition, offset: u64, key: &[u8], value: &[u8]) -> Result<Self> {
         Self::of(Origin::BY_HAND, partition, offset, key, value)
+    }
+
+    /// Returns a copy with exactly these optional fields, for testing application code. It cannot be committed.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) if the record would exceed 64 MiB.
+    pub fn with_details(&self, details: RecordDetails<'_>) -> Result<Self> {
+        Self::from_entry(
+            self.partition().clone(),
+            &Entry { offset: self.offset(), key: self.key(), value: self.value(), details },
+        )
+    }
+
+    /// Constructs a record that cannot be committed, in the one layout that has every optional field.
+    pub(crate) fn from_entry(partition: TopicPartition, entry: &Entry<'_>) -> Result<Self> {
+        check_offset(entry.offset)?;
+        check_partition(&partition)?;
+        let topic = partition.topic.as_str();
+        let frame = binary::batch::encode(RecordVersion::V3, topic, partition.partition, "1", false, &[*entry]);
+        let batch = RecordBatch::parse(frame).map_err(|error| {
+            invalid_argument(format!("a record with these details doesn't fit the protocol: {error}"))
+        })?;
+        Ok(Self::only_record(Origin::BY_HAND, partition, batch))
     }
 
     /// Rebuilds a record that a binding has copied. It can be committed and acknowledged like the original, even with

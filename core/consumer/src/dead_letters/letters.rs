@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use cursus_wire::publish::NewRecord;
-use serde_json::json;
+use cursus_wire::Topic;
+use cursus_wire::publish::NewEvent;
 
-use crate::{batch::Slice, types::TopicPartition};
+use super::envelope::Envelope;
+use crate::batch::{RecordView, Slice};
+use crate::{context::Context, types::TopicPartition};
 
 /// The size at which a request takes no further record.
 const MAX_REQUEST_BYTES: usize = 1 << 20;
@@ -43,29 +45,37 @@ impl Letters {
     }
 
     /// Builds the letters of the request that follows the first `written` records.
-    pub(super) fn request(&self, written: usize, group: Option<&str>) -> Arc<[NewRecord]> {
-        let (mut records, mut bytes) = (Vec::new(), 0);
+    pub(super) fn request(&self, written: usize, topic: &Topic, cx: &Context) -> Arc<[NewEvent]> {
+        let (mut letters, mut bytes) = (Vec::new(), 0);
         let all = self.failed.iter().flat_map(|failed| failed.slice.records.clone().map(move |index| (failed, index)));
         for (failed, index) in all.skip(written) {
-            let record = failed.slice.frame.batch.record(index);
-            let mut metadata = json!({
-                "topic": self.origin().topic.as_str(),
-                "partition": self.origin().partition,
-                "offset": record.offset,
-                "group": group,
-                "attempts": failed.attempts,
-                "cause": *failed.cause,
-            });
-            if let Some(location) = &failed.location {
-                metadata["location"] = json!(**location);
-            }
-            let metadata = metadata.to_string().into_bytes();
-            bytes += record.key.len() + record.value.len() + metadata.len();
-            if bytes > MAX_REQUEST_BYTES && !records.is_empty() {
+            let record = RecordView::new(&failed.slice, index);
+            if bytes + record.value().len() > MAX_REQUEST_BYTES && !letters.is_empty() {
                 break;
             }
-            records.push(NewRecord { key: record.key.to_vec(), value: record.value.to_vec(), metadata });
+            let letter = letter(record, failed, topic, cx);
+            bytes += letter.size();
+            letters.push(letter);
         }
-        records.into()
+        letters.into()
     }
+}
+
+fn letter(record: RecordView<'_>, failed: &FailedRecords, topic: &Topic, cx: &Context) -> NewEvent {
+    let event = NewEvent::new(record.key(), record.value(), &record.details());
+    let room = cx.negotiator.protocol().metadata_room(topic, &event);
+    let mut envelope = Envelope::new(record, cx.settings.group_id(), failed, (cx.environment.wall_clock)());
+    if let Ok(metadata) = envelope.encode(room) {
+        return event.with_metadata(metadata);
+    }
+    if envelope.reduce() {
+        tracing::warn!(
+            "the dead letter for offset {} of {} omits the record's metadata, producer and transaction fields, because it \
+             has room for only {room} bytes of JSON: read them from the original record",
+            record.offset(),
+            record.partition()
+        );
+    }
+    // `room` is a cautious estimate. If the shortest form is really too long, the request fails and ends the run.
+    event.with_metadata(envelope.encode(room).unwrap_or_else(|shortest| shortest))
 }

@@ -5,11 +5,12 @@
 use std::sync::Arc;
 
 use cursus_wire::extended::{CheckPublish, DetailedMetadata};
-use cursus_wire::publish::{NewRecord, PublishBatch};
+use cursus_wire::publish::{NewEvent, PublishEvents};
+use cursus_wire::reply::Metadata;
 use cursus_wire::{BrokerError, Meaning, Topic};
 use tokio::time::{Duration, Instant, sleep};
 
-use super::Letters;
+use super::{Letters, leaders::Leaders};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{Purpose, RequestError, UNSUPPORTED_COMMAND};
 use crate::{address::Address, context::Context, health::Operation};
@@ -19,11 +20,14 @@ use crate::{address::Address, context::Context, health::Operation};
 const REJECTIONS: [&str; 5] =
     [UNSUPPORTED_COMMAND, "encode_failed", "batch_decode_failed", "internal_topic_write_forbidden", "invalid_acks"];
 
+/// The code with which the writer itself refuses a compacted topic. No broker sends it.
+const COMPACTED: &str = "compacted_topic";
+
 /// Serves one request for a dead-letter topic.
 pub(crate) struct DeadLetterWriter {
     cx: Arc<Context>,
     topic: Topic,
-    /// `None` only checks that the topic exists and may be written to.
+    /// `None` only checks that the topic exists, is not compacted and may be written to.
     letters: Option<Letters>,
 }
 
@@ -37,14 +41,14 @@ impl DeadLetterWriter {
         let Some(letters) = &self.letters else { return self.send(Arc::default()).await };
         let mut written = 0;
         while written < letters.len() {
-            let records = letters.request(written, self.cx.settings.group_id());
+            let records = letters.request(written, &self.topic, &self.cx);
             written += records.len();
             self.send(records).await?;
         }
         Ok(())
     }
 
-    async fn send(&self, records: Arc<[NewRecord]>) -> Result<()> {
+    async fn send(&self, records: Arc<[NewEvent]>) -> Result<()> {
         let (health, mut backoff, mut missing_since) = (&self.cx.health, self.cx.backoff(), None);
         let missing_timeout = Duration::from_millis(self.cx.settings.topic_missing_timeout_ms());
         loop {
@@ -53,6 +57,7 @@ impl DeadLetterWriter {
                 health.recovered(&self.operation());
                 return Ok(());
             };
+            self.cx.dead_letter_leaders.forget();
             // A restarted broker briefly reports its topics as missing.
             let is_missing = error.means(&Meaning::TopicNotFound);
             missing_since = is_missing.then(|| health.since_last_disconnect(missing_since.unwrap_or(requested)));
@@ -69,24 +74,31 @@ impl DeadLetterWriter {
                     let problem = "it does not accept the records, so choose another topic or seek past them";
                     return Err(self.error(ErrorKind::Broker, problem, cause));
                 }
+                RequestError::Broker(cause) if cause.code == COMPACTED => {
+                    let problem = "it is compacted, so only the last letter of each key would be kept: choose a topic \
+                                   with cleanup_policy=delete";
+                    return Err(Error::new(ErrorKind::InvalidArgument, self.message(problem)));
+                }
                 error => health.failed(self.operation(), &error.to_string()),
             }
             sleep(backoff.next()).await;
         }
     }
 
-    async fn attempt(&self, records: Arc<[NewRecord]>) -> Result<(), RequestError> {
+    async fn attempt(&self, records: Arc<[NewEvent]>) -> Result<(), RequestError> {
         let pool = &self.cx.pool;
-        let (reply, source) = pool.call_any(&DetailedMetadata { topic: self.topic.clone() }).await?;
-        let Some(letters) = &self.letters else { return self.check_permission(&source).await };
+        let Some(letters) = &self.letters else {
+            let (_, source) = self.describe_topic().await?;
+            return self.check_permission(&source).await;
+        };
 
         // The records of one partition all go to one partition, which keeps them in order.
-        let leaders = pool.locate_leaders(&reply.metadata, &source).await?;
+        let leaders = self.leaders().await?;
         let partition = letters.origin().partition % leaders.len().max(1) as u32;
         let Some(Some(leader)) = leaders.get(partition as usize) else {
             return Err(RequestError::Unsent(format!("no broker leads {}-{partition}", self.topic)));
         };
-        let batch = PublishBatch { topic: self.topic.clone(), partition, acks: "all", records };
+        let batch = PublishEvents { topic: self.topic.clone(), partition, acks: "all", events: records };
         let connection = pool.control(leader, Purpose::DeadLetters);
         let Err(error) = self.cx.negotiator.protocol().publish(&connection, batch).await else { return Ok(()) };
 
@@ -98,6 +110,25 @@ impl DeadLetterWriter {
             return Err(error);
         }
         Err(RequestError::Unsent(error.to_string()))
+    }
+
+    /// Returns the topic's metadata, and the broker that sent it.
+    async fn describe_topic(&self) -> Result<(Metadata, Address), RequestError> {
+        let (reply, source) = self.cx.pool.call_any(&DetailedMetadata { topic: self.topic.clone() }).await?;
+        if reply.cleanup_policy.is_some_and(|policy| policy.contains("compact")) {
+            return Err(RequestError::Broker(BrokerError::new(COMPACTED)));
+        }
+        Ok((reply.metadata, source))
+    }
+
+    async fn leaders(&self) -> Result<Leaders, RequestError> {
+        if let Some(leaders) = self.cx.dead_letter_leaders.get(&self.topic) {
+            return Ok(leaders);
+        }
+        let (metadata, source) = self.describe_topic().await?;
+        let leaders: Leaders = self.cx.pool.locate_leaders(&metadata, &source).await?.into();
+        self.cx.dead_letter_leaders.set(self.topic.clone(), leaders.clone());
+        Ok(leaders)
     }
 
     async fn check_permission(&self, broker: &Address) -> Result<(), RequestError> {
@@ -112,11 +143,15 @@ impl DeadLetterWriter {
     }
 
     fn error(&self, kind: ErrorKind, problem: &str, cause: BrokerError) -> Error {
+        Error::from_broker(kind, format!("{} ({cause})", self.message(problem)), cause)
+    }
+
+    fn message(&self, problem: &str) -> String {
         let (name, topic) = (self.cx.settings.spelled("dead_letter_topic"), self.topic.as_str());
         let what =
             self.letters.as_ref().map(|letters| format!(" offset {} of {}", letters.first_offset(), letters.origin()));
         let what = what.unwrap_or_default();
-        Error::from_broker(kind, format!("cannot write{what} to {name}={topic:?}: {problem} ({cause})"), cause)
+        format!("cannot write{what} to {name}={topic:?}: {problem}")
     }
 }
 

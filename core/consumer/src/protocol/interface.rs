@@ -7,7 +7,7 @@ use std::sync::Arc;
 use cursus_net::BoxFuture;
 use cursus_wire::Group;
 use cursus_wire::command::BatchCommit;
-use cursus_wire::publish::PublishBatch;
+use cursus_wire::publish::{NewEvent, PublishEvents};
 use cursus_wire::reply::{BatchCommitted, Bounds, Offset, StreamClose};
 
 use super::fencing::Fencing;
@@ -55,8 +55,11 @@ pub(crate) trait Protocol: Send + Sync {
         precondition: &'a Arc<Precondition>,
     ) -> BoxFuture<'a, CommitOutcome>;
 
+    /// How long the metadata of `event` may be, for it to be published.
+    fn metadata_room(&self, topic: &cursus_wire::Topic, event: &NewEvent) -> usize;
+
     /// Appends a batch with `acks=all`, and returns once it is as durable as the brokers can make it.
-    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishBatch) -> Call<'a, ()>;
+    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishEvents) -> Call<'a, ()>;
 
     /// Returns the committed offset in a FETCH_OFFSET reply. `None` can be wrong, because some brokers report "never
     /// committed" as offset 0. Confirm it with [`missed_commits`](Self::missed_commits) before skipping records because

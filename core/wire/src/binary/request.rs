@@ -127,7 +127,7 @@ impl<'a> Arguments<'a> {
 /// # Errors
 /// The command exists only in v1, `Arguments::encode` rejects its arguments, or it exceeds the frame limit.
 pub fn encode(command: &AnyCommand, request_id: u64, compression: Compression) -> Result<Bytes, CodecError> {
-    if let AnyCommand::Batch(batch) = command {
+    if let Some(batch) = command.events() {
         return Envelope::request(CommandId::PUBLISH, request_id, compression).encode(&batch.encode_v2());
     }
     let line = Zeroizing::new(command.text());

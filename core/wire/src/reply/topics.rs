@@ -76,7 +76,7 @@ pub struct Metadata {
     pub epochs: Vec<u64>,
 }
 
-/// [`Metadata`] with the fields that Wire v2 adds.
+/// [`Metadata`] with the fields that only some brokers send.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DetailedMetadata {
@@ -84,17 +84,22 @@ pub struct DetailedMetadata {
     pub metadata: Metadata,
     /// A counter that increases when the topic is truncated and its offsets restart at 0. Wire v2 only.
     pub lifecycle_epoch: Option<u64>,
+    /// How old records are removed: `delete`, `compact`, or both with a comma between them.
+    pub cleanup_policy: Option<String>,
 }
 
 impl TextReply for DetailedMetadata {
     const OF: &'static str = Metadata::OF;
     fn from_text(text: &str) -> Result<Self, FieldError> {
-        let epoch = ok(text)?.get("lifecycle_epoch").map(|epoch| number("lifecycle_epoch", &epoch));
-        Ok(Self { metadata: Metadata::from_text(text)?, lifecycle_epoch: epoch.transpose()? })
+        let fields = ok(text)?;
+        let cleanup_policy = fields.get("cleanup_policy").map(String::from);
+        let epoch = fields.get("lifecycle_epoch").map(|epoch| number("lifecycle_epoch", &epoch));
+        Ok(Self { metadata: Metadata::from_text(text)?, lifecycle_epoch: epoch.transpose()?, cleanup_policy })
     }
     fn to_text(&self) -> String {
         let epoch = self.lifecycle_epoch.map(|epoch| format!(" lifecycle_epoch={epoch}"));
-        self.metadata.to_text() + &epoch.unwrap_or_default()
+        let policy = self.cleanup_policy.as_ref().map(|policy| format!(" cleanup_policy={policy}"));
+        self.metadata.to_text() + &epoch.unwrap_or_default() + &policy.unwrap_or_default()
     }
 }
 

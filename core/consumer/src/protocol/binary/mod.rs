@@ -17,7 +17,7 @@ use cursus_wire::Group;
 use cursus_wire::binary::MAX_FETCH_RECORDS;
 use cursus_wire::binary::frame::MAX_PAYLOAD;
 use cursus_wire::command::BatchCommit;
-use cursus_wire::publish::PublishBatch;
+use cursus_wire::publish::{NewEvent, PublishEvents};
 use cursus_wire::reply::{Bounds, Offset, StreamClose};
 
 use super::fencing::Fencing;
@@ -90,7 +90,11 @@ impl Protocol for BinaryProtocol {
         Box::pin(group::commit(coordinator, request, fencing, precondition))
     }
 
-    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishBatch) -> Call<'a, ()> {
+    fn metadata_room(&self, topic: &cursus_wire::Topic, event: &NewEvent) -> usize {
+        event.metadata_room(cursus_wire::WireVersion::V2, topic)
+    }
+
+    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishEvents) -> Call<'a, ()> {
         Box::pin(publish::publish(leader, batch))
     }
 

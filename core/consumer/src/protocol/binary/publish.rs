@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cursus_wire::BrokerError;
 use cursus_wire::command::ListOffsets;
-use cursus_wire::publish::PublishBatch;
+use cursus_wire::publish::PublishEvents;
 
 use crate::transport::{Connection, RequestError};
 
@@ -12,12 +12,12 @@ use crate::transport::{Connection, RequestError};
 const WATERMARK_INTERVAL: Duration = Duration::from_millis(50);
 const WATERMARK_CHECKS: usize = 200;
 
-pub(super) async fn publish(leader: &Connection, batch: PublishBatch) -> Result<(), RequestError> {
+pub(super) async fn publish(leader: &Connection, batch: PublishEvents) -> Result<(), RequestError> {
     match leader.call(&batch, Duration::ZERO).await {
         Err(RequestError::Broker(error)) if is_standalone_refusal(&error) => {}
         result => return result.map(drop),
     }
-    let batch = PublishBatch { acks: "1", ..batch };
+    let batch = PublishEvents { acks: "1", ..batch };
     let last = leader.call(&batch, Duration::ZERO).await?.last_offset;
     // Ask on the same connection. A restart, which may lose the records and reuse their offsets, then fails the write.
     let request = ListOffsets { topic: batch.topic, partition: Some(batch.partition) };

@@ -16,7 +16,7 @@ pub(super) struct TextCodec(pub(super) Compression);
 
 impl TextCodec {
     fn frame(&self, command: &AnyCommand) -> io::Result<Bytes> {
-        if let AnyCommand::Batch(batch) = command {
+        if let Some(batch) = command.events() {
             let body = batch.encode_v1().ok_or_else(|| io::Error::other("a record exceeds the limits of Wire v1"))?;
             return frame::encode(&self.0.compress(&body)?).map_err(io::Error::other);
         }

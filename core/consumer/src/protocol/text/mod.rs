@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use cursus_net::BoxFuture;
 use cursus_wire::command::BatchCommit;
-use cursus_wire::publish::PublishBatch;
+use cursus_wire::publish::{NewEvent, PublishEvents};
 use cursus_wire::reply::{Bounds, Offset, StreamClose};
 use cursus_wire::{Group, MAX_BODY};
 
@@ -84,7 +84,11 @@ impl Protocol for TextProtocol {
         })
     }
 
-    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishBatch) -> Call<'a, ()> {
+    fn metadata_room(&self, topic: &cursus_wire::Topic, event: &NewEvent) -> usize {
+        event.metadata_room(cursus_wire::WireVersion::V1, topic)
+    }
+
+    fn publish<'a>(&'a self, leader: &'a Connection, batch: PublishEvents) -> Call<'a, ()> {
         Box::pin(async move { leader.call(&batch, Duration::ZERO).await.map(drop) })
     }
 

@@ -1,0 +1,23 @@
+// The records and calls that unit tests construct.
+
+#include "test.hpp"
+
+TEST(a_test_call_has_its_record_attempt_and_cancellation) {
+  const auto records = cursus::test_record("t", 1, 7, {{"key", "k"}, {"value", "v"}, {"schema_version", "2"}});
+  CHECK(records[0].key() == "k" && records[0].value() == "v" && records[0].offset() == 7);
+  const cursus::test_call third(records, 3), cancelled(records, 1, true);
+  CHECK(third.attempt() == 3 && third.batch().details(0).schema_version == 2u);
+  CHECK(!third.wait_for_cancellation(std::chrono::milliseconds(1)) && third.cancellation_reason() == CURSUS_OK);
+  CHECK(cancelled.wait_for_cancellation() && cancelled.cancellation_reason() == CURSUS_ERR_TIMED_OUT);
+
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "attempt=0", cursus::test_call(records, 0));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "event_type", cursus::test_record("t", 0, 0, {{"type", "placed"}}));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "sequence=x", cursus::test_record("t", 0, 0, {{"sequence", "x"}}));
+}
+
+TEST(a_dead_letter_outlives_its_batch) {
+  const char *json = R"({"topic":"t","partition":2,"offset":7,"group":null,"attempts":4,"cause":"bad","time_ms":9})";
+  const auto letter = cursus::test_record("dead", 0, 0, {{"value", "v"}, {"metadata", json}}).dead_letter(0).value();
+  CHECK(letter.original[0].value() == "v" && !letter.group && letter.time.value().time_since_epoch().count() == 9);
+  CHECK(!letter.original.dead_letter(0) && !letter.original.dead_letter(1) && !cursus_record_dead_letter(nullptr, 0));
+}

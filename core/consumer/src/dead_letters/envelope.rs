@@ -1,0 +1,125 @@
+//! The JSON object in a dead letter's metadata field. Letters outlive releases, so its keys are only ever added to.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use cursus_wire::Topic;
+use cursus_wire::binary::record::Entry;
+use serde_json::{Map, Value, json};
+
+use super::{DeadLetter, FailedRecords, saved_details};
+use crate::batch::{Record, RecordView};
+use crate::types::TopicPartition;
+
+/// The keys that every letter has.
+const REQUIRED: [&str; 6] = ["topic", "partition", "offset", "group", "attempts", "cause"];
+
+/// The start of the year 10000, which not every language can represent.
+const END_OF_TIME_MS: u64 = 253_402_300_800_000;
+
+/// Ends a cause that was shortened.
+const ELLIPSIS: &str = "...";
+
+/// Describes where a record came from and how it failed.
+pub(super) struct Envelope(Map<String, Value>);
+
+impl Envelope {
+    /// Describes the failure of `record`. If that is itself a letter, its origin is kept.
+    pub(super) fn new(record: RecordView<'_>, group: Option<&str>, failed: &FailedRecords, time: SystemTime) -> Self {
+        let earlier = Self::parse(record).filter(|envelope| envelope.open(record).is_some());
+        let mut envelope = earlier.unwrap_or_else(|| Self::of_origin(record, group));
+        let time_ms = time.duration_since(UNIX_EPOCH).ok().and_then(|time| u64::try_from(time.as_millis()).ok());
+        envelope.set("attempts", failed.attempts);
+        envelope.set("cause", &*failed.cause);
+        envelope.set("location", failed.location.as_deref());
+        envelope.set("time_ms", time_ms);
+        envelope
+    }
+
+    fn of_origin(record: RecordView<'_>, group: Option<&str>) -> Self {
+        let mut envelope = Self(Map::new());
+        envelope.set("topic", record.partition().topic.as_str());
+        envelope.set("partition", record.partition().partition);
+        envelope.set("offset", record.offset());
+        envelope.set("group", group);
+        let saved = saved_details::save(&record.details());
+        if !saved.is_empty() {
+            envelope.set("details", saved);
+        }
+        envelope
+    }
+
+    /// Returns the record's metadata, if it is a JSON object.
+    pub(super) fn parse(record: RecordView<'_>) -> Option<Self> {
+        serde_json::from_slice(record.details().metadata?).ok().map(Self)
+    }
+
+    /// Reads the envelope of `letter`. Returns `None` if it is some other JSON object.
+    pub(super) fn open(&self, letter: RecordView<'_>) -> Option<DeadLetter> {
+        let topic = Topic::new(self.text("topic")?).ok()?;
+        let partition = TopicPartition::new(topic, self.number("partition")?.try_into().ok()?);
+        let offset = self.number("offset")?;
+        let group = match self.0.get("group")? {
+            Value::Null => None,
+            group => Some(group.as_str().filter(|name| name.len() <= cursus_wire::name::MAX_NAME)?.to_owned()),
+        };
+        let time_ms = self.number("time_ms").filter(|time| *time < END_OF_TIME_MS);
+        let saved = saved_details::Saved::read(self.0.get("details").unwrap_or(&Value::Null));
+        let details = saved.restore(letter.details());
+        let entry = Entry { offset, key: letter.key(), value: letter.value(), details };
+        Some(DeadLetter {
+            topic: partition.topic.clone(),
+            partition: partition.partition,
+            offset,
+            group,
+            attempts: self.number("attempts")?.try_into().ok()?,
+            cause: self.text("cause")?.to_owned(),
+            location: self.text("location").map(str::to_owned),
+            time: time_ms.map(|time| UNIX_EPOCH + Duration::from_millis(time)),
+            metadata: details.metadata.map(<[u8]>::to_vec),
+            details_omitted: self.0.get("details_omitted") == Some(&Value::Bool(true)),
+            original: Record::from_entry(partition, &entry).ok()?,
+        })
+    }
+
+    /// Encodes the envelope in at most `room` bytes, shortening the cause if necessary. If that is not enough, returns
+    /// the shortest form as the error.
+    pub(super) fn encode(&self, room: usize) -> Result<Vec<u8>, Vec<u8>> {
+        let mut object = Value::Object(self.0.clone());
+        let mut encoded = object.to_string();
+        if encoded.len() > room {
+            let mut cause = self.text("cause").unwrap_or_default().to_owned();
+            let mut excess = encoded.len() + ELLIPSIS.len() - room;
+            while excess > 0
+                && let Some(last) = cause.pop()
+            {
+                let escaped_length = json!(last).to_string().len() - "\"\"".len();
+                excess = excess.saturating_sub(escaped_length);
+            }
+            object["cause"] = (cause + ELLIPSIS).into();
+            encoded = object.to_string();
+        }
+        if encoded.len() <= room { Ok(encoded.into_bytes()) } else { Err(encoded.into_bytes()) }
+    }
+
+    /// Removes everything but the origin, the attempts, the cause and the time. Returns whether that included details.
+    pub(super) fn reduce(&mut self) -> bool {
+        let had_details = self.0.contains_key("details");
+        self.0.retain(|key, _| REQUIRED.contains(&key.as_str()) || key == "time_ms" || key == "details_omitted");
+        if had_details {
+            self.set("details_omitted", true);
+        }
+        had_details
+    }
+
+    fn set(&mut self, key: &str, value: impl Into<Value>) {
+        self.0.insert(key.to_owned(), value.into());
+    }
+
+    fn text(&self, key: &str) -> Option<&str> {
+        self.0.get(key)?.as_str()
+    }
+
+    fn number(&self, key: &str) -> Option<u64> {
+        self.0.get(key)?.as_u64()
+    }
+}

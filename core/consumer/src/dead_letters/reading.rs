@@ -1,0 +1,53 @@
+//! A dead letter as its reader sees it.
+
+use std::time::SystemTime;
+
+use cursus_wire::Topic;
+
+use super::envelope::Envelope;
+use crate::batch::{Record, RecordView};
+
+/// Where a dead letter came from and how it failed, from [`Record::dead_letter`].
+///
+/// A letter that fails again keeps its first origin and group. The attempts, cause, location and time are those of the
+/// latest failure.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct DeadLetter {
+    /// The original's topic.
+    pub topic: Topic,
+    /// The original's partition.
+    pub partition: u32,
+    /// The original's offset.
+    pub offset: u64,
+    /// The `group_id` of the consumer that gave up on the original, if it had one.
+    pub group: Option<String>,
+    /// The number of attempts that were made.
+    pub attempts: u32,
+    /// The handler's error.
+    pub cause: String,
+    /// Where the handler raised the error, if that is known.
+    pub location: Option<String>,
+    /// When the letter was written. Letters from version 0.2.0 have no time.
+    pub time: Option<SystemTime>,
+    /// The original's metadata.
+    pub metadata: Option<Vec<u8>>,
+    /// Whether the original's metadata, producer and transaction fields were too large for the letter.
+    pub details_omitted: bool,
+    /// The record as the handler first received it. It cannot be committed; commit the letter instead.
+    pub original: Record,
+}
+
+impl RecordView<'_> {
+    /// Returns the origin and the failure of a dead letter, or `None` for any other record.
+    pub fn dead_letter(&self) -> Option<DeadLetter> {
+        Envelope::parse(*self)?.open(*self)
+    }
+}
+
+impl Record {
+    /// Returns the origin and the failure of a dead letter, or `None` for any other record.
+    pub fn dead_letter(&self) -> Option<DeadLetter> {
+        self.view().dead_letter()
+    }
+}

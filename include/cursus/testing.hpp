@@ -1,0 +1,45 @@
+// The arguments of a handler, for unit tests. Part of cursus_consumer.hpp.
+
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "handlers.hpp"
+
+namespace [[gnu::visibility("default")]] cursus {
+
+/**
+ * Creates a batch of one record, which cannot be committed. `fields` may have "key", "value" and the members of
+ * `record_details`. Give a number as decimal digits.
+ */
+inline batch test_record(const std::string &topic, std::uint32_t partition, std::uint64_t offset,
+                         const std::map<std::string, std::string> &fields) {
+  std::vector<cursus_field_t> all;
+  for (const auto &[name, data] : fields) {
+    all.push_back({name.c_str(), reinterpret_cast<const std::uint8_t *>(data.data()), data.size()});
+  }
+  cursus_batch_t *created = nullptr;
+  check(cursus_test_record_new(topic.c_str(), partition, offset, all.data(), all.size(), &created));
+  return batch(created);
+}
+
+/** A `call` that a test passes to a handler. */
+class test_call : public call {
+public:
+  explicit test_call(const cursus::batch &records, std::uint32_t attempt_number = 1, bool cancelled = false)
+      : call(create(records, attempt_number, cancelled)), owner_(get()) {}
+
+private:
+  static cursus_call_t *create(const cursus::batch &records, std::uint32_t attempt_number, bool cancelled) {
+    cursus_call_t *created = nullptr;
+    check(cursus_test_call_new(records.get(), attempt_number, cancelled, &created));
+    return created;
+  }
+
+  unique<cursus_call_t, cursus_test_call_free> owner_;
+};
+
+}  // namespace cursus

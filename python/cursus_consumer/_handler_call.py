@@ -1,0 +1,57 @@
+"""Stands in for the engine when a test calls a handler directly."""
+
+import threading
+from contextvars import Token
+from datetime import timedelta
+from typing import final
+
+from cursus_consumer._handlers import CallState, current_job
+from cursus_consumer._typing import Timeout
+from cursus_consumer.errors import InvalidArgumentError
+
+
+@final
+class HandlerCall:
+    """Makes `handler_context()` work in a unit test: `with HandlerCall(attempt=3): process(record)`.
+
+    It also applies to the asyncio tasks that are started inside the `with` block.
+    """
+
+    def __init__(self, *, attempt: int = 1, cancelled: bool = False) -> None:
+        if type(attempt) is not int:
+            raise TypeError(f"attempt must be an int, not {type(attempt).__name__}")
+        if attempt < 1:
+            raise InvalidArgumentError(f"attempt={attempt} is not accepted: it must be 1 or more")
+        self._attempt = attempt
+        self._cancellation = threading.Event()
+        self._tokens: list[Token[CallState]] = []
+        if cancelled:
+            self.cancel()
+
+    @property
+    def attempt(self) -> int:
+        """The number of the attempt."""
+        return self._attempt
+
+    @property
+    def cancelled(self) -> bool:
+        """True once the call is cancelled."""
+        return self._cancellation.is_set()
+
+    def cancel(self) -> None:
+        """Mark the call as cancelled, from any thread. This does not cancel an async handler's task."""
+        self._cancellation.set()
+
+    def wait_cancelled(self, timeout: Timeout = None) -> bool:
+        """Block until the call is cancelled or the timeout passes, and return `cancelled`."""
+        seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
+        if seconds is not None and not seconds >= 0:
+            raise InvalidArgumentError(f"timeout={timeout} is not accepted: it must be 0 or more, or None")
+        return self._cancellation.wait(None if seconds is None or seconds > threading.TIMEOUT_MAX else seconds)
+
+    def __enter__(self) -> "HandlerCall":
+        self._tokens.append(current_job.set(self))
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        current_job.reset(self._tokens.pop())
