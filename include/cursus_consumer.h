@@ -810,6 +810,16 @@ void cursus_settings_set_address_map(cursus_settings_t *settings,
                                      const char *value);
 
 /**
+ * Whether to stop after the records that existed when the consumer started. Once those are
+ * processed, the consumer commits and closes as after `stop`, so loops and runs end. Later records
+ * are not delivered.
+ *
+ * Default: false.
+ */
+void cursus_settings_set_stop_at_end(cursus_settings_t *settings,
+                                     bool value);
+
+/**
  * Create a consumer, without connecting. The caller must free it.
  *
  * Fails with `CURSUS_ERR_INVALID_SETTING` if the settings are invalid. On failure, `*consumer` is

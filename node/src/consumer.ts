@@ -717,12 +717,21 @@ export class Consumer<K = Buffer, V = Buffer>
         `a stream commits only acknowledged records, but commitMode is ${commitMode ?? 'not set'}: set commitMode to ack`,
       )
     }
-    return new RecordStream({
+    const stream = new RecordStream({
       records: this.records(options),
       stopping: this.#stopping.signal,
       ack: group === null ? noop : this.ack.bind(this),
       deferError: this.#driver.deferError.bind(this.#driver),
     })
+    if (this.#native.stopsAtEnd) {
+      // A stage that collects records acknowledges the last ones only when the stream ends.
+      this.#native.setAcksFollowStop(true)
+      stream.once('close', () => {
+        this.#native.setAcksFollowStop(false)
+      })
+      void abortOnStop(this.#native.stopping(), new WeakRef(this.#stopping))
+    }
+    return stream
   }
 
   /**
@@ -808,4 +817,9 @@ function pending(outcome: Promise<void>): PendingCommit {
     },
     result: (options) => withTimeout(outcome, options, 'the commit is still in progress: call result() again'),
   }
+}
+
+/** Aborts `stopping` if the addon's promise reports a graceful stop. The wait does not keep the consumer alive. */
+async function abortOnStop(promise: number, stopping: WeakRef<AbortController>): Promise<void> {
+  if (await awaitNative(promise)) stopping.deref()?.abort()
 }

@@ -194,6 +194,11 @@ export interface ConsumerSettings {
    */
   readonly addressMap?: readonly string[] | string | null | undefined
   /**
+   * Whether to stop after the records that existed when the consumer started. Once those are processed, the consumer commits and
+   * closes as after `stop`, so loops and runs end. Later records are not delivered. `false` by default.
+   */
+  readonly stopAtEnd?: boolean | null | undefined
+  /**
    * The option `concurrency` of each run that does not pass it. The maximum number of handler calls that run at the same time.
    * Default: 16.
    */

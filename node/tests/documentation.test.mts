@@ -71,6 +71,7 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
     /^0\nclosed\n$/,
   ],
   ['consumer.batches(', '', '', /^0\n$/],
+  ['of job', 'work = async ({ offset }) => print(offset)', 'print(job.state)', /^(\d\n){10}closed\n$/],
   ['seekToEnd', 'await consumer.start()', 'await printNext(consumer)', /^5\n$/],
   ['runBatches', 'const insertAll = ([value]) => { print(value); consumer.stop() }', '', /^two apples\n$/],
   ['new Record', 'work = async ({ offset }) => print(offset)', 'print(batch.length)', /^7\n1\n$/],

@@ -202,6 +202,11 @@ class OptionalSettings(TypedDict, total=False):
     the advertised host. A standalone broker needs no entry.
     Not set by default.
     """
+    stop_at_end: bool | None
+    """Whether to stop after the records that existed when the consumer started. Once those are processed, the consumer
+    commits and closes as after `stop`, so loops and runs end. Later records are not delivered.
+    False by default.
+    """
     concurrency: int | None
     """The option `concurrency` of each run that does not pass it. The maximum number of handler calls that run at the
     same time.

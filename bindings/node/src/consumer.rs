@@ -120,6 +120,23 @@ impl Consumer {
         enter(env, || self.client.stop(Timeout::from_milliseconds(timeout_ms)?))
     }
 
+    /// Returns the id of a promise that resolves to true when a graceful stop begins, or to false at a close without one.
+    #[napi]
+    pub fn stopping(&self, env: &Env) -> napi::Result<f64> {
+        self.spawn(env, |client| Ok(client.driver()?.stopping().map(Ok)))
+    }
+
+    #[napi(getter)]
+    pub fn stops_at_end(&self, env: &Env) -> napi::Result<bool> {
+        enter(env, || Ok(self.client.consumer()?.settings().stop_at_end()))
+    }
+
+    /// Tells `stopAtEnd` whether to stop without waiting for acknowledgements first.
+    #[napi]
+    pub fn set_acks_follow_stop(&self, env: &Env, follow: bool) -> napi::Result<()> {
+        enter(env, || self.client.driver().map(|driver| driver.set_acks_follow_stop(follow)))
+    }
+
     /// Returns true if the `revoked` listeners must run before `close` is called, so that they can still commit. Run
     /// them with the poller that `closing` returns.
     #[napi]

@@ -195,6 +195,19 @@ impl Driver {
         self.0.0.shared.delivery.stop.deadline().is_some()
     }
 
+    /// Returns a future that yields true when a graceful stop begins, or false if the consumer closes without one. It
+    /// does not keep the consumer alive.
+    pub fn stopping(&self) -> impl Future<Output = bool> + Send + 'static + use<> {
+        let delivery = self.0.shared().delivery.clone();
+        async move { delivery.stop.begun().await }
+    }
+
+    /// Makes `stop_at_end` begin its stop before the last records are acknowledged, for a pipeline that flushes only when
+    /// its input ends. The timeout of that stop is `max_poll_interval_ms`.
+    pub fn set_acks_follow_stop(&self, follow: bool) {
+        self.0.shared().delivery.end.set_acks_follow_stop(follow);
+    }
+
     /// Prepares a close in a cooperative group with rebalance callbacks: ends delivery and queues the revocation event
     /// while commits still succeed. The consumer then closes within `timeout` even if the event is never handled.
     /// Returns false, and does nothing, in other groups, without callbacks, or if the consumer is closing or has

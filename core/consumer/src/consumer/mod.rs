@@ -21,6 +21,7 @@ use crate::{environment::Environment, shared::Shared};
 pub(crate) mod aliases;
 mod commit;
 pub mod driver;
+mod end;
 mod handler;
 mod health;
 mod poll;
@@ -29,7 +30,6 @@ mod run;
 mod seek;
 mod stop;
 mod subscription;
-#[cfg(any(feature = "prometheus", feature = "opentelemetry"))]
 pub(crate) mod weak;
 
 pub use commit::Commit;
@@ -149,6 +149,9 @@ impl Consumer {
                 let _end = end;
                 engine.run().await;
             };
+            if settings.stop_at_end() {
+                self.0.shared.environment.runtime.spawn(end::stop_at_end(self).instrument(span.clone()));
+            }
             self.0.shared.environment.runtime.spawn(running.instrument(span));
         }
     }

@@ -183,7 +183,7 @@ impl Consumer {
     }
 
     /// Sends a query to the engine and waits for the result.
-    async fn query<T>(
+    pub(super) async fn query<T>(
         &self,
         query: impl FnOnce(Responder<T>) -> Query,
         timeout: Option<Duration>,

@@ -38,9 +38,14 @@ pub(super) fn close_gracefully(consumer: &Consumer, timeout: Option<Duration>, d
     if !drains {
         shared.delivery.stop.report_revocation();
     }
-    if !is_first {
-        return;
+    if is_first {
+        close_when_settled(consumer, deadline, drains);
     }
+}
+
+/// Completes, in the background, a stop that has begun.
+pub(super) fn close_when_settled(consumer: &Consumer, deadline: Instant, drains: bool) {
+    let shared = consumer.shared();
     let (consumer, close_at) = (consumer.clone(), stop_work_at(deadline, Instant::now()));
     shared.environment.runtime.spawn(async move {
         let stop = &consumer.shared().delivery.stop;
@@ -49,7 +54,8 @@ pub(super) fn close_gracefully(consumer: &Consumer, timeout: Option<Duration>, d
                 stop.idle().await;
                 stop.report_revocation();
             }
-            stop.settled(drains).await;
+            // Without a group, no record can be acknowledged.
+stop.settled(drains && consumer.settings().group_id().is_some()).await;
         };
         if timeout_at(close_at, finished).await.is_err() {
             tracing::warn!(

@@ -1,4 +1,4 @@
-//! A weak consumer handle for metrics exporters, which must not keep a dropped consumer alive and in its group.
+//! A weak consumer handle for exporters and background tasks, which must not keep a dropped consumer alive and in its group.
 
 use std::sync::{Arc, Weak};
 

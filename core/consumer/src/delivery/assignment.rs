@@ -36,7 +36,10 @@ impl Assignment {
             inner.polls.restart_timer();
         }
         inner.topics.has_had_partitions |= !starts.is_empty();
-        starts.iter().for_each(|(partition, start)| inner.buffer.insert(partition, *start));
+        for (partition, start) in starts {
+            let end = inner.ends.offsets.get(partition).copied();
+            inner.buffer.insert(partition, *start, end);
+        }
         if inner.stop_deadline.is_some() {
             // The consumer is stopping and will deliver no records of these partitions, so skip both their assignment
             // callback and their revocation callback.

@@ -13,7 +13,7 @@ use crate::types::TopicPartition;
 pub(crate) struct Intake(pub(super) Arc<Monitor>);
 
 impl Intake {
-    /// Waits until the partition is not paused and `estimate` bytes are available. Cancel safe.
+    /// Waits until the partition is neither paused nor at its end, and `estimate` bytes are available. Cancel safe.
     pub(crate) async fn reserve(
         &self,
         partition: &TopicPartition,
@@ -28,7 +28,7 @@ impl Intake {
                 let buffer = &mut monitor.lock().buffer;
                 let state = buffer.current(partition, epoch).filter(|state| state.fetch_epoch == fetch_epoch);
                 let state = state.ok_or(Stale)?;
-                if !state.is_parked() {
+                if !state.is_parked() && !state.is_fetched_to_end() {
                     let is_starved = state.buffered == 0;
                     break buffer.budget.reserve(partition, estimate, is_starved).inspect(|_| buffer.grant());
                 }

@@ -12,6 +12,7 @@
 //!   back into the buffer.
 
 mod assignment;
+mod end;
 mod flow;
 mod handlers;
 mod intake;
@@ -33,6 +34,7 @@ use std::sync::Arc;
 
 use cursus_wire::Topic;
 
+pub(crate) use end::EndStatus;
 pub(crate) use flow::Refetch;
 pub(crate) use handlers::{EngineRequests, HandlerView, HeldPartition, Version};
 pub(crate) use intake::Reservation;
@@ -58,6 +60,7 @@ pub(crate) struct Delivery {
     pub(crate) statistics: statistics::Statistics,
     pub(crate) redelivery: redelivery::Redelivery,
     pub(crate) stop: stop::Stop,
+    pub(crate) end: end::End,
     pub(crate) notifications: notifications::Notifications,
 }
 
@@ -85,6 +88,7 @@ impl Delivery {
             statistics: statistics::Statistics(monitor.clone()),
             redelivery: redelivery::Redelivery(monitor.clone()),
             stop: stop::Stop(monitor.clone()),
+            end: end::End(monitor.clone()),
             notifications: notifications::Notifications(monitor),
         }
     }

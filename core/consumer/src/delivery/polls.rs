@@ -65,6 +65,7 @@ impl Polls {
         if let Some(batch) = batch.as_ref().filter(|_| inner.rule() == FinishRule::NextPoll) {
             inner.polls.set_polled(batch.slices());
         }
+        inner.polls.found_nothing = batch.is_none();
         Ok(batch)
     }
 
@@ -116,7 +117,7 @@ impl Polls {
                 // Treat a half-full buffer as full: prefetching may stop well below the limit, and then the batch could
                 // not grow.
                 let limit = (self.0.config.max_buffered / 2).min(self.0.config.max_poll_bytes as u64);
-                timer.is_due(available, bytes >= limit, now).then_some(())?;
+                timer.is_due(available, bytes >= limit || inner.buffer.is_fetched_to_end(), now).then_some(())?;
             }
             self.dequeue(inner, max).inspect(|batch| inner.loops.set_current(iterator.id(), batch.slices()))
         })
@@ -222,6 +223,7 @@ impl Polls {
         let may_deliver = may_deliver(&mut inner)?;
         let was_awaited = inner.polls.on_poll();
         let item = if may_deliver { dequeue(&mut inner, now) } else { None };
+        inner.polls.found_nothing = item.is_none();
         self.0.notify_if(was_awaited || skipped_error, inner);
         Ok(item.map_or(Iteration::Wait, Iteration::Item))
     }

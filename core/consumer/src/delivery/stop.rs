@@ -35,6 +35,20 @@ impl Stop {
         self.0.lock().stop_deadline
     }
 
+    /// Waits until the consumer is stopping or closing. Returns true in the first case.
+    pub(crate) async fn begun(&self) -> bool {
+        loop {
+            let changed = self.0.changed();
+            {
+                let inner = self.0.lock_keeping_leases();
+                if inner.stop_deadline.is_some() || inner.is_closing() {
+                    return inner.stop_deadline.is_some();
+                }
+            }
+            changed.await;
+        }
+    }
+
     /// Whether the consumer is open, has rebalance callbacks and is in a cooperative group. Its revocation callback
     /// must then run before the close, so that the callback can still commit.
     pub(crate) fn has_cooperative_callback(&self) -> bool {

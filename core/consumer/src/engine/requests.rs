@@ -56,6 +56,8 @@ pub(crate) enum Query {
     Lag(BTreeMap<TopicPartition, Position>, Responder<OffsetMap>),
     Partitions(Topic, Responder<Vec<TopicPartition>>),
     Group(Responder<GroupDescription>),
+    /// Whether the consumer has all partitions that its cooperative groups will grant it.
+    FullShare(Responder<bool>),
     /// Writes to a dead-letter topic or, without letters, checks that this is possible.
     DeadLetters(Topic, Option<Letters>, Responder<()>),
 }
@@ -150,6 +152,10 @@ impl Query {
             }
             Self::DeadLetters(topic, letters, responder) => {
                 respond(cx, responder, DeadLetterWriter::new(cx.clone(), topic, letters).run())
+            }
+            Self::FullShare(responder) => {
+                let queries = try_join_all(sessions.values().filter_map(Session::check_share));
+                respond(cx, responder, async { Ok(!queries.await?.contains(&false)) })
             }
             Self::Group(responder) => {
                 let clients: Vec<_> = sessions.values().map(|session| session.member.queries()).collect();

@@ -1,5 +1,6 @@
 //! The components of one topic, and the routing of events between them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cursus_wire::{Meaning, Topic};
@@ -352,6 +353,18 @@ impl Session {
             && !self.member.state().is_manual()
             && self.member.fencing().is_eager()
             && self.group_size() > 1
+    }
+
+    /// Returns a query for whether the member has its full share of the partitions, if that is in doubt. Only in a
+    /// cooperative group does an assignment not tell.
+    pub(super) fn check_share(&self) -> Option<impl Future<Output = Result<bool>> + use<>> {
+        let partitions = self.cx.delivery.assignment.of_topic(&self.member.topic);
+        let assigned: BTreeSet<_> = partitions.keys().map(|name| name.partition).collect();
+        if !matches!(self.member.fencing(), Fencing::Tokens(_)) || assigned.len() >= self.metadata.leaders.count() {
+            return None;
+        }
+        let (client, member) = (self.member.queries(), self.member.state().identity()?.0.clone());
+        Some(async move { client.retry("the group's members", || client.has_full_share(&member, &assigned)).await })
     }
 
     /// Estimates the number of consumers in the group from this consumer's share of the topic's partitions.

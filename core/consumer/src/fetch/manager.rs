@@ -13,7 +13,7 @@ use crate::context::{Context, Spawner};
 use crate::delivery::{PartitionSnapshot, Start};
 use crate::error::{Error, ErrorKind, Result};
 use crate::offsets::{OffsetResolver, ResetError, is_fencing};
-use crate::{address::Address, batch::AssignmentEpoch, metadata::TopicMetadata};
+use crate::{address::Address, batch::AssignmentEpoch, health::Operation, metadata::TopicMetadata};
 use crate::{settings::Reset, transport::RequestError, types::TopicPartition};
 
 /// After a stream's connection is lost, how long to wait for the group's committed offset before restarting without it.
@@ -220,6 +220,10 @@ impl FetchManager {
                     continue;
                 }
                 entry.is_restart_scheduled = false;
+                if state.is_fetched_to_end {
+                    self.cx.health.cancelled(&Operation::Partition(partition));
+                    continue;
+                }
                 let exit = entry.fetch.start(&state, leader.clone(), sender);
                 self.spawner.spawn(async move { Response(partition, epoch, Step::Exited(exit.await.ok())) });
             } else if !std::mem::replace(&mut entry.is_resolving, true) {

@@ -605,7 +605,7 @@ impl TopicMember {
             }
             Action::Prepare { partitions } => {
                 let lookup = self.handover.lookup(self.resolver(), partitions, self.cx.defers_offset_reset());
-                self.spawner.spawn(async move { Response::Starts(ticket, lookup.run().await) });
+                self.spawner.spawn(async move { Response::Starts(ticket, lookup.run(&cx).await) });
             }
             Action::Install => {
                 let (starts, unresolved) = std::mem::take(&mut self.prepared);

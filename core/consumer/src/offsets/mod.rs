@@ -3,6 +3,7 @@
 mod client;
 mod commit_queue;
 pub(crate) mod committer;
+mod end;
 mod handover;
 mod query;
 mod reset;

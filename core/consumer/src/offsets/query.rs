@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use cursus_wire::command::{FetchOffset, GroupStatus, Isolation};
-use cursus_wire::{BrokerError, Group, Meaning, Topic, reply as wire};
+use cursus_wire::{BrokerError, Group, Meaning, Member, Topic, reply as wire};
 use futures_util::future::try_join_all;
 use tokio::time::{Duration, Instant, sleep};
 
@@ -167,6 +167,17 @@ impl QueryClient {
             members,
             partitions,
         })
+    }
+
+    /// Whether a member of a cooperative group, which reads the `assigned` partitions, will be granted no others. That is
+    /// so once every partition has an owner, and no member has two more than this one.
+    pub(crate) async fn has_full_share(&self, member: &Member, assigned: &BTreeSet<u32>) -> Result<bool, RequestError> {
+        let status = self.coordinator.status().await?;
+        let own = status.members.iter().find(|listed| listed.member_id == member.as_str());
+        let is_current = own.is_some_and(|own| BTreeSet::from_iter(own.assignments.iter().copied()) == *assigned);
+        let shares = || status.members.iter().map(|listed| listed.assignments.len());
+        let is_balanced = shares().all(|share| share <= assigned.len() + 1);
+        Ok(is_current && is_balanced && shares().sum::<usize>() >= status.partition_count)
     }
 
     /// Returns the committed offset and the lag of each partition, without its member.

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::try_join_all;
 
 use super::client::{GroupOffsets, is_fencing};
+use super::end::look_up_ends;
 use super::reset::{CONCURRENCY, OffsetResolver, ResetError, Starts, all_of};
 use crate::transport::{RequestError, is_retryable};
-use crate::{delivery::Start, protocol::Fencing, types::TopicPartition};
+use crate::{delivery::Start, protocol::Fencing, shared::Shared, types::TopicPartition};
 
 /// The lookup of start offsets for a new assignment.
 pub(crate) struct StartLookup {
@@ -26,7 +27,10 @@ pub(crate) struct StartLookup {
 impl StartLookup {
     /// Returns every partition's start offset, and the partitions whose start is only a placeholder that must be
     /// resolved later.
-    pub(crate) async fn run(self) -> Result<(Starts, BTreeSet<u32>), ResetError> {
+    pub(crate) async fn run(self, shared: &Shared) -> Result<(Starts, BTreeSet<u32>), ResetError> {
+        if shared.settings.stop_at_end() {
+            look_up_ends(&shared.delivery, &self.resolver.logs, &self.partitions).await?;
+        }
         let mut starts = Starts::new();
         let (mut uncommitted, mut reserved) = (BTreeSet::new(), BTreeSet::new());
         let topic = &self.resolver.logs.topic;

@@ -282,6 +282,9 @@ settings! {
     /// entry is `advertised=reachable`, such as `broker-1:9000=localhost:19001`, and applies to `brokers` too. TLS
     /// verifies the advertised host. A standalone broker needs no entry.
     address_map: Option<AddressMap> => Option<&[String]> = Kind::List, Some("");
+    /// Whether to stop after the records that existed when the consumer started. Once those are processed, the consumer
+    /// commits and closes as after `stop`, so loops and runs end. Later records are not delivered.
+    stop_at_end: bool => bool = Kind::Boolean, Some("false");
 }
 
 /// The group protocol that the settings select.

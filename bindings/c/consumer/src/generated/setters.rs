@@ -402,3 +402,12 @@ pub extern "C" fn cursus_settings_set_revocation_timeout_ms(settings: Option<&cu
 pub extern "C" fn cursus_settings_set_address_map(settings: Option<&cursus_settings_t>, value: Text<'_>) {
     cursus_settings_t::set_deferred(settings, "address_map", value);
 }
+
+/// Whether to stop after the records that existed when the consumer started. Once those are processed, the consumer
+/// commits and closes as after `stop`, so loops and runs end. Later records are not delivered.
+///
+/// Default: false.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_settings_set_stop_at_end(settings: Option<&cursus_settings_t>, value: bool) {
+    cursus_settings_t::set_deferred(settings, "stop_at_end", value);
+}

@@ -18,11 +18,11 @@ impl BatchTimer {
         Self { limits, due: None, scheduled: None }
     }
 
-    /// Returns true if the `available` buffered records must be delivered now: they fill a batch, `is_memory_full` is
+    /// Returns true if the `available` buffered records must be delivered now: they fill a batch, `cannot_grow` is
     /// set, or the batch has waited for `max_wait`.
-    pub(crate) fn is_due(&mut self, available: usize, is_memory_full: bool, now: Instant) -> bool {
+    pub(crate) fn is_due(&mut self, available: usize, cannot_grow: bool, now: Instant) -> bool {
         let due = self.due.unwrap_or(now + self.limits.max_wait);
-        let is_due = available >= self.limits.max_records || is_memory_full || now >= due;
+        let is_due = available >= self.limits.max_records || cannot_grow || now >= due;
         self.due = (available > 0 && !is_due).then_some(due);
         is_due
     }

@@ -8,7 +8,7 @@ use cursus_wire::{RecordBatch, Topic};
 use tokio::time::Instant;
 
 use super::partition::{PartitionState, Start};
-use super::{budget::Budget, finish_rule::FinishRule, round_robin::RoundRobin};
+use super::{budget::Budget, end::PartitionEnd, finish_rule::FinishRule, round_robin::RoundRobin};
 use crate::batch::{AssignmentEpoch, Frame, Slice};
 use crate::types::TopicPartition;
 
@@ -83,10 +83,12 @@ impl Buffer {
         }
     }
 
-    pub(crate) fn insert(&mut self, partition: &TopicPartition, start: Start) {
+    pub(crate) fn insert(&mut self, partition: &TopicPartition, start: Start, end: Option<u64>) {
         self.last_epoch += 1;
         self.version += 1;
-        self.partitions.insert(partition.clone(), PartitionState::new(AssignmentEpoch(self.last_epoch), start));
+        let mut state = PartitionState::new(AssignmentEpoch(self.last_epoch), start);
+        state.end = end.map(PartitionEnd::new);
+        self.partitions.insert(partition.clone(), state);
     }
 
     pub(super) fn remove(
@@ -122,6 +124,11 @@ impl Buffer {
 
     pub(super) fn has_records(&self) -> bool {
         !self.order.is_empty()
+    }
+
+    /// Whether no partition has anything more to fetch, because of `stop_at_end`.
+    pub(crate) fn is_fetched_to_end(&self) -> bool {
+        self.partitions.values().all(PartitionState::is_fetched_to_end)
     }
 
     pub(crate) fn version(&self) -> u64 {
@@ -179,8 +186,12 @@ impl Buffer {
         let state = state.filter(|state| (state.epoch, state.fetch_epoch) == (epoch, fetch_epoch)).ok_or(Stale)?;
         let records = batch.position_of(state.fetched)..batch.len();
         self.counts.dropped += records.start as u64;
+        let records = match &mut state.end {
+            Some(end) => end.trim(&batch, records, state.fetched),
+            None => records,
+        };
         if records.is_empty() {
-            return Ok((state.fetched, false));
+            return Ok((state.fetched, state.is_fetched_to_end()));
         }
         let next = batch.offset(records.end - 1) + 1;
         self.counts.skipped += (next - state.fetched) - records.len() as u64;

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::leases::{self, Grant, Holder};
 use super::{activity::Activity, finish_rule::FinishRule, partition::PartitionState};
-use super::{batch_history, buffer, events, loops, poll_state, topics, wakers};
+use super::{batch_history, buffer, end, events, loops, poll_state, topics, wakers};
 use crate::batch::Slice;
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::CommitMode;
@@ -38,6 +38,7 @@ pub(crate) struct Inner {
     /// The dead-letter topic of the current run.
     pub(crate) dead_letter_topic: Option<Topic>,
     pub(crate) batches: batch_history::BatchHistory,
+    pub(crate) ends: end::Ends,
     pub(crate) loops: loops::Loops,
     pub(crate) events: events::PendingEvents,
     pub(crate) wakers: wakers::Wakers,
@@ -59,6 +60,7 @@ impl Inner {
             run: None,
             dead_letter_topic: None,
             batches: Default::default(),
+            ends: Default::default(),
             loops: Default::default(),
             events: Default::default(),
             wakers: Default::default(),

@@ -6,6 +6,7 @@ mod batch_timer;
 mod budget;
 pub(super) mod buffer;
 mod commits;
+mod end;
 mod events;
 mod finish_rule;
 mod inner;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use tokio::time::Instant;
 
-use super::{commits::CommitHistory, log_end::LogEnd, progress::Progress};
+use super::{commits::CommitHistory, end::PartitionEnd, log_end::LogEnd, progress::Progress};
 use crate::batch::{AssignmentEpoch, Slice};
 
 /// An assigned partition's buffered records, progress and flags. See the [module documentation](crate::delivery) for the
@@ -39,6 +39,8 @@ pub(crate) struct PartitionState {
     /// The offset named in the last warning about a long-unfinished record, so that the warning is not repeated.
     pub(crate) reported_stall: Option<u64>,
     pub(crate) log_end: LogEnd,
+    /// Set with `stop_at_end`. No record from this end on enters the buffer.
+    pub(crate) end: Option<PartitionEnd>,
     /// The group's committed offset at the last periodic check. It is used only for statistics, and never moves the
     /// position.
     pub(crate) observed_commit: Option<u64>,
@@ -66,12 +68,19 @@ impl PartitionState {
             buffered: self.buffered,
             has_undelivered: self.buffered > 0 || position < self.progress.dequeued_end(),
             is_parked: self.is_parked(),
+            is_fetched_to_end: self.is_fetched_to_end(),
             revoking: self.revoking,
         }
     }
 
     pub(crate) fn is_parked(&self) -> bool {
         self.paused || self.throttled || self.suspended
+    }
+
+    /// Whether `stop_at_end` leaves nothing more to fetch.
+    pub(crate) fn is_fetched_to_end(&self) -> bool {
+        let committed = self.commits.committed().filter(|_| !self.commits.has_seeked());
+        self.end.is_some_and(|end| end.is_reached(self.fetched, committed))
     }
 
     /// Whether the record with this offset is buffered, or will be fetched.
@@ -145,6 +154,7 @@ pub(crate) struct PartitionSnapshot {
     /// Records are buffered, or queued for a handler.
     pub(crate) has_undelivered: bool,
     pub(crate) is_parked: bool,
+    pub(crate) is_fetched_to_end: bool,
     pub(crate) revoking: bool,
 }
 

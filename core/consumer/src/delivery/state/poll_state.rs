@@ -20,6 +20,8 @@ pub(crate) struct PollState {
     handling: usize,
     /// No record has been delivered since the last poll began, so a revocation need not wait for the next poll.
     is_idle: bool,
+    /// The last attempt of a poll or loop to dequeue records returned none.
+    pub(crate) found_nothing: bool,
     /// The partitions whose revocation waits for the next poll, because the application may still be processing their
     /// records.
     awaited: BTreeSet<TopicPartition>,
@@ -37,6 +39,7 @@ impl PollState {
             waiting: 0,
             handling: 0,
             is_idle: false,
+            found_nothing: false,
             awaited,
             last_activity,
             failed_run: None,
@@ -78,6 +81,7 @@ impl PollState {
 
     pub(crate) fn on_records(&mut self) {
         self.is_idle = false;
+        self.found_nothing = false;
     }
 
     /// Like [`on_poll`](Self::on_poll), and suspends the timer until [`end_wait`](Self::end_wait).

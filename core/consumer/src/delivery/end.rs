@@ -1,0 +1,104 @@
+//! Tells how far a consumer with `stop_at_end` is from its end offsets.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::state::{FinishRule, Inner, Monitor, PartitionState};
+use crate::types::{OffsetMap, State, TopicPartition};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum EndStatus {
+    /// The application has work left, or the assignment is changing.
+    Busy,
+    /// The application needs more records of these partitions, whose fetch positions have not reached their ends.
+    Fetching(OffsetMap),
+    /// Every record is finished. `version` changes with the assignment, and on every seek.
+    Finished { version: u64 },
+}
+
+pub(crate) struct End(pub(super) Arc<Monitor>);
+
+impl End {
+    pub(crate) fn offset(&self, partition: &TopicPartition) -> Option<u64> {
+        self.0.lock_keeping_leases().ends.offsets.get(partition).copied()
+    }
+
+    /// Sets a partition's end offset, unless it has one. It applies from the partition's next assignment.
+    pub(crate) fn set_offset(&self, partition: TopicPartition, offset: u64) {
+        self.0.lock_keeping_leases().ends.offsets.entry(partition).or_insert(offset);
+    }
+
+    /// Records that a partition has no record between this fetch position and its end.
+    pub(crate) fn set_exhausted(&self, partition: &TopicPartition, fetched: u64) {
+        self.0.update(|inner| {
+            let state = inner.buffer.get_mut(partition).filter(|state| state.fetched == fetched);
+            if let Some(end) = state.and_then(|state| state.end.as_mut()) {
+                end.set_exhausted(fetched);
+            }
+        });
+    }
+
+    pub(crate) fn acks_follow_stop(&self) -> bool {
+        self.0.lock_keeping_leases().ends.acks_follow_stop
+    }
+
+    pub(crate) fn set_acks_follow_stop(&self, follow: bool) {
+        self.0.lock_keeping_leases().ends.acks_follow_stop = follow;
+    }
+
+    pub(crate) fn status(&self, has_group: bool) -> EndStatus {
+        status(&mut self.0.lock_keeping_leases(), has_group)
+    }
+
+    /// The offsets of the records that are processed but not committed.
+    pub(crate) fn uncommitted(&self) -> OffsetMap {
+        let inner = self.0.lock();
+        inner.buffer.iter().filter_map(|(name, state)| Some((name.clone(), state.uncommitted()?))).collect()
+    }
+
+    /// Begins a graceful stop and returns true, unless the status is no longer `expected`.
+    pub(crate) fn begin_stop(&self, expected: &EndStatus, has_group: bool, deadline: Instant) -> bool {
+        self.0.update(|inner| {
+            let may_stop = inner.stop_deadline.is_none() && status(inner, has_group) == *expected;
+            if may_stop {
+                inner.stop_deadline = Some(deadline);
+            }
+            may_stop
+        })
+    }
+}
+
+fn status(inner: &mut Inner, has_group: bool) -> EndStatus {
+    // A pending assignment callback may still seek.
+    if inner.state != State::Running || inner.events.has_callback() || inner.has_poll_error() {
+        return EndStatus::Busy;
+    }
+    if !inner.buffer.is_fetched_to_end() {
+        // A batch loop leaves records in the buffer while it waits for more.
+        let is_awaited =
+            |state: &PartitionState| state.queue.is_empty() || inner.polls.found_nothing && !state.is_parked();
+        let waiting = inner.buffer.iter().filter(|(_, state)| !state.is_fetched_to_end() && is_awaited(state));
+        return EndStatus::Fetching(waiting.map(|(name, state)| (name.clone(), state.fetched)).collect());
+    }
+    // Outside a run, only the request for more records shows that the application is done with those it has.
+    let wants_more = inner.run.is_some() || inner.polls.found_nothing && inner.polls.failed_run.is_none();
+    if !wants_more || inner.buffer.values().any(|state| state.revoking || !state.queue.is_empty()) {
+        return EndStatus::Busy;
+    }
+    inner.revoke_all_leases();
+    let awaits_open_records = match inner.rule() {
+        FinishRule::Handler | FinishRule::NextPoll => true,
+        FinishRule::Ack | FinishRule::CommitOrAck => has_group && !inner.ends.acks_follow_stop,
+        FinishRule::Commit | FinishRule::CommitUntilAck => false,
+    };
+    let is_finished = |PartitionState { progress, .. }: &PartitionState| {
+        let reached = if awaits_open_records { progress.first_unfinished() } else { progress.position() };
+        reached == progress.dequeued_end()
+    };
+    if inner.buffer.values().all(is_finished) {
+        EndStatus::Finished { version: inner.buffer.version() }
+    } else {
+        EndStatus::Busy
+    }
+}

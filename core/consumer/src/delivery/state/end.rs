@@ -1,0 +1,52 @@
+//! The offsets at which a consumer with `stop_at_end` stops reading.
+
+use std::ops::Range;
+
+use cursus_wire::RecordBatch;
+
+use crate::types::OffsetMap;
+
+/// The state of `stop_at_end` that outlives an assignment.
+#[derive(Default)]
+pub(crate) struct Ends {
+    /// Each partition's end offset. It is looked up once, so that a rebalance does not move it.
+    pub(crate) offsets: OffsetMap,
+    /// The application acknowledges its last records only after it has seen the stop begin.
+    pub(crate) acks_follow_stop: bool,
+}
+
+/// The end of one assigned partition.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PartitionEnd {
+    offset: u64,
+    /// A fetch position after which the log is known to have no record below `offset`. The offsets in between hold
+    /// control records or aborted ones, or were compacted.
+    exhausted_at: Option<u64>,
+}
+
+impl PartitionEnd {
+    pub(crate) fn new(offset: u64) -> Self {
+        Self { offset, exhausted_at: None }
+    }
+
+    /// Returns those of a batch's `records`, fetched from position `fetched`, that are below the end. Any other one shows
+    /// that they are the last.
+    pub(crate) fn trim(&mut self, batch: &RecordBatch, records: Range<usize>, fetched: u64) -> Range<usize> {
+        let kept = records.start..batch.position_of(self.offset).max(records.start);
+        if kept.end < records.end {
+            self.set_exhausted(if kept.is_empty() { fetched } else { batch.offset(kept.end - 1) + 1 });
+        }
+        kept
+    }
+
+    pub(crate) fn set_exhausted(&mut self, fetched: u64) {
+        self.exhausted_at = Some(fetched);
+    }
+
+    /// Whether nothing is left to fetch from this position. A committed offset beyond the end is no proof of that: the
+    /// log may have been truncated, and then the fetcher goes back.
+    pub(crate) fn is_reached(self, fetched: u64, committed: Option<u64>) -> bool {
+        let was_moved_beyond = fetched > self.offset && committed != Some(fetched);
+        fetched == self.offset || was_moved_beyond || self.exhausted_at == Some(fetched)
+    }
+}

@@ -1,0 +1,44 @@
+/** `stopAtEnd` in loops and streams, which the shared cases do not have. */
+
+import assert from 'node:assert/strict'
+import { pipeline } from 'node:stream/promises'
+import { test } from 'node:test'
+
+import type { Record } from 'cursus-consumer'
+
+import { committed, consume, startCluster, TIMEOUT } from './support.mjs'
+
+void test('a record loop commits and ends', { timeout: TIMEOUT }, async (t) => {
+  const cluster = await startCluster(t, { records: 3 })
+  const consumer = consume(cluster, { stopAtEnd: true, enableAutoCommit: true })
+  const offsets = []
+  for await (const record of consumer) offsets.push(record.offset)
+  assert.deepEqual([offsets, consumer.state, await committed(cluster)], [[0n, 1n, 2n], 'closed', 3])
+})
+
+void test('the last batch does not wait to fill', { timeout: TIMEOUT }, async (t) => {
+  const cluster = await startCluster(t, { records: 10 })
+  const consumer = consume(cluster, { stopAtEnd: true, enableAutoCommit: true })
+  const sizes = []
+  for await (const batch of consumer.batches({ maxRecords: 7, maxWaitMs: 2 * TIMEOUT })) sizes.push(batch.length)
+  assert.deepEqual([sizes, await committed(cluster)], [[7, 3], 10])
+})
+
+void test('a stream ends for a stage that acknowledges only then', { timeout: TIMEOUT }, async (t) => {
+  const cluster = await startCluster(t, { records: 10 })
+  const consumer = consume(cluster, { stopAtEnd: true, commitMode: 'ack' })
+  const stream = consumer.stream()
+  await pipeline(stream, async (source: AsyncIterable<Record>) => {
+    const records = []
+    for await (const record of source) records.push(record)
+    assert.ok(stream.ack(records))
+  })
+  await consumer.close()
+  assert.equal(await committed(cluster), 10)
+})
+
+void test('a stream without a group ends', { timeout: TIMEOUT }, async (t) => {
+  const consumer = consume(await startCluster(t, { records: 10 }), { stopAtEnd: true, groupId: undefined })
+  consumer.assign({ 0: 4n })
+  assert.equal((await consumer.stream().toArray()).length, 6)
+})

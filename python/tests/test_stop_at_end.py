@@ -1,0 +1,136 @@
+"""`stop_at_end` in loops, which the shared cases do not have."""
+
+from typing import Any
+
+import pytest
+from conftest import MakeCluster, MakeConsumer, Run
+from cursus_consumer import AsyncConsumer, Record, State, TopicPartition
+from cursus_consumer.testing import EmbeddedCluster
+from support import TIMEOUT, positions, until
+
+EXPECTED = [(partition, offset) for partition in (0, 1) for offset in range(5)]
+
+
+@pytest.fixture(autouse=True)
+def records(cluster: EmbeddedCluster) -> None:
+    for partition in (0, 1):
+        cluster.produce("orders", ["old"] * 5, partition=partition)
+    cluster.append_marker("orders", 1)
+
+
+@pytest.mark.parametrize("mode", ["auto", "manual", "ack"])
+@pytest.mark.parametrize("has_group", [True, False])
+@pytest.mark.parametrize("batches", [True, False])
+def test_a_loop_ends_without_the_later_records(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str, mode: str, has_group: bool, batches: bool
+) -> None:
+    consumer = make_consumer(stop_at_end=True, commit_mode=mode, standalone=not has_group)
+    if not has_group:
+        consumer.assign(range(4))
+    seen: list[Record] = []
+    loop: Any = consumer.batches(max_records=7, max_wait=86_400) if batches else consumer
+    for item in loop:
+        cluster.produce("orders", ["new"], partition=0)
+        seen += item if batches else [item]
+        if has_group and mode == "manual":
+            consumer.commit(item)
+        if has_group and mode == "ack":
+            consumer.ack(item)
+    assert (sorted(positions(seen)), consumer.state) == (EXPECTED, State.CLOSED)
+    if has_group:
+        assert cluster.committed(group, "orders") == {0: 5, 1: 5}
+
+
+@pytest.mark.parametrize("mode", ["auto", "ack"])
+@pytest.mark.parametrize("way", ["break", "nack"])
+def test_an_unfinished_last_record_is_delivered_again(make_consumer: MakeConsumer, mode: str, way: str) -> None:
+    consumer = make_consumer(stop_at_end=True, commit_mode=mode)
+    seen: list[Record] = []
+    for _ in range(2):
+        for record in consumer:
+            seen.append(record)
+            if len(seen) == len(EXPECTED) and way == "break":
+                break
+            if len(seen) == len(EXPECTED):
+                consumer.nack(record)
+            elif mode == "ack":
+                consumer.ack(record)
+    assert positions(seen[len(EXPECTED) :]) == positions([seen[len(EXPECTED) - 1]])
+
+
+@pytest.mark.parametrize("way", ["loop", "run"])
+def test_asyncio_ends(cluster: EmbeddedCluster, run: Run, way: str) -> None:
+    seen: list[Record] = []
+
+    async def handle(record: Record) -> None:
+        seen.append(record)
+
+    async def main() -> None:
+        async with AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id="g", stop_at_end=True) as consumer:
+            if way == "run":
+                await consumer.run(handle)
+            else:
+                async for record in consumer:
+                    await handle(record)
+
+    run(main())
+    assert (sorted(positions(seen)), cluster.committed("g", "orders")) == (EXPECTED, {0: 5, 1: 5})
+
+
+@pytest.mark.parametrize("wire_version", [1, 2])
+def test_another_member_may_commit_beyond_the_end(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+    consumer = make_consumer(stop_at_end=True)
+    consumer.start(TIMEOUT)
+    cluster.fill("orders", 4, 10)
+    with make_consumer(commit_mode="manual") as other:
+        other.start(TIMEOUT)
+        other.seek_to_end()
+        taken = other.end_offsets(other.assignment())
+        other.commit(taken, TIMEOUT)
+        until(lambda: len(consumer.assignment()) == 2, "it has noticed the other member")
+    until(lambda: len(consumer.assignment()) == 4, "it has every partition again")
+    assert sorted(positions(consumer)) == [each for each in EXPECTED if TopicPartition("orders", each[0]) not in taken]
+
+
+def test_a_commit_beyond_a_truncated_log_is_not_the_end(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+    assert len(list(make_consumer(stop_at_end=True))) == len(EXPECTED)
+    cluster.lose_tail("orders", 0, 0)
+    cluster.produce("orders", ["new"], partition=0)
+    assert [record.value for record in make_consumer(stop_at_end=True, topic_missing_timeout_ms=100)] == [b"new"]
+
+
+def test_a_member_that_expires_at_its_last_record_still_commits(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
+) -> None:
+    consumer = make_consumer(stop_at_end=True, heartbeat_interval_ms=3000)
+    for count, _ in enumerate(consumer, 1):
+        if count == len(EXPECTED):
+            cluster.expire_member(group, str(consumer.stats().member))
+    assert cluster.committed(group, "orders") == {0: 5, 1: 5}
+
+
+def test_a_restart_that_loses_the_group_does_not_end_the_loop(
+    make_cluster: MakeCluster, make_consumer: MakeConsumer
+) -> None:
+    cluster = make_cluster(brokers=1)
+    cluster.create_topic("orders", 1)
+    cluster.fill("orders", 5, 10)
+    consumer = make_consumer(brokers=cluster.brokers, group_id="g", stop_at_end=True)
+    for count, _ in enumerate(consumer):
+        if count == 2:
+            cluster.kill_broker(0)
+            cluster.restart_broker(0)
+            cluster.fill("orders", 5, 10)
+    assert cluster.committed("g", "orders") == {0: 5}
+
+
+def test_a_member_that_may_not_describe_its_group_gets_its_share(
+    make_cluster: MakeCluster, make_consumer: MakeConsumer
+) -> None:
+    cluster = make_cluster(wire_version=2, cooperative_groups=True)
+    cluster.create_topic("orders", 2)
+    cluster.fill("orders", 6, 10)
+    settings = {"brokers": cluster.brokers, "group_protocol": "cooperative", "revocation_timeout_ms": 2000}
+    make_consumer(**settings, heartbeat_interval_ms=300).start(TIMEOUT)
+    cluster.fail_next("GROUP_STATUS", 1000, "NOT_AUTHORIZED_FOR_OPERATION class=authorization")
+    assert len(list(make_consumer(**settings, stop_at_end=True))) == 3
