@@ -157,3 +157,13 @@ def test_the_replay_command_in_the_error_replaces_a_disabled_group(
     subprocess.run([sys.executable, "-m", "cursus_consumer", *arguments], check=True, timeout=TIMEOUT)
     with Consumer(group_id="a;b-2", **settings) as member:
         assert sorted((record.partition, record.offset) for record in poll_records(member, 2)) == [(0, 3), (1, 0)]
+
+
+def test_an_outage_is_an_error_without_follow(cluster: EmbeddedCluster) -> None:
+    cluster.produce("orders", BACKLOG, partition=0)
+    with started(cluster, "orders", "-Xmax_buffered_bytes=1", "-Xfetch_batch_size=100", "--timeout=3") as process:
+        line_of(process)
+        for broker in range(len(cluster.brokers)):
+            cluster.kill_broker(broker)
+        _, errors = process.communicate(timeout=TIMEOUT)
+    assert process.returncode == 1 and "TimedOutError" in errors, errors

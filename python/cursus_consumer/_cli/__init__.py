@@ -6,7 +6,7 @@ import sys
 from io import TextIOWrapper
 
 from cursus_consumer import CursusError, TimedOutError
-from cursus_consumer._cli import check, console, consume, lag, listing, replay
+from cursus_consumer._cli import check, console, consume, lag, listing, replay, skip
 from cursus_consumer._cli.arguments import Arguments, parse
 from cursus_consumer._cli.output import CommandError, report
 
@@ -26,6 +26,8 @@ def run(args: Arguments) -> None:
         lag.run(args)
     elif args.replay is not None:
         replay.run(args, args.replay)
+    elif args.skip:
+        skip.run(args, *args.skip[0])
     else:
         consume.run(args)
 

@@ -19,6 +19,7 @@ examples:
   cursus-consumer -g billing --lag --watch             a live lag table, without joining
   cursus-consumer orders -g billing --check            find the connection step that fails
   cursus-consumer orders --replay billing-2 --from earliest --dry-run
+  cursus-consumer orders -g billing --skip 2:17        move the stopped group past one record
 
 Settings are also read from environment variables such as CURSUS_CONSUMER_BROKERS, and from the --settings file.
 """
@@ -50,6 +51,9 @@ class Arguments(Namespace):
     check: bool
     replay: str | None
     dry_run: bool
+    skip: list[tuple[int, int]]
+    """The partition and offset of `--skip`. There is at most one entry."""
+    skip_earlier: bool
 
 
 def partition_ranges(text: str) -> list[range]:
@@ -61,6 +65,13 @@ def partition_ranges(text: str) -> list[range]:
             raise ArgumentTypeError(f"{text!r} is invalid: use numbers and ascending ranges, such as 0,2,4-7")
         ranges.append(numbers)
     return ranges
+
+
+def record_position(text: str) -> tuple[int, int]:
+    """Parse `PARTITION:OFFSET`."""
+    if not (match := re.fullmatch(r"(\d+):(\d+)", text)):
+        raise ArgumentTypeError(f"{text!r} is invalid: use PARTITION:OFFSET, such as 2:17")
+    return int(match[1]), int(match[2])
 
 
 def seconds(text: str) -> float:
@@ -88,7 +99,7 @@ def build_parser() -> ArgumentParser:
         formatter_class=RawDescriptionHelpFormatter,
     )
     add = parser.add_argument
-    add("topic", nargs="?", default="", metavar="TOPIC", help="required for printing records and for --replay")
+    add("topic", nargs="?", default="", metavar="TOPIC", help="required for printing records, --replay and --skip")
     add("-t", "--topic", dest="topic_option", metavar="TOPIC", help="the same as the positional TOPIC")
     add("-g", "-G", "--group", default="", help="the consumer group; when printing records, join it and commit them")
     add(
@@ -127,7 +138,8 @@ def build_parser() -> ArgumentParser:
     )
     add("-J", dest="format", action="store_const", const="json", help="the same as --format json")
     add("--interval", type=seconds, metavar="SECONDS", help="the time between tables of --lag --watch (default: 2)")
-    add("--dry-run", action="store_true", help="with --replay, print the start offsets but do not create the group")
+    add("--dry-run", action="store_true", help="with --replay or --skip, print the start offsets but change nothing")
+    add("--skip-earlier", action="store_true", help="with --skip, also skip the uncommitted records before that one")
     add("-V", "--version", action="version", version=__version__)
 
     action = parser.add_argument_group("actions (default: print records)").add_mutually_exclusive_group().add_argument
@@ -139,6 +151,14 @@ def build_parser() -> ArgumentParser:
         "--replay",
         metavar="NEW_GROUP",
         help="create the consumer group NEW_GROUP, with its offsets set to --from or copied from --group",
+    )
+    action(
+        "--skip",
+        type=record_position,
+        action="append",
+        default=[],
+        metavar="PARTITION:OFFSET",
+        help="move --group, which must be stopped, past this record; this cannot be undone",
     )
 
     # For backward compatibility, accept these abbreviations of --count and --lag. argparse would reject them as
@@ -217,6 +237,8 @@ def read_names(args: Arguments) -> None:
         raise ValueError(
             "commit_mode can only be manual: with --group, this command commits each batch after printing it"
         )
+    if "stop_at_end" in args.overrides:
+        raise ValueError("stop_at_end cannot be set: this command stops at the end unless you pass --follow")
     if unused := [name for name in args.overrides if name in RUN_SETTINGS]:
         raise ValueError(f"{unused[0]} applies only to handlers, and this command runs none: remove it from --set")
     args.topic = args.overrides.pop("topic", args.topic)
@@ -243,11 +265,11 @@ def check_combination(args: Arguments) -> None:
     """Reject a command line that lacks a required option, or has one that the selected action would ignore."""
     inspects = args.check or args.list_topics or args.list_groups
     replays = args.replay is not None
-    consumes = not (inspects or replays or args.lag)
+    consumes = not (inspects or replays or args.lag or args.skip)
     joins = consumes and args.group
     rules: list[tuple[object, str]] = [
         (
-            (consumes or replays) and not args.topic,
+            (consumes or replays or args.skip) and not args.topic,
             "a topic is required: pass it as an argument; --list-topics shows the existing ones",
         ),
         (args.lag and not args.group, "--lag requires --group"),
@@ -266,7 +288,14 @@ def check_combination(args: Arguments) -> None:
         (args.replay == "", "--replay requires a name for the new group"),
         (replays and not (args.start or args.group), "--replay requires --from, or a --group whose offsets to copy"),
         (replays and args.partitions and not args.start, "with --replay, --partition requires --from"),
-        (args.dry_run and not replays, "--dry-run requires --replay"),
+        (args.dry_run and not (replays or args.skip), "--dry-run requires --replay or --skip"),
+        (args.skip and not args.group, "--skip requires --group"),
+        (len(args.skip) > 1, "--skip takes one record: run the command once for each"),
+        (args.skip_earlier and not args.skip, "--skip-earlier requires --skip"),
+        (
+            args.skip and (args.start or args.partitions or args.follow or args.count),
+            "--from, --partition, --follow, --watch and --count do not apply to --skip",
+        ),
         (args.interval and not (args.lag and args.watch), "--interval requires --lag --watch"),
         (
             (inspects or replays) and (args.follow or args.count),

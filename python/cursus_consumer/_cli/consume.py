@@ -5,20 +5,21 @@ import shlex
 import sys
 from contextlib import suppress
 
-from cursus_consumer import BrokerResponseError, Consumer, PendingCommit, RebalancingError
+from cursus_consumer import BrokerResponseError, ClosedError, Consumer, PendingCommit, RebalancingError
 from cursus_consumer._cli.arguments import Arguments
 from cursus_consumer._cli.clients import open_admin, open_consumer, settings
-from cursus_consumer._cli.completion import Completion
 from cursus_consumer._cli.output import report, write
 from cursus_consumer._cli.positions import start_offsets
-from cursus_consumer._cli.status import Progress
+from cursus_consumer._cli.reading import POLL_SECONDS, check_reachable
+from cursus_consumer._cli.status import Progress, report_log
 
 
 def run(args: Arguments) -> None:
     """Read as a member of `--group`, or else with manually assigned partitions."""
     # Disable the library's outage warnings: `Progress` reports outages sooner, and also reports the recovery.
     logging.getLogger("cursus_consumer.outage").disabled = True
-    configured = settings(args, args.group)
+    report_log("cursus_consumer.end")
+    configured = settings(args, args.group) | {"stop_at_end": not args.follow}
     if args.group and args.start:
         explain_ignored_start(args)
     with open_consumer(configured) as consumer:
@@ -39,20 +40,16 @@ def explain_ignored_start(args: Arguments) -> None:
 
 def read(consumer: Consumer, args: Arguments, position: str) -> None:
     """Print records until the partitions end or `--count` is reached."""
-    starts = None if args.group else start_offsets(consumer, args, position)
-    completion = None if args.follow else Completion(consumer, args)
-    if starts is not None:
-        consumer.assign(starts)
+    if not args.group:
+        consumer.assign(start_offsets(consumer, args, position))
     consumer.start(args.timeout)
     progress, terminal, printed = Progress(consumer, args.topic), sys.stdout.isatty(), 0
     pending: PendingCommit | None = None
     try:
         while args.count is None or printed < args.count:
-            progress.update(printed, completion.remaining() if completion else None)
-            # Ignore `RebalancingError`: the new owner of a revoked partition reads and commits the records that this
-            # command has not committed.
-            with suppress(RebalancingError):
-                batch = consumer.poll(0.5, max_records=None if args.count is None else args.count - printed)
+            progress.update(printed, shows_lag=not args.follow)
+            try:
+                batch = consumer.poll(POLL_SECONDS, max_records=None if args.count is None else args.count - printed)
                 if batch:
                     if terminal:
                         progress.clear()
@@ -61,8 +58,16 @@ def read(consumer: Consumer, args: Arguments, position: str) -> None:
                     # A cooperative rebalance during the write may have revoked some partitions. Commit the others.
                     if args.group and (owned := batch.owned()):
                         pending = consumer.commit_async(owned)
-                if completion and printed != args.count and completion.is_reached(is_idle=not batch):
-                    break
+                elif not args.follow:
+                    check_reachable(consumer, args.timeout)
+                    if pending:
+                        committing, pending = pending, None
+                        committing.result(args.timeout)
+            except RebalancingError:
+                # The new owner of a revoked partition reads and commits the records that this command has not.
+                continue
+            except ClosedError:
+                break
         if pending:
             with suppress(RebalancingError):
                 pending.result(args.timeout)

@@ -6,6 +6,7 @@ from collections.abc import Collection
 from cursus_consumer import Consumer, TopicPartition
 from cursus_consumer._cli.arguments import Arguments
 from cursus_consumer._cli.output import CommandError
+from cursus_consumer._cli.reading import read_to_end
 
 Offsets = dict[TopicPartition, int]
 
@@ -30,7 +31,7 @@ def start_offsets(consumer: Consumer, args: Arguments, position: str) -> Offsets
     if position == "latest":
         return ends
     if position.startswith("-"):
-        return tail_offsets(consumer, begins, ends, -int(position), args.timeout)
+        return tail_offsets(args, begins, ends, -int(position))
     if not args.offsets:
         return {partition: min(max(begins[partition], int(position)), end) for partition, end in ends.items()}
     starts = {partition: args.offsets[partition.partition] for partition in ends}
@@ -42,7 +43,7 @@ def start_offsets(consumer: Consumer, args: Arguments, position: str) -> Offsets
     return starts
 
 
-def tail_offsets(consumer: Consumer, begins: Offsets, ends: Offsets, count: int, timeout: float) -> Offsets:
+def tail_offsets(args: Arguments, begins: Offsets, ends: Offsets, count: int) -> Offsets:
     """Return the offset at which the last `count` records of each partition start.
 
     Transaction markers, aborted records and compaction leave gaps between offsets, so `end - count` may be too high.
@@ -55,22 +56,12 @@ def tail_offsets(consumer: Consumer, begins: Offsets, ends: Offsets, count: int,
     while searching:
         lows = {partition: max(begins[partition], end - window) for partition, end in searching.items()}
         seen = {partition: deque[int](maxlen=min(count, end)) for partition, end in searching.items()}
-        consumer.assign(lows)
-        consumer.start(timeout)
-        while remaining_offsets(consumer, searching):
-            batch = consumer.poll(0.1)
+        for batch in read_to_end(args, lows):
             for partition, records in batch.by_partition().items():
                 seen[partition].extend(offset for offset in records.offsets if offset < ends[partition])
-            if not batch and not any(consumer.lag(timeout).values()):
-                break
         for partition, offsets in seen.items():
             if len(offsets) == count or lows[partition] == begins[partition]:
                 starts[partition] = offsets[0] if offsets else ends[partition]
                 del searching[partition]
         window *= 8
     return starts
-
-
-def remaining_offsets(consumer: Consumer, ends: Offsets) -> int:
-    """Return the total number of offsets between the current positions and `ends`."""
-    return sum(max(0, end - (consumer.position(partition) or 0)) for partition, end in ends.items())

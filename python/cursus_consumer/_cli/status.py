@@ -1,5 +1,6 @@
 """Reports progress and outages on stderr."""
 
+import logging
 import sys
 import time
 
@@ -8,6 +9,20 @@ from cursus_consumer._cli.output import ERASE_LINE, report
 
 OUTAGE_SECONDS = 2.0
 """How many seconds a failure must last to be reported as an outage, so that a quick reconnect is not."""
+
+
+class ReportHandler(logging.Handler):
+    """Prints log messages like the command's own."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        report(record.getMessage())
+
+
+def report_log(name: str) -> None:
+    """Print the informational messages of one of the library's loggers."""
+    logger = logging.getLogger(name)
+    logger.setLevel(logging.INFO)
+    logger.addHandler(ReportHandler())
 
 
 class Outage:
@@ -39,7 +54,7 @@ class Progress:
         self.shown = sys.stderr is not None and sys.stderr.isatty()
         self.started = self.last = time.monotonic()
 
-    def update(self, read: int, left: int | None) -> None:
+    def update(self, read: int, shows_lag: bool) -> None:
         """Refresh the status, at most five times per second."""
         now = time.monotonic()
         if now - self.last < 0.2:
@@ -52,7 +67,8 @@ class Progress:
             self.outage.begin(health.reason)
         if self.shown:
             line = f"{self.topic}: {read:,} records, {read / (now - self.started):,.0f}/s"
-            line += "" if left is None else f", {left:,} remaining"
+            if shows_lag:
+                line += f", {sum(each.lag or 0 for each in stats.partitions.values()):,} remaining"
             line += f", failing for {stats.failing_seconds:.0f} s" if self.outage.is_ongoing else ""
             print(ERASE_LINE + line, end="", file=sys.stderr, flush=True)
 
