@@ -171,6 +171,14 @@ impl Client {
             .expect("a payload below the limit")
     }
 
+    /// Publishes one record with optional fields.
+    pub(crate) async fn publish_record(&mut self, topic: &Topic, partition: u32, record: Record<'_>) {
+        let frame = self.batch_frame(topic.as_str(), partition, &[record]);
+        let answer = self.exchange(&frame, PUBLISH_TIMEOUT).await.expect("an answer");
+        let end = reply::Published::parse(&answer).expect("the record is accepted").last_offset + 1;
+        timeout(PUBLISH_TIMEOUT, self.wait_readable(topic, partition, end)).await.expect("the record is readable");
+    }
+
     fn batch_frame(&mut self, topic: &str, partition: u32, records: &[Record<'_>]) -> Bytes {
         if self.version == WireVersion::V1 {
             return frame::encode(&batch::encode(topic, partition, "1", false, records))

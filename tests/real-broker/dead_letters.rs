@@ -1,7 +1,8 @@
-//! Dead letters, over TLS and with authentication.
+//! Dead letters: their contents, their topic, TLS and authentication.
 
 use std::fs;
 use std::future::ready;
+use std::time::{Duration, SystemTime};
 
 use cursus_consumer::{Consumer, ErrorKind, Failure, Handler, HandlerError, Record, RunOptions, Value};
 use tempfile::TempDir;
@@ -118,8 +119,80 @@ async fn an_unusable_dead_letter_topic_is_reported_before_any_call() {
     assert_eq!(broker.committed(&[]).await, None);
 }
 
+/// Starts a broker whose topic has `record`, with the dead-letter topics `dead`, `again` and `compacted`.
+async fn broker_with(record: cursus_wire::Record<'_>) -> Fixture {
+    let fixture = Fixture::own(&[]).await;
+    fixture.create(1).await;
+    let mut client = within_timeout("a connection", Client::connect(&fixture.brokers[0])).await.unwrap();
+    for (topic, policy) in [("dead", "delete"), ("again", "delete"), ("compacted", "compact")] {
+        client.tell(&format!("CREATE topic={topic} partitions=1 cleanup_policy={policy}")).await;
+    }
+    client.publish_record(&fixture.topic, 0, record).await;
+    fixture
+}
+
+/// Fails the consumer's first record, and reads its letter from `topic`.
+async fn fail_into(fixture: &Fixture, consumer: &Consumer, topic: &str, cause: String) -> Record {
+    let reader = fixture.consumer(&[("topic", topic.into()), ("group_id", topic.into())]);
+    let handler = Handler::records(move |_| ready(Err(Failure::permanent(cause.clone()))));
+    let read = async {
+        let letters = within_timeout("the dead letter", reader.poll(None)).await.unwrap();
+        consumer.stop(None);
+        letters.get(0).unwrap()
+    };
+    let (result, letter) =
+        tokio::join!(consumer.run_with(RunOptions::default().dead_letter_topic(topic), handler), read);
+    result.unwrap();
+    closed(&reader).await;
+    letter
+}
+
+async fn a_letter_that_fails_again_keeps_its_fields_and_its_first_origin() {
+    let record = cursus_wire::Record {
+        key: KEY,
+        value: VALUE,
+        producer_id: b"shop",
+        sequence: 1,
+        event_type: b"placed",
+        schema_version: 2,
+        aggregate_version: 9,
+        metadata: b"\0\xff",
+        ..Default::default()
+    };
+    let (fixture, began) = (broker_with(record).await, SystemTime::now() - Duration::from_millis(1));
+    fail_into(&fixture, &fixture.consumer(&[("group_id", "billing".into())]), "dead", "first".to_owned()).await;
+    let redrive = fixture.consumer(&[("topic", "dead".into()), ("group_id", "redrive".into())]);
+    let written = fail_into(&fixture, &redrive, "again", "second".to_owned()).await;
+
+    let letter = written.dead_letter().unwrap();
+    assert_eq!((&letter.topic, letter.group.as_deref(), &*letter.cause), (&fixture.topic, Some("billing"), "second"));
+    assert_eq!(
+        (letter.original.key(), letter.original.value(), letter.original.details()),
+        (KEY, VALUE, record.into())
+    );
+    assert!((began..=SystemTime::now()).contains(&letter.time.unwrap()));
+}
+
+async fn the_letter_of_a_record_that_nearly_fills_a_v1_frame_is_stored_and_read() {
+    let value = vec![b'v'; cursus_wire::MAX_BODY - 600];
+    let fixture = broker_with(cursus_wire::Record { value: &value, ..Default::default() }).await;
+    let letter = fail_into(&fixture, &fixture.consumer(&[]), "dead", "bad ".repeat(200)).await;
+    assert!(letter.value() == value && letter.dead_letter().unwrap().cause.starts_with("bad bad"));
+}
+
+async fn a_compacted_dead_letter_topic_is_refused() {
+    let fixture = broker_with(cursus_wire::Record { value: VALUE, ..Default::default() }).await;
+    let consumer = fixture.consumer(&[]);
+    let Err(HandlerError::Consumer(error)) = run(&consumer, "compacted").await else { panic!("the run succeeded") };
+    assert!(error.kind() == ErrorKind::InvalidArgument && error.message().contains("is compacted"), "{error:?}");
+    closed(&consumer).await;
+}
+
 crate::harness::tests! {
     one thread:
+        a_letter_that_fails_again_keeps_its_fields_and_its_first_origin,
+        the_letter_of_a_record_that_nearly_fills_a_v1_frame_is_stored_and_read,
+        a_compacted_dead_letter_topic_is_refused,
         a_dead_letter_is_written_with_tls_and_authentication,
         an_unusable_dead_letter_topic_is_reported_before_any_call;
 }

@@ -140,6 +140,42 @@ void run_handler(context &context, const json &step) {
   script.check(failed);
 }
 
+void produce_record(context &context, const json &step) {
+  context.control("produce_record", {{"topic", step.value("topic", "t")},
+                                     {"partition", 0},
+                                     {"value", step["value"]},
+                                     {"fields", step["fields"].dump()}});
+}
+
+void dead_letter(context &context, const json &step) {
+  const cursus::batch batch = context.consumer(step["consumer"]).consumer.poll(within(step));
+  equal("the number of records", batch.size(), 1);
+  const auto letter = batch.dead_letter(0);
+  equal("whether it is a dead letter", letter.has_value(), !step["is"].is_null());
+  if (!letter) return;
+  const auto nullable = [](const auto &field) { return field ? json(*field) : json(); };
+  const auto details = batch.details(0);
+  const json fields = {
+      {"topic", letter->topic},
+      {"partition", letter->partition},
+      {"offset", letter->offset},
+      {"group", nullable(letter->group)},
+      {"attempts", letter->attempts},
+      {"cause", letter->cause},
+      {"location", nullable(letter->location)},
+      {"has_time", letter->time.has_value()},
+      {"metadata", nullable(letter->metadata)},
+      {"details_omitted", letter->details_omitted},
+      {"value", letter->original[0].value()},
+      {"producer_id", nullable(letter->original.details(0).producer_id)},
+      {"event_type", nullable(details.event_type)},
+      {"event_id", nullable(details.event_id)},
+      {"schema_version", nullable(details.schema_version)},
+      {"aggregate_version", nullable(details.aggregate_version)},
+  };
+  for (const auto &[name, expected] : step["is"].items()) equal(name, fields.at(name), expected);
+}
+
 void dead_letters(context &context, const json &step) {
   auto &consumer = context.consumer(step["consumer"]).consumer;
   const auto deadline = steady_clock::now() + within(step);
@@ -167,6 +203,8 @@ void dead_letters(context &context, const json &step) {
 
 const steps handler_steps = {
     {"run", run_handler},
+    {"produce_record", produce_record},
+    {"dead_letter", dead_letter},
     {"dead_letters", dead_letters},
     {"stop",
      [](context &context, const json &step) { stop(context.consumer(step["consumer"]).consumer, step, "timeout_ms"); }},

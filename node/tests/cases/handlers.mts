@@ -29,6 +29,27 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
   async stop(context, { consumer, timeout_ms: timeoutMs }) {
     context.reader(consumer).consumer.stop({ timeoutMs })
   },
+  async produce_record({ cluster }, step) {
+    await cluster.produceRecord(step.topic ?? 't', 0, step.value, JSON.stringify(step.fields))
+  },
+  async dead_letter(context, step) {
+    const batch = await context.reader(step.consumer).consumer.poll({ timeoutMs: within(step) })
+    assert.equal(batch.length, 1)
+    const letter = batch.at(0)!.deadLetter()
+    assert.equal(letter === undefined, step.is === null)
+    if (letter === undefined) return
+    const fields: Record<string, unknown> = {
+      ...batch.at(0)!.details(),
+      ...letter,
+      hasTime: letter.time !== undefined,
+      metadata: letter.metadata?.toString(),
+      value: letter.original.value.toString(),
+      producerId: letter.original.details().producerId,
+    }
+    const plain = (field: unknown) => (typeof field === 'bigint' ? Number(field) : (field ?? null))
+    const found = Object.keys(step.is).map((name) => [name, plain(fields[camel(name)])])
+    assert.deepEqual(Object.fromEntries(found), step.is)
+  },
   async dead_letters(context, step) {
     const { consumer } = context.reader(step.consumer)
     const deadline = performance.now() + within(step)

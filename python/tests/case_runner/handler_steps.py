@@ -92,6 +92,25 @@ class HandlerSteps(CaseContext):
     def do_stop(self, step: Arguments) -> None:
         self.reader(step["consumer"]).consumer.stop(step.get("timeout_ms", 10_000) / 1000)
 
+    def do_produce_record(self, step: Arguments) -> None:
+        self.cluster.produce_record(step.get("topic", "t"), 0, step["value"], json.dumps(step["fields"]))
+
+    def do_dead_letter(self, step: Arguments) -> None:
+        [record] = self.reader(step["consumer"]).consumer.poll(within(step))
+        found = None
+        if letter := record.dead_letter():
+            fields = {
+                **vars(record.details()),
+                **vars(letter),
+                "has_time": letter.time is not None,
+                "metadata": letter.metadata and letter.metadata.decode(),
+                "value": letter.original.value.decode(),
+                "producer_id": letter.original.details().producer_id,
+            }
+            found = {name: fields[name] for name in step["is"] or {}}
+        if problem := equal("the dead letter", found, step["is"]):
+            raise Mismatch(problem)
+
     def do_dead_letters(self, step: Arguments) -> None:
         consumer, deadline = self.reader(step["consumer"]).consumer, time.monotonic() + within(step)
         found: list[list[int]] = []

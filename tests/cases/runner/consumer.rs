@@ -64,6 +64,8 @@ impl World {
                 .reader(&step.consumer)
                 .map(|reader| reader.consumer.stop(step.timeout_ms.map(Duration::from_millis))),
             Step::Run(step) => self.run_handlers(step).await,
+            Step::ProduceRecord(step) => self.produce_record(step),
+            Step::DeadLetter(step) => self.dead_letter(step).await,
             Step::DeadLetters(step) => self.dead_letters(step).await,
             Step::Save(step) => {
                 let batch = locked(&self.reader(&step.consumer)?.last).clone();

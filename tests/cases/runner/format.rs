@@ -157,6 +157,7 @@ steps! {
     FreezeConnections { broker: Option<usize>, }
     CloseStreams { reason: String, }
     AppendMarker { #[serde(default = "t")] topic: String, partition: u32, }
+    ProduceRecord { #[serde(default = "t")] topic: String, value: String, fields: Value, }
     AppendAborted { #[serde(default = "t")] topic: String, partition: u32, count: u64, }
     Transact { #[serde(default = "writer")] id: String, #[serde(default = "t")] topic: String, records: BTreeMap<u32, u64>, offsets_of: Option<String>, #[serde(default)] abort: bool, refused: Option<Vec<String>>, }
     Send { #[serde(default)] broker: usize, text: String, says: String, }
@@ -203,6 +204,7 @@ steps! {
         #[serde(default)] handled: Ranges, reported: Option<Vec<u64>>, sizes: Option<Vec<usize>>, failed: Option<[u64; 2]>, error: Option<Failure>,
     }
     DeadLetters { consumer: String, is: Vec<[u64; 3]>, cause: String, within_ms: Option<u64>, }
+    DeadLetter { consumer: String, is: Value, }
     Save { consumer: String, r#as: String, }
     Remember { consumer: String, statistic: String, r#as: String, }
     State { consumer: String, is: String, within_ms: Option<u64>, }

@@ -7,6 +7,7 @@ mod consumer;
 mod control;
 mod format;
 mod handlers;
+mod letters;
 mod queries;
 mod transactions;
 mod world;

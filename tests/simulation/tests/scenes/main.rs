@@ -6,6 +6,7 @@ mod fast_handlers;
 mod half_open;
 mod handlers;
 mod idle;
+mod letter_contents;
 mod lost_tail;
 mod rolling;
 mod sessions;
