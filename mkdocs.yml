@@ -40,6 +40,7 @@ nav:
   - Guides:
       - docs/consuming.md
       - docs/handlers.md
+      - docs/dead-letters.md
       - docs/offsets.md
       - docs/groups.md
       - Transactions: docs/transactions.md

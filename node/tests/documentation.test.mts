@@ -74,7 +74,13 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
   ['of job', 'work = async ({ offset }) => print(offset)', 'print(job.state)', /^(\d\n){10}closed\n$/],
   ['seekToEnd', 'await consumer.start()', 'await printNext(consumer)', /^5\n$/],
   ['runBatches', 'const insertAll = ([value]) => { print(value); consumer.stop() }', '', /^two apples\n$/],
-  ['new Record', 'work = async ({ offset }) => print(offset)', 'print(batch.length)', /^7\n1\n$/],
+  [
+    'function showLetter',
+    `const metadata = '{"topic":"orders","partition":2,"offset":17,"group":"billing","attempts":4,"cause":"bad"}'`,
+    "showLetter(new Record({ topic: 'dead', partition: 0, offset: 0, value: '', details: { metadata } }))",
+    /^billing orders 2 17n bad\n$/,
+  ],
+  ['Batch.from([record])', 'work = async ({ offset }) => print(offset)', 'print(batch.length)', /^7\n1\n$/],
   [
     'await pipeline',
     "work = async ({ offset }) => { if (offset === 3n) throw new Error('failed') }\ntry {",
@@ -120,7 +126,7 @@ void test('every example type-checks', async (t) => {
   const folder = join(PACKAGE, 'build/readme')
   await mkdir(folder, { recursive: true })
   t.after(() => rm(folder, { recursive: true }))
-  const application = `import type { Record as Read, TopicPartition } from 'cursus-consumer'
+  const application = `import type { HandlerContext, Record as Read, TopicPartition } from 'cursus-consumer'
     declare const brokers: string[]
     declare const shippingUrl: string
     declare function insertAll(values: Buffer[]): Promise<void>
@@ -131,7 +137,9 @@ void test('every example type-checks', async (t) => {
     blocks.map(async (block, i) => {
       const setup = isProgram(block) ? '' : `${IMPORTS}declare const consumer: Consumer\n`
       // The examples are JavaScript, so their handlers have no annotations.
-      const typed = block.replace(/(?<=function \w+)\(record\)/g, '(record: Read)')
+      const typed = block
+        .replace(/(?<=function \w+)\(record\)/g, '(record: Read)')
+        .replace(/(?<=function \w+)\(record, context\)/g, '(record: Read, context: HandlerContext)')
       await writeFile(join(folder, `${i}.mts`), application + setup + typed)
       return join(folder, `${i}.mts`)
     }),
@@ -221,8 +229,8 @@ void test("the README's program prints a record", async (t) => {
   assert.deepEqual(ended, { code: 0, out: '0 0n customer-1 two apples\n' })
 })
 
-void test('the embedded cluster examples run', async () => {
-  for (const name of ['orders are read', 'an empty order is dead-lettered']) {
+void test('the examples of tests and of the embedded cluster run', async () => {
+  for (const name of ['orders are read', 'an empty order is dead-lettered', 'a retry is described']) {
     const tested = await runNode(exampleWith(`test('${name}'`))
     assert.equal(tested.code, 0, tested.out)
     assert.match(tested.out, /pass 1\n/)

@@ -120,7 +120,7 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
 
 TESTED_SEPARATELY = re.compile(
     "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|executor.map|commit_revoked"
-    "|register_metrics|health|port=9000|def test_|multi_topic|fail_next"
+    "|register_metrics|health|port=9000|def test_|multi_topic|fail_next|show_letter"
     "|enable_auto_commit=False, stop_at_end"
 )
 
@@ -420,3 +420,11 @@ consumer = Consumer(brokers=sys.argv[1], topic="orders", group_id="billing")
 def test_embedded_cluster_example_runs() -> None:
     [example] = examples(testing.__doc__)
     exec(example, {})
+
+
+def test_the_documented_letter_is_shown(capsys: pytest.CaptureFixture[str]) -> None:
+    [stored] = re.findall(r"```json\n(.*?)```", (REPOSITORY / "docs/dead-letters.md").read_text(), re.DOTALL)
+    details = cursus_consumer.RecordDetails(metadata=stored.encode())
+    show_letter = run_example(example_with("show_letter"))["show_letter"]
+    show_letter(Record(topic="orders.failed", partition=0, offset=0, value=b"", details=details))
+    assert capsys.readouterr().out == "billing orders 2 17 KeyError: 'amount'\n"

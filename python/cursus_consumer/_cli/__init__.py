@@ -6,7 +6,7 @@ import sys
 from io import TextIOWrapper
 
 from cursus_consumer import CursusError, TimedOutError
-from cursus_consumer._cli import check, console, consume, lag, listing, replay, skip
+from cursus_consumer._cli import check, console, consume, dead_letters, lag, listing, replay, skip
 from cursus_consumer._cli.arguments import Arguments, parse
 from cursus_consumer._cli.output import CommandError, report
 
@@ -22,6 +22,8 @@ def run(args: Arguments) -> None:
         listing.topics(args)
     elif args.list_groups:
         listing.groups(args)
+    elif args.dead_letters:
+        dead_letters.run(args)
     elif args.lag:
         lag.run(args)
     elif args.replay is not None:

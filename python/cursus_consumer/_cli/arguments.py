@@ -18,6 +18,7 @@ examples:
   cursus-consumer orders -g billing --follow           join the group and commit the printed records
   cursus-consumer -g billing --lag --watch             a live lag table, without joining
   cursus-consumer orders -g billing --check            find the connection step that fails
+  cursus-consumer orders.failed --dead-letters         count the letters by group and cause
   cursus-consumer orders --replay billing-2 --from earliest --dry-run
   cursus-consumer orders -g billing --skip 2:17        move the stopped group past one record
 
@@ -49,6 +50,7 @@ class Arguments(Namespace):
     list_topics: bool
     list_groups: bool
     check: bool
+    dead_letters: bool
     replay: str | None
     dry_run: bool
     skip: list[tuple[int, int]]
@@ -146,6 +148,7 @@ def build_parser() -> ArgumentParser:
     action("-L", "--list-topics", action="store_true", help="list the topics, or TOPIC's partitions")
     action("--list-groups", action="store_true", help="list the groups, or those that read TOPIC")
     action("--lag", action="store_true", help="print the lag of --group per partition, without joining the group")
+    action("--dead-letters", action="store_true", help="count TOPIC's dead letters, or those of --group, by cause")
     action("--check", action="store_true", help="test each step of connecting to the brokers, without joining a group")
     action(
         "--replay",
@@ -161,8 +164,9 @@ def build_parser() -> ArgumentParser:
         help="move --group, which must be stopped, past this record; this cannot be undone",
     )
 
-    # For backward compatibility, accept these abbreviations of --count and --lag. argparse would reject them as
-    # ambiguous, because they also match --check and --list-topics.
+    # For backward compatibility, accept these abbreviations of --dry-run, --count and --lag. argparse would reject them
+    # as ambiguous, because they also match --dead-letters, --check and --list-topics.
+    add("--d", dest="dry_run", action="store_true", help=SUPPRESS)
     add("--c", dest="count", type=int, help=SUPPRESS)
     action("--l", dest="lag", action="store_true", help=SUPPRESS)
 
@@ -265,11 +269,11 @@ def check_combination(args: Arguments) -> None:
     """Reject a command line that lacks a required option, or has one that the selected action would ignore."""
     inspects = args.check or args.list_topics or args.list_groups
     replays = args.replay is not None
-    consumes = not (inspects or replays or args.lag or args.skip)
+    consumes = not (inspects or replays or args.lag or args.skip or args.dead_letters)
     joins = consumes and args.group
     rules: list[tuple[object, str]] = [
         (
-            (consumes or replays or args.skip) and not args.topic,
+            (consumes or replays or args.skip or args.dead_letters) and not args.topic,
             "a topic is required: pass it as an argument; --list-topics shows the existing ones",
         ),
         (args.lag and not args.group, "--lag requires --group"),
@@ -295,6 +299,10 @@ def check_combination(args: Arguments) -> None:
         (
             args.skip and (args.start or args.partitions or args.follow or args.count),
             "--from, --partition, --follow, --watch and --count do not apply to --skip",
+        ),
+        (
+            args.dead_letters and (args.follow or args.count or args.format == "hex"),
+            "--follow, --watch, --count and --format hex do not apply to --dead-letters",
         ),
         (args.interval and not (args.lag and args.watch), "--interval requires --lag --watch"),
         (
