@@ -332,7 +332,7 @@ typedef void (*cursus_rebalance_callback_t)(const cursus_partition_t *partitions
 /**
  * A handler for one record, which is valid until the handler returns. Return true if the record was
  * processed. To report a failure, return false or the result of `cursus_call_fail`,
- * `cursus_call_fail_permanently` or `cursus_call_retry_after`.
+ * `cursus_call_fail_permanently`, `cursus_call_fail_unavailable` or `cursus_call_retry_after`.
  *
  * The handler must not poll, iterate, call `cursus_run_work`, or free the run or the consumer.
  */
@@ -1901,6 +1901,30 @@ bool cursus_call_fail_permanently(cursus_call_t *call,
 bool cursus_call_retry_after(cursus_call_t *call,
                              int64_t delay_ms,
                              const char *message);
+
+/**
+ * Like `cursus_call_fail`, if a dependency is down and the record is fine. The whole run backs off,
+ * and repeats one failed call at a time until one succeeds. No attempt is spent and no record is
+ * given up, however long that takes.
+ *
+ * `delay_ms` is the time until the next call; a negative value selects the backoff. A failure
+ * callback may use this function too.
+ */
+bool cursus_call_fail_unavailable(cursus_call_t *call,
+                                  int64_t delay_ms,
+                                  const char *message);
+
+/**
+ * Say where this call failed, for the log and the dead letter: `cursus_call_set_location(call,
+ * __FILE__, __LINE__, __func__);`. It has no effect if the call succeeds.
+ *
+ * The texts are copied, without the file's directory. `function` may be NULL. If `file` is NULL,
+ * the place is unknown.
+ */
+void cursus_call_set_location(cursus_call_t *call,
+                              const char *file,
+                              uint32_t line,
+                              const char *function);
 
 /**
  * Like `cursus_call_fail`, but also attach your own error object as `payload`. To get it back, call

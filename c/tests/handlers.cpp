@@ -134,6 +134,89 @@ TEST(a_classification_applies_only_to_its_own_call) {
   EQUAL(attempts, "malformed1busy3");
 }
 
+TEST(exceptions_wait_for_their_turn_and_are_freed_when_the_run_ends) {
+  struct counted {
+    std::uint64_t offset;
+    std::shared_ptr<int> count;
+  };
+  cluster cluster(1);
+  cluster.fill(100);
+  cursus::consumer consumer(cluster.settings());
+  auto options = with_retries(1);
+  options.ordering = cursus::ordering::none;
+  options.max_consecutive_failures = 50;
+  const auto count = std::make_shared<int>();
+  std::uint64_t reported = 0;
+  cursus::runner<cursus::record> runner(
+      consumer,
+      [&](const cursus::record &record, const cursus::call &call) {
+        if (record.offset() == 0 && call.attempt() == 1) throw cursus::retry_after_error(100ms, "later");
+        throw counted{record.offset(), count};
+      },
+      options,
+      [&](const cursus::record &, std::exception_ptr cause) { EQUAL(thrown<counted>(cause).offset, reported++); });
+  const auto error = thrown<cursus::handler_failed_error>([&] { runner.work(); });
+  EQUAL(thrown<counted>(error.cause()).offset, 50u);
+  EQUAL(reported, 50u);
+  EQUAL(count.use_count(), 2);
+}
+
+TEST(predicates_match_exception_types) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings());
+  auto options = with_retries(5);
+  options.unavailable_on = cursus::is_any_of<std::bad_alloc, rejected>;
+  options.permanent_on = cursus::is_any_of<std::logic_error>;
+  std::string attempts;
+  const auto handle = [&](const cursus::record &, const cursus::call &call) {
+    attempts += shown(call.attempt());
+    if (attempts.size() == 1) throw rejected("down");
+    if (attempts.size() == 2) throw std::runtime_error("busy");
+    throw std::invalid_argument("malformed");
+  };
+  FAILS(CURSUS_ERR_HANDLER_FAILED, "malformed", consumer.run(handle, options));
+  EQUAL(attempts, "112");
+}
+
+TEST(predicate_exception_ends_the_run_and_gives_up_on_nothing) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings());
+  cursus::run_options options;
+  options.unavailable_on = [](const std::exception &) -> bool { throw rejected("cannot classify"); };
+  thrown<rejected>([&] {
+    consumer.run([](const cursus::record &) { throw std::runtime_error("down"); }, options,
+                 [](const cursus::record &, std::exception_ptr) { CHECK(false); });
+  });
+  EQUAL(polled(consumer)[0].offset(), 0u);
+}
+
+static void fail_in_three_ways(const cursus::record &record, const cursus::call &call) {
+  if (record.offset() == 0) throw cursus::permanent_error("malformed");
+  if (record.offset() == 1) cursus_call_set_location(call.get(), "src/orders.c", 12, nullptr);
+  throw rejected("busy");
+}
+
+TEST(each_kind_of_failure_is_logged_with_its_location) {
+  cluster cluster(1);
+  cluster.fill(6);
+  static std::string log;
+  cursus::log("warn", [](auto, auto message) { log += std::string(message) + "|"; });
+  cursus::consumer consumer(cluster.settings());
+  cursus::runner<cursus::record>(consumer, fail_in_three_ways, {},
+                                 [&](const cursus::record &record, std::exception_ptr) {
+                                   if (record.offset() == 5) consumer.stop();
+                                 })
+      .work();
+  consumer.close();
+  CONTAINS(log, "malformed\n    handlers.cpp:");
+  CONTAINS(log, " in fail_in_three_ways|");
+  CONTAINS(log, "busy\n    orders.c:12|");
+  CONTAINS(log, "offset 2 of t-0, on attempt 1: busy|");
+  CONTAINS(log, "further failed calls in the last 10s: 3");
+}
+
 TEST(handler_timeout_cancels_the_call_and_is_the_cause) {
   cluster cluster(1);
   cluster.fill(1);

@@ -22,21 +22,76 @@
 
 namespace [[gnu::visibility("default")]] cursus {
 
-/** A handler throws this, or a subclass, for a failure that no retry can fix. The remaining retries are skipped. */
-class permanent_error : public std::runtime_error {
+/** A place in the source code, for the log and the dead letter. It stands in for C++20's `std::source_location`. */
+struct source_line {
+  const char *file;
+  std::uint32_t line;
+  const char *function;
+
+  /** The caller's place. */
+  static source_line current(const char *file_name = __builtin_FILE(), std::uint32_t number = __builtin_LINE(),
+                             const char *function_name = __builtin_FUNCTION()) noexcept {
+    return {file_name, number, function_name};
+  }
+};
+
+namespace detail {
+
+/** An exception that knows where it was created. */
+class located_error : public std::runtime_error {
 public:
-  using runtime_error::runtime_error;
+  located_error(const std::string &message, source_line where) : runtime_error(message), where_(where) {}
+
+  source_line where() const noexcept { return where_; }
+
+private:
+  source_line where_;
+};
+
+}  // namespace detail
+
+/** A handler throws this, or a subclass, for a failure that no retry can fix. The remaining retries are skipped. */
+class permanent_error : public detail::located_error {
+public:
+  explicit permanent_error(const std::string &message, source_line where = source_line::current())
+      : located_error(message, where) {}
+  explicit permanent_error(const char *message, source_line where = source_line::current())
+      : located_error(message, where) {}
 };
 
 /** A handler throws this to be retried after `delay` instead of the backoff. The retry counts towards `max_retries`. */
-class retry_after_error : public std::runtime_error {
+class retry_after_error : public detail::located_error {
 public:
-  retry_after_error(timeout delay, const std::string &message) : runtime_error(message), delay_(delay) {}
+  retry_after_error(timeout delay, const std::string &message, source_line where = source_line::current())
+      : located_error(message, where), delay_(delay) {}
 
   timeout delay() const noexcept { return delay_; }
 
 private:
   timeout delay_;
+};
+
+/**
+ * A handler or failure callback throws this if a dependency is down and the record is fine. The whole run backs off,
+ * and repeats one failed call at a time until one succeeds. No attempt is spent and no record is given up.
+ */
+class unavailable_error : public detail::located_error {
+public:
+  explicit unavailable_error(const std::string &message, std::optional<timeout> delay = std::nullopt,
+                             source_line where = source_line::current())
+      : located_error(message, where), delay_(delay) {}
+
+  /** The time until the next call. Without it, the backoff applies. */
+  std::optional<timeout> delay() const noexcept { return delay_; }
+
+private:
+  std::optional<timeout> delay_;
+};
+
+/** Matches these types and their subclasses: `options.unavailable_on = cursus::is_any_of<db_error, http_error>;`. */
+template <class... Exceptions>
+inline constexpr auto is_any_of = [](const std::exception &exception) {
+  return (... || dynamic_cast<const Exceptions *>(std::addressof(exception)));
 };
 
 /** The optional last argument of a handler or failure callback. It is valid until that call returns. */
@@ -60,6 +115,11 @@ public:
   /** The records being handled, as a batch that may outlive the call and gives access to their optional fields. */
   cursus::batch batch() const {
     return cursus::batch::from_output([&](auto out) { return cursus_call_batch(call_, out); });
+  }
+
+  /** Says where the call fails, if it then throws an exception that is not one of the three above. */
+  void set_location(source_line where = source_line::current()) const {
+    cursus_call_set_location(call_, where.file, where.line, where.function);
   }
 
   cursus_call_t *get() const { return call_; }
@@ -92,22 +152,36 @@ struct with_optional_call : std::function<void(Arguments..., const call &)> {
   }
 };
 
-/** Runs a handler. If it throws, fails the call and attaches the exception with `cursus_call_fail_with`. */
+/**
+ * Runs a handler. If it throws, fails the call and attaches the exception with `cursus_call_fail_with`. Throws only if
+ * a predicate of `options` does.
+ */
 template <class Body>
-bool fail_on_exception(cursus_call_t *context, Body body) noexcept {
+bool fail_on_exception(cursus_call_t *context, const run_options &options, Body body) {
   const auto fail = [&](const char *message) {
     return cursus_call_fail_with(context, message, new (std::nothrow) std::exception_ptr(std::current_exception()),
                                  [](void *payload) { delete static_cast<std::exception_ptr *>(payload); });
   };
   try {
     return body(), true;
+  } catch (const unavailable_error &exception) {
+    call(context).set_location(exception.where());
+    cursus_call_fail_unavailable(context, exception.delay() ? exception.delay()->milliseconds() : -1, exception.what());
+    return fail(exception.what());
   } catch (const permanent_error &exception) {
+    call(context).set_location(exception.where());
     cursus_call_fail_permanently(context, exception.what());
     return fail(exception.what());
   } catch (const retry_after_error &exception) {
+    call(context).set_location(exception.where());
     cursus_call_retry_after(context, exception.delay().milliseconds(), exception.what());
     return fail(exception.what());
   } catch (const std::exception &exception) {
+    if (options.unavailable_on && options.unavailable_on(exception)) {
+      cursus_call_fail_unavailable(context, -1, exception.what());
+    } else if (options.permanent_on && options.permanent_on(exception)) {
+      cursus_call_fail_permanently(context, exception.what());
+    }
     return fail(exception.what());
   } catch (...) {
     return fail("the handler or failure callback threw an exception that is not a std::exception");
@@ -162,7 +236,7 @@ public:
     if (detail::pending_exception()) {
       cursus_error_free(error);
       const std::lock_guard lock(mutex_);
-      // A rebalance or commit callback threw, which aborted the run. Its exception is the cause, so it replaces any
+      // A callback or a predicate threw, which aborted the run. Its exception is the cause, so it replaces any
       // "aborted" error that another thread has stored.
       exception_ = detail::pending_exception();
       detail::rethrow();
@@ -183,6 +257,7 @@ private:
   friend class consumer;
 
   void start(cursus_consumer_t *source, const run_options &options) {
+    options_ = options;
     run_ = detail::take_output<decltype(run_)>([&](auto out) {
       const auto on_failure = on_failure_ ? report : nullptr;
       if constexpr (std::is_same_v<Item, record>) {
@@ -233,15 +308,28 @@ private:
     }
   }
 
-  static bool dispatch(const c_item *item, cursus_call_t *context, void *self) {
-    return detail::fail_on_exception(context, [&] { static_cast<runner *>(self)->handle_(wrap(item), call(context)); });
-  }
-  static bool report(const cursus_batch_t *records, const cursus_error_t *cause, cursus_call_t *context, void *self) {
-    return detail::fail_on_exception(context, [&] {
-      static_cast<runner *>(self)->on_failure_(wrap(records), detail::exception_of(cause), call(context));
-    });
+  template <class Body>
+  bool invoke(cursus_call_t *context, Body body) noexcept {
+    try {
+      return detail::fail_on_exception(context, options_, body);
+    } catch (...) {
+      // The failure could not be classified, so it must not count against the record.
+      detail::pending_exception() = std::current_exception();
+      abort();
+      return false;
+    }
   }
 
+  static bool dispatch(const c_item *item, cursus_call_t *context, void *data) {
+    auto *self = static_cast<runner *>(data);
+    return self->invoke(context, [&] { self->handle_(wrap(item), call(context)); });
+  }
+  static bool report(const cursus_batch_t *records, const cursus_error_t *cause, cursus_call_t *context, void *data) {
+    auto *self = static_cast<runner *>(data);
+    return self->invoke(context, [&] { self->on_failure_(wrap(records), detail::exception_of(cause), call(context)); });
+  }
+
+  run_options options_;
   handler<Item> handle_;
   failure_callback<Item> on_failure_;
   std::mutex mutex_;

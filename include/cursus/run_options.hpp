@@ -5,6 +5,8 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <exception>
+#include <functional>
 #include <optional>
 #include <string>
 
@@ -84,6 +86,14 @@ struct run_options {
    * counts as one call. Default: no limit.
    */
   std::optional<double> max_calls_per_second{};
+  /**
+   * Returns true for an exception of the handler or the failure callback to treat like `unavailable_error`. To match
+   * types, use `is_any_of`. It runs on several threads at once, and is not asked about an `unavailable_error`, a
+   * `permanent_error` or a `retry_after_error`. If it throws, the run is aborted and that exception is rethrown.
+   */
+  std::function<bool(const std::exception &)> unavailable_on{};
+  /** Like `unavailable_on`, which is asked first, for exceptions to treat like `permanent_error`. */
+  std::function<bool(const std::exception &)> permanent_on{};
 };
 
 namespace detail {

@@ -761,12 +761,14 @@ export class Consumer<K = Buffer, V = Buffer>
     handler: Handler<T>,
     options: RunBatchesOptions<T>,
   ): Promise<void> {
-    const { onFailure } = options
+    const { onFailure, unavailableOn, permanentOn } = options
     const batching = kind === 'batch' ? (options as native.BatchingArg) : undefined
     const runner = this.#native.run(options, onFailure !== undefined, batching)
     const removeListener = this.#stopOnAbort(options)
     const callbacks = callbackWrappers.get(this)?.({ handler, onFailure }) ?? { handler, onFailure }
-    return new Runner(this.#driver, runner, kind, callbacks).run().finally(removeListener)
+    return new Runner(this.#driver, runner, kind, callbacks, { unavailableOn, permanentOn })
+      .run()
+      .finally(removeListener)
   }
 
   /** Closes the consumer at the end of `await using`. */

@@ -4,15 +4,17 @@
  * @module
  */
 
+import { types } from 'node:util'
+
 import { CursusError, type CursusErrorOptions, type Traits } from './base-errors.js'
+import { describeError, orElse } from './causes.js'
 import { type native, registerError } from './engine.js'
 import { checkDuration } from './options.js'
-import { typeName } from './partition.js'
 import type { Batch, Record } from './records.js'
 
 /** The method by which an error classifies itself. Every copy of this package uses the same symbol. */
 const RETRY = Symbol.for('cursus-consumer.retry')
-type Retry = Omit<native.FailureArg, 'cause'>
+type Retry = Pick<native.FailureArg, 'permanent' | 'unavailable' | 'retryAfterMs'>
 
 /** Throw this from a handler for a failure that no retry can fix. The remaining retries are skipped. */
 export class PermanentError extends Error {
@@ -42,24 +44,52 @@ export class RetryAfterError extends Error {
   }
 }
 
-/** Converts whatever a handler threw to what the engine needs: a text for the log, and whether to retry. @internal */
-export function toFailure(error: unknown): native.FailureArg {
-  try {
-    return { cause: describe(error), ...(Object(error) as { [RETRY]?: () => Retry })[RETRY]?.() }
-  } catch {
-    return { cause: 'a value that cannot be described' }
+/**
+ * Throw this from a handler or `onFailure` if a dependency is down and the record is fine. The whole run backs off, and
+ * repeats one failed call at a time until one succeeds. No attempt is spent and no record is given up.
+ */
+export class UnavailableError extends Error {
+  override name = this.constructor.name
+  /** The milliseconds until the next call. Without it, the backoff applies. */
+  readonly delayMs: number | undefined
+
+  constructor(message?: string, options: { readonly delayMs?: number | undefined; readonly cause?: unknown } = {}) {
+    super(message, options)
+    checkDuration('delayMs', options.delayMs)
+    this.delayMs = options.delayMs
+  }
+
+  /** @internal */
+  [RETRY](): Retry {
+    return this.delayMs === undefined ? { unavailable: true } : { unavailable: true, retryAfterMs: this.delayMs }
   }
 }
 
-/** Describes an error and its first causes. Other objects are only named, because they may hold secrets. */
-function describe(error: unknown, causesLeft = 3): string {
-  if (Object(error) !== error) return String(error)
-  // Use duck typing, because `instanceof` fails for an error from another realm, such as a test runner's sandbox.
-  const { name, message, code, cause, constructor } = error as NodeJS.ErrnoException
-  if (typeof message !== 'string') return typeName(error)
-  const kind = name === 'Error' ? constructor.name : name
-  const text = [kind, message || code].filter(Boolean).join(': ')
-  return cause === undefined || causesLeft === 0 ? text : `${text}; caused by ${describe(cause, causesLeft - 1)}`
+/**
+ * The options that classify what a handler or `onFailure` throws. They are not asked about an {@link UnavailableError},
+ * a {@link PermanentError} or a {@link RetryAfterError}. If one throws, the run rejects with that error, and the record
+ * is delivered again.
+ */
+export interface ErrorPredicates {
+  /** Returns true for an error to treat like {@link UnavailableError}. It is asked first. */
+  readonly unavailableOn?: ((error: unknown) => boolean) | undefined
+  /** Returns true for an error to treat like {@link PermanentError}. */
+  readonly permanentOn?: ((error: unknown) => boolean) | undefined
+}
+
+/** Describes and classifies whatever a handler threw. Throws if a predicate does. @internal */
+export function toFailure(error: unknown, predicates: ErrorPredicates): native.FailureArg {
+  return { ...describeError(error), ...classify(error, predicates) }
+}
+
+function classify(error: unknown, predicates: ErrorPredicates): Retry {
+  const matches = (name: keyof ErrorPredicates) => {
+    const result: unknown = predicates[name]?.(error)
+    if (types.isPromise(result)) throw new TypeError(`${name} must return a boolean, not a promise`, { cause: error })
+    return Boolean(result)
+  }
+  const own = orElse(() => (Object(error) as { [RETRY]?: () => Retry })[RETRY]?.(), undefined)
+  return own ?? (matches('unavailableOn') ? { unavailable: true } : { permanent: matches('permanentOn') })
 }
 
 /** The constructor options of {@link HandlerFailedError}. */

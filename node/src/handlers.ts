@@ -6,6 +6,7 @@
 
 import { types } from 'node:util'
 
+import type { ErrorPredicates } from './failures.js'
 import {
   type BatchOptions,
   checkCount,
@@ -33,13 +34,14 @@ export interface HandlerContext {
 
 /**
  * Processes a record or a batch. Its result is awaited, as is an array, set or map of promises. An exception or a
- * rejection is a failure; {@link PermanentError} and {@link RetryAfterError} control its retry. Returning a generator or
- * an observable ends the run with `TypeError`. Each call starts in the async context of the caller of `run`.
+ * rejection is a failure; {@link PermanentError}, {@link RetryAfterError} and {@link UnavailableError} control its
+ * retry. Returning a generator or an observable ends the run with `TypeError`. Each call starts in the async context of
+ * the caller of `run`.
  */
 export type Handler<T> = (item: T, context: HandlerContext) => unknown
 
 /** The options of {@link Consumer.run}. `T` is the type that the handler receives. */
-export interface RunOptions<T> extends HandlerOptions, StopOptions {
+export interface RunOptions<T> extends HandlerOptions, ErrorPredicates, StopOptions {
   /**
    * Called after the last attempt has failed. Once its result resolves, the record or batch is written to
    * `deadLetterTopic`, if that is set, and committed. If it fails, the run rejects with `HandlerFailedError`.
@@ -50,15 +52,26 @@ export interface RunOptions<T> extends HandlerOptions, StopOptions {
 /** The options of {@link Consumer.runBatches}. */
 export interface RunBatchesOptions<T> extends RunOptions<T>, BatchHandlerOptions, BatchOptions {}
 
+const PREDICATES = ['unavailableOn', 'permanentOn'] as const
+
 /** Checks the arguments of `run` or `runBatches`. @internal */
 export function checkRun<T>(kind: 'record' | 'batch', handler: Handler<T>, options: RunBatchesOptions<T>): void {
   checkHandler('the handler', handler)
   const rules = RUN_OPTIONS.filter((rule) => kind === 'batch' || !rule.isForBatches)
   const batching = kind === 'batch' ? ['maxRecords', 'maxWaitMs'] : []
-  checkNames(options, ...rules.map((rule) => rule.name), 'onFailure', 'signal', 'stopTimeoutMs', ...batching)
+  checkNames(
+    options,
+    ...rules.map((rule) => rule.name),
+    ...PREDICATES,
+    'onFailure',
+    'signal',
+    'stopTimeoutMs',
+    ...batching,
+  )
   for (const rule of RUN_OPTIONS) checkOption(rule, options[rule.name])
   const { onFailure } = options
   if (onFailure !== undefined) checkHandler('onFailure', onFailure)
+  for (const name of PREDICATES) checkPredicate(name, options[name])
   checkStop(options)
 }
 
@@ -75,5 +88,15 @@ function checkHandler(name: string, handler: unknown): void {
   checkFunction(name, handler)
   if (types.isGeneratorFunction(handler)) {
     throw new TypeError(`${name} is a generator function, so calling it does not run it: remove the *`)
+  }
+}
+
+function checkPredicate(name: string, predicate: ErrorPredicates['permanentOn']): void {
+  if (predicate === undefined) return
+  checkHandler(name, predicate)
+  // These functions would return an object, and so match every error.
+  if (types.isAsyncFunction(predicate)) throw new TypeError(`${name} must return a boolean: remove the async`)
+  if ('message' in Object(predicate.prototype)) {
+    throw new TypeError(`${name} must be a predicate, not a class: use (error) => error instanceof ${predicate.name}`)
   }
 }

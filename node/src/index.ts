@@ -55,7 +55,14 @@ export {
   UnreachableError,
   UnsupportedError,
 } from './errors.js'
-export { HandlerFailedError, type HandlerFailedErrorOptions, PermanentError, RetryAfterError } from './failures.js'
+export {
+  type ErrorPredicates,
+  HandlerFailedError,
+  type HandlerFailedErrorOptions,
+  PermanentError,
+  RetryAfterError,
+  UnavailableError,
+} from './failures.js'
 export type { GroupDescription, GroupMember, GroupMetadata, PartitionDescription } from './group.js'
 export type { Handler, HandlerContext, RunBatchesOptions, RunOptions } from './handlers.js'
 export { type Logger, type LogLevel, setLogger } from './logs.js'

@@ -10,7 +10,7 @@ import { AsyncResource } from 'node:async_hooks'
 import { type ErrorDescription, type native, toError } from './engine.js'
 import { type CursusError, InvalidStateError } from './errors.js'
 import { shouldYield, yieldToEventLoop } from './eventloop.js'
-import { HandlerFailedError, type HandlerFailedErrorOptions, toFailure } from './failures.js'
+import { type ErrorPredicates, HandlerFailedError, type HandlerFailedErrorOptions, toFailure } from './failures.js'
 import type { Handler, HandlerContext, RunOptions } from './handlers.js'
 import type { PollDriver } from './poll.js'
 import { type Batch, type Chunk, Record } from './records.js'
@@ -101,6 +101,12 @@ class CallContext implements HandlerContext {
   }
 }
 
+/** The error of a failed call and, if that was a call of `onFailure`, the error that it was given. */
+interface CallErrors {
+  readonly cause: unknown
+  readonly handlerError?: unknown
+}
+
 /** One call of `run` or `runBatches`. */
 export class Runner<T extends Item> {
   readonly #advance: (slotAndOutcome: number) => number
@@ -110,8 +116,11 @@ export class Runner<T extends Item> {
   readonly #chunks: Chunk[] = []
   /** The async context of the caller of `run`. That of a job will not do, because other code can modify it. */
   readonly #scopes = new AsyncScopes()
+  /** The errors that a job may yet have to report, by the key that the addon knows. */
+  readonly #errors = new Map<number, CallErrors>()
+  #nextErrorKey = 0
   #failure: HandlerFailedErrorOptions | undefined
-  /** The error that ended the run early: from a rebalance listener, from the addon, or a `DeferredWorkError`. */
+  /** The error that ended the run early: from a rebalance listener, a predicate or the addon, or a `DeferredWorkError`. */
   #interruption: { error: unknown } | undefined
   #ended = false
 
@@ -120,6 +129,7 @@ export class Runner<T extends Item> {
     private readonly runner: native.Runner,
     private readonly kind: 'record' | 'batch',
     private readonly callbacks: Callbacks<T>,
+    private readonly predicates: ErrorPredicates,
   ) {
     this.#advance = runner.advanceFunction()
   }
@@ -135,6 +145,7 @@ export class Runner<T extends Item> {
       for (const slot of this.#calls.keys()) this.#abort(slot)
       this.runner.cancel()
       this.#chunks.length = 0
+      this.#errors.clear()
     }
     if (this.#interruption !== undefined) throw this.#interruption.error
   }
@@ -163,24 +174,20 @@ export class Runner<T extends Item> {
   async #work(slot: number): Promise<void> {
     const { handler, onFailure } = this.callbacks
     let outcome = NOT_CALLED
-    /** The error of the last failed call and, if that was a call of `onFailure`, the error that it was given. */
-    let errors: { cause?: unknown; handlerError?: unknown } = {}
-    const report: Handler<T> = (item, context) => onFailure!(item, errors.cause, context)
+    let reported: unknown
+    const report: Handler<T> = (item, context) => onFailure!(item, reported, context)
     for (;;) {
       while (outcome === NOT_CALLED && shouldYield()) await yieldToEventLoop()
       const action = this.#nextAction(slot, outcome)
       if (action === EXIT) return
       const item = action >= 0 ? this.#cached(action) : this.#copy(slot)
       const attempt = action >= 0 ? 1 : this.runner.attempt(slot)
-      if (action === REPORT || action === FAIL) {
-        const timeout = this.runner.timeoutError(slot) as ErrorDescription | undefined
-        if (timeout !== undefined) errors = { cause: toError(timeout) }
-      }
       if (action === FAIL) {
-        this.#failure = { [this.kind]: item, attempts: attempt, ...errors }
+        this.#failure = { [this.kind]: item, attempts: attempt, ...this.#takeErrors(slot) }
         outcome = FAILED
         continue
       }
+      reported = action === REPORT ? this.#takeErrors(slot).cause : undefined
       const context = (this.#calls[slot] = new CallContext(attempt))
       const callback = action === REPORT ? report : handler
       try {
@@ -190,16 +197,34 @@ export class Runner<T extends Item> {
         outcome = SUCCEEDED
       } catch (error) {
         if (error instanceof DeferredWorkError && !context.signal.aborted) this.#onError(error)
-        errors = { cause: error, handlerError: action === REPORT ? errors.cause : undefined }
-        outcome = FAILED
+        this.#fail(slot, { cause: error, handlerError: reported })
+        outcome = NOT_CALLED
       }
       this.#calls[slot] = undefined
-      if (outcome === SUCCEEDED && !shouldYield()) continue
-      // `advance` cannot take a failure's cause. A success is reported here before yielding to the event loop, so that
-      // the wait does not count towards the handler timeout.
-      this.runner.finish(slot, outcome === FAILED ? toFailure(errors.cause) : undefined)
-      outcome = NOT_CALLED
+      if (outcome === SUCCEEDED && shouldYield()) {
+        // Report the success before yielding, so that the wait does not count towards the handler timeout.
+        this.runner.finish(slot)
+        outcome = NOT_CALLED
+      }
     }
+  }
+
+  #fail(slot: number, errors: CallErrors): void {
+    // The result of a cancelled call is ignored, so the predicates need not expect its error.
+    const isIgnored = this.#ended || this.runner.cancellationError(slot) !== undefined
+    const failure = toFailure(errors.cause, isIgnored ? {} : this.predicates)
+    const key = this.#nextErrorKey++
+    this.#errors.set(key, errors)
+    for (const unused of this.runner.fail(slot, failure, key)) this.#errors.delete(unused)
+  }
+
+  /** Returns why a job's record or batch failed. Another job may have made that call. */
+  #takeErrors(slot: number): CallErrors {
+    const key = this.runner.takeError(slot)
+    if (key === null) return { cause: toError(this.runner.timeoutError(slot) as ErrorDescription) }
+    const errors = this.#errors.get(key)!
+    this.#errors.delete(key)
+    return errors
   }
 
   #nextAction(slot: number, outcome: number): number {

@@ -2,14 +2,23 @@
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { test } from 'node:test'
+import { test, type TestContext } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { runInNewContext } from 'node:vm'
 
 import * as cursus from 'cursus-consumer'
 
-import { committed, consume, deferred, failureOf, range, runNode, startCluster } from './support.mjs'
+import { committed, consume, deferred, failureOf, range, runNode, startCluster, TIMEOUT } from './support.mjs'
 
 const AUTO = { enableAutoCommit: true }
+
+function captureWarnings(t: TestContext): string[] {
+  const warnings: string[] = []
+  const listener = ({ message }: Error) => warnings.push(message)
+  process.on('warning', listener)
+  t.after(() => process.off('warning', listener))
+  return warnings
+}
 
 void test('whatever a handler throws is described in the statistics', async (t) => {
   const consumer = consume(await startCluster(t, { records: 1 }), AUTO)
@@ -21,6 +30,10 @@ void test('whatever a handler throws is described in the statistics', async (t) 
     [new TypeError('fetch failed', { cause: new Error('refused') }), 'fetch failed; caused by Error: refused'],
     [Object.assign(new AggregateError([]), { code: 'ECONNREFUSED' }), 'AggregateError: ECONNREFUSED'],
     [runInNewContext('new RangeError("another realm")'), 'RangeError: another realm'],
+    [new AggregateError([new Error('no IPv6'), 'no IPv4']), 'AggregateError [Error: no IPv6; no IPv4]'],
+    [new AggregateError(range(0, 8), 'all failed'), 'all failed [0; 1; 2; 3; 4; and 3 more]'],
+    [{ status: 503, code: 'BUSY', token: 'hunter2' }, 'an instance of Object (status: 503, code: BUSY)'],
+    [Object.assign(new Error('refused'), { statusCode: 429 }), 'Error: refused (statusCode: 429)'],
     [cyclic, 'Error: again'],
     ['only text', 'only text'],
     [Symbol('odd'), 'Symbol(odd)'],
@@ -117,4 +130,119 @@ void test('without a logger, a failure is a process warning that omits the value
   const { code, out } = await runNode(program, String(cluster.brokers))
   assert.equal(code, 0, out)
   assert.match(out, /CURSUS_HANDLERS.*Error: declined <value>/)
+})
+
+void test('a record that waits for its turn to be given up keeps its error', async (t) => {
+  const cluster = await startCluster(t, { records: 100 })
+  const consumer = consume(cluster, AUTO)
+  const errors = range(0, 100).map((offset) => new Error(String(offset)))
+  const reported: number[] = []
+  const run = consumer.run(
+    async ({ offset }) => {
+      if (offset === 0n) await cluster.waitFor(() => consumer.stats().handlerFailures === 99)
+      throw errors[Number(offset)]!
+    },
+    {
+      ordering: 'none',
+      maxConsecutiveFailures: 50,
+      onFailure: (_, cause) => reported.push(errors.indexOf(cause as Error)),
+    },
+  )
+  assert.equal((await failureOf(run)).cause, errors[50])
+  assert.deepEqual(reported, range(0, 50))
+})
+
+void test('each probe gets an unmodified record, and earlier errors are freed', async (t) => {
+  const cluster = await startCluster(t, { records: 1 })
+  const program = `import { Consumer, UnavailableError } from 'cursus-consumer'
+    const consumer = new Consumer({ brokers: process.argv[1], topic: 't', groupId: 'g' })
+    const errors = []
+    await consumer.run(({ value }, { attempt }) => {
+      if (errors.length < 5) {
+        value.fill('x')
+        errors.push(new WeakRef(new UnavailableError('down', { delayMs: 1 })))
+        throw errors.at(-1).deref()
+      }
+      gc()
+      console.log('result', String(value), attempt, errors.filter((error) => error.deref()).length)
+      consumer.stop()
+    })`
+  assert.match((await runNode(program, '--expose-gc', String(cluster.brokers))).out, /result 0 1 0/)
+  assert.throws(() => new cursus.UnavailableError('down', { delayMs: -1 }), /InvalidArgumentError: delayMs=-1/)
+  assert.equal(new cursus.UnavailableError('down', { cause: 7 }).cause, 7)
+})
+
+void test('a faulty predicate ends the run and gives up on nothing', async (t) => {
+  const consumer = consume(await startCluster(t, { records: 1 }), AUTO)
+  const onFailure = t.mock.fn()
+  const faults: [unknown, RegExp][] = [
+    [[Error], /On must be a function/],
+    [TypeError, /use \(error\) => error instanceof TypeError/],
+    [async () => false, /remove the async/],
+    [() => Promise.resolve(false), /must return a boolean, not a promise/],
+    [(error: Error) => assert.fail(`cannot classify ${error.message}`), /cannot classify down/],
+  ]
+  for (const name of ['unavailableOn', 'permanentOn']) {
+    for (const [predicate, expected] of faults) {
+      const options = { [name]: predicate, onFailure }
+      await assert.rejects(
+        consumer.run(() => Promise.reject(new Error('down')), options),
+        expected,
+      )
+    }
+  }
+  assert.deepEqual([onFailure.mock.callCount(), (await consumer.poll()).at(0)?.offset], [0, 0n])
+})
+
+void test('each kind of failure is logged with its stack, and a letter has its location', async (t) => {
+  const cluster = await startCluster(t, { wireVersion: 2, records: 7 })
+  await cluster.createTopic('dead', 1)
+  const [consumer, warnings] = [consume(cluster, AUTO), captureWarnings(t)]
+  function work({ offset }: cursus.Record, { attempt }: cursus.HandlerContext) {
+    if (offset === 6n) consumer.stop()
+    else if (offset > 0n) Buffer.alloc(-1)
+    else if (attempt === 1) throw new Error('reset\n    at quoted (other.js:1:1)')
+  }
+  await consumer.run(work, { maxRetries: 1, retryBackoffMs: 1, deadLetterTopic: 'dead' })
+  await cluster.waitFor(() => warnings.some((line) => line.includes('"dead" in the last 10s: 5')))
+  const log = warnings.join('\n\n')
+  assert.match(log, /Error: reset.*\n +at work \(.*\)\n\n/)
+  assert.equal(log.match(/RangeError.*(\n +at .*)*\n +at work /g)?.length, 1, log)
+  assert.match(log, /further failed calls in the last 10s: 9/)
+  const letter = (await consume(cluster, { topic: 'dead', groupId: 'reader' }).poll()).at(0)!
+  assert.match(String(letter.details().metadata), /"location":"failures\.test\.mjs:\d+ in work"/)
+})
+
+void test('an error that quotes a large batch is cut and redacted', async (t) => {
+  const cluster = await startCluster(t)
+  await cluster.produce(
+    't',
+    range(1000, 4000).map((number) => `secret\n${number}`),
+  )
+  const consumer = consume(cluster, AUTO)
+  const run = consumer.runBatches(
+    (batch) => Promise.reject(new Error(JSON.stringify([...batch].map(({ value }) => String(value))))),
+    { maxRecords: 3000, maxWaitMs: TIMEOUT },
+  )
+  assert.equal((await failureOf(run)).batch?.length, 3000)
+  const lastError = consumer.stats().lastError!
+  assert.ok(lastError.includes('["<value>",') && !lastError.includes('secret') && lastError.length < 1500, lastError)
+})
+
+void test('a blocked event loop is named, and only a call that hangs times out', async (t) => {
+  const cluster = await startCluster(t, { records: 17 })
+  const [consumer, warnings, unblocked] = [consume(cluster, AUTO), captureWarnings(t), deferred()]
+  const run = consumer.run(
+    async ({ offset }, { signal }) => {
+      if (offset === 15n) {
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 800)
+        unblocked.resolve()
+      }
+      await unblocked.promise
+      await sleep(offset === 16n ? TIMEOUT : 30, undefined, { signal })
+    },
+    { ordering: 'none', handlerTimeoutMs: 500, unavailableOn: () => assert.fail('asked about a cancelled call') },
+  )
+  assert.deepEqual([(await failureOf(run)).record?.offset, consumer.stats().handlerTimeouts], [16n, 1])
+  await cluster.waitFor(() => warnings.some((line) => line.includes('the event loop was blocked for')))
 })

@@ -29,7 +29,7 @@ from cursus_consumer._native import (
     TopicPartition,
 )
 from cursus_consumer._run_options import RunOptions
-from cursus_consumer._typing import K, Partitions, Timeout, V
+from cursus_consumer._typing import ErrorTypes, K, Partitions, Timeout, V
 from cursus_consumer.errors import ForkedError
 
 if TYPE_CHECKING:
@@ -195,6 +195,8 @@ class AsyncConsumer(BaseConsumer[K, V]):
         handler: Callable[[Record[K, V]], object],
         *,
         on_failure: Callable[[Record[K, V], Exception], object] | None = None,
+        unavailable_on: ErrorTypes | None = None,
+        permanent_on: ErrorTypes | None = None,
         **options: "Unpack[RunOptions]",
     ) -> None:
         """Await `handler(record)` for each record in concurrent tasks, until stopped or closed: see `Consumer.run`.
@@ -203,7 +205,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
         cancelled. Its record is then not committed. A plain function runs on the event loop, so it must not block.
         Call blocking code through this package's `to_thread`.
         """
-        await self._run(TaskRun(self, handler, on_failure, None, options))
+        await self._run(TaskRun(self, handler, on_failure, unavailable_on, permanent_on, None, options))
 
     async def run_batches(
         self,
@@ -212,10 +214,14 @@ class AsyncConsumer(BaseConsumer[K, V]):
         max_records: int | None = None,
         max_wait: Timeout = 0.0,
         on_failure: Callable[[Batch[K, V], Exception], object] | None = None,
+        unavailable_on: ErrorTypes | None = None,
+        permanent_on: ErrorTypes | None = None,
         **options: "Unpack[RunOptions]",
     ) -> None:
         """Like `run`, but await `handler(batch)`: see `Consumer.run_batches`."""
-        await self._run(TaskRun(self, handler, on_failure, (max_records, max_wait), options))
+        await self._run(
+            TaskRun(self, handler, on_failure, unavailable_on, permanent_on, (max_records, max_wait), options)
+        )
 
     def batches(self, max_records: int | None = None, max_wait: Timeout = 0.0) -> "AsyncIterator[Batch[K, V]]":
         """Iterate over batches until the consumer is closed: see `Consumer.batches`."""

@@ -10,12 +10,13 @@ from typing_extensions import CapsuleType, Self, TypeVar, Unpack, disjoint_base
 from cursus_consumer._dead_letter import DeadLetter
 from cursus_consumer._details import RecordDetails
 from cursus_consumer._group import GroupDescription, GroupMetadata
+from cursus_consumer._handlers.failures import CallErrors, Failure
 from cursus_consumer._monitoring import Health, MetricFamily
 from cursus_consumer._run_options import RunOptions
 from cursus_consumer._settings import ConsumerSettings
 from cursus_consumer._state import State
 from cursus_consumer._statistics import Statistics
-from cursus_consumer._typing import Partitions, Timeout
+from cursus_consumer._typing import ErrorTypes, Partitions, Timeout
 from cursus_consumer.errors import CursusError
 
 __version__: str
@@ -608,6 +609,8 @@ class Consumer(BaseConsumer[_K, _V]):
         handler: Callable[[Record[_K, _V]], object],
         *,
         on_failure: Callable[[Record[_K, _V], Exception], object] | None = None,
+        unavailable_on: ErrorTypes | None = None,
+        permanent_on: ErrorTypes | None = None,
         **options: Unpack[RunOptions],
     ) -> None:
         """Call `handler(record)` for each record on a pool of threads, until the consumer is stopped or closed.
@@ -619,6 +622,10 @@ class Consumer(BaseConsumer[_K, _V]):
         After a record's last attempt has failed, `on_failure(record, cause)` is called, the record is written to
         `dead_letter_topic`, and then it is processed. With neither, or if `on_failure` raises, `run` raises
         `HandlerFailedError`. A handler can raise `PermanentError` to skip retries, or `RetryAfterError` to time one.
+
+        If a dependency is down, raise `UnavailableError`: the whole run then backs off, and gives up on no record.
+        `unavailable_on` and `permanent_on` each take an exception type or several, to be treated like
+        `UnavailableError` and `PermanentError`. If both match, the failure counts as unavailable.
 
         Each call starts with its own copy of the context variables of the caller of `run`.
 
@@ -634,6 +641,8 @@ class Consumer(BaseConsumer[_K, _V]):
         max_records: int | None = None,
         max_wait: Timeout = 0.0,
         on_failure: Callable[[Batch[_K, _V], Exception], object] | None = None,
+        unavailable_on: ErrorTypes | None = None,
+        permanent_on: ErrorTypes | None = None,
         **options: Unpack[RunOptions],
     ) -> None:
         """Like `run`, but call `handler(batch)` and `on_failure(batch, cause)`. A batch succeeds or fails as a whole.
@@ -759,6 +768,9 @@ class Runner:
     def next_job(self, consumer: BaseConsumer[Any, Any]) -> Job | None:
         """Block until there is a job to start, running rebalance callbacks meanwhile. Returns None if the run ends."""
 
+    def watch_event_loop(self) -> None:
+        """Leave the time in which the event loop is blocked out of the handler timeout."""
+
     def abort(self) -> None:
         """End the run: cancel all jobs, and rewind each partition to its first unfinished record."""
 
@@ -804,8 +816,14 @@ class Job:
         If `action` is `fail`, calling this ends the run with `HandlerFailedError`.
         """
 
-    def fail(self, cause: str, permanent: bool, delay: float | None) -> None:
-        """Report that the current handler or `on_failure` call failed. A `delay` replaces the retry's backoff."""
+    def fail(self, failure: Failure, errors: CallErrors) -> None:
+        """Report that the current handler or `on_failure` call failed, and keep `errors` for `take_errors`."""
+
+    def take_errors(self) -> CallErrors | None:
+        """Remove and return the errors for the action `report` or `fail`, whichever job's call raised them.
+
+        Returns None after a timeout, or if the run has ended.
+        """
 
     def release(self) -> None:
         """Free the job's records.

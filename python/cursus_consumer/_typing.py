@@ -15,6 +15,9 @@ With 0 the call does not wait: `poll` may return an empty batch, and a call that
 Partitions: TypeAlias = TopicPartition | int | Iterable[TopicPartition | int]
 """One partition or several. With a single topic, a partition can be given by its number."""
 
+ErrorTypes: TypeAlias = type[Exception] | Iterable[type[Exception]]
+"""An exception type, or several."""
+
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
 

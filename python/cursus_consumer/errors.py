@@ -37,6 +37,7 @@ __all__ = [
     "RetryAfterError",
     "TimedOutError",
     "TlsError",
+    "UnavailableError",
     "UnknownTopicError",
     "UnreachableError",
     "UnsupportedError",
@@ -340,13 +341,33 @@ class RetryAfterError(Exception):
     """The delay in seconds."""
 
     def __init__(self, delay: float | timedelta, message: str = "") -> None:
-        seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
-        if isinstance(seconds, bool) or not isinstance(seconds, int | float):
-            raise TypeError(f"delay must be a number of seconds or a timedelta, not {type(delay).__name__}")
-        if not seconds >= 0:
-            raise InvalidArgumentError(f"delay must be 0 seconds or more, not {seconds}")
+        seconds = _seconds(delay)
         super().__init__(message or f"retry after {seconds} s")
         self.delay = seconds
 
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (self.delay, *self.args), vars(self)
+
+
+class UnavailableError(Exception):
+    """Raise this in a handler or `on_failure` if a dependency is down and the record is fine.
+
+    The whole run backs off, and repeats one failed call at a time until one succeeds. No attempt is spent and no record
+    is given up, however long that takes.
+    """
+
+    delay: float | None = None
+    """The seconds until the next call. None selects the backoff."""
+
+    def __init__(self, message: str = "", delay: float | timedelta | None = None) -> None:
+        super().__init__(message)
+        self.delay = None if delay is None else _seconds(delay)
+
+
+def _seconds(delay: float | timedelta) -> float:
+    seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
+        raise TypeError(f"delay must be a number of seconds or a timedelta, not {type(delay).__name__}")
+    if not seconds >= 0:
+        raise InvalidArgumentError(f"delay must be 0 seconds or more, not {seconds}")
+    return seconds

@@ -71,6 +71,13 @@ CAUSES = [
 ]
 if hasattr(builtins, "ExceptionGroup"):
     CAUSES.append((builtins.ExceptionGroup("tasks", [Malformed("no amount")]), 1, "Malformed: no amount"))
+    CAUSES.append(
+        (
+            builtins.ExceptionGroup("tasks", [KeyError(1), OSError()]),
+            2,
+            "ExceptionGroup: tasks (2 sub-exceptions) [KeyError: 1; OSError]",
+        )
+    )
 
 
 @pytest.mark.parametrize(("error", "attempts", "cause"), CAUSES, ids=range(len(CAUSES)))

@@ -147,4 +147,6 @@ def test_an_error_names_the_variable(name: str, text: str, remedy: str) -> None:
 def test_run_accepts_every_typed_option(make_consumer: MakeConsumer) -> None:
     with pytest.raises(TypeError) as raised:
         make_consumer().run(print, retries=1)  # type: ignore[call-arg]
-    assert f"use {', '.join(get_type_hints(RunOptions))} or on_failure" in str(raised.value)
+    assert f"use {', '.join(get_type_hints(RunOptions))}, unavailable_on, permanent_on or on_failure" in str(
+        raised.value
+    )

@@ -2,6 +2,7 @@
 //! binding makes those calls, and runs rebalance callbacks between them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use cursus_consumer::driver::{Run, RunEvent};
 use cursus_consumer::{Batching, Result, RunOptions};
@@ -16,6 +17,7 @@ use crate::{Client, ForkGuard, Step, guard};
 pub struct Runner {
     client: Arc<Client>,
     run: ForkGuard<Run>,
+    has_ended: AtomicBool,
 }
 
 impl Client {
@@ -27,7 +29,7 @@ impl Client {
         has_failure_callback: bool,
     ) -> Result<Runner> {
         let run = guard(|| self.driver()?.run(options, batching, has_failure_callback))?;
-        Ok(Runner { client: Arc::clone(self), run: ForkGuard::new(run) })
+        Ok(Runner { client: Arc::clone(self), run: ForkGuard::new(run), has_ended: AtomicBool::new(false) })
     }
 }
 
@@ -49,7 +51,21 @@ impl Runner {
             Dispatch::Wait(finished) => Some(finished),
             Dispatch::Ready(()) => None,
         };
-        Ok(guard(|| run.try_next())?.map_or_else(|| Step::Wait(WaitFuture::either(changed, finished)), Step::Done))
+        let event = guard(|| run.try_next());
+        if matches!(event, Ok(Some(RunEvent::End)) | Err(_)) {
+            self.has_ended.store(true, Relaxed);
+        }
+        Ok(event?.map_or_else(|| Step::Wait(WaitFuture::either(changed, finished)), Step::Done))
+    }
+
+    /// Whether `step` has returned the run's result. Its other errors concern only their caller.
+    pub fn has_ended(&self) -> bool {
+        self.has_ended.load(Relaxed)
+    }
+
+    /// See [`Run::watch_event_loop`].
+    pub fn watch_event_loop(&self) {
+        self.run.get().into_iter().for_each(Run::watch_event_loop);
     }
 
     /// Ends the run immediately; see [`Run::abort`]. Does nothing in a forked child.

@@ -136,6 +136,17 @@ const CPP_BATCHING: &str = "  /** The maximum number of records in a batch. Only
   std::optional<timeout> max_wait{};
 ";
 
+/// The classification of exceptions, which only C++ has. Its position is after `max_calls_per_second`.
+const CPP_PREDICATES: &str = "  /**
+   * Returns true for an exception of the handler or the failure callback to treat like `unavailable_error`. To match
+   * types, use `is_any_of`. It runs on several threads at once, and is not asked about an `unavailable_error`, a
+   * `permanent_error` or a `retry_after_error`. If it throws, the run is aborted and that exception is rethrown.
+   */
+  std::function<bool(const std::exception &)> unavailable_on{};
+  /** Like `unavailable_on`, which is asked first, for exceptions to treat like `permanent_error`. */
+  std::function<bool(const std::exception &)> permanent_on{};
+";
+
 pub(crate) fn cpp() -> String {
     let (mut enums, mut fields, mut setters) = (String::new(), String::new(), String::new());
     for row in RUN_OPTIONS {
@@ -154,6 +165,8 @@ pub(crate) fn cpp() -> String {
         };
         if name == "max_pending" {
             fields.push_str(CPP_BATCHING);
+        } else if name == "max_calls_per_second" {
+            fields.push_str(CPP_PREDICATES);
         }
         setters.push_str(&cpp_setter(row));
     }
@@ -165,6 +178,8 @@ pub(crate) fn cpp() -> String {
 
 #include <cstddef>
 #include <cstdint>
+#include <exception>
+#include <functional>
 #include <optional>
 #include <string>
 

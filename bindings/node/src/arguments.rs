@@ -94,15 +94,21 @@ impl BatchingArg {
 pub struct FailureArg {
     pub cause: String,
     pub permanent: Option<bool>,
+    pub unavailable: Option<bool>,
     pub retry_after_ms: Option<f64>,
+    pub location: String,
+    pub traceback: String,
 }
 
 impl From<FailureArg> for Failure {
-    fn from(FailureArg { cause, permanent, retry_after_ms }: FailureArg) -> Self {
-        match retry_after_ms.map(duration) {
+    fn from(FailureArg { cause, permanent, unavailable, retry_after_ms, location, traceback }: FailureArg) -> Self {
+        let failure = match retry_after_ms.map(duration) {
+            Some(Ok(delay)) if unavailable == Some(true) => Self::unavailable_for(delay, cause),
+            _ if unavailable == Some(true) => Self::unavailable(cause),
             _ if permanent == Some(true) => Self::permanent(cause),
             Some(Ok(delay)) => Self::retry_after(delay, cause),
             _ => Self::new(cause),
-        }
+        };
+        failure.with_location(location).with_traceback(&traceback)
     }
 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cursus_bindings_common::{Client, PollEvent, Runner as CommonRunner, Step, Timeout, callbacks};
-use cursus_consumer::driver::{Action, FramePart, Job, RunEvent};
+use cursus_consumer::driver::{Action, FramePart, Job, KeptErrors, RunEvent};
 use cursus_consumer::{Batching, Result, RunOptions};
 use napi::Env;
 use napi::bindgen_prelude::{BufferSlice, Either};
@@ -54,6 +54,8 @@ struct Jobs {
     running: Slab<(Job, Hint)>,
     cache: ChunkCache,
     has_batches: bool,
+    /// The keys under which the TypeScript layer keeps the errors of failed calls.
+    errors: KeptErrors<f64>,
 }
 
 impl Jobs {
@@ -67,7 +69,7 @@ impl Jobs {
         match action {
             // A retry gets a new copy of the record, because the failed attempt may have modified the cached one's
             // buffers.
-            Action::Handle if self.has_batches || job.attempt() > 1 => HANDLE,
+            Action::Handle if self.has_batches || job.is_retry() => HANDLE,
             Action::Handle => self.cache.deliver(job.record_id(), hint).map_or(LOAD, |location| location as i32),
             Action::Report => REPORT,
             Action::Fail => FAIL,
@@ -86,8 +88,10 @@ impl Runner {
         batching: Option<Batching>,
         has_failure_callback: bool,
     ) -> Result<Self> {
+        let runner = client.run(options, batching, has_failure_callback)?;
+        runner.watch_event_loop();
         Ok(Self {
-            runner: Some(client.run(options, batching, has_failure_callback)?),
+            runner: Some(runner),
             caller: callbacks::Caller::new(),
             listener: callbacks::Caller::new(),
             step: StepState::default(),
@@ -136,17 +140,30 @@ impl Runner {
         fast_function(env, move |argument| jobs.borrow_mut().advance(argument as usize >> 2, argument & 3))
     }
 
-    /// Reports the outcome of a handler call, which succeeded unless there is a `failure`, and suspends the handler
-    /// timeout while the job yields to the event loop.
+    /// Reports that a call succeeded, and suspends the handler timeout while the job yields to the event loop.
     #[napi(catch_unwind)]
-    pub fn finish(&self, slot: u32, failure: Option<FailureArg>) {
+    pub fn finish(&self, slot: u32) {
         if let Some((job, _)) = self.jobs.borrow_mut().running.get_mut(slot as usize) {
-            match failure {
-                Some(failure) => job.fail(failure.into()),
-                None => job.finish(true),
-            };
+            job.finish(true);
             job.suspend();
         }
+    }
+
+    /// Like `finish`, for a failed call whose error has this key. Returns the keys that `takeError` will never return.
+    #[napi(catch_unwind)]
+    pub fn fail(&self, slot: u32, failure: FailureArg, key: f64) -> Vec<f64> {
+        let Jobs { running, errors, .. } = &mut *self.jobs.borrow_mut();
+        let Some((job, _)) = running.get_mut(slot as usize) else { return vec![key] };
+        let unused = errors.fail(job, &failure.into(), key);
+        job.suspend();
+        unused
+    }
+
+    /// Returns the key of the error for the action `REPORT` or `FAIL`, or `null` after a timeout.
+    #[napi(catch_unwind)]
+    pub fn take_error(&self, slot: u32) -> Option<f64> {
+        let jobs = self.jobs.borrow();
+        jobs.errors.take(&jobs.running[slot as usize].0)
     }
 
     /// Copies the record that a job handles next, and its neighbours, to a new chunk in the cache. Returns the chunk's

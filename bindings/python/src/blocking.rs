@@ -62,12 +62,14 @@ fn run_on_threads<'py>(
     consumer: &Bound<'py, Consumer>,
     handler: &Bound<'py, PyAny>,
     on_failure: Option<&Bound<'py, PyAny>>,
+    [unavailable_on, permanent_on]: [Option<&Bound<'py, PyAny>>; 2],
     batching: Option<(Option<usize>, Option<f64>)>,
     options: Option<Bound<'py, PyDict>>,
 ) -> PyResult<()> {
     let py = consumer.py();
     let options = options.unwrap_or_else(|| PyDict::new(py));
-    let arguments = (consumer, handler, on_failure, batching, options).into_pyobject(py)?;
+    let arguments =
+        (consumer, handler, on_failure, unavailable_on, permanent_on, batching, options).into_pyobject(py)?;
     let run = call_python(|| {
         py.import("cursus_consumer._handlers.threads")?.getattr("ThreadRun")?.call1(&arguments)?.getattr("run")
     })?;
@@ -256,38 +258,47 @@ impl Consumer {
     /// `dead_letter_topic`, and then it is processed. With neither, or if `on_failure` raises, `run` raises
     /// `HandlerFailedError`. A handler can raise `PermanentError` to skip retries, or `RetryAfterError` to time one.
     ///
+    /// If a dependency is down, raise `UnavailableError`: the whole run then backs off, and gives up on no record.
+    /// `unavailable_on` and `permanent_on` each take an exception type or several, to be treated like
+    /// `UnavailableError` and `PermanentError`. If both match, the failure counts as unavailable.
+    ///
     /// Each call starts with its own copy of the context variables of the caller of `run`.
     ///
     /// Ctrl-C cancels the running calls and waits up to a second for them. So does a handler that raises `SystemExit`,
     /// or that returns a coroutine, an unfinished future or a generator, which is a `TypeError`. The consumer then
     /// stays open, and delivers the unfinished records again.
-    #[pyo3(signature = (handler, *, on_failure=None, **options))]
+    #[pyo3(signature = (handler, *, on_failure=None, unavailable_on=None, permanent_on=None, **options))]
     fn run<'py>(
         slf: &Bound<'py, Self>,
         handler: &Bound<'py, PyAny>,
         on_failure: Option<&Bound<'py, PyAny>>,
+        unavailable_on: Option<&Bound<'py, PyAny>>,
+        permanent_on: Option<&Bound<'py, PyAny>>,
         options: Option<Bound<'py, PyDict>>,
     ) -> PyResult<()> {
-        run_on_threads(slf, handler, on_failure, None, options)
+        run_on_threads(slf, handler, on_failure, [unavailable_on, permanent_on], None, options)
     }
 
     /// Like `run`, but call `handler(batch)` and `on_failure(batch, cause)`. A batch succeeds or fails as a whole.
     ///
     /// `max_records` and `max_wait` are as for `batches`. Each batch has records of one partition.
     #[pyo3(
-        signature = (handler, *, max_records=None, max_wait=Seconds::ZERO, on_failure=None, **options),
-        text_signature = "($self, handler, *, max_records=None, max_wait=0.0, on_failure=None, **options)"
+        signature = (handler, *, max_records=None, max_wait=Seconds::ZERO, on_failure=None, unavailable_on=None, permanent_on=None, **options),
+        text_signature = "($self, handler, *, max_records=None, max_wait=0.0, on_failure=None, unavailable_on=None, permanent_on=None, **options)"
     )]
+    #[expect(clippy::too_many_arguments, reason = "they are Python's keyword arguments")]
     fn run_batches<'py>(
         slf: &Bound<'py, Self>,
         handler: &Bound<'py, PyAny>,
         max_records: Option<MaxRecords>,
         max_wait: Seconds,
         on_failure: Option<&Bound<'py, PyAny>>,
+        unavailable_on: Option<&Bound<'py, PyAny>>,
+        permanent_on: Option<&Bound<'py, PyAny>>,
         options: Option<Bound<'py, PyDict>>,
     ) -> PyResult<()> {
         let batching = (max_records.map(|limit| limit.0), max_wait.0.limit().map(|wait| wait.as_secs_f64()));
-        run_on_threads(slf, handler, on_failure, Some(batching), options)
+        run_on_threads(slf, handler, on_failure, [unavailable_on, permanent_on], Some(batching), options)
     }
 
     /// Iterate over batches until the consumer is closed, continuing across rebalances.

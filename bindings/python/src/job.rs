@@ -7,15 +7,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use cursus_bindings_common::ForkGuard;
-use cursus_consumer::driver::{self, Action};
-use cursus_consumer::{Batch, Failure, Record};
+use cursus_consumer::driver::{self, Action, KeptErrors};
+use cursus_consumer::{Batch, Record};
 use pyo3::exceptions::PyBaseException;
 use pyo3::prelude::*;
-use pyo3::types::PyString;
 
 use crate::arguments::Seconds;
 use crate::async_result::lock;
 use crate::errors::{OrRaise, exception};
+use crate::failure::FailureArg;
 use crate::record::{SharedLease, Source};
 use crate::record_pool::RecordPool;
 use crate::runtime::{enter, wait};
@@ -55,6 +55,9 @@ impl LoopBudget {
         self.slice.reset();
     }
 }
+
+/// The exceptions of a run's failed calls. Dropping one can run Python code.
+pub(crate) type Errors = Arc<ForkGuard<KeptErrors<Py<PyAny>>>>;
 
 enum Item {
     Record(Record),
@@ -137,6 +140,7 @@ pub(crate) struct Job {
     shared: Arc<Shared>,
     is_batched: bool,
     pool: RecordPool,
+    errors: Errors,
 }
 
 impl Job {
@@ -145,6 +149,7 @@ impl Job {
         shared: Arc<Shared>,
         is_batched: bool,
         budget: Option<Arc<LoopBudget>>,
+        errors: Errors,
     ) -> Self {
         let id = job.id();
         let active = Box::new(Active { job, in_call: false, budget, lease: None });
@@ -154,6 +159,7 @@ impl Job {
             shared,
             is_batched,
             pool: RecordPool::default(),
+            errors,
         }
     }
 
@@ -277,19 +283,23 @@ impl Job {
         self.with_active(py, finish).map(drop)
     }
 
-    /// Report that the current handler or `on_failure` call failed. A `delay` replaces the retry's backoff.
-    fn fail(&self, cause: &Bound<'_, PyString>, permanent: bool, delay: Option<Seconds>) -> PyResult<()> {
-        let (py, cause) = (cause.py(), cause.to_string_lossy());
-        let failure = match delay {
-            _ if permanent => Failure::permanent(cause),
-            Some(delay) => Failure::retry_after(delay.0.or_forever(), cause),
-            None => Failure::new(cause),
-        };
+    /// Report that the current handler or `on_failure` call failed, and keep `errors` for `take_errors`.
+    fn fail(&self, failure: FailureArg<'_>, errors: &Bound<'_, PyAny>) -> PyResult<()> {
+        let py = errors.py();
+        let (kept, failure) = (self.errors.get().or_raise(py)?, failure.into());
         let fail = |active: &mut Active| {
             active.in_call = false;
-            Some(active.job.fail(failure))
+            Some(kept.fail(&mut active.job, &failure, errors.clone().unbind()))
         };
         self.with_active(py, fail).map(drop)
+    }
+
+    /// Remove and return the errors for the action `report` or `fail`, whichever job's call raised them.
+    ///
+    /// Returns None after a timeout, or if the run has ended.
+    fn take_errors(&self, py: Python<'_>) -> PyResult<Option<Py<PyAny>>> {
+        let kept = self.errors.get().or_raise(py)?;
+        self.with_active(py, |active| kept.take(&active.job))
     }
 
     /// Free the job's records.

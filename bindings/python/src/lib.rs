@@ -21,6 +21,7 @@ mod details;
 #[cfg(feature = "testing")]
 mod embedded;
 mod errors;
+mod failure;
 mod group;
 mod interpreter;
 mod iterators;

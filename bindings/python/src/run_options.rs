@@ -29,7 +29,9 @@ pub(crate) fn run_options(arguments: &Bound<'_, PyDict>) -> PyResult<RunOptions>
 fn apply(options: &mut RunOptions, name: &str, value: &Bound<'_, PyAny>) -> PyResult<()> {
     let Some(row) = RUN_OPTIONS.iter().find(|row| row.name == name) else {
         let all = Vec::from_iter(RUN_OPTIONS.iter().map(|row| row.name)).join(", ");
-        return Err(PyTypeError::new_err(format!("unknown option: use {all} or on_failure")));
+        return Err(PyTypeError::new_err(format!(
+            "unknown option: use {all}, unavailable_on, permanent_on or on_failure"
+        )));
     };
     if value.is_none() && row.is_nullable() {
         return Ok(());

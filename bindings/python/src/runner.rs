@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use cursus_bindings_common::{Caller, Runner as CommonRunner, Step};
-use cursus_consumer::driver::{self, RunEvent};
+use cursus_bindings_common::{Caller, ForkGuard, Runner as CommonRunner, Step};
+use cursus_consumer::driver::{self, KeptErrors, RunEvent};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
 use crate::arguments::{MaxRecords, Seconds};
-use crate::job::{Job, LoopBudget};
+use crate::job::{Errors, Job, LoopBudget};
 use crate::run_options::run_options;
 use crate::runtime::{enter, wait_forever};
 use crate::shared::Shared;
@@ -21,6 +21,7 @@ pub(crate) struct Runner {
     shared: Arc<Shared>,
     is_batched: bool,
     budget: Arc<LoopBudget>,
+    errors: Errors,
 }
 
 impl Runner {
@@ -34,7 +35,8 @@ impl Runner {
         let batching =
             batching.map(|(max_records, max_wait)| shared.batching(py, max_records, max_wait)).transpose()?;
         let runner = enter(py, || shared.client.run(&options, batching, has_failure_callback))?;
-        Ok(Self { runner, shared, is_batched: batching.is_some(), budget: Arc::default() })
+        let errors = Arc::new(ForkGuard::new(KeptErrors::default()));
+        Ok(Self { runner, shared, is_batched: batching.is_some(), budget: Arc::default(), errors })
     }
 
     /// Wraps a job for an asyncio task. The jobs of a run share a time budget, after which they yield to the event
@@ -44,7 +46,7 @@ impl Runner {
     }
 
     fn job(&self, job: driver::Job, budget: Option<Arc<LoopBudget>>) -> Job {
-        Job::new(job, Arc::clone(&self.shared), self.is_batched, budget)
+        Job::new(job, Arc::clone(&self.shared), self.is_batched, budget, Arc::clone(&self.errors))
     }
 }
 
@@ -66,8 +68,15 @@ impl Runner {
         }
     }
 
+    /// Leave the time in which the event loop is blocked out of the handler timeout.
+    fn watch_event_loop(&self) {
+        self.runner.watch_event_loop();
+    }
+
     /// End the run: cancel all jobs, and rewind each partition to its first unfinished record.
     fn abort(&self) {
         self.runner.abort();
+        // Their tracebacks refer to this object, in a cycle that the garbage collector cannot see.
+        drop(self.errors.get().map(KeptErrors::take_all));
     }
 }

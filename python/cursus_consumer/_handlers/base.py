@@ -12,11 +12,11 @@ from typing import Any, Protocol
 from weakref import WeakKeyDictionary
 
 from cursus_consumer._handlers import current_job
-from cursus_consumer._handlers.failures import report_failure
+from cursus_consumer._handlers.failures import CallErrors, Classifier
 from cursus_consumer._handlers.results import DeferredWork, reject_deferred
 from cursus_consumer._native import BaseConsumer, Batch, Job
-from cursus_consumer._typing import Timeout
-from cursus_consumer.errors import CursusError, HandlerFailedError
+from cursus_consumer._typing import ErrorTypes, Timeout
+from cursus_consumer.errors import CursusError, HandlerFailedError, InvalidStateError
 
 CANCELLATION_TIMEOUT = 1.0
 """How long an interrupted `run` call waits for the handler calls that it cancels, in seconds."""
@@ -43,12 +43,15 @@ class BaseRun:
         consumer: BaseConsumer[Any, Any],
         handler: Callable[[Any], Any],
         on_failure: Callable[[Any, Exception], Any] | None,
+        unavailable_on: ErrorTypes | None,
+        permanent_on: ErrorTypes | None,
         batching: tuple[int | None, Timeout] | None,
         options: Mapping[str, object],
     ) -> None:
         self.check_function("handler", handler)
         if on_failure is not None:
             self.check_function("on_failure", on_failure)
+        self._classifier = Classifier(unavailable_on, permanent_on)
         # A batch handler may return a future for any of its records, so the search must cover an item per record.
         self.search_width = max(batching[0] or 0, 1000) if batching else 32
         if scopes := call_scopes.get(consumer):
@@ -80,24 +83,28 @@ class BaseRun:
         context.run(current_job.set, job)
         return context
 
-    def cause_of(self, job: Job, error: Exception | None) -> Exception:
-        """Return why the job's record or batch failed: a timeout, or else `error`, the handler's last exception."""
-        cause = job.timeout_error or error
-        assert cause is not None, "a failed handler call must have raised an exception or timed out"
-        return cause
+    def call_failed(self, job: Job, error: Exception, handler_error: Exception | None = None) -> None:
+        """Report the error of the job's handler call, or of its call of `on_failure` with `handler_error`."""
+        if handler_error is not None and error is not handler_error and error.__context__ is None:
+            error.__context__ = handler_error
+        job.fail(self._classifier.failure(error), CallErrors(error, handler_error))
 
-    def fail(self, job: Job, cause: Exception, handler_error: Exception | None = None) -> None:
+    def take_errors(self, job: Job) -> CallErrors:
+        """Return why the job's record or batch failed. Another job may have made that call."""
+        if (timeout := self.timeout_error(job)) is not None:
+            return CallErrors(timeout)
+        if (errors := job.take_errors()) is None:
+            raise InvalidStateError("the run ended before a failure was reported")
+        return errors
+
+    def timeout_error(self, job: Job) -> Exception | None:
+        """Return the error to report if the handler's last attempt timed out."""
+        return job.timeout_error
+
+    def fail(self, job: Job) -> None:
         """Fail the run, and store the record or batch, the attempt and the errors for its `HandlerFailedError`."""
-        self._failure = job.item, job.attempt, cause, handler_error
+        self._failure = job.item, job.attempt, *self.take_errors(job)
         job.finish()
-
-    def report_failed(self, job: Job, error: Exception, cause: Exception) -> None:
-        """Handle `error`, which `on_failure` raised when it was called for the handler's error `cause`."""
-        if error is not cause and error.__context__ is None:
-            error.__context__ = cause
-        report_failure(job, error)
-        if job.action == "fail":
-            self.fail(job, error, cause)
 
     def interrupt(self, job: Job, error: BaseException) -> None:
         """Store an error, such as `SystemExit`, for `run` to raise once `job.release()` has ended the run."""

@@ -2,50 +2,112 @@
 
 import builtins
 from collections import OrderedDict
+from collections.abc import Iterable, Iterator
 from threading import Lock
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Literal, NamedTuple, TypeVar
 
-from cursus_consumer._native import Batch, Job
-from cursus_consumer.errors import PermanentError, RetryAfterError
+from cursus_consumer._handlers.tracebacks import format_location, format_traceback, frames_of
+from cursus_consumer._native import Batch
+from cursus_consumer._typing import ErrorTypes
+from cursus_consumer.errors import PermanentError, RetryAfterError, UnavailableError
 
 _T = TypeVar("_T")
 # Python 3.10 has no exception groups.
 _GROUP: Any = getattr(builtins, "ExceptionGroup", ())
-_MIN_HIDDEN = 4
+_MAX_DESCRIBED = 5
 _MAX_NOTES = 10_000
 
-
-def report_failure(job: Job, error: Exception) -> None:
-    """Tell the engine why the job's current call failed, and whether to retry it."""
-    cause: Any = error
-    # An `asyncio.TaskGroup` wraps even a single error.
-    while isinstance(cause, _GROUP) and len(cause.exceptions) == 1:
-        cause = cause.exceptions[0]
-    text = _describe(cause)
-    if cause.__cause__ is not None:
-        text += ("; caused by " if cause.args else ": ") + _describe(cause.__cause__)
-    # The engine removes a record's value from the text, but would not recognise it with escapes.
-    if "\\" in text and (item := job.item) is not None:
-        text = _hide_escaped_values(text, item)
-    delay = getattr(cause, "delay", None) if isinstance(cause, RetryAfterError) else None
-    job.fail(text, isinstance(cause, PermanentError), delay)
+Kind = Literal["permanent", "retryable", "unavailable"]
+# Among the errors of a group, the kind that is least likely to give up on a good record wins.
+_PRECEDENCE: dict[Kind, int] = {"permanent": 0, "retryable": 1, "unavailable": 2}
 
 
-def _describe(error: BaseException) -> str:
+class Failure(NamedTuple):
+    """What the engine is told about a failed call."""
+
+    cause: str
+    kind: Kind
+    delay: float | None
+    location: str
+    traceback: str
+
+
+class CallErrors(NamedTuple):
+    """The error of a failed call and, if that was a call of `on_failure`, the error that it was given."""
+
+    cause: Exception
+    handler_error: Exception | None = None
+
+
+class Classifier:
+    """Decides what the exceptions of one run mean."""
+
+    def __init__(self, unavailable_on: ErrorTypes | None, permanent_on: ErrorTypes | None) -> None:
+        self._unavailable = _error_types("unavailable_on", unavailable_on)
+        self._permanent = _error_types("permanent_on", permanent_on)
+
+    def failure(self, error: Exception) -> Failure:
+        """Classify and describe the error of a handler or `on_failure`."""
+        path = max(_paths(error), key=lambda path: (_PRECEDENCE[self._kind(path)], _delay(path[-1]) or 0))
+        frames = [frame for part in path for frame in frames_of(part)]
+        location, traceback = format_location(frames), format_traceback(frames)
+        return Failure(_describe(error), self._kind(path), _delay(path[-1]), location, traceback)
+
+    def _kind(self, path: tuple[Exception, ...]) -> Kind:
+        def matches(types: type | tuple[type, ...]) -> bool:
+            return any(isinstance(error, types) for error in path)
+
+        if matches(UnavailableError):
+            return "unavailable"
+        if matches(PermanentError):
+            return "permanent"
+        if matches(RetryAfterError):
+            return "retryable"
+        if matches(self._unavailable):
+            return "unavailable"
+        return "permanent" if matches(self._permanent) else "retryable"
+
+
+def _error_types(name: str, given: object) -> tuple[type, ...]:
+    if given is None:
+        return ()
+    types: tuple[Any, ...] = tuple(given) if isinstance(given, Iterable) else (given,)
+    for item in types:
+        if not (isinstance(item, type) and issubclass(item, Exception)):
+            found = item.__name__ if isinstance(item, type) else f"an instance of {type(item).__name__}"
+            raise TypeError(f"{name} must be a subclass of Exception or a tuple of them, not {found}")
+    return types
+
+
+def _paths(error: Any) -> Iterator[tuple[Exception, ...]]:
+    """Yield each error that is not a group, preceded by the groups that contain it."""
+    if isinstance(error, _GROUP):
+        yield from ((error, *path) for inner in error.exceptions for path in _paths(inner))
+    else:
+        yield (error,)
+
+
+def _delay(error: Exception) -> float | None:
+    return getattr(error, "delay", None) if isinstance(error, RetryAfterError | UnavailableError) else None
+
+
+def _describe(error: Any) -> str:
+    text = _headline(error)
+    if isinstance(error, _GROUP):
+        inner = "; ".join(map(_describe, error.exceptions[:_MAX_DESCRIBED]))
+        # An `asyncio.TaskGroup` wraps even a single error.
+        return inner if len(error.exceptions) == 1 else f"{text} [{inner}]"
+    if error.__cause__ is not None:
+        text += (": " if text == type(error).__name__ else "; caused by ") + _headline(error.__cause__)
+    return text
+
+
+def _headline(error: BaseException) -> str:
     try:
         message = str(error)
     except Exception:
         message = ""
     return f"{type(error).__name__}: {message}" if message else type(error).__name__
-
-
-def _hide_escaped_values(text: str, item: Any) -> str:
-    for record in item if isinstance(item, Batch) else [item]:
-        value = record.value_bytes
-        if _MIN_HIDDEN <= len(value) <= len(text):
-            text = text.replace(repr(value)[2:-1], "<value>")
-            text = text.replace(repr(value.decode(errors="replace"))[1:-1], "<value>")
-    return text
 
 
 class CallNotes(Generic[_T]):

@@ -9,7 +9,7 @@ from typing import Any
 
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallScope
 from cursus_consumer._handlers.coroutines import NEW_CONTEXT, Work, waiting_place, with_contexts
-from cursus_consumer._handlers.failures import CallNotes, report_failure
+from cursus_consumer._handlers.failures import CallNotes
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._handlers.turns import Turns
 from cursus_consumer._native import Job
@@ -35,6 +35,7 @@ class TaskRun(BaseRun):
         uncancelled: dict[int, asyncio.Task[None]] = {}
         working: dict[int, tuple[Job, Work]] = {}
         turns = Turns()
+        self.runner.watch_event_loop()
 
         def on_done(job: Job, task: "asyncio.Task[None]") -> None:
             _all_tasks.discard(task)
@@ -69,12 +70,12 @@ class TaskRun(BaseRun):
         with scope(item):
             await _complete(function(item, *cause), width)
 
-    def cause_of(self, job: Job, error: Exception | None) -> Exception:
-        """Return the cause like the base class, and add to a timeout where the handler was waiting."""
-        cause = super().cause_of(job, error)
-        if cause is not error and (place := self._waiting_places.pop(job.item, job.attempt)):
-            cause.args = (f"{cause}. It was waiting in {place}",)
-        return cause
+    def timeout_error(self, job: Job) -> Exception | None:
+        """Return the error like the base class, and add where the handler was waiting."""
+        error = super().timeout_error(job)
+        if error is not None and (place := self._waiting_places.pop(job.item, job.attempt)):
+            error.args = (f"{error}. It was waiting in {place}",)
+        return error
 
     def _note_waiting_place(self, job: Job, work: Work) -> None:
         if (item := job.item) is not None:
@@ -90,7 +91,7 @@ class TaskRun(BaseRun):
 
     @coroutine
     def _work(self, job: Job, turns: Turns) -> Work:
-        handler, last_error = self.handler, None
+        handler = self.handler
         while True:
             try:
                 for item in job:
@@ -102,8 +103,7 @@ class TaskRun(BaseRun):
                     if result is not None:
                         yield from _complete(result, self.search_width)
             except (Exception, asyncio.CancelledError) as error:
-                last_error = yield from _as_failure(job, error)
-                report_failure(job, last_error)
+                self.call_failed(job, (yield from _as_failure(job, error)))
                 continue
             match job.action:
                 case "yield":
@@ -111,9 +111,9 @@ class TaskRun(BaseRun):
                         job.take_whole_slice()
                 case "report":
                     yield NEW_CONTEXT
-                    yield from self._report(job, self.cause_of(job, last_error))
+                    yield from self._report(job, self.take_errors(job).cause)
                 case "fail":
-                    self.fail(job, self.cause_of(job, last_error))
+                    self.fail(job)
                 case _:
                     return
 
@@ -122,7 +122,7 @@ class TaskRun(BaseRun):
         try:
             await _complete(self.on_failure(job.item, cause), self.search_width)
         except (Exception, asyncio.CancelledError) as error:
-            self.report_failed(job, await _as_failure(job, error), cause)
+            self.call_failed(job, await _as_failure(job, error), cause)
         else:
             job.finish()
 

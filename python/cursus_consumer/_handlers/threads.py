@@ -8,7 +8,6 @@ from queue import SimpleQueue
 from threading import Thread
 
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun
-from cursus_consumer._handlers.failures import report_failure
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._native import Job
 
@@ -48,21 +47,20 @@ class ThreadRun(BaseRun):
 
     def work(self, job: Job) -> None:
         """Call the handler for each of the job's records or batches on the current thread, and handle failures."""
-        handler, new_context, last_error = self.handler, self.context_for(job).copy, None
+        handler, new_context = self.handler, self.context_for(job).copy
         while True:
             try:
                 for item in job:
                     if (result := new_context().run(handler, item)) is not None:
                         reject_deferred(result, self.search_width)
             except Exception as error:
-                last_error = error
-                report_failure(job, error)
+                self.call_failed(job, error)
                 continue
             match job.action:
                 case "report":
-                    self._report(job, self.cause_of(job, last_error), new_context())
+                    self._report(job, self.take_errors(job).cause, new_context())
                 case "fail":
-                    self.fail(job, self.cause_of(job, last_error))
+                    self.fail(job)
                 case _:
                     return
 
@@ -71,7 +69,7 @@ class ThreadRun(BaseRun):
         try:
             reject_deferred(context.run(self.on_failure, job.item, cause), self.search_width)
         except Exception as error:
-            self.report_failed(job, error, cause)
+            self.call_failed(job, error, cause)
         else:
             job.finish()
 

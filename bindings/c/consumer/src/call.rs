@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cursus_bindings_common::future::blocking::block_until;
 use cursus_c_pointers::{Out, Required as _, Text, UserData};
-use cursus_consumer::{Error, ErrorKind, Failure, Result};
+use cursus_consumer::{Error, ErrorKind, Failure};
 
 use crate::call_source::CallSource;
 use crate::consumer::timeout;
@@ -16,9 +16,15 @@ use crate::record::cursus_batch_t;
 /// The context of one invocation of a handler or failure callback. Any thread may use it until that invocation returns.
 pub struct cursus_call_t {
     pub(crate) source: CallSource,
-    /// The reason for the failure, if the application has given one with `cursus_call_fail`.
-    cause: Mutex<Option<Box<cursus_error_t>>>,
-    retry: Mutex<Retry>,
+    given: Mutex<GivenFailure>,
+}
+
+/// What the application has said about the failure of the current call.
+#[derive(Default)]
+pub(crate) struct GivenFailure {
+    cause: Option<Box<cursus_error_t>>,
+    retry: Retry,
+    location: String,
 }
 
 /// The retry behaviour that the handler has requested for a failed call.
@@ -28,6 +34,7 @@ enum Retry {
     WithBackoff,
     After(Duration),
     Never,
+    WhenAvailable(Option<Duration>),
 }
 
 const NO_CAUSE: &str = "the callback returned false";
@@ -38,32 +45,32 @@ fn handler_error(message: &str) -> cursus_error_t {
 
 impl cursus_call_t {
     pub(crate) fn new(source: impl Into<CallSource>) -> Self {
-        Self { source: source.into(), cause: Mutex::default(), retry: Mutex::default() }
+        Self { source: source.into(), given: Mutex::default() }
     }
 
-    pub(crate) fn clear_cause(&mut self) -> Option<Box<cursus_error_t>> {
-        *self.retry.get_mut().unwrap_or_else(PoisonError::into_inner) = Retry::WithBackoff;
-        self.cause.get_mut().unwrap_or_else(PoisonError::into_inner).take()
+    pub(crate) fn take_given(&mut self) -> GivenFailure {
+        std::mem::take(self.given.get_mut().unwrap_or_else(PoisonError::into_inner))
     }
+}
 
-    /// Describes the failure of the last handler or failure callback for the engine.
-    pub(crate) fn failure(&mut self) -> Failure {
-        let cause = self.cause.get_mut().unwrap_or_else(PoisonError::into_inner);
-        let message = cause.as_ref().map_or(NO_CAUSE, |cause| cause.message());
-        match self.retry.get_mut().unwrap_or_else(PoisonError::into_inner) {
+impl GivenFailure {
+    /// Returns the description for the engine, and the cause for the application.
+    pub(crate) fn into_parts(self) -> (Failure, cursus_error_t) {
+        let cause = self.cause.map_or_else(|| handler_error(NO_CAUSE), |cause| *cause);
+        let message = cause.message();
+        let failure = match self.retry {
             Retry::WithBackoff => Failure::new(message),
-            Retry::After(delay) => Failure::retry_after(*delay, message),
+            Retry::After(delay) => Failure::retry_after(delay, message),
             Retry::Never => Failure::permanent(message),
-        }
+            Retry::WhenAvailable(Some(delay)) => Failure::unavailable_for(delay, message),
+            Retry::WhenAvailable(None) => Failure::unavailable(message),
+        };
+        (failure.with_location(self.location), cause)
     }
+}
 
-    /// Removes and returns the reason why the last handler or failure callback failed: the timeout error if the handler
-    /// timed out, else the cause given to `cursus_call_fail`, else a generic error.
-    pub(crate) fn take_cause(&mut self) -> Result<cursus_error_t> {
-        let given = self.clear_cause().map(|cause| *cause);
-        let cause = self.source.job()?.timeout_error().map(Into::into).or(given);
-        Ok(cause.unwrap_or_else(|| handler_error(NO_CAUSE)))
-    }
+fn update<T>(call: Option<&cursus_call_t>, change: impl FnOnce(&mut GivenFailure) -> T) -> Option<T> {
+    Some(change(&mut call?.given.lock().unwrap_or_else(PoisonError::into_inner)))
 }
 
 /// Return the number of this attempt to handle the record or batch, starting at 1. In a failure callback, this is the
@@ -137,10 +144,40 @@ pub extern "C" fn cursus_call_retry_after(call: Option<&cursus_call_t>, delay_ms
     cursus_call_fail(call, message)
 }
 
+/// Like `cursus_call_fail`, if a dependency is down and the record is fine. The whole run backs off, and repeats one
+/// failed call at a time until one succeeds. No attempt is spent and no record is given up, however long that takes.
+///
+/// `delay_ms` is the time until the next call; a negative value selects the backoff. A failure callback may use this
+/// function too.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_fail_unavailable(call: Option<&cursus_call_t>, delay_ms: i64, message: Text<'_>) -> bool {
+    set_retry(call, Retry::WhenAvailable(delay_ms.try_into().ok().map(Duration::from_millis)));
+    cursus_call_fail(call, message)
+}
+
 fn set_retry(call: Option<&cursus_call_t>, retry: Retry) {
-    if let Some(call) = call {
-        *call.retry.lock().unwrap_or_else(PoisonError::into_inner) = retry;
-    }
+    update(call, |given| given.retry = retry);
+}
+
+/// Say where this call failed, for the log and the dead letter:
+/// `cursus_call_set_location(call, __FILE__, __LINE__, __func__);`. It has no effect if the call succeeds.
+///
+/// The texts are copied, without the file's directory. `function` may be NULL. If `file` is NULL, the place is unknown.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_set_location(
+    call: Option<&cursus_call_t>,
+    file: Text<'_>,
+    line: u32,
+    function: Text<'_>,
+) {
+    let location = file.lossy().map(|path| {
+        let file = path.rsplit(['/', '\\']).next().unwrap_or_default();
+        match function.lossy().filter(|function| !function.is_empty()) {
+            Some(function) => format!("{file}:{line} in {function}"),
+            None => format!("{file}:{line}"),
+        }
+    });
+    update(call, |given| given.location = location.unwrap_or_default());
 }
 
 /// Like `cursus_call_fail`, but also attach your own error object as `payload`. To get it back, call
@@ -156,7 +193,7 @@ pub extern "C" fn cursus_call_fail_with(
 ) -> bool {
     let mut cause = handler_error(message.lossy().as_deref().unwrap_or("the callback gave no reason"));
     cause.payload = Some(Arc::new(Payload { data: payload, free: free_payload }));
-    let replaced = call.map(|call| call.cause.lock().unwrap_or_else(PoisonError::into_inner).replace(Box::new(cause)));
+    let replaced = update(call, |given| given.cause.replace(Box::new(cause)));
     // Dropping the previous cause may call the application's `free_payload`, so do it without holding the lock.
     drop(replaced);
     false

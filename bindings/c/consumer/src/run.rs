@@ -4,9 +4,9 @@
 use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use cursus_bindings_common::{Caller, Runner, Step, Timeout, guard};
+use cursus_bindings_common::{Caller, ForkGuard, Runner, Step, Timeout, guard};
 use cursus_c_pointers::{Out, Required as _, UserData};
-use cursus_consumer::driver::{Action, Job, RunEvent};
+use cursus_consumer::driver::{Action, Job, KeptErrors, RunEvent};
 use cursus_consumer::{ErrorKind, Result};
 use futures_util::future::select;
 
@@ -20,8 +20,8 @@ use crate::run_options::cursus_run_options_t;
 use crate::shared::{Shared, returns_early};
 
 /// A handler for one record, which is valid until the handler returns. Return true if the record was processed. To
-/// report a failure, return false or the result of `cursus_call_fail`, `cursus_call_fail_permanently` or
-/// `cursus_call_retry_after`.
+/// report a failure, return false or the result of `cursus_call_fail`, `cursus_call_fail_permanently`,
+/// `cursus_call_fail_unavailable` or `cursus_call_retry_after`.
 ///
 /// The handler must not poll, iterate, call `cursus_run_work`, or free the run or the consumer.
 pub type cursus_record_handler_t =
@@ -57,6 +57,14 @@ pub struct cursus_run_t {
     /// work does not wake them all.
     waiter: Mutex<()>,
     failure: OnceLock<Arc<HandlerFailure>>,
+    errors: ForkGuard<KeptErrors<CallErrors>>,
+}
+
+/// The errors of a failed call. Dropping them calls the application's `free_payload`, so no lock may be held then.
+struct CallErrors {
+    cause: cursus_error_t,
+    /// The handler's error, if `cause` is the failure callback's.
+    handler_cause: Option<cursus_error_t>,
 }
 
 enum Handler {
@@ -80,10 +88,19 @@ impl cursus_run_t {
         };
         let runner = shared.client.run(&options.build()?, batching, on_failure.is_some())?;
         let (waiter, failure) = Default::default();
-        Ok(Box::new(Self { runner, shared, handler, on_failure, user_data, waiter, failure }))
+        let errors = ForkGuard::new(KeptErrors::default());
+        Ok(Box::new(Self { runner, shared, handler, on_failure, user_data, waiter, failure, errors }))
     }
 
     fn work(&self) -> Result<()> {
+        let result = self.take_steps();
+        if self.runner.has_ended() {
+            drop(self.errors.get()?.take_all());
+        }
+        result
+    }
+
+    fn take_steps(&self) -> Result<()> {
         let (shared, caller) = (&self.shared, Caller::this_thread());
         shared.client.driver()?;
         shared.commit_callbacks.reject_reentrant("run")?;
@@ -125,47 +142,55 @@ impl cursus_run_t {
 
     fn execute(&self, mut job: Job) -> Result<()> {
         let (mut action, mut call) = (job.begin(), cursus_call_t::new(job));
-        let mut handler_cause = None;
         loop {
+            let mut handler_cause = None;
             let succeeded = match action {
-                Action::Handle => self.handle(&mut call)?,
+                Action::Handle => self.handle(&call)?,
                 Action::Report => {
-                    let (cause, records) = (call.take_cause()?, call.source.job()?.batch().into());
-                    let succeeded =
-                        self.on_failure.is_some_and(|callback| callback(&records, &cause, &call, self.user_data));
-                    handler_cause = Some(cause);
-                    succeeded
+                    let job = call.source.job()?;
+                    let Some(CallErrors { cause, .. }) = self.take_errors(job)? else { return Ok(()) };
+                    let (cause, records) = (handler_cause.insert(cause), job.batch().into());
+                    self.on_failure.is_some_and(|callback| callback(&records, cause, &call, self.user_data))
                 }
                 Action::Fail => {
-                    let (cause, job) = (call.take_cause()?, call.source.job()?);
+                    let job = call.source.job()?;
+                    let Some(CallErrors { cause, handler_cause }) = self.take_errors(job)? else { return Ok(()) };
                     let (records, attempts) = (job.batch().into(), job.attempt());
-                    let failure = HandlerFailure { records, attempts, cause, handler_cause: handler_cause.take() };
+                    let failure = HandlerFailure { records, attempts, cause, handler_cause };
                     self.failure.get_or_init(|| Arc::new(failure));
                     false
                 }
                 Action::Exit => return Ok(()),
             };
+            self.shared.apply_stop()?;
+            let (given, job) = (call.take_given(), call.source.job_mut()?);
+            action = if succeeded {
+                job.finish(true)
+            } else {
+                let (failure, cause) = given.into_parts();
+                drop(self.errors.get()?.fail(job, &failure, CallErrors { cause, handler_cause }));
+                job.action()
+            };
             // Run log and commit callbacks between handler calls too. A job keeps its thread for as long as records are
             // waiting, so there may be no idle thread to run them.
-            if self.shared.has_queued_callbacks() {
-                call.source.job()?.suspend();
+            if matches!(action, Action::Handle | Action::Report) && self.shared.has_queued_callbacks() {
+                job.suspend();
                 self.run_callback(|| self.shared.run_queued_callbacks());
-            }
-            self.shared.apply_stop()?;
-            action = if succeeded {
-                call.source.job_mut()?.finish(true)
-            } else {
-                let failure = call.failure();
-                call.source.job_mut()?.fail(failure)
-            };
-            if action != Action::Fail {
-                handler_cause = None;
+                self.shared.apply_stop()?;
+                action = call.source.job_mut()?.begin();
             }
         }
     }
 
-    fn handle(&self, call: &mut cursus_call_t) -> Result<bool> {
-        call.clear_cause();
+    /// Returns why a job's record or batch failed, possibly on another thread. `None` if the run has ended meanwhile.
+    fn take_errors(&self, job: &Job) -> Result<Option<CallErrors>> {
+        Ok(match job.timeout_error() {
+            Some(timeout) => Some(CallErrors { cause: timeout.into(), handler_cause: None }),
+            None => self.errors.get()?.take(job),
+        })
+    }
+
+    fn handle(&self, call: &cursus_call_t) -> Result<bool> {
         let job = call.source.job()?;
         let succeeded = match self.handler {
             Handler::Batch(handler) => handler(&job.batch().into(), call, self.user_data),

@@ -1,0 +1,47 @@
+"""Says where a handler raised an exception. This runs for every failure, so it reads no source files."""
+
+import os
+from itertools import islice
+from pathlib import Path
+from traceback import walk_tb
+from types import CodeType
+
+Frame = tuple[CodeType, int]
+"""A function and a line number."""
+
+_PACKAGE = f"{Path(__file__).parent.parent}{os.sep}"
+_STANDARD_LIBRARY = (f"{Path(walk_tb.__code__.co_filename).parent}{os.sep}", "<frozen ")
+_MAX_BYTES = 4_000
+# An exception's traceback grows each time that it is raised again, as a failed future's is.
+_MAX_FRAMES = 2_000
+
+
+def frames_of(error: BaseException) -> list[Frame]:
+    """Return the frames of a traceback that are outside this package, innermost last."""
+    frames = islice(walk_tb(error.__traceback__), _MAX_FRAMES)
+    return [(frame.f_code, line) for frame, line in frames if not frame.f_code.co_filename.startswith(_PACKAGE)]
+
+
+def format_location(frames: list[Frame]) -> str:
+    """Describe the innermost frame, preferring the application's to those of libraries."""
+    if not frames:
+        return ""
+    code, line = next((frame for frame in reversed(frames) if not _is_library(frame[0].co_filename)), frames[-1])
+    return f"{code.co_filename.rpartition(os.sep)[2]}:{line} in {code.co_name}"
+
+
+def format_traceback(frames: list[Frame]) -> str:
+    """Describe as many of the innermost frames as the engine logs."""
+    lines: list[str] = []
+    size = 0
+    for code, line in reversed(frames):
+        text = f'File "{code.co_filename}", line {line}, in {code.co_name}\n'
+        size += len(text.encode(errors="surrogatepass"))
+        if size > _MAX_BYTES:
+            break
+        lines.append(text)
+    return "".join(reversed(lines))
+
+
+def _is_library(file: str) -> bool:
+    return file.startswith(_STANDARD_LIBRARY) or "site-packages" in file or "dist-packages" in file

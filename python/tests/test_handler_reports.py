@@ -1,0 +1,137 @@
+"""What the log, `on_failure` and the run's error learn about failed calls."""
+
+import asyncio
+import gc
+import json
+import re
+import time
+import weakref
+
+import pytest
+from blocking_adapter import BlockingAdapter
+from conftest import MakeConsumer, Run
+from cursus_consumer import AsyncConsumer, Batch, Consumer, HandlerFailedError, Record, handler_context
+from cursus_consumer.testing import EmbeddedCluster
+from support import TIMEOUT, poll_records, until
+
+both_consumers = pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
+
+
+@pytest.fixture
+def wire_version() -> int:
+    return 2
+
+
+class Rejected(Exception):
+    pass
+
+
+@both_consumers
+def test_errors_wait_for_their_turn_and_are_then_freed(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+    cluster.produce("orders", ["order"] * 100, partition=0)
+    errors: weakref.WeakValueDictionary[int, Rejected] = weakref.WeakValueDictionary()
+    reported = []
+
+    def handle(record: Record) -> None:
+        if record.offset == 0:
+            until(lambda: consumer.stats().handler_failures == 99, "the other calls have failed")
+        raise errors.setdefault(record.offset, Rejected())
+
+    def on_failure(record: Record, cause: Exception) -> None:
+        reported.append((record.offset, cause is errors[record.offset]))
+
+    with pytest.raises(HandlerFailedError) as raised:
+        consumer.run(handle, on_failure=on_failure, ordering="none", max_consecutive_failures=50)
+    assert reported == [(offset, True) for offset in range(50)]
+    assert raised.value.__cause__ is errors[50]
+    del raised
+
+    def are_freed() -> bool:
+        gc.collect()
+        return not errors
+
+    until(are_freed, "the errors are freed")
+
+
+@both_consumers
+def test_each_kind_of_failure_is_logged_with_its_traceback(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, caplog: pytest.LogCaptureFixture
+) -> None:
+    cluster.create_topic("dead", 1)
+    cluster.produce("orders", ["order"] * 7, partition=0)
+    consumer = make_consumer()
+
+    def look_up(depth: int) -> None:
+        if depth == 0:
+            raise KeyError("id")
+        look_up(depth - 1)
+
+    def process(record: Record) -> None:
+        if record.offset == 6:
+            consumer.stop()
+        elif record.offset > 0:
+            look_up(200)
+        elif handler_context().attempt == 1:
+            raise OSError("reset")
+
+    consumer.run(process, max_retries=1, retry_backoff=0.001, dead_letter_topic="dead")
+    until(lambda: re.search(r'dead-letter topic "dead" in the last 10s: 5', caplog.text), "the summary is logged")
+    transient, deep = (message for message in caplog.messages if message.startswith("the handler failed"))
+    assert "OSError: reset\n" in transient and transient.endswith("in process") and "_handlers" not in transient
+    assert "KeyError: 'id'\n" in deep and deep.endswith(f"line {look_up.__code__.co_firstlineno + 2}, in look_up")
+    assert "further failed calls in the last 10s: 9" in caplog.text
+
+
+@both_consumers
+def test_location_is_in_the_application(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+    cluster.create_topic("dead", 1)
+    cluster.produce("orders", ["not JSON"], partition=0)
+    consumer = make_consumer()
+
+    def parse(record: Record) -> None:
+        json.loads(record.value)
+
+    consumer.run(parse, on_failure=lambda *_: consumer.stop(), dead_letter_topic="dead")
+    [letter] = poll_records(make_consumer(topic="dead", group_id="audit"), 1)
+    location = json.loads(letter.details().metadata)["location"]
+    assert location == f"test_handler_reports.py:{parse.__code__.co_firstlineno + 1} in parse"
+
+
+def test_error_that_quotes_a_large_batch_is_cut_and_redacted(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+    cluster.produce("orders", [f"secret\n{number:04}" for number in range(3000)], partition=0)
+
+    def insert(batch: Batch) -> None:
+        raise ValueError(", ".join(f"bad row {record.value!r}" for record in batch))
+
+    with pytest.raises(HandlerFailedError) as raised:
+        consumer.run_batches(insert, max_records=3000, max_wait=TIMEOUT)
+    stats = consumer.stats()
+    assert (len(raised.value.batch), stats.rebalances) == (3000, 0)
+    assert "bad row b'<value>'" in stats.last_error and "secret" not in stats.last_error
+    assert len(stats.last_error) < 1500
+
+
+def test_blocked_event_loop_is_named_and_not_charged(
+    cluster: EmbeddedCluster, run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
+    cluster.produce("orders", ["order"] * 17, partition=0)
+    handled = []
+
+    async def main() -> None:
+        unblocked = asyncio.Event()
+
+        async def handle(record: Record) -> None:
+            if record.offset == 15:
+                time.sleep(0.8)
+                unblocked.set()
+            await unblocked.wait()
+            await asyncio.sleep(TIMEOUT if record.offset == 16 else 0.03)
+            handled.append(record.offset)
+
+        async with AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id="g") as consumer:
+            with pytest.raises(HandlerFailedError, match="offset 16"):
+                await consumer.run(handle, ordering="none", handler_timeout=0.5)
+            assert (sorted(handled), consumer.stats().handler_timeouts) == (list(range(16)), 1)
+
+    run(main())
+    until(lambda: "the event loop was blocked for" in caplog.text, "the warning is logged")
