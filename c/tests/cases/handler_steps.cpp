@@ -19,13 +19,17 @@ public:
         during_(step.value("during", json::object())) {}
 
   void handle(const cursus::batch &batch, const cursus::call &call) {
-    run_during(batch);
+    const unsigned number = count_call(batch[0]);
+    run_during(batch, number);
     const auto offset = batch[0].offset();
     const json hang = step_.value("hang", json::array());
     if (std::count(hang.begin(), hang.end(), offset) && call.wait_for_cancellation()) return;
     const std::lock_guard lock(mutex_);
-    const auto attempt = ++attempts_[{batch[0].partition(), offset}];
-    if (is_poisoned(batch) || attempt <= step_.value("fail", json::object()).value(std::to_string(offset), 0u)) {
+    if (number <= step_.value("unavailable", json::object()).value(std::to_string(offset), 0u)) {
+      if (!step_.contains("unavailable_delay_ms")) throw cursus::unavailable_error("scripted outage");
+      throw cursus::unavailable_error("scripted outage", within(step_, "unavailable_delay_ms"));
+    }
+    if (is_poisoned(batch) || number <= step_.value("fail", json::object()).value(std::to_string(offset), 0u)) {
       if (step_.contains("retry_after_ms"))
         throw cursus::retry_after_error(within(step_, "retry_after_ms"), "scripted failure");
       if (step_.value("permanent", false)) throw cursus::permanent_error("scripted failure");
@@ -70,17 +74,20 @@ private:
     return false;
   }
 
-  /** Runs the steps that `during` has for this call, unless an earlier call has run them. */
-  void run_during(const cursus::batch &batch) {
-    const std::string place = std::to_string(batch[0].partition()) + "@" + std::to_string(batch[0].offset());
-    std::unique_lock lock(mutex_);
+  unsigned count_call(const cursus::record &first) {
+    const std::lock_guard lock(mutex_);
+    return ++calls_[{first.partition(), first.offset()}];
+  }
+
+  /** Runs the steps that `during` has for this call. */
+  void run_during(const cursus::batch &batch, unsigned number) {
+    std::string place = std::to_string(batch[0].partition()) + "@" + std::to_string(batch[0].offset());
+    if (number > 1) place += "#" + std::to_string(number);
     if (!during_.contains(place)) return;
-    const json nested = during_[place];
-    during_.erase(place);
-    lock.unlock();
+    std::unique_lock lock(mutex_, std::defer_lock);
     reader_.set_last(batch);
     try {
-      run_nested(context_, nested);
+      run_nested(context_, during_[place]);
       lock.lock();
       completed_++;
     } catch (const mismatch &problem) {
@@ -99,11 +106,11 @@ private:
   reader &reader_;
   const json &step_;
   std::mutex mutex_;
-  json during_;
+  const json during_;
   std::size_t completed_ = 0;
   /** The first failure of a step in `during`. */
   std::optional<mismatch> problem_;
-  std::map<std::pair<std::uint32_t, std::uint64_t>, unsigned> attempts_;
+  std::map<std::pair<std::uint32_t, std::uint64_t>, unsigned> calls_;
   std::map<std::uint32_t, std::deque<std::uint64_t>> handled_;
   json reported_ = json::array(), sizes_ = json::array();
 };
@@ -114,6 +121,8 @@ cursus::run_options options_of(const json &step) {
   for (const auto &option : given.items()) set_option(options, option.key(), option.value());
   if (step.contains("max_records")) options.max_records = step["max_records"].get<std::size_t>();
   if (step.contains("max_wait_ms")) options.max_wait = within(step, "max_wait_ms");
+  if (step.value("unavailable_on", false)) options.unavailable_on = cursus::is_any_of<std::exception>;
+  if (step.value("permanent_on", false)) options.permanent_on = cursus::is_any_of<std::exception>;
   return options;
 }
 
@@ -123,6 +132,7 @@ void run_handler(context &context, const json &step) {
   const auto options = options_of(step);
   script script(context, step);
   json failed;
+  const auto start = steady_clock::now();
   context.expect(step, [&] {
     try {
       if (options.max_records) {
@@ -138,6 +148,9 @@ void run_handler(context &context, const json &step) {
     }
   });
   script.check(failed);
+  const auto duration = (steady_clock::now() - start) / 1ms;
+  if (duration < step.value("min_duration_ms", 0))
+    throw mismatch("the run took only " + std::to_string(duration) + " ms");
 }
 
 void produce_record(context &context, const json &step) {

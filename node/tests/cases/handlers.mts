@@ -10,6 +10,7 @@ import {
   PermanentError,
   type Record as Read,
   RetryAfterError,
+  UnavailableError,
 } from 'cursus-consumer'
 
 import { camel, POLL_TIMEOUT, ranges, type Step, value, within } from './cases.mjs'
@@ -79,11 +80,14 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
     const during = new Map(Object.entries((step.during ?? {}) as Record<string, Step[]>))
     const unfinished = new Set(during.keys())
     const problems: unknown[] = []
-    const handler = async (item: Item, { attempt, signal }: HandlerContext) => {
-      const place = `${recordsOf(item)[0]!.partition}@${firstOffset(item)}`
+    const calls = new Map<string, number>()
+    const handler = async (item: Item, { signal }: HandlerContext) => {
+      const first = `${recordsOf(item)[0]!.partition}@${firstOffset(item)}`
+      const call = (calls.get(first) ?? 0) + 1
+      calls.set(first, call)
+      const place = call === 1 ? first : `${first}#${call}`
       const steps = during.get(place)
       if (steps !== undefined) {
-        during.delete(place)
         reader.last = item
         await context.runNested(steps).catch((problem: unknown) => {
           problems.push(problem)
@@ -95,8 +99,11 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
         await once(signal, 'abort')
         return
       }
+      if (call <= (step.unavailable?.[firstOffset(item)] ?? 0)) {
+        throw new UnavailableError('scripted outage', { delayMs: step.unavailable_delay_ms })
+      }
       const isPoisoned = recordsOf(item).some(({ offset }) => step.poison?.includes(Number(offset)))
-      if (isPoisoned || attempt <= (step.fail?.[firstOffset(item)] ?? 0)) throw scriptedFailure(step)
+      if (isPoisoned || call <= (step.fail?.[firstOffset(item)] ?? 0)) throw scriptedFailure(step)
       for (const { partition, offset } of recordsOf(item)) {
         if (!handled.has(partition)) handled.set(partition, [])
         handled.get(partition)!.push(Number(offset))
@@ -110,8 +117,14 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
       if (step.callback_fails) throw new Error('scripted callback failure')
     }
     const given = Object.entries(step.options ?? {}).map(([name, option]) => [camel(name), option])
-    const options = { ...Object.fromEntries(given), onFailure: step.reported && onFailure }
+    const options = {
+      ...Object.fromEntries(given),
+      onFailure: step.reported && onFailure,
+      unavailableOn: step.unavailable_on ? () => true : undefined,
+      permanentOn: step.permanent_on ? () => true : undefined,
+    }
     const batching = { maxRecords: step.max_records, maxWaitMs: step.max_wait_ms }
+    const start = performance.now()
     let failed: number[] | undefined
     await context.outcome(step.error, async () => {
       try {
@@ -124,6 +137,8 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
       }
     })
     if (problems.length > 0) throw problems[0]
+    const duration = performance.now() - start
+    assert.ok(duration >= (step.min_duration_ms ?? 0), `the run took only ${duration} ms`)
     assert.deepEqual([...unfinished], [], 'these entries of during did not complete')
     const expected = ranges(step.handled ?? {})
     if (step.options?.ordering !== undefined) {

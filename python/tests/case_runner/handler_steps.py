@@ -2,11 +2,19 @@
 
 import json
 import time
+from collections import Counter
 from collections.abc import Sequence
 from threading import Lock
 from typing import Any
 
-from cursus_consumer import HandlerFailedError, PermanentError, Record, RetryAfterError, handler_context
+from cursus_consumer import (
+    HandlerFailedError,
+    PermanentError,
+    Record,
+    RetryAfterError,
+    UnavailableError,
+    handler_context,
+)
 
 from case_runner.cases import POLL_TIMEOUT, Arguments, Mismatch, equal, ranges, value, within
 from case_runner.context import CaseContext
@@ -25,7 +33,7 @@ class Script:
         self.case, self.step, self.lock = case, step, Lock()
         self.reader = case.reader(step["consumer"])
         self.consumer = self.reader.consumer
-        self.during: dict[str, list[Arguments]] = dict(step.get("during", {}))
+        self.calls = Counter[str]()
         self.completed: list[list[Arguments]] = []
         self.problems: list[Exception] = []
         """The failures of steps in `during`."""
@@ -36,13 +44,20 @@ class Script:
 
     def handle(self, item: Item) -> None:
         records, context = records_of(item), handler_context()
-        if steps := self.during.pop(f"{records[0].partition}@{records[0].offset}", None):
+        place = f"{records[0].partition}@{records[0].offset}"
+        with self.lock:
+            self.calls[place] += 1
+            call = self.calls[place]
+        if steps := self.step.get("during", {}).get(place if call == 1 else f"{place}#{call}"):
             self.run_during(item, steps)
         if records[0].offset in self.step.get("hang", []):
             context.wait_cancelled()
             return
+        if call <= self.step.get("unavailable", {}).get(str(records[0].offset), 0):
+            delay = self.step.get("unavailable_delay_ms")
+            raise UnavailableError("scripted outage", None if delay is None else delay / 1000)
         is_poisoned = any(record.offset in self.step.get("poison", []) for record in records)
-        if is_poisoned or context.attempt <= self.step.get("fail", {}).get(str(records[0].offset), 0):
+        if is_poisoned or call <= self.step.get("fail", {}).get(str(records[0].offset), 0):
             raise self.failure()
         with self.lock:
             self.handled.setdefault(records[0].partition, []).extend(record.offset for record in records)
@@ -78,6 +93,7 @@ class Script:
         step = self.step
         given = step.get("options", {}) | {name: step[name] for name in ("max_records", "max_wait_ms") if name in step}
         options = {name.removesuffix("_ms"): it / 1000 if name.endswith("_ms") else it for name, it in given.items()}
+        options |= {name: Exception for name in ("unavailable_on", "permanent_on") if step.get(name)}
         run = self.consumer.run_batches if "max_records" in step else self.consumer.run
         try:
             run(self.handle, on_failure=self.on_failure if "reported" in step else None, **options)
@@ -130,8 +146,10 @@ class HandlerSteps(CaseContext):
             raise Mismatch(problem)
 
     def do_run(self, step: Arguments) -> None:
-        script = Script(self, step)
+        script, start = Script(self, step), time.monotonic()
         self.outcome(step.get("error"), script.run)
+        if (seconds := time.monotonic() - start) < step.get("min_duration_ms", 0) / 1000:
+            raise Mismatch(f"the run took only {seconds} s")
         expected = ranges(step.get("handled", {}))
         if "ordering" in step.get("options", {}):
             for offsets in (*script.handled.values(), *expected.values()):

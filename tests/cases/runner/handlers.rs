@@ -16,7 +16,7 @@ use crate::world::{Reader, World, locked, within};
 
 #[derive(Default)]
 struct History {
-    attempts: BTreeMap<(u32, u64), u32>,
+    calls: BTreeMap<(u32, u64), u32>,
     handled: BTreeMap<u32, Vec<u64>>,
     reported: Vec<u64>,
     sizes: Vec<usize>,
@@ -36,9 +36,9 @@ struct Script {
 impl Script {
     async fn handle(self: Arc<Self>, batch: Batch) -> Result<(), Failure> {
         let (partition, offset) = first(&batch);
-        let attempt = *locked(&self.history).attempts.entry((partition, offset)).and_modify(|n| *n += 1).or_insert(1);
-        let place = format!("{partition}@{offset}");
-        if let (1, Some(steps)) = (attempt, self.step.during.get(&place)) {
+        let call = *locked(&self.history).calls.entry((partition, offset)).and_modify(|n| *n += 1).or_insert(1);
+        let place = if call == 1 { format!("{partition}@{offset}") } else { format!("{partition}@{offset}#{call}") };
+        if let Some(steps) = self.step.during.get(&place) {
             *locked(&self.reader.last) = batch.clone();
             if let Err(problem) = self.world.clone().nested(steps.clone()).await {
                 locked(&self.history).problem.get_or_insert(format!("during {place}: {problem}"));
@@ -49,8 +49,14 @@ impl Script {
         if self.step.hang.contains(&offset) {
             std::future::pending::<()>().await;
         }
+        if self.step.unavailable.get(&offset).is_some_and(|times| call <= *times) {
+            return Err(match self.step.unavailable_delay_ms {
+                Some(delay) => Failure::unavailable_for(Duration::from_millis(delay), "scripted outage"),
+                None => Failure::unavailable("scripted outage"),
+            });
+        }
         let is_poisoned = batch.iter().any(|record| self.step.poison.contains(&record.offset()));
-        if is_poisoned || self.step.fail.get(&offset).is_some_and(|times| attempt <= *times) {
+        if is_poisoned || self.step.fail.get(&offset).is_some_and(|times| call <= *times) {
             return Err(match self.step.retry_after_ms {
                 Some(delay) => Failure::retry_after(Duration::from_millis(delay), "scripted failure"),
                 None if self.step.permanent => Failure::permanent("scripted failure"),
@@ -83,6 +89,13 @@ impl Script {
                 script.record(|history| history.reported.push(first(&to_batch(item)).1));
                 let fails = script.step.callback_fails;
                 async move { if fails { Err(Failure::new("scripted callback failure")) } else { Ok(()) } }
+            });
+        }
+        if step.unavailable_on || step.permanent_on {
+            let classified = if step.unavailable_on { Failure::unavailable } else { Failure::permanent };
+            handler = handler.classify(move |error| {
+                let is_plain = *error == Failure::new(error);
+                if is_plain { classified(error.to_string()) } else { error.clone() }
             });
         }
         self.reader.consumer.run_with(run_options(&step.options)?, handler).await
@@ -158,6 +171,7 @@ impl World {
             let batching = Batching::new(size, Duration::from_millis(step.max_wait_ms))?;
             runner.run(Handler::batches(batching, move |batch| handler.clone().handle(batch)), |batch| batch).await
         };
+        let start = Instant::now();
         let result = tokio::select! {
             result = tokio::time::timeout(within(None), run) => result,
             error = reader.serve_events() => return Err(format!("{error:?}")),
@@ -174,6 +188,9 @@ impl World {
             Err(HandlerError::Consumer(error)) => (None, Some(error)),
         };
         self.outcome(error.as_ref().map_or(Ok(()), Err), step.error.as_ref())?;
+        if start.elapsed() < Duration::from_millis(step.min_duration_ms) {
+            return Err(format!("the run took only {:?}", start.elapsed()));
+        }
         equal("the failure", &json!(failed), &json!(step.failed))?;
         let mut history = locked(&script.history);
         equal("the count of completed entries of during", &json!(history.completed), &json!(step.during.len()))?;
