@@ -5,7 +5,8 @@
 - Records with the same key are handled in order. A retry delays only its own key, and a malformed order is not retried.
 - Create the dead-letter topic first. A failed record is committed only after its dead letter is written.
 - A dead letter has the original key and value, so it can be replayed. `cursus-consumer -J` shows its origin and cause.
-- If more than ten records of a partition fail in a row, the handler is probably at fault, so the program ends.
+- If a dependency is down, the program waits for it and gives up on no record.
+- If more than ten records a minute fail unexpectedly, the handler is probably at fault, so the program backs off too.
 - SIGTERM and Ctrl-C let the running handlers finish.
 """
 
@@ -33,7 +34,16 @@ def main(brokers: str, topic: str, group: str, dead_letter_topic: str) -> None:
     with Consumer(brokers=brokers, topic=topic, group_id=group) as consumer:
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda _number, _frame: consumer.stop())
-        consumer.run(process, ordering="key", max_retries=2, handler_timeout=30, dead_letter_topic=dead_letter_topic)
+        consumer.run(
+            process,
+            ordering="key",
+            max_retries=2,
+            handler_timeout=30,
+            dead_letter_topic=dead_letter_topic,
+            max_failures_per_minute=10,
+            # Add the errors with which your database or HTTP client reports an outage.
+            unavailable_on=(ConnectionError, TimeoutError),
+        )
 
 
 if __name__ == "__main__":

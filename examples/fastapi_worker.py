@@ -6,7 +6,8 @@
 
 - The consumer shares the server's event loop, so it needs no thread and does not block requests.
 - On shutdown, the worker finishes and commits the current records, then leaves the group.
-- `/livez` fails if the service needs a restart. `/readyz` also fails during a broker outage.
+- `/livez` fails if the service needs a restart. `/readyz` also fails during a broker outage, and while a record keeps
+  failing. Set `CURSUS_CONSUMER_DEAD_LETTER_TOPIC` to move such records aside.
 - `/metrics` serves Prometheus, and `/health` summarises a live worker.
 """
 
@@ -39,7 +40,9 @@ async def lifespan(app: FastAPI) -> AsyncGenerator[None]:
     async with AsyncConsumer(**load_settings()) as consumer:
         register_metrics(consumer)
         app.state.worker = worker = Worker(consumer)
-        app.state.running = running = asyncio.create_task(consumer.run(worker.process))
+        # Add the errors with which your database or HTTP client reports an outage.
+        run = consumer.run(worker.process, max_failures_per_minute=10, unavailable_on=(ConnectionError, TimeoutError))
+        app.state.running = running = asyncio.create_task(run)
         yield
         consumer.stop()
         await running

@@ -65,7 +65,15 @@ def main(brokers: str, topic: str, group: str, dead_letter_topic: str, port: str
             signal.signal(number, lambda _number, _frame: consumer.stop())
         server = serve(consumer, int(port))
         try:
-            consumer.run(process, ordering="key", max_retries=3, dead_letter_topic=dead_letter_topic)
+            consumer.run(
+                process,
+                ordering="key",
+                max_retries=3,
+                dead_letter_topic=dead_letter_topic,
+                max_failures_per_minute=10,
+                # Add the errors with which your database or HTTP client reports an outage.
+                unavailable_on=(ConnectionError, TimeoutError),
+            )
         finally:
             # Only now is it safe to close what the handler uses, such as a database pool.
             server.shutdown()

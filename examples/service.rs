@@ -19,7 +19,8 @@ async fn process(record: Record) -> Result<(), Failure> {
     if record.value().is_empty() {
         return Err(Failure::permanent("the order is empty"));
     }
-    writeln!(io::stdout(), "{}@{}", record.partition(), record.offset()).map_err(Failure::new)
+    // Standard output stands in for a database. The run waits for it, and gives up on no record.
+    writeln!(io::stdout(), "{}@{}", record.partition(), record.offset()).map_err(Failure::unavailable)
 }
 
 /// Answers one HTTP request. A real service would add these routes to its web framework.
@@ -63,7 +64,11 @@ async fn run([brokers, topic, group, dead_letter_topic, port]: [String; 5]) -> R
     println!("listening on http://{}", listener.local_addr()?);
     tokio::spawn(serve(consumer.clone(), listener));
 
-    let options = RunOptions::default().ordering(Ordering::Key).max_retries(3).dead_letter_topic(dead_letter_topic);
+    let options = RunOptions::default()
+        .ordering(Ordering::Key)
+        .max_retries(3)
+        .dead_letter_topic(dead_letter_topic)
+        .max_failures_per_minute(10);
     let result = consumer.run_with(options, Handler::records(process)).await;
     // Only now is it safe to close what the handler uses. After a failure, this commits the finished records.
     consumer.close(None).await;

@@ -19,9 +19,11 @@ static void process(const cursus::record &record) {
   if (record.value().empty()) throw cursus::permanent_error("the order is empty");
   static std::mutex output;
   const std::lock_guard lock(output);
+  std::cout.clear();
   std::cout << record.topic() << '-' << record.partition() << '@' << record.offset() << ' ' << record.value()
             << std::endl;
-  if (!std::cout) throw std::runtime_error("cannot write to standard output");
+  // Standard output stands in for a database. The run waits for it, and gives up on no record.
+  if (!std::cout) throw cursus::unavailable_error("cannot write to standard output");
 }
 
 /** Stops a consumer on SIGINT and SIGTERM. Declare it after the consumer, so that the handlers are removed first. */
@@ -65,6 +67,7 @@ int main(int count, char **arguments) try {
   options.concurrency = 8;
   options.ordering = cursus::ordering::key;
   options.max_retries = 3;
+  options.max_failures_per_minute = 10;
   std::optional<probe_server> server;
   if (count == 6) {
     options.dead_letter_topic = arguments[4];

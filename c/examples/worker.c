@@ -28,7 +28,9 @@ static bool process(const cursus_record_t *record, cursus_call_t *call, void *us
   (void)user_data;
   if (record->value.length == 0) return cursus_call_fail_permanently(call, "the order is empty");
   if (printf("%s-%" PRIu32 "@%" PRIu64 "\n", record->topic, record->partition, record->offset) < 0 || fflush(stdout)) {
-    return cursus_call_fail(call, "cannot write to standard output");
+    /* Standard output stands in for a database. The run waits for it, and gives up on no record. */
+    cursus_call_set_location(call, __FILE__, __LINE__, __func__);
+    return cursus_call_fail_unavailable(call, -1, "cannot write to standard output");
   }
   return true;
 }
@@ -45,6 +47,7 @@ static bool consume(const char *dead_letter_topic) {
   cursus_run_options_set_concurrency(options, CONCURRENCY);
   cursus_run_options_set_ordering(options, "key");
   cursus_run_options_set_max_retries(options, 3);
+  cursus_run_options_set_max_failures_per_minute(options, 10);
   cursus_run_options_set_dead_letter_topic(options, dead_letter_topic);
   cursus_run_t *run;
   cursus_error_t *error = cursus_run_new(consumer, options, process, NULL, NULL, &run);

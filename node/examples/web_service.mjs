@@ -37,8 +37,19 @@ function work({ partition, offset, value }) {
   console.log(`${partition}@${offset}`)
 }
 
+// Add the codes with which your database or HTTP client reports an outage. `fetch` has them in `cause`.
+const OUTAGES = new Set(['ECONNREFUSED', 'ECONNRESET', 'ETIMEDOUT', 'EHOSTUNREACH', 'ENOTFOUND', 'EAI_AGAIN'])
+const unavailableOn = (error) => OUTAGES.has(error?.code) || OUTAGES.has(error?.cause?.code)
+
 try {
-  await consumer.run(work, { ordering: 'key', maxRetries: 3, handlerTimeoutMs: 30_000, deadLetterTopic })
+  await consumer.run(work, {
+    ordering: 'key',
+    maxRetries: 3,
+    handlerTimeoutMs: 30_000,
+    deadLetterTopic,
+    maxFailuresPerMinute: 10,
+    unavailableOn,
+  })
 } finally {
   // Only now is it safe to close what the handler uses, such as a database pool.
   server.close().closeAllConnections()

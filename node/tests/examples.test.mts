@@ -176,7 +176,18 @@ for (const name of ['worker.mjs', 'service.mjs', 'streams.mjs']) {
     assert.equal(program.process.exitCode, null, program.errorOutput.join('\n'))
     assert.ok(printed(3), 'the interrupted record is redelivered')
   })
+}
 
+void test('the service waits for a dependency that refuses connections', async (t) => {
+  const cluster = await startCluster(t, { wireVersion: 2, records: 5 })
+  const fault = "throw new TypeError('fetch failed', { cause: { code: 'ECONNREFUSED' } })"
+  const { lines, errorOutput } = startWithFault(t, 'service.mjs', cluster, fault)
+  const hasBackedOff = () => errorOutput.some((line) => line.includes('a dependency is unavailable'))
+  await cluster.waitFor(() => lines.includes('0@4') && hasBackedOff(), { timeoutMs: TIMEOUT })
+  assert.deepEqual(lines, ['0@0', '0@1', '0@2', '0@3', '0@4'])
+})
+
+for (const name of ['worker.mjs', 'streams.mjs']) {
   void test(`${name} commits exactly the records before a failing one`, async (t) => {
     const cluster = await startCluster(t, { wireVersion: 2, records: 20 })
     const program = startWithFault(t, name, cluster, "throw new Error('bad record')")

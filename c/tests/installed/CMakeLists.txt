@@ -37,7 +37,7 @@ endforeach()
 add_executable(example_faults faults.cpp)
 # epoll only counts records, so none of them can fail.
 list(TRANSFORM programs APPEND .rebalance OUTPUT_VARIABLE rebalances)
-foreach(test ${rebalances} poll.failure service.failure)
+foreach(test ${rebalances} poll.failure service.outage)
   string(REPLACE "." ";" arguments ${test})
   add_test(NAME examples.${test} COMMAND example_faults ${built}/cmake/${arguments})
   set_tests_properties(examples.${test} PROPERTIES FIXTURES_REQUIRED cmake TIMEOUT 120 ENVIRONMENT LD_LIBRARY_PATH=${folder})
