@@ -41,6 +41,7 @@ nav:
       - docs/consuming.md
       - docs/handlers.md
       - docs/dead-letters.md
+      - docs/redrive.md
       - docs/offsets.md
       - docs/groups.md
       - Transactions: docs/transactions.md

@@ -115,7 +115,7 @@ for (const [text, before, after, output] of FRAGMENTS) {
   })
 }
 
-const TESTED_SEPARATELY = ['tlsCaFile', 'maxRetries: 3, handlerTimeoutMs', 'shippingUrl']
+const TESTED_SEPARATELY = ['billing-redrive', 'tlsCaFile', 'maxRetries: 3, handlerTimeoutMs', 'shippingUrl']
 
 void test('every fragment has a test', () => {
   const tested = [...FRAGMENTS.map(([text]) => text), ...TESTED_SEPARATELY].map(exampleWith)
@@ -178,6 +178,25 @@ void test('the dead-letter example writes and commits the failed record', async 
   const ended = await runFragment(cluster, setup + exampleWith('maxRetries: 3, handlerTimeoutMs') + read)
   assert.deepEqual(ended, { code: 0, out: 'closed\ncustomer-1 two apples\n' })
   assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], [1n])
+})
+
+void test("the redrive example handles one group's letters", async (t) => {
+  const cluster = await startOrders(t)
+  await cluster.createTopic('orders.failed', 1)
+  await cluster.createTopic('orders.failed-again', 1)
+  await cluster.produce('orders.failed', [{ value: 'not a letter' }], 0)
+  const setup = `process.removeAllListeners('warning')
+    process.env.CURSUS_CONSUMER_BROKERS = brokers
+    process.env.CURSUS_CONSUMER_DEAD_LETTER_TOPIC = 'orders.failed'
+    for (const [groupId, bad] of [['billing', 7n], ['shipping', 3n]]) {
+      await new Consumer(loadSettings({ topic: 'orders', groupId, stopAtEnd: true })).run(({ offset }) => {
+        if (offset === bad) throw new Error('failed')
+      })
+    }
+    work = async ({ topic, offset, value }) => print(topic, offset, value)\n`
+  const ended = await runFragment(cluster, setup + exampleWith('billing-redrive'))
+  assert.deepEqual(ended, { code: 0, out: 'orders 7 two apples\n' })
+  assert.deepEqual([...(await cluster.committed('billing-redrive', 'orders.failed')).values()], [3n])
 })
 
 void test('the cancellation example posts a record', async (t) => {

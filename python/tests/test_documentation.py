@@ -2,10 +2,11 @@
 
 import json
 import re
+import sqlite3
 import textwrap
 from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from signal import SIGINT
 from types import SimpleNamespace
@@ -121,7 +122,7 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
 TESTED_SEPARATELY = re.compile(
     "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|executor.map|commit_revoked"
     "|register_metrics|health|port=9000|def test_|multi_topic|fail_next|show_letter"
-    "|enable_auto_commit=False, stop_at_end"
+    "|enable_auto_commit=False, stop_at_end|billing-redrive|source_offset"
 )
 
 
@@ -316,6 +317,41 @@ def test_loading_example_applies_the_run_options(
         example_with('load_settings("service.toml")) as consumer:\n    consumer.run'), Consumer=create, process=process
     )
     assert (calls, cluster.end_offsets("orders.failed")) == ([0, 0, 1], {0: 1})
+
+
+def test_redrive_example_applies_one_groups_letters_without_overwriting_newer_data(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for topic in ("orders.failed", "orders.failed-again"):
+        cluster.create_topic(topic, 1)
+    cluster.produce("orders.failed", ["not a letter"], partition=0)
+    cluster.produce("orders", [("a", "paid"), ("a", "shipped"), ("b", "paid"), ("c", "malformed")], partition=0)
+    service = {"BROKERS": cluster.brokers[0], "TOPIC": "orders", "GROUP_ID": "billing"}
+    for name, value in (service | {"DEAD_LETTER_TOPIC": "orders.failed", "AUTO_OFFSET_RESET": "latest"}).items():
+        monkeypatch.setenv(f"CURSUS_CONSUMER_{name}", value)
+    failing = {b"paid", b"malformed"}
+    calls: list[int] = []
+
+    with closing(sqlite3.connect(":memory:", check_same_thread=False)) as database:
+        database.execute("CREATE TABLE orders (id PRIMARY KEY, status, source_offset)")
+        store = run_example(example_with("source_offset"), database=database)["process"]
+
+        def process(record: Record) -> None:
+            calls.append(record.offset)
+            if record.value in failing:
+                raise ValueError
+            store(record)
+
+        for group in ("billing", "shipping"):
+            make_consumer(group_id=group, stop_at_end=True).run(process, dead_letter_topic="orders.failed")
+        failing.remove(b"paid")
+        calls.clear()
+        for _ in range(2):
+            run_example(example_with("billing-redrive"), process=process)
+        assert dict(database.execute("SELECT id, status FROM orders")) == {b"a": b"shipped", b"b": b"paid"}
+    assert (calls, cluster.end_offsets("orders")[0]) == ([0, 2, 3], 4)
+    [again] = [record.dead_letter() for record in make_consumer(topic="orders.failed-again", stop_at_end=True)]
+    assert again and (again.group, again.topic, again.offset) == ("billing", "orders", 3)
 
 
 def fail_at_30(record: Record) -> None:

@@ -19,6 +19,7 @@ mod handling;
 mod leading;
 mod reading;
 mod rebalancing;
+mod redrive;
 mod restarting;
 mod starting;
 mod streams;
@@ -40,6 +41,7 @@ fn main() -> ExitCode {
         leading::tests(),
         reading::tests(),
         rebalancing::tests(),
+        redrive::tests(),
         restarting::tests(),
         starting::tests(),
         subscribing::tests(),
