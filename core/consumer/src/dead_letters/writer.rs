@@ -115,7 +115,7 @@ impl DeadLetterWriter {
     /// Returns the topic's metadata, and the broker that sent it.
     async fn describe_topic(&self) -> Result<(Metadata, Address), RequestError> {
         let (reply, source) = self.cx.pool.call_any(&DetailedMetadata { topic: self.topic.clone() }).await?;
-        if reply.cleanup_policy.is_some_and(|policy| policy.contains("compact")) {
+        if reply.is_compacted {
             return Err(RequestError::Broker(BrokerError::new(COMPACTED)));
         }
         Ok((reply.metadata, source))

@@ -84,22 +84,22 @@ pub struct DetailedMetadata {
     pub metadata: Metadata,
     /// A counter that increases when the topic is truncated and its offsets restart at 0. Wire v2 only.
     pub lifecycle_epoch: Option<u64>,
-    /// How old records are removed: `delete`, `compact`, or both with a comma between them.
-    pub cleanup_policy: Option<String>,
+    /// Whether the cleanup policy includes compaction, which keeps only the last record of each key.
+    pub is_compacted: bool,
 }
 
 impl TextReply for DetailedMetadata {
     const OF: &'static str = Metadata::OF;
     fn from_text(text: &str) -> Result<Self, FieldError> {
         let fields = ok(text)?;
-        let cleanup_policy = fields.get("cleanup_policy").map(String::from);
+        let is_compacted = fields.get("cleanup_policy").is_some_and(|policy| policy.contains("compact"));
         let epoch = fields.get("lifecycle_epoch").map(|epoch| number("lifecycle_epoch", &epoch));
-        Ok(Self { metadata: Metadata::from_text(text)?, lifecycle_epoch: epoch.transpose()?, cleanup_policy })
+        Ok(Self { metadata: Metadata::from_text(text)?, lifecycle_epoch: epoch.transpose()?, is_compacted })
     }
     fn to_text(&self) -> String {
         let epoch = self.lifecycle_epoch.map(|epoch| format!(" lifecycle_epoch={epoch}"));
-        let policy = self.cleanup_policy.as_ref().map(|policy| format!(" cleanup_policy={policy}"));
-        self.metadata.to_text() + &epoch.unwrap_or_default() + &policy.unwrap_or_default()
+        let text = self.metadata.to_text() + &epoch.unwrap_or_default();
+        if self.is_compacted { text.replace("cleanup_policy=delete", "cleanup_policy=compact") } else { text }
     }
 }
 
