@@ -10,7 +10,7 @@ import weakref
 import pytest
 from blocking_adapter import BlockingAdapter
 from conftest import MakeConsumer, Run
-from cursus_consumer import AsyncConsumer, Batch, Consumer, HandlerFailedError, Record, handler_context
+from cursus_consumer import AsyncConsumer, Batch, Consumer, HandlerFailedError, Record, TopicPartition, handler_context
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, poll_records, until
 
@@ -135,3 +135,36 @@ def test_blocked_event_loop_is_named_and_not_charged(
 
     run(main())
     until(lambda: "the event loop was blocked for" in caplog.text, "the warning is logged")
+
+
+def test_rebalance_callback_delays_timeouts_only_while_it_blocks(cluster: EmbeddedCluster, run: Run) -> None:
+    cluster.create_topic("other", 1)
+    cluster.produce("orders", ["order"], partition=0)
+
+    async def main() -> None:
+        unblocked, resumed, cancelled = asyncio.Event(), asyncio.Event(), asyncio.Event()
+
+        async def on_assigned(_: object, partitions: list[TopicPartition]) -> None:
+            if TopicPartition("other", 0) in partitions:
+                time.sleep(1.2)
+                unblocked.set()
+                await cancelled.wait()
+
+        async def handle(_: Record) -> None:
+            consumer.subscribe(["orders", "other"])
+            await unblocked.wait()
+            await asyncio.sleep(0.03)
+            resumed.set()
+            try:
+                await asyncio.sleep(TIMEOUT)
+            finally:
+                cancelled.set()
+
+        async with AsyncConsumer(
+            brokers=cluster.brokers, topic="orders", group_id="g", group_template="{group}.{topic}"
+        ) as consumer:
+            consumer.on_assigned(on_assigned)
+            await consumer.run(handle, handler_timeout=1, on_failure=lambda *_: consumer.stop())
+            assert (resumed.is_set(), consumer.stats().handler_timeouts) == (True, 1)
+
+    run(main())

@@ -144,10 +144,6 @@ impl HandlerView<'_> {
         self.requests.commit = true;
     }
 
-    pub(crate) fn is_running_callback(&self) -> bool {
-        self.inner.events.is_in_callback()
-    }
-
     pub(crate) fn has_runnable_callback(&self) -> bool {
         self.inner.has_runnable_callback()
     }

@@ -186,7 +186,8 @@ impl Run {
     }
 
     /// Declares that the jobs run on the same event loop as the calls of [`try_next`](Self::try_next). Time in which that
-    /// loop is blocked then does not count towards the handler timeout.
+    /// loop is blocked then does not count towards the handler timeout. Keep calling `try_next` while a rebalance callback
+    /// runs.
     pub fn watch_event_loop(&self) {
         self.0.with(|scheduler, _| scheduler.watch_event_loop());
     }

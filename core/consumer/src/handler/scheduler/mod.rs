@@ -374,11 +374,6 @@ impl Scheduler {
             watch.ping(self.now);
             view.notify();
         }
-        if view.is_running_callback() {
-            // The task that would answer may be waiting for that callback.
-            self.on_event_loop_turn(view);
-            return false;
-        }
         watch.awaits_answer()
     }
 
