@@ -103,7 +103,8 @@ class BaseRun:
 
     def fail(self, job: Job) -> None:
         """Fail the run, and store the record or batch, the attempt and the errors for its `HandlerFailedError`."""
-        self._failure = job.item, job.attempt, *self.take_errors(job)
+        cause, handler_error = self.take_errors(job)
+        self._failure = job.item, job.attempt, cause, handler_error
         job.finish()
 
     def interrupt(self, job: Job, error: BaseException) -> None:

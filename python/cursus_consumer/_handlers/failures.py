@@ -17,16 +17,16 @@ _GROUP: Any = getattr(builtins, "ExceptionGroup", ())
 _MAX_DESCRIBED = 5
 _MAX_NOTES = 10_000
 
-Kind = Literal["permanent", "retryable", "unavailable"]
+_Kind = Literal["permanent", "retryable", "unavailable"]
 # Among the errors of a group, the kind that is least likely to give up on a good record wins.
-_PRECEDENCE: dict[Kind, int] = {"permanent": 0, "retryable": 1, "unavailable": 2}
+_PRECEDENCE: dict[_Kind, int] = {"permanent": 0, "retryable": 1, "unavailable": 2}
 
 
 class Failure(NamedTuple):
     """What the engine is told about a failed call."""
 
     cause: str
-    kind: Kind
+    kind: _Kind
     delay: float | None
     location: str
     traceback: str
@@ -53,7 +53,7 @@ class Classifier:
         location, traceback = format_location(frames), format_traceback(frames)
         return Failure(_describe(error), self._kind(path), _delay(path[-1]), location, traceback)
 
-    def _kind(self, path: tuple[Exception, ...]) -> Kind:
+    def _kind(self, path: tuple[Exception, ...]) -> _Kind:
         def matches(types: type | tuple[type, ...]) -> bool:
             return any(isinstance(error, types) for error in path)
 
