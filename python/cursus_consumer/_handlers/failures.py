@@ -3,8 +3,9 @@
 import builtins
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator
+from enum import IntEnum
 from threading import Lock
-from typing import Any, Generic, Literal, NamedTuple, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from cursus_consumer._handlers.tracebacks import format_location, format_traceback, frames_of
 from cursus_consumer._native import Batch
@@ -17,16 +18,20 @@ _GROUP: Any = getattr(builtins, "ExceptionGroup", ())
 _MAX_DESCRIBED = 5
 _MAX_NOTES = 10_000
 
-_Kind = Literal["permanent", "retryable", "unavailable"]
-# Among the errors of a group, the kind that is least likely to give up on a good record wins.
-_PRECEDENCE: dict[_Kind, int] = {"permanent": 0, "retryable": 1, "unavailable": 2}
+
+class _Kind(IntEnum):
+    """Among the errors of a group the highest kind wins, because it is least likely to give up on a good record."""
+
+    PERMANENT = 0
+    RETRYABLE = 1
+    UNAVAILABLE = 2
 
 
 class Failure(NamedTuple):
     """What the engine is told about a failed call."""
 
     cause: str
-    kind: _Kind
+    kind: str
     delay: float | None
     location: str
     traceback: str
@@ -48,24 +53,24 @@ class Classifier:
 
     def failure(self, error: Exception) -> Failure:
         """Classify and describe the error of a handler or `on_failure`."""
-        path = max(_paths(error), key=lambda path: (_PRECEDENCE[self._kind(path)], _delay(path[-1]) or 0))
+        path = max(_paths(error), key=lambda path: (self._kind(path), _delay(path[-1]) or 0))
         frames = [frame for part in path for frame in frames_of(part)]
         location, traceback = format_location(frames), format_traceback(frames)
-        return Failure(_describe(error), self._kind(path), _delay(path[-1]), location, traceback)
+        return Failure(_describe(error), self._kind(path).name.lower(), _delay(path[-1]), location, traceback)
 
     def _kind(self, path: tuple[Exception, ...]) -> _Kind:
         def matches(types: type | tuple[type, ...]) -> bool:
             return any(isinstance(error, types) for error in path)
 
         if matches(UnavailableError):
-            return "unavailable"
+            return _Kind.UNAVAILABLE
         if matches(PermanentError):
-            return "permanent"
+            return _Kind.PERMANENT
         if matches(RetryAfterError):
-            return "retryable"
+            return _Kind.RETRYABLE
         if matches(self._unavailable):
-            return "unavailable"
-        return "permanent" if matches(self._permanent) else "retryable"
+            return _Kind.UNAVAILABLE
+        return _Kind.PERMANENT if matches(self._permanent) else _Kind.RETRYABLE
 
 
 def _error_types(name: str, given: object) -> tuple[type, ...]:
