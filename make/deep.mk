@@ -30,6 +30,7 @@ deep: ## Run all of the long test suites; takes most of a day
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --cooperative"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --multi-topic"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --handlers"
+	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --incidents"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --lost-tails --wire-version 2"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --lost-tails --cooperative"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),100000) ARGS="--keep-going --progress"

@@ -95,16 +95,17 @@ impl<'a> Call<'a> {
         let records: Vec<_> = batch.iter().map(|it| (it.offset(), lane(it.offset(), it.key()[0].into()))).collect();
         let history = &mut *trial.history();
         let letters_free_keys = trial.has_dead_letters && trial.ordering == Ordering::Key;
+        let failed = std::mem::take(&mut history.failed);
+        let is_given_up = |offset| letters_free_keys && failed.contains(&(origin, offset));
         for (index, &(offset, own)) in records.iter().enumerate() {
             trial.expect_dead_letters(history, partition, offset, |at, key| {
                 let is_overtaken = lane(at, key) == own && !records[..index].contains(&(at, own));
-                is_overtaken && !letters_free_keys || at + trial.max_pending <= offset
+                is_overtaken && !is_given_up(at) || at + trial.max_pending <= offset
             });
             let mut earlier = history.unfinished[&partition].range(..offset);
             let is_bounded = earlier.clone().next().is_none_or(|(first, _)| offset < first + trial.max_pending);
             let overtakes = earlier.any(|(at, key)| {
-                let is_given_up = || letters_free_keys && history.failed.contains(&(origin, *at));
-                lane(*at, *key) == own && !records[..index].contains(&(*at, own)) && !is_given_up()
+                lane(*at, *key) == own && !records[..index].contains(&(*at, own)) && !is_given_up(*at)
             });
             let rules = [
                 (is_bounded, "max_pending was exceeded"),
@@ -114,6 +115,7 @@ impl<'a> Call<'a> {
             ];
             rules.into_iter().for_each(|(holds, rule)| history.require(holds, rule, partition, offset));
         }
+        history.failed = failed;
         history.running.extend(records.iter().map(|(_, lane)| (origin[0], partition, *lane)));
         let calls = *history.calls.entry(origin[0]).and_modify(|calls| *calls += 1).or_insert(1);
         history.require(calls <= trial.concurrency, "the concurrency was exceeded", partition, records[0].0);

@@ -7,6 +7,7 @@
 mod application;
 mod draw;
 mod handlers;
+mod incidents;
 mod lost_tails;
 mod network;
 mod oracle;
@@ -18,6 +19,7 @@ mod topics;
 mod world;
 
 pub use handlers::{HandlerOutcome, run_handlers};
+pub use incidents::run_incidents;
 pub use lost_tails::run_lost_tails;
 pub use oracle::Checks;
 pub use plan::{Action, MemberPlan, Plan, Step, Style};

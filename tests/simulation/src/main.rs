@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use cursus_simulation::{
-    Checks, HandlerOutcome, Outcome, Plan, run, run_handlers, run_lost_tails, run_progress, shrink,
+    Checks, HandlerOutcome, Outcome, Plan, run, run_handlers, run_incidents, run_lost_tails, run_progress, shrink,
 };
 use cursus_wire::WireVersion;
 
@@ -41,6 +41,10 @@ struct Arguments {
     /// With failing, slow and stuck handlers. Each seed chooses its wire version and group protocol.
     #[arg(long, conflicts_with_all = ["plan", "subscription", "cooperative", "multi_topic", "wire_version", "shrink"])]
     handlers: bool,
+    /// With outages of the handlers' database, bad deploys, bad keys and restarts. Checks the dead letters and the limits.
+    #[arg(long, conflicts_with_all = ["plan", "subscription", "cooperative", "multi_topic", "wire_version", "shrink"])]
+    #[arg(conflicts_with_all = ["handlers", "progress", "lost_tails"])]
+    incidents: bool,
     /// Check random sequences of polls, loops, runs, acks, commits, seeks and rebalances against a model, on one thread.
     #[arg(long, conflicts_with_all = ["plan", "subscription", "cooperative", "multi_topic", "wire_version", "shrink"])]
     #[arg(conflicts_with = "handlers")]
@@ -110,6 +114,9 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if arguments.handlers {
         return trials(&arguments, "handlers", run_handlers);
+    }
+    if arguments.incidents {
+        return trials(&arguments, "incidents", run_incidents);
     }
     if arguments.progress {
         return progress(&arguments);

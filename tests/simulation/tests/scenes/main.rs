@@ -7,6 +7,7 @@ mod half_open;
 mod handlers;
 mod idle;
 mod letter_contents;
+mod incidents;
 mod lost_tail;
 mod rolling;
 mod sessions;

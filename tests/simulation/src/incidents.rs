@@ -1,0 +1,376 @@
+//! Seeded incidents of the application: its database goes down, a broken version is deployed, some keys are bad, and
+//! members restart. Brokers do not fail, so each record must be handled or have exactly one dead letter.
+//!
+//! There are two exceptions, which are counted. A classic group of several members loses its partitions in each rebalance,
+//! so a letter may precede further calls. And a record that was handled, but lay behind an unfinished one when its member
+//! stopped, is delivered again: the next owner cannot know that, and may fail on it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use cursus_consumer::driver::parts;
+use cursus_consumer::{Batch, Batching, Cause, Consumer, Failure, Handler, HandlerError, Ordering, RunOptions};
+use cursus_embedded::{Cluster, ClusterConfig, WireVersion};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+
+use crate::draw::Draw;
+use crate::handlers::HandlerOutcome;
+use crate::scene::{Scene, play};
+
+const DEAD_LETTERS: &str = "dead";
+const BAD_KEY: u8 = 7;
+const MALFORMED_KEY: u8 = 8;
+
+/// The budget's minute, less the time that a failure callback or a letter may take to be seen.
+const BUDGET_WINDOW: Duration = Duration::from_millis(59_500);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Release {
+    /// Fails on the bad and the malformed key.
+    Usual,
+    Broken,
+    /// Fails only on the malformed key.
+    Fixed,
+}
+
+/// What happened to one record. Each assignment is identified by its records' origin.
+#[derive(Default)]
+struct Fate {
+    handled_in: Option<[u64; 3]>,
+    first_called_in: Option<[u64; 3]>,
+    last_called_in: Option<[u64; 3]>,
+    /// The run of the last call that failed, unless that was for the outage.
+    failed_in_run: Option<usize>,
+    failures: u64,
+    letters_at_last_call: u64,
+    letters: u32,
+}
+
+#[derive(Default)]
+struct RunLog {
+    calls: Vec<Instant>,
+    /// One entry for each record that counts towards the budget.
+    given_up: Vec<Instant>,
+}
+
+#[derive(Default)]
+struct Ledger {
+    is_database_down: bool,
+    fates: BTreeMap<(u32, u64), Fate>,
+    runs: Vec<RunLog>,
+    /// When each letter was first seen, by its offset.
+    letter_times: Vec<Instant>,
+    counts: BTreeMap<&'static str, u64>,
+}
+
+impl Ledger {
+    fn count(&mut self, kind: &'static str) -> &'static str {
+        *self.counts.entry(kind).or_default() += 1;
+        kind
+    }
+}
+
+struct Service {
+    cluster: Cluster,
+    draw: Draw,
+    protocol: &'static str,
+    options: RunOptions,
+    budget: Option<u32>,
+    rate: Option<u32>,
+    batch_size: Option<usize>,
+    has_callback: bool,
+    /// One call in this many takes time.
+    slow_calls: u64,
+    ledger: Mutex<Ledger>,
+}
+
+type Member = (Consumer, JoinHandle<Result<(), String>>);
+
+impl Service {
+    fn drawn(cluster: &Cluster, draw: Draw, protocol: &'static str, has_bursts: bool) -> Self {
+        let budget = draw.pick(&[None, Some(0), Some(3), Some(10), Some(200)]);
+        let rate = draw.pick(&[None, None, Some(if has_bursts { 3_000 } else { 20 })]);
+        let batch_size = draw.pick(&[None, None, None, Some(5), Some(50)]);
+        let splits = draw.one_in(2);
+        let mut options = RunOptions::default()
+            .dead_letter_topic(DEAD_LETTERS)
+            .ordering(draw.pick(&[Ordering::Partition, Ordering::Key, Ordering::Key, Ordering::None]))
+            .concurrency(draw.pick(&[1, 4, 64]))
+            .max_retries(draw.pick(&[0, 3]))
+            .split_on_failure(splits);
+        if let Some(budget) = budget {
+            options = options.max_failures_per_minute(budget);
+        }
+        if let Some(rate) = rate {
+            options = options.max_calls_per_second(rate.into());
+        }
+        // The letters of a batch may be written long after it was given up, so only the callback shows that time.
+        let has_callback = draw.one_in(2) || batch_size.is_some() && !splits;
+        let (cluster, slow_calls) = (cluster.clone(), if has_bursts { 1_000 } else { 2 });
+        Self {
+            cluster,
+            draw,
+            protocol,
+            options,
+            budget,
+            rate,
+            batch_size,
+            has_callback,
+            slow_calls,
+            ledger: Mutex::default(),
+        }
+    }
+
+    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock().expect("the checks do not panic")
+    }
+
+    fn letters(&self) -> u64 {
+        self.cluster.end_offsets(DEAD_LETTERS)[&0]
+    }
+
+    async fn handle(self: Arc<Self>, run: usize, release: Release, batch: Batch) -> Result<(), Failure> {
+        self.ledger().runs[run].calls.push(Instant::now());
+        if self.draw.one_in(self.slow_calls) {
+            sleep(Duration::from_millis(self.draw.pick(&[1, 5, 40]))).await;
+        }
+        let (mut ledger, letters) = (self.ledger(), self.letters());
+        let has_key = |key| batch.iter().any(|record| record.key() == [key]);
+        let kind = match release {
+            _ if batch.iter().all(|record| record.offset() % 3 == 0) => "ignored",
+            _ if has_key(MALFORMED_KEY) => "malformed",
+            _ if ledger.is_database_down => "unavailable",
+            Release::Broken => "broken",
+            Release::Usual if has_key(BAD_KEY) => "bad key",
+            _ => "handled",
+        };
+        let cause = format!("{run}: {}", ledger.count(kind));
+        let result = match kind {
+            "ignored" | "handled" => Ok(()),
+            "malformed" => Err(Failure::permanent(cause)),
+            "unavailable" if self.draw.one_in(10) => Err(Failure::unavailable_for(Duration::from_secs(1), cause)),
+            "unavailable" => Err(Failure::unavailable(cause)),
+            _ => Err(Failure::new(cause)),
+        };
+        let assignment = parts(&batch).next().map(|part| part.origin().into());
+        for record in batch.iter() {
+            let fate = ledger.fates.entry((record.partition().partition, record.offset())).or_default();
+            fate.first_called_in = fate.first_called_in.or(assignment);
+            fate.last_called_in = assignment;
+            fate.letters_at_last_call = letters;
+            fate.failed_in_run = (result.is_err() && kind != "unavailable").then_some(run);
+            fate.failures += u64::from(fate.failed_in_run.is_some());
+            if result.is_ok() {
+                fate.handled_in = assignment;
+            }
+        }
+        result
+    }
+
+    async fn run<T: Send + 'static, F: Future<Output = Result<(), Failure>> + Send + 'static>(
+        self: &Arc<Self>,
+        consumer: &Consumer,
+        run: usize,
+        mut handler: Handler<T, impl Fn(T) -> F + Send + Sync + 'static, Failure>,
+        size: fn(&T) -> usize,
+    ) -> Result<(), HandlerError<Failure>> {
+        if self.has_callback {
+            let service = self.clone();
+            handler = handler.on_failure(move |item, cause: Cause<Failure>| {
+                if !cause.to_string().ends_with("malformed") {
+                    service.ledger().runs[run].given_up.extend(std::iter::repeat_n(Instant::now(), size(&item)));
+                }
+                std::future::ready(Ok(()))
+            });
+        }
+        consumer.run_with(self.options.clone(), handler).await
+    }
+
+    async fn run_once(self: &Arc<Self>, consumer: &Consumer, release: Release) -> Result<(), HandlerError<Failure>> {
+        let (service, run) = (self.clone(), self.ledger().runs.len());
+        self.ledger().runs.push(RunLog::default());
+        let handle = move |batch| service.clone().handle(run, release, batch);
+        if let Some(size) = self.batch_size {
+            let batching = Batching::new(size, Duration::from_millis(20))?;
+            return self.run(consumer, run, Handler::batches(batching, handle), Batch::len).await;
+        }
+        let single = |record| Batch::from_records([&record]).expect("one record has one consumer");
+        self.run(consumer, run, Handler::records(move |record| handle(single(record))), |_| 1).await
+    }
+
+    /// Starts a member. Without a budget its run may fail, and starts again.
+    fn member(self: &Arc<Self>, scene: &Scene, release: Release) -> Member {
+        let consumer =
+            scene.consumer(&[("group_protocol", self.protocol.into()), ("max_poll_interval_ms", 15_000u64.into())]);
+        let (service, own) = (self.clone(), consumer.clone());
+        let task = tokio::spawn(async move {
+            loop {
+                match service.run_once(&own, release).await {
+                    Err(HandlerError::Failed { .. }) if service.budget.is_none() => {
+                        service.ledger().count("failed run")
+                    }
+                    Err(HandlerError::Consumer(error)) if error.kind() == cursus_consumer::ErrorKind::Closed => {
+                        return Ok(());
+                    }
+                    result => return result.map_err(|error| error.to_string()),
+                };
+                sleep(Duration::from_secs(3)).await;
+            }
+        });
+        (consumer, task)
+    }
+
+    /// Replaces the members one by one.
+    async fn deploy(
+        self: &Arc<Self>,
+        scene: &Scene,
+        members: &mut Vec<Member>,
+        release: Release,
+    ) -> Result<(), String> {
+        for _ in 0..members.len() {
+            stop(members.remove(0)).await?;
+            members.push(self.member(scene, release));
+        }
+        Ok(())
+    }
+
+    async fn watch_letters(self: Arc<Self>) {
+        loop {
+            sleep(Duration::from_millis(250)).await;
+            self.ledger().letter_times.resize(self.letters() as usize, Instant::now());
+        }
+    }
+
+    async fn check_letters(&self, scene: &Scene, loses_partitions: bool) -> Result<(), String> {
+        let reader = scene.consumer(&[("topic", DEAD_LETTERS.into()), ("group_id", "readers".into())]);
+        let mut left = self.letters();
+        while left > 0 {
+            for letter in reader.poll(None).await.map_err(|error| error.to_string())?.iter() {
+                let metadata =
+                    serde_json::from_slice(letter.details().metadata.unwrap_or_default()).unwrap_or_default();
+                self.check_letter(letter.offset(), &metadata, loses_partitions)
+                    .map_err(|rule| format!("{rule}: {metadata}"))?;
+                left -= 1;
+            }
+        }
+        reader.close(None).await;
+        Ok(())
+    }
+
+    fn check_letter(
+        &self,
+        offset: u64,
+        metadata: &serde_json::Value,
+        loses_partitions: bool,
+    ) -> Result<(), &'static str> {
+        let number = |key| metadata[key].as_u64().unwrap_or(u64::MAX);
+        let (run, kind) = metadata["cause"].as_str().and_then(|cause| cause.split_once(": ")).ok_or("no cause")?;
+        let (run, ledger) = (run.parse::<usize>().map_err(|_| "no run")?, &mut *self.ledger());
+        if !self.has_callback && kind != "malformed" {
+            ledger.runs[run].given_up.push(ledger.letter_times[offset as usize]);
+        }
+        ledger.count("dead letter");
+        let fate = ledger.fates.get_mut(&(number("partition") as u32, number("offset"))).ok_or("never called")?;
+        fate.letters += 1;
+        // A batch that forms again after a rebalance continues with the attempts of any of its records.
+        let inherits_attempts = self.batch_size.is_some();
+        if kind == "unavailable" || number("attempts") > fate.failures && !inherits_attempts {
+            return Err("an outage spent an attempt or led to a letter");
+        }
+        if fate.letters > 1 || fate.letters_at_last_call > offset || fate.failed_in_run != Some(run) {
+            if !loses_partitions || fate.first_called_in == fate.last_called_in {
+                return Err("a record was delivered again after its letter");
+            }
+            ledger.count("excused: letter of a lost partition");
+        } else if fate.handled_in == fate.last_called_in {
+            return Err("a handled record has a letter");
+        } else if fate.handled_in.is_some() {
+            ledger.count("excused: letter of a handled record that could not be committed");
+        }
+        Ok(())
+    }
+
+    fn check_totals(&self) -> Result<(), &'static str> {
+        let ledger = self.ledger();
+        let finished = ledger.fates.values().filter(|fate| fate.handled_in.is_some() || fate.letters > 0).count();
+        if finished as u64 != self.cluster.end_offsets("t").values().sum::<u64>() {
+            return Err("a record was neither handled nor dead-lettered");
+        }
+        if ledger.runs.iter().any(|run| exceeds(&run.calls, self.rate, Duration::from_secs(1))) {
+            return Err("max_calls_per_second was exceeded");
+        }
+        if ledger.runs.iter().any(|run| exceeds(&run.given_up, self.budget, BUDGET_WINDOW)) {
+            return Err("max_failures_per_minute was exceeded");
+        }
+        Ok(())
+    }
+}
+
+fn exceeds(times: &[Instant], limit: Option<u32>, window: Duration) -> bool {
+    let Some(limit) = limit.map(|limit| limit as usize) else { return false };
+    times.windows(limit + 1).any(|times| times[limit] - times[0] < window)
+}
+
+async fn stop((consumer, task): Member) -> Result<(), String> {
+    consumer.stop(None);
+    task.await.map_err(|panic| panic.to_string())?
+}
+
+/// Runs one seed.
+///
+/// # Errors
+///
+/// A description of the first violation.
+pub fn run_incidents(seed: u64) -> HandlerOutcome {
+    let (draw, mut config) = (Draw::seeded(seed), ClusterConfig::default());
+    let protocol = draw.pick(&["classic", "cooperative"]);
+    config.wire_version = if protocol == "classic" && draw.one_in(4) { WireVersion::V1 } else { WireVersion::V2 };
+    config.cooperative_groups = config.wire_version == WireVersion::V2;
+    play(config, async |scene| {
+        let (cluster, partitions, has_bursts) = (&scene.cluster, draw.between(1, 3), draw.one_in(6));
+        cluster.create_topic("t", partitions as u32).expect("the topic is new");
+        cluster.create_topic(DEAD_LETTERS, 1).expect("the topic is new");
+        let service = Arc::new(Service::drawn(cluster, draw.fork(), protocol, has_bursts));
+        tokio::spawn(service.clone().watch_letters());
+        let mut members: Vec<_> = (0..draw.between(1, 2)).map(|_| service.member(scene, Release::Usual)).collect();
+        let (loses_partitions, keys) = (protocol == "classic" && members.len() > 1, draw.pick(&[5, 30, 200]));
+        for _ in 0..6 {
+            let count = draw.between(1, if has_bursts { 3_000 } else { 100 });
+            let records = (0..count).map(|_| (vec![draw.below(keys) as u8], "v"));
+            cluster.produce("t", draw.below(partitions) as u32, records).expect("the topic exists");
+            sleep(Duration::from_millis(draw.pick(&[0, 30, 500]))).await;
+            let event = service.ledger().count(draw.pick(&["outage", "recovery", "bad deploy", "restart"]));
+            match event {
+                "bad deploy" => service.deploy(scene, &mut members, Release::Broken).await?,
+                "restart" => service.deploy(scene, &mut members, Release::Usual).await?,
+                _ => service.ledger().is_database_down = event == "outage",
+            }
+            sleep(Duration::from_millis(draw.pick(&[50, 50, 2_000, 2_000, 2_000, 20_000, 75_000]))).await;
+            if let Some((consumer, _)) = members.iter().find(|(consumer, _)| !consumer.health().live) {
+                return Err(format!("a member is not live: {:?}", consumer.health().reason));
+            }
+        }
+        service.deploy(scene, &mut members, Release::Fixed).await?;
+        sleep(Duration::from_secs(2)).await;
+        service.ledger().is_database_down = false;
+        let deadline = Instant::now() + Duration::from_secs(600);
+        let total = |offsets: BTreeMap<u32, u64>| offsets.values().sum::<u64>();
+        while total(cluster.committed("g", "t")) < total(cluster.end_offsets("t"))
+            || members.iter().any(|(consumer, _)| !consumer.health().ready)
+        {
+            if Instant::now() > deadline {
+                return Err(format!("the service did not recover, and committed {:?}", cluster.committed("g", "t")));
+            }
+            sleep(Duration::from_millis(500)).await;
+        }
+        for member in members {
+            stop(member).await?;
+        }
+        sleep(Duration::from_millis(500)).await;
+        service.check_letters(scene, loses_partitions).await?;
+        service.check_totals()?;
+        Ok(std::mem::take(&mut service.ledger().counts))
+    })
+}
