@@ -55,6 +55,15 @@ groups:
         annotations:
           summary: "More than 5% of the handler calls of group {{ $labels.group }} fail."
 
+      # The range bridges the moments in which a run at its failure limit resumes.
+      - alert: CursusConsumerBackingOff
+        expr: max by (job, group) (max_over_time(cursus_consumer_handler_backoff_seconds[2m])) > 0
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Group {{ $labels.group }} is backing off: a dependency is down, or its handler is broken."
+
       # Lag is not refreshed during an outage, so the rules above cannot detect one.
       - alert: CursusConsumerNotReady
         expr: min by (job, instance, group) (cursus_consumer_ready) == 0

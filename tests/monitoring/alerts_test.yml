@@ -140,3 +140,17 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, group: failing }
             exp_annotations: { summary: More than 5% of the handler calls of group failing fail. }
+
+  - name: a lasting backoff fires, even with interruptions
+    interval: 30s
+    input_series:
+      - series: cursus_consumer_handler_backoff_seconds{group="broken"}
+        values: 0 20 50 0 40 10 0 30 55 0 20
+      - series: cursus_consumer_handler_backoff_seconds{group="brief"}
+        values: 0 5 0+0x8
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: CursusConsumerBackingOff
+        exp_alerts:
+          - exp_labels: { severity: critical, group: broken }
+            exp_annotations: { summary: "Group broken is backing off: a dependency is down, or its handler is broken." }
