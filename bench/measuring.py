@@ -70,6 +70,7 @@ def cluster(
 ) -> Iterator[str]:
     """Run a cluster filled with each (count, size) of records in turn, and yield its brokers."""
     command = [str(binaries / "cursus-embedded"), f"--brokers={brokers}", f"--topic={TOPIC}:{partitions}"]
+    command.append(f"--topic={TOPIC}.failed:1")
     command += [f"--produce={TOPIC}:{records}:{size}" for records, size in produced]
     with process([*command, f"--wire-version={wire_version}"]) as ready:
         yield ",".join(ready["brokers"])

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import Any
 
-from cursus_consumer import AsyncConsumer, Batch, Consumer, Record
+from cursus_consumer import AsyncConsumer, Batch, Consumer, Record, handler_context
 
 # An empty poll of this length fails the benchmark.
 POLL_TIMEOUT = 10.0
@@ -145,6 +145,28 @@ def handler(options: Any, consumer: Consumer, records: int) -> None:
     consumer.run(handle, **options)
 
 
+def bad_records(retries: int, consumer: Consumer, records: int) -> None:
+    """Run a keyed handler that parses the value, and fails on one order in 50. Those go to a dead-letter topic."""
+    countdown = itertools.count(records - 1, -1)
+
+    def handle(record: Record) -> None:
+        is_bad = json.loads(record.value)["customer"] % 50 == 0
+        is_last_call = not is_bad or handler_context().attempt > retries
+        if is_last_call and not next(countdown):
+            consumer.stop()
+        if is_bad:
+            raise ValueError("the customer is unknown")
+
+    consumer.run(
+        handle,
+        ordering="key",
+        concurrency=64,
+        max_retries=retries,
+        max_consecutive_failures=0,
+        dead_letter_topic=f"{consumer.assignment()[0].topic}.failed",
+    )
+
+
 async def loop(consumer: AsyncConsumer, records: int) -> None:
     """Iterate over the consumer on an event loop."""
     async for record in consumer:
@@ -271,6 +293,8 @@ PROGRAMS: dict[str, Callable[[Consumer, int], None]] = {
     "ack": ack,
     "parse": parse,
     "batch-handler": batch_handler,
+    "bad": partial(bad_records, 0),
+    "bad-retries": partial(bad_records, 3),
     **{name: partial(handler, options) for name, options in HANDLERS.items()},
 }
 

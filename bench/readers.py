@@ -20,6 +20,8 @@ HANDLERS = {
     f"batch {HANDLER}": "batch-handler",
 }
 WITH_METRICS = f"{HANDLER}, metrics"
+# These need the embedded cluster's dead-letter topic.
+BAD_RECORDS = {f"{HANDLER}, by key, 2 % bad": "bad", f"{HANDLER}, by key, 2 % bad, 3 retries": "bad-retries"}
 
 # The workloads that every language has. C's loops are poll loops.
 WORKLOADS = {"record loop": "iterate", "ack loop": "ack", PARSING_LOOP: "parse", **HANDLERS}
@@ -31,6 +33,7 @@ PYTHON = {
     "batch.values()": "values",
     "record by record": "records",
     **WORKLOADS,
+    **BAD_RECORDS,
 }
 NODE = {
     "batches": "batches",
@@ -83,6 +86,7 @@ PAIRS = [
 COMPARABLE = {
     *ENGINE,
     f"Rust, {PARSING_LOOP}",
+    *(f"Python, {name}" for name in BAD_RECORDS),
     *(f"{language}, {name}" for language in LANGUAGES for name in ("batches", "record loop", "ack loop")),
     *(f"{language}, {name}" for language in ("Python", "asyncio", "Node") for name in (PARSING_LOOP, *HANDLERS)),
 }

@@ -167,6 +167,8 @@ def main() -> None:
         if arguments.on is None:
             measured += stack.enter_context(readers.rdkafka(options, arguments.records))
             measured += readers.slow(measured, stack.enter_context(keyed(SLOW_RECORDS, arguments.wire_version)))
+        else:
+            measured = [program for program in measured if "% bad" not in program.name]
         # Wire v1 never compresses responses.
         if arguments.on is None and arguments.wire_version == 2:
             layout = arguments.records // 2, arguments.size, arguments.partitions
@@ -194,7 +196,11 @@ def main() -> None:
         print(f"\n{idle(arguments, binaries)}")
     if arguments.chart:
         draw(
-            [program for program in measured if not re.search("10 ms|metrics|precompressed|timeout", program.name)],
+            [
+                program
+                for program in measured
+                if not re.search("10 ms|metrics|precompressed|timeout|% bad", program.name)
+            ],
             title,
             arguments.chart,
         )
