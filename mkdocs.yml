@@ -40,6 +40,7 @@ nav:
   - Guides:
       - docs/consuming.md
       - docs/handlers.md
+      - docs/failures.md
       - docs/dead-letters.md
       - docs/redrive.md
       - docs/offsets.md
@@ -48,6 +49,7 @@ nav:
       - docs/testing.md
       - docs/operations.md
       - docs/monitoring.md
+      - docs/incidents.md
       - docs/security.md
       - docs/troubleshooting.md
       - docs/migrating.md

@@ -70,6 +70,7 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
     'print(consumer.state)',
     /^0\nclosed\n$/,
   ],
+  ['maxCallsPerSecond', '', '', /^0\n$/],
   ['consumer.batches(', '', '', /^0\n$/],
   ['of job', 'work = async ({ offset }) => print(offset)', 'print(job.state)', /^(\d\n){10}closed\n$/],
   ['seekToEnd', 'await consumer.start()', 'await printNext(consumer)', /^5\n$/],
@@ -115,7 +116,7 @@ for (const [text, before, after, output] of FRAGMENTS) {
   })
 }
 
-const TESTED_SEPARATELY = ['billing-redrive', 'tlsCaFile', 'maxRetries: 3, handlerTimeoutMs', 'shippingUrl']
+const TESTED_SEPARATELY = ['billing-redrive', 'tlsCaFile', 'in error && error.code', 'shippingUrl']
 
 void test('every fragment has a test', () => {
   const tested = [...FRAGMENTS.map(([text]) => text), ...TESTED_SEPARATELY].map(exampleWith)
@@ -175,7 +176,7 @@ void test('the dead-letter example writes and commits the failed record', async 
     const reader = new Consumer({ brokers, topic: 'orders.failed' })
     reader.assign({ 0: 0n })
     for (const { key, value } of await reader.poll()) print(key, value)`
-  const ended = await runFragment(cluster, setup + exampleWith('maxRetries: 3, handlerTimeoutMs') + read)
+  const ended = await runFragment(cluster, setup + exampleWith('in error && error.code') + read)
   assert.deepEqual(ended, { code: 0, out: 'closed\ncustomer-1 two apples\n' })
   assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], [1n])
 })
