@@ -216,6 +216,11 @@ impl HandlerView<'_> {
         self.inner.buffer.deliverable().map(|state| state.epoch).collect()
     }
 
+    /// Whether `stop_at_end` leaves no further record to dequeue.
+    pub(crate) fn is_dequeued_to_end(&self, partition: &TopicPartition) -> bool {
+        self.inner.buffer.get(partition).is_some_and(|state| state.is_fetched_to_end() && state.queue.is_empty())
+    }
+
     /// The encoded size of the record that [`dequeue`](Self::dequeue) would return first, if there is one.
     pub(crate) fn next_record_size(&self, partition: &TopicPartition) -> Option<usize> {
         let front = self.inner.buffer.get(partition).filter(|state| !state.is_parked())?.queue.front()?;

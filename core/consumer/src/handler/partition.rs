@@ -350,7 +350,8 @@ impl PartitionQueue {
         let flushes =
             self.full_since.is_some() && self.running == 0 && !self.letters.is_writing() && !self.lanes.has_ready();
         self.has_cut_batch |= flushes && self.lanes.has_incomplete_batch();
-        self.lanes.expire(now, flushes);
+        let is_last = self.lanes.has_incomplete_batch() && view.is_dequeued_to_end(&self.name);
+        self.lanes.expire(now, flushes || is_last);
         throttle_at
     }
 

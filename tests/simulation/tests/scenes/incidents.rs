@@ -266,6 +266,18 @@ fn a_batch_that_exceeds_the_budget_is_halved_until_it_fits() {
 }
 
 #[test]
+fn a_job_waits_out_an_outage_but_not_for_its_last_batch_to_fill() {
+    with_records(2, 25, async |scene| {
+        let database = down_for(30 * SECOND, Failure::unavailable("down"));
+        let batching = Batching::new(10, 600 * SECOND).unwrap();
+        let handler = Handler::batches(batching, move |_| std::future::ready(database(1).map_or(Ok(()), Err)));
+        let consumer = scene.consumer(&[("stop_at_end", true.into())]);
+        tokio::time::timeout(45 * SECOND, consumer.run_with(options(), handler)).await.unwrap().unwrap();
+        assert_eq!(letters_and_committed(scene), (0, 50));
+    });
+}
+
+#[test]
 fn a_driver_that_keeps_no_errors_gets_the_text_of_another_jobs_failure() {
     with_records(1, 2, async |scene| {
         let consumer = scene.consumer(&[]);

@@ -352,7 +352,9 @@ impl Scheduler {
         }
         // `enter` asks the gate after every operation.
         self.timers.take_expired(TimerKind::Gate, self.now);
-        let changed = if self.timers.take_expired(TimerKind::Queues, self.now) {
+        // A partition can reach its end without a further record, which completes its last batch.
+        let may_have_ended = self.policy.batching.is_some() && self.shared.settings.stop_at_end();
+        let changed = if self.timers.take_expired(TimerKind::Queues, self.now) || may_have_ended {
             self.queues.keys().copied().collect()
         } else {
             view.deliverable()
