@@ -8,7 +8,7 @@
 import { AsyncResource } from 'node:async_hooks'
 
 import { type ErrorDescription, type native, toError } from './engine.js'
-import { type CursusError, InvalidStateError } from './errors.js'
+import { type CursusError, InvalidStateError, TimedOutError } from './errors.js'
 import { shouldYield, yieldToEventLoop } from './eventloop.js'
 import { type ErrorPredicates, HandlerFailedError, type HandlerFailedErrorOptions, toFailure } from './failures.js'
 import type { Handler, HandlerContext, RunOptions } from './handlers.js'
@@ -179,7 +179,10 @@ export class Runner<T extends Item> {
     for (;;) {
       while (outcome === NOT_CALLED && shouldYield()) await yieldToEventLoop()
       const action = this.#nextAction(slot, outcome)
-      if (action === EXIT) return
+      if (action === EXIT) {
+        if (this.#errors.size > 0) this.#forget(this.runner.takeUnusedErrors())
+        return
+      }
       const item = action >= 0 ? this.#cached(action) : this.#copy(slot)
       const attempt = action >= 0 ? 1 : this.runner.attempt(slot)
       if (action === FAIL) {
@@ -210,12 +213,21 @@ export class Runner<T extends Item> {
   }
 
   #fail(slot: number, errors: CallErrors): void {
-    // The result of a cancelled call is ignored, so the predicates need not expect its error.
-    const isIgnored = this.#ended || this.runner.cancellationError(slot) !== undefined
-    const failure = toFailure(errors.cause, isIgnored ? {} : this.predicates)
+    const failure = toFailure(errors.cause, this.#isIgnored(slot, errors.cause) ? {} : this.predicates)
     const key = this.#nextErrorKey++
     this.#errors.set(key, errors)
-    for (const unused of this.runner.fail(slot, failure, key)) this.#errors.delete(unused)
+    this.#forget(this.runner.fail(slot, failure, key))
+  }
+
+  /** The predicates need not expect the error of a cancellation. A driver's own error after a timeout still counts. */
+  #isIgnored(slot: number, error: unknown): boolean {
+    const reason = this.runner.cancellationError(slot) as ErrorDescription | undefined
+    if (reason === undefined) return this.#ended
+    return !(toError(reason) instanceof TimedOutError) || (Object(error) as Error).name === 'AbortError'
+  }
+
+  #forget(errorKeys: number[]): void {
+    for (const key of errorKeys) this.#errors.delete(key)
   }
 
   /** Returns why a job's record or batch failed. Another job may have made that call. */

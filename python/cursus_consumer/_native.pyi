@@ -816,8 +816,11 @@ class Job:
         If `action` is `fail`, calling this ends the run with `HandlerFailedError`.
         """
 
-    def fail(self, failure: Failure, errors: CallErrors) -> None:
-        """Report that the current handler or `on_failure` call failed, and keep `errors` for `take_errors`."""
+    def fail(self, failure: Failure, errors: CallErrors) -> bool:
+        """Report that the current handler or `on_failure` call failed, and keep `errors` for `take_errors`.
+
+        Returns True if they must wait for earlier records.
+        """
 
     def take_errors(self) -> CallErrors | None:
         """Remove and return the errors for the action `report` or `fail`, whichever job's call raised them.

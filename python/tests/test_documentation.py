@@ -185,7 +185,7 @@ def test_retry_example_redelivers_the_failed_record_in_order(
             raise ConnectionError
 
     def finished() -> bool:
-        run_example(example_with("ConnectionError"), consumer=consumer, process=process, time=time)
+        run_example(example_with("except ConnectionError"), consumer=consumer, process=process, time=time)
         return 2 in attempts
 
     until(finished, "the last record is processed")
@@ -199,7 +199,7 @@ def test_poll_loop_with_retries_ends_cleanly(
 ) -> None:
     consumer = make_consumer(group_id="billing", commit_mode="ack")
     cluster.produce("orders", ["a"], partition=0)
-    retry = textwrap.indent(example_with("ConnectionError"), " " * 8)
+    retry = textwrap.indent(example_with("except ConnectionError"), " " * 8)
     loop, replaced = re.subn(r" +for record .*\n.*\n", retry, example_with("except ClosedError"))
     assert replaced == 1
     # After stop, poll raises ClosedError. After close, as after stop's deadline, ack does.

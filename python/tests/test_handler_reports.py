@@ -12,7 +12,7 @@ from blocking_adapter import BlockingAdapter
 from conftest import MakeConsumer, Run
 from cursus_consumer import AsyncConsumer, Batch, Consumer, HandlerFailedError, Record, TopicPartition, handler_context
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT, poll_records, until
+from support import TIMEOUT, Background, poll_records, until
 
 both_consumers = pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
 
@@ -51,6 +51,40 @@ def test_errors_wait_for_their_turn_and_are_then_freed(cluster: EmbeddedCluster,
         return not errors
 
     until(are_freed, "the errors are freed")
+
+
+def test_waiting_errors_hold_no_variables_and_are_freed_with_their_letters(cluster, consumer):
+    cluster.create_topic("dead", 1)
+    cluster.produce("orders", ["order"] * 100, partition=0)
+    errors, connections = weakref.WeakValueDictionary(), weakref.WeakValueDictionary()
+
+    def handle(record):
+        if record.offset == 0:
+            until(lambda: consumer.stats().handler_failures == 99 and not connections, "the variables are freed")
+            return
+        _connection = connections[record.offset] = set()
+        raise errors.setdefault(record.offset, Rejected())
+
+    options = {"ordering": "none", "dead_letter_topic": "dead", "max_consecutive_failures": 0}
+    running = Background(lambda: consumer.run(handle, **options))
+    until(lambda: consumer.stats().dead_letters == 99 and not errors, "the errors are freed")
+    consumer.stop()
+    running.result()
+
+
+def test_outage_that_is_reported_after_the_timeout_spends_no_attempt(cluster, consumer):
+    cluster.produce("orders", ["order"], partition=0)
+    attempts = []
+
+    def handle(_):
+        attempts.append(handler_context().attempt)
+        if len(attempts) == 1:
+            handler_context().wait_cancelled(TIMEOUT)
+            raise ConnectionError
+        consumer.stop()
+
+    consumer.run(handle, handler_timeout=0.2, unavailable_on=ConnectionError)
+    assert attempts == [1, 1]
 
 
 @both_consumers

@@ -159,6 +159,12 @@ impl Runner {
         unused
     }
 
+    /// Returns the keys that `takeError` will never return, like `fail`.
+    #[napi(catch_unwind)]
+    pub fn take_unused_errors(&self) -> Vec<f64> {
+        self.jobs.borrow().errors.take_unused()
+    }
+
     /// Returns the key of the error for the action `REPORT` or `FAIL`, or `null` after a timeout.
     #[napi(catch_unwind)]
     pub fn take_error(&self, slot: u32) -> Option<f64> {

@@ -284,14 +284,17 @@ impl Job {
     }
 
     /// Report that the current handler or `on_failure` call failed, and keep `errors` for `take_errors`.
-    fn fail(&self, failure: FailureArg<'_>, errors: &Bound<'_, PyAny>) -> PyResult<()> {
+    ///
+    /// Returns True if they must wait for earlier records.
+    fn fail(&self, failure: FailureArg<'_>, errors: &Bound<'_, PyAny>) -> PyResult<bool> {
         let py = errors.py();
         let (kept, failure) = (self.errors.get().or_raise(py)?, failure.into());
         let fail = |active: &mut Active| {
             active.in_call = false;
-            Some(kept.fail(&mut active.job, &failure, errors.clone().unbind()))
+            let unused = kept.fail(&mut active.job, &failure, errors.clone().unbind());
+            Some((unused, active.job.is_failure_waiting()))
         };
-        self.with_active(py, fail).map(drop)
+        Ok(self.with_active(py, fail)?.is_some_and(|(_, is_waiting)| is_waiting))
     }
 
     /// Remove and return the errors for the action `report` or `fail`, whichever job's call raised them.
@@ -307,6 +310,7 @@ impl Job {
     /// If the job is not cancelled and its `action` is not yet `exit`, this ends the run with an error.
     fn release(&self, py: Python<'_>) {
         self.pool.clear(py);
+        drop(self.errors.get().map(|errors| errors.take_unused()));
         let Ok(mut state) = self.state.get().map(lock) else { return };
         if let State::Active(active) = &*state {
             let cancelled = active.job.is_cancelled() || active.job.action() != Action::Exit;

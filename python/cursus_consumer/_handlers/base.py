@@ -14,6 +14,7 @@ from weakref import WeakKeyDictionary
 from cursus_consumer._handlers import current_job
 from cursus_consumer._handlers.failures import CallErrors, Classifier
 from cursus_consumer._handlers.results import DeferredWork, reject_deferred
+from cursus_consumer._handlers.tracebacks import release_locals
 from cursus_consumer._native import BaseConsumer, Batch, Job
 from cursus_consumer._typing import ErrorTypes, Timeout
 from cursus_consumer.errors import CursusError, HandlerFailedError, InvalidStateError
@@ -87,7 +88,8 @@ class BaseRun:
         """Report the error of the job's handler call, or of its call of `on_failure` with `handler_error`."""
         if handler_error is not None and error is not handler_error and error.__context__ is None:
             error.__context__ = handler_error
-        job.fail(self._classifier.failure(error), CallErrors(error, handler_error))
+        if job.fail(self._classifier.failure(error), CallErrors(error, handler_error)):
+            release_locals(error)
 
     def take_errors(self, job: Job) -> CallErrors:
         """Return why the job's record or batch failed. Another job may have made that call."""

@@ -1,6 +1,8 @@
 """Says where a handler raised an exception. This runs for every failure, so it reads no source files."""
 
 import os
+from contextlib import suppress
+from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR
 from itertools import islice
 from pathlib import Path
 from traceback import walk_tb
@@ -20,6 +22,16 @@ def frames_of(error: BaseException) -> list[Frame]:
     """Return the frames of a traceback that are outside this package, innermost last."""
     frames = islice(walk_tb(error.__traceback__), _MAX_FRAMES)
     return [(frame.f_code, line) for frame, line in frames if not frame.f_code.co_filename.startswith(_PACKAGE)]
+
+
+def release_locals(error: BaseException) -> None:
+    """Free the variables that an error's traceback keeps alive, such as a connection that earlier records need."""
+    for part in (error, error.__cause__, error.__context__):
+        for frame, _ in islice(walk_tb(part.__traceback__ if part is not None else None), _MAX_FRAMES):
+            # Clearing a suspended coroutine's frame would close it. A running function's frame refuses.
+            if not frame.f_code.co_flags & (CO_GENERATOR | CO_COROUTINE | CO_ASYNC_GENERATOR):
+                with suppress(RuntimeError):
+                    frame.clear()
 
 
 def format_location(frames: list[Frame]) -> str:

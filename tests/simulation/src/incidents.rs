@@ -274,9 +274,7 @@ impl Service {
         ledger.count("dead letter");
         let fate = ledger.fates.get_mut(&(number("partition") as u32, number("offset"))).ok_or("never called")?;
         fate.letters += 1;
-        // A batch that forms again after a rebalance continues with the attempts of any of its records.
-        let inherits_attempts = self.batch_size.is_some();
-        if kind == "unavailable" || number("attempts") > fate.failures && !inherits_attempts {
+        if kind == "unavailable" || number("attempts") > fate.failures {
             return Err("an outage spent an attempt or led to a letter");
         }
         if fate.letters > 1 || fate.letters_at_last_call > offset || fate.failed_in_run != Some(run) {

@@ -125,6 +125,7 @@ impl cursus_run_t {
                 Step::Done(RunEvent::Start(job)) => {
                     drop(waiter);
                     self.execute(job)?;
+                    drop(self.errors.get()?.take_unused());
                 }
                 Step::Done(RunEvent::End) => return Ok(()),
             }

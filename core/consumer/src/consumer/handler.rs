@@ -75,7 +75,10 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
         let mut action = job.begin();
         loop {
             let error = match (action, &self.on_failure) {
-                (Action::Exit, _) => return Ok(()),
+                (Action::Exit, _) => {
+                    drop(errors.take_unused());
+                    return Ok(());
+                }
                 (Action::Handle, _) => (self.function)((self.item)(job)).await.err(),
                 (Action::Report, Some(callback)) => callback((self.item)(job), cause(job)).await.err(),
                 (Action::Report | Action::Fail, _) => {

@@ -61,8 +61,9 @@ impl Breaker {
         open.probe_at = open.probe_at.max(now + delay(open.failed_probes).max(MIN_PROBE_DELAY));
     }
 
-    pub(super) fn close(&mut self) {
-        self.0 = None;
+    /// Returns why the breaker was open.
+    pub(super) fn close(&mut self) -> Option<BackoffReason> {
+        self.0.take().map(|open| open.reason)
     }
 }
 

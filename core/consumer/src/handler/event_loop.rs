@@ -5,15 +5,22 @@
 
 use tokio::time::{Duration, Instant};
 
+/// A shorter delay is that of a busy loop, and prolongs no timeout.
+const MIN_BLOCK: Duration = Duration::from_millis(20);
+
 pub(super) struct LoopWatch {
+    handler_timeout: Duration,
+    /// The time from an answer to the next ping. A block can go unnoticed for this long.
     interval: Duration,
     pinged_at: Option<Instant>,
+    /// The total delay of the answers since the last prompt one.
+    blocked: Duration,
 }
 
 impl LoopWatch {
     pub(super) fn new(handler_timeout: Duration) -> Self {
-        let interval = (handler_timeout / 10).clamp(Duration::from_millis(5), Duration::from_millis(100));
-        Self { interval, pinged_at: None }
+        let interval = (handler_timeout / 100).clamp(Duration::from_millis(5), Duration::from_millis(100));
+        Self { handler_timeout, interval, pinged_at: None, blocked: Duration::ZERO }
     }
 
     pub(super) fn next_ping(&self, now: Instant) -> Instant {
@@ -29,11 +36,20 @@ impl LoopWatch {
         self.pinged_at.is_some()
     }
 
-    /// Returns how long the loop was blocked, if it answers a ping. A delay within the interval counts as zero, so that
-    /// a loop that is merely busy does not prolong timeouts.
+    /// Returns how long the loop was blocked, if it answers a ping.
     pub(super) fn answer(&mut self, now: Instant) -> Option<Duration> {
         let delay = now - self.pinged_at.take()?;
-        Some(if delay > self.interval { delay } else { Duration::ZERO })
+        if delay <= self.interval.max(MIN_BLOCK) {
+            self.blocked = Duration::ZERO;
+            return Some(Duration::ZERO);
+        }
+        self.blocked += delay;
+        Some(delay)
+    }
+
+    /// How long the loop has been blocked with hardly a break, if that deserves a warning.
+    pub(super) fn long_block(&self) -> Option<Duration> {
+        Some(self.blocked).filter(|blocked| *blocked > self.handler_timeout / 2)
     }
 }
 
@@ -42,11 +58,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn repeated_short_blocks_add_up() {
+        let (block, mut now) = (Duration::from_millis(150), Instant::now());
+        let mut watch = LoopWatch::new(Duration::from_secs(1));
+        for _ in 0..30 {
+            watch.ping(watch.next_ping(now));
+            now += block;
+            watch.answer(now);
+        }
+        assert_eq!(watch.long_block(), Some(30 * (block - Duration::from_millis(10))));
+    }
+
+    #[test]
     fn only_a_late_answer_counts_and_from_the_first_ping() {
         let (second, start) = (Duration::from_secs(1), Instant::now());
         let mut watch = LoopWatch::new(second);
         watch.ping(start);
-        assert_eq!(watch.answer(start + second / 20), Some(Duration::ZERO));
+        assert_eq!(watch.answer(start + MIN_BLOCK), Some(Duration::ZERO));
         watch.ping(start + second);
         watch.ping(start + 2 * second);
         assert_eq!([watch.answer(start + 4 * second), watch.answer(start + 5 * second)], [Some(3 * second), None]);

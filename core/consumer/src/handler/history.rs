@@ -11,10 +11,16 @@ use crate::types::TopicPartition;
 /// How long the history of a lost partition is kept.
 const RETENTION: Duration = Duration::from_secs(600);
 
+struct ScheduledRetry {
+    attempt: u32,
+    due: Instant,
+    records: usize,
+}
+
 #[derive(Default)]
 pub(super) struct FailureHistory {
-    /// The attempt number and the time of each failed item's latest retry, by the item's first offset.
-    retries: BTreeMap<u64, (u32, Instant)>,
+    /// Each failed item's latest retry, by the item's first offset.
+    retries: BTreeMap<u64, ScheduledRetry>,
     /// The first offsets of the items that made the run back off, in the order in which probes repeat them.
     probes: VecDeque<u64>,
     /// The offset after the record that was last given up, and the count of consecutive failures there.
@@ -28,12 +34,16 @@ impl FailureHistory {
     }
 
     pub(super) fn add_retry(&mut self, item: &Item, due: Instant) {
-        self.retries.insert(item.offset(), (item.attempt, due));
+        self.retries.insert(item.offset(), ScheduledRetry { attempt: item.attempt, due, records: item.len() });
     }
 
-    /// The attempt number and the time for an item whose records failed under an earlier assignment.
+    /// The attempt number and the time for an item whose records failed under an earlier assignment. A batch that has
+    /// formed differently keeps only the time, because some of its records may have had no attempt.
     pub(super) fn retry_of(&self, item: &Item) -> Option<(u32, Instant)> {
-        item.slices.iter().flat_map(|slice| self.retries.range(slice.offsets())).map(|(_, retry)| *retry).max()
+        let retries = item.slices.iter().flat_map(|slice| self.retries.range(slice.offsets()));
+        let due = retries.map(|(_, retry)| retry.due).max()?;
+        let same = self.retries.get(&item.offset()).filter(|retry| retry.records >= item.len());
+        Some((same.map_or(1, |retry| retry.attempt), due))
     }
 
     /// Makes the item the last one to probe with.

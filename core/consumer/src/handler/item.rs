@@ -1,12 +1,16 @@
 //! The record or batch of one handler call, and what must be done with it next.
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc::Sender};
 
 use cursus_wire::Record;
 
-use super::{Failure, failure::Retry, redaction};
+use super::{Failure, breaker::BackoffReason, failure::Retry, redaction};
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::{delivery::HandlerView, types::TopicPartition};
+
+/// How many of an item's unclassified failures may be blamed on an outage that other calls have reported. Without a limit,
+/// frequent short outages would keep a slow, bad record from ever being given up.
+const MAX_EXCUSES: u8 = 3;
 
 /// The next action for the thread or task that executes a [`Job`](super::Job).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +38,7 @@ pub(super) enum Ending {
 }
 
 /// The failure of a call, with its cause and location in printable form.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) struct Failed {
     pub(super) cause: Arc<str>,
     pub(super) location: Option<Arc<str>>,
@@ -42,8 +46,20 @@ pub(super) struct Failed {
     pub(super) traceback: Option<Arc<str>>,
     pub(super) retry: Retry,
     pub(super) is_timeout: bool,
-    /// The application's error is in a [`KeptErrors`](super::KeptErrors).
-    pub(super) is_kept: bool,
+    pub(super) kept: Option<KeptError>,
+}
+
+/// Refers to the application's error in a [`KeptErrors`](super::KeptErrors), and releases it when dropped.
+#[derive(Debug)]
+pub(super) struct KeptError {
+    pub(super) id: u64,
+    pub(super) unused: Sender<u64>,
+}
+
+impl Drop for KeptError {
+    fn drop(&mut self) {
+        let _ = self.unused.send(self.id);
+    }
 }
 
 impl Failed {
@@ -55,7 +71,7 @@ impl Failed {
             traceback: failure.traceback.clone(),
             retry: failure.retry,
             is_timeout: false,
-            is_kept: false,
+            kept: None,
         }
     }
 }
@@ -81,6 +97,7 @@ pub(super) struct Item {
     /// The limits have counted the item. If the failure callback reports an outage, the handler is called again, which
     /// gives the callback a new error.
     pub(super) is_given_up: bool,
+    excuses: u8,
     /// This is the retry of a call that timed out. It may hang again, so a stop or revocation does not start it.
     pub(super) follows_timeout: bool,
     /// The last handler call started after a stop.
@@ -100,6 +117,7 @@ impl Item {
             is_retry: false,
             is_probe: false,
             is_given_up: false,
+            excuses: 0,
             follows_timeout: false,
             follows_stop: false,
             failed: None,
@@ -123,6 +141,15 @@ impl Item {
 
     pub(super) fn has_timed_out(&self) -> bool {
         self.failed.as_ref().is_some_and(|failed| failed.is_timeout)
+    }
+
+    /// Returns true, and counts that, if the item's failure may be blamed on the cause of a backoff.
+    pub(super) fn excuse(&mut self, reason: BackoffReason) -> bool {
+        if reason == BackoffReason::OverBudget {
+            return !self.is_permanent();
+        }
+        self.excuses = self.excuses.saturating_add(1);
+        !self.is_permanent() && self.excuses <= MAX_EXCUSES
     }
 
     /// Prepares a failed item for another call of the handler.

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{Failure, Job, item::Failed};
-
-/// Up to this many errors are all checked after every failure. More are checked whenever their number has doubled.
-const FEW: usize = 64;
+use super::item::{Failed, KeptError};
+use super::{Failure, Job};
 
 /// The errors of one run's failed calls.
 ///
@@ -17,39 +16,43 @@ const FEW: usize = 64;
 pub struct KeptErrors<E>(Mutex<Errors<E>>);
 
 struct Errors<E> {
-    /// By the address of the failure, which the weak reference keeps unique.
-    kept: BTreeMap<usize, (Weak<Failed>, E)>,
-    next_check: usize,
+    kept: BTreeMap<u64, E>,
+    last_id: u64,
+    /// The ids of the failures that the scheduler has dropped.
+    unused: (Sender<u64>, Receiver<u64>),
 }
 
 impl<E> KeptErrors<E> {
-    /// Like [`Job::fail`], and keeps `error` for [`take`](Self::take). Returns the errors that no job will ask for, which
-    /// the caller can drop where that is safe.
+    /// Like [`Job::fail`], and keeps `error` for [`take`](Self::take). Returns the [unused](Self::take_unused) errors.
     pub fn fail(&self, job: &mut Job, failure: &Failure, error: E) -> Vec<E> {
-        let failed = Arc::new(Failed { is_kept: true, ..job.describe(failure) });
-        self.lock().kept.insert(Arc::as_ptr(&failed).addr(), (Arc::downgrade(&failed), error));
-        job.report_failure(failed);
+        let kept = Some(self.keep(error));
+        job.report_failure(Arc::new(Failed { kept, ..job.describe(failure) }));
+        self.take_unused()
+    }
 
-        let mut errors = self.lock();
-        if (FEW..errors.next_check).contains(&errors.kept.len()) {
-            return Vec::new();
-        }
-        let unused = errors.kept.extract_if(.., |_, (failed, _)| failed.strong_count() == 0);
-        let unused = unused.map(|(_, (_, error))| error).collect();
-        errors.next_check = 2 * errors.kept.len();
-        unused
+    fn keep(&self, error: E) -> KeptError {
+        let errors = &mut *self.lock();
+        errors.last_id += 1;
+        errors.kept.insert(errors.last_id, error);
+        KeptError { id: errors.last_id, unused: errors.unused.0.clone() }
+    }
+
+    /// Removes and returns the errors that no job will ask for, which the caller can drop where that is safe. Call it
+    /// when a job ends.
+    pub fn take_unused(&self) -> Vec<E> {
+        let errors = &mut *self.lock();
+        errors.unused.1.try_iter().filter_map(|id| errors.kept.remove(&id)).collect()
     }
 
     /// Removes and returns the error for the job's `Report` or `Fail` action. There is none after a
     /// [timeout](Job::timeout_error).
     pub fn take(&self, job: &Job) -> Option<E> {
-        let (_, error) = self.lock().kept.remove(&Arc::as_ptr(job.failed()?).addr())?;
-        Some(error)
+        self.lock().kept.remove(&job.failed()?.kept.as_ref()?.id)
     }
 
     /// Removes and returns all errors, once the run has ended.
     pub fn take_all(&self) -> Vec<E> {
-        std::mem::take(&mut self.lock().kept).into_values().map(|(_, error)| error).collect()
+        std::mem::take(&mut self.lock().kept).into_values().collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, Errors<E>> {
@@ -59,7 +62,7 @@ impl<E> KeptErrors<E> {
 
 impl<E> Default for KeptErrors<E> {
     fn default() -> Self {
-        Self(Mutex::new(Errors { kept: BTreeMap::new(), next_check: 0 }))
+        Self(Mutex::new(Errors { kept: BTreeMap::new(), last_id: 0, unused: channel() }))
     }
 }
 

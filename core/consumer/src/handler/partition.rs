@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use tokio::time::{Duration, Instant};
 
-use super::{Ordering, history::FailureHistory, limits::ConsecutiveFailures};
+use super::{Ordering, breaker::BackoffReason, history::FailureHistory, limits::ConsecutiveFailures};
 use super::{
     Policy, admission::Readiness, item::Item, lanes::Lanes, letters::LetterQueue, policy::Profile, window::Window,
 };
@@ -211,9 +211,9 @@ impl PartitionQueue {
     }
 
     /// Gives the exhausted items another call, because the cause of the backoff may have made them fail too.
-    pub(super) fn end_backoff(&mut self) {
+    pub(super) fn end_backoff(&mut self, reason: BackoffReason) {
         self.history.clear_probes();
-        for (_, item) in self.exhausted.extract_if(.., |_, item| !item.is_permanent()) {
+        for (_, item) in self.exhausted.extract_if(.., |_, item| item.excuse(reason)) {
             self.lanes.put_back(item.again(), None);
         }
     }

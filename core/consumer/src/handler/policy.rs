@@ -5,7 +5,7 @@ use std::time::Duration;
 use cursus_net::Randomness;
 use cursus_wire::Topic;
 
-use super::{breaker::MIN_PROBE_DELAY, failure::Retry, item::Item, reports::timeout_name};
+use super::{breaker::MIN_PROBE_DELAY, failure::Retry, item::Item, limits::MINUTE, reports::timeout_name};
 use crate::backoff;
 use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};
@@ -111,7 +111,11 @@ impl Policy {
     /// Returns the delay before the next probe of a run that backs off.
     pub(super) fn probe_delay(&self, retry: Retry, failed_probes: u32, random: &dyn Randomness) -> Duration {
         let first = self.options.retry_backoff.max(MIN_PROBE_DELAY);
-        retry.delay().unwrap_or_else(|| self.backoff(first, failed_probes, random))
+        match retry {
+            // One record's delay must not hold back the whole run once the failure budget has renewed.
+            Retry::After(delay) => delay.min(MINUTE),
+            _ => retry.delay().unwrap_or_else(|| self.backoff(first, failed_probes, random)),
+        }
     }
 
     fn backoff(&self, first: Duration, doublings: u32, random: &dyn Randomness) -> Duration {

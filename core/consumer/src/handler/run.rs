@@ -286,6 +286,11 @@ impl Job {
         self.report(Outcome::Failed(failed))
     }
 
+    /// Returns true if the call that has just failed waits for earlier records before it is reported.
+    pub fn is_failure_waiting(&self) -> bool {
+        self.last_failure.strong_count() > 0 && self.failed().map(Arc::as_ptr) != Some(self.last_failure.as_ptr())
+    }
+
     /// The failure that the action `Report` or `Fail` is about.
     pub(super) fn failed(&self) -> Option<&Arc<Failed>> {
         self.work.item.failed.as_ref()
@@ -350,7 +355,7 @@ impl Job {
     /// another call, this returns its text as an [`ErrorKind::HandlerFailed`].
     pub fn timeout_error(&self) -> Option<Error> {
         let failed = self.failed()?;
-        if failed.is_kept || std::ptr::eq(self.last_failure.as_ptr(), Arc::as_ptr(failed)) {
+        if failed.kept.is_some() || std::ptr::eq(self.last_failure.as_ptr(), Arc::as_ptr(failed)) {
             return None;
         }
         let kind = if failed.is_timeout { ErrorKind::TimedOut } else { ErrorKind::HandlerFailed };

@@ -221,6 +221,36 @@ fn a_backoff_ends_when_its_partition_is_paused_and_does_not_delay_a_stop() {
 }
 
 #[test]
+fn frequent_short_outages_do_not_protect_a_slow_bad_record() {
+    with_records(1, 2_000, async |scene| {
+        let (consumer, refused) = (scene.consumer(&[]), Mutex::new(BTreeSet::new()));
+        let handler = Handler::records(move |record: Record| {
+            let is_refused = record.offset() % 5 == 1 && refused.lock().unwrap().insert(record.offset());
+            async move {
+                if record.offset() == 0 {
+                    sleep(SECOND / 20).await;
+                    return Err(Failure::new("bad"));
+                }
+                if is_refused { Err(Failure::unavailable_for(SECOND / 5, "too many requests")) } else { Ok(()) }
+            }
+        });
+        tokio::spawn(async move { consumer.run_with(options().concurrency(4), handler).await });
+        sleep(10 * SECOND).await;
+        assert_eq!(letters_and_committed(scene).0, 1);
+    });
+}
+
+#[test]
+fn one_records_delay_does_not_outlast_the_budgets_minute() {
+    with_records(1, 2, async |scene| {
+        let options = options().max_retries(0).max_failures_per_minute(1);
+        Service::start(scene.consumer(&[]), options, |_| Some(Failure::retry_after(3_600 * SECOND, "early")));
+        sleep(65 * SECOND).await;
+        assert_eq!(letters_and_committed(scene), (2, 2));
+    });
+}
+
+#[test]
 fn probes_that_time_out_continue_the_outage() {
     with_records(1, 5, async |scene| {
         let (consumer, began) = (scene.consumer(&[]), Instant::now());

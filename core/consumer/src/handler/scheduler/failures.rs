@@ -124,8 +124,8 @@ impl Scheduler {
     }
 
     fn resume(&mut self, why: &str, view: &mut HandlerView<'_>) {
-        self.gate.breaker.close();
-        self.queues.values_mut().for_each(PartitionQueue::end_backoff);
+        let Some(reason) = self.gate.breaker.close() else { return };
+        self.queues.values_mut().for_each(|queue| queue.end_backoff(reason));
         self.lost_histories.clear_probes();
         self.version = None;
         if let Some((since, _)) = view.activity().backoff.take() {
@@ -135,7 +135,7 @@ impl Scheduler {
 
     /// Requeues an item whose handler has failed. Returns it instead if that was its last attempt.
     fn try_again(&mut self, mut item: Item, view: &mut HandlerView<'_>) -> Option<Item> {
-        if self.gate.breaker.is_open() && !item.is_permanent() {
+        if self.gate.breaker.reason().is_some_and(|reason| item.excuse(reason)) {
             // The call was running when the backoff began, and probably has the same cause. It spends no attempt.
             let delay = item.retry().delay();
             self.put_back(item.again(), delay, view);

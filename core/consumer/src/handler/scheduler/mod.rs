@@ -15,7 +15,7 @@ use super::log::{FailureLog, FailureReport};
 use super::policy::Profile;
 use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots};
 use super::timers::{TimerKind, TimerTable};
-use super::{Policy, event_loop::LoopWatch, history::LostHistories, partition::PartitionQueue};
+use super::{Policy, event_loop::LoopWatch, failure::Retry, history::LostHistories, partition::PartitionQueue};
 use crate::batch::{AssignmentEpoch, MemberInfo};
 use crate::dead_letters::loop_error;
 use crate::delivery::{HandlerView, HeldPartition, Lease, Version, stop_work_at};
@@ -47,7 +47,6 @@ pub(super) struct Work {
     pub(super) suspended_at: OnceLock<Instant>,
 }
 
-#[derive(PartialEq, Eq)]
 pub(super) enum Outcome {
     Succeeded,
     Failed(Arc<Failed>),
@@ -384,8 +383,8 @@ impl Scheduler {
         let Some(blocked) = watch.answer(self.now) else { return };
         let next_ping = watch.next_ping(self.now);
         self.slots.postpone_timeouts(blocked, self.now);
-        if self.policy.options.handler_timeout.is_some_and(|timeout| blocked > timeout / 2) {
-            self.log.loop_blocked(blocked, &self.shared.settings, self.now);
+        if let Some(total) = watch.long_block() {
+            self.log.loop_blocked(total, &self.shared.settings, self.now);
         }
         self.set_timer(TimerKind::EventLoop, Some(next_ping), view);
         self.set_timer(TimerKind::Calls, self.slots.next_deadline(), view);
@@ -561,7 +560,7 @@ impl Scheduler {
     /// Records the outcome of a job's call, and returns its next record or batch. `None` ends the job.
     pub(super) fn finish(&mut self, work: &Work, outcome: Outcome, view: &mut HandlerView<'_>) -> Option<Work> {
         let mut slot = self.slots.remove(work.slot)?;
-        let (epoch, was_called) = (slot.item.epoch(), outcome != Outcome::NotStarted);
+        let (epoch, was_called) = (slot.item.epoch(), !matches!(outcome, Outcome::NotStarted));
         if slot.is_suspended {
             self.gate.on_resumed(was_called, self.now);
         }
@@ -572,7 +571,17 @@ impl Scheduler {
         view.set_running(self.slots.len() + 1, was_called, self.now);
 
         let cancelled = slot.cancellation.reason();
-        let outcome = cancelled.filter(|_| was_called).map_or(outcome, Outcome::cancelled);
+        let outcome = match (cancelled, outcome) {
+            // A call that outlasts its timeout may still say that a dependency is the cause.
+            (Some(CancelReason::TimedOut), Outcome::Failed(failed))
+                if matches!(failed.retry, Retry::WhenAvailable(_)) =>
+            {
+                view.activity().handler_timeouts += 1;
+                Outcome::Failed(failed)
+            }
+            (Some(reason), _) if was_called => Outcome::cancelled(reason),
+            (_, outcome) => outcome,
+        };
         if let Some(failed) = self.settle(slot.item, outcome, view) {
             return Some(self.start(slot.job, slot.cancellation, failed, 0, view));
         }
@@ -618,7 +627,7 @@ impl Scheduler {
         }
         if item.is_probe {
             self.gate.breaker.set_probing(false);
-            if outcome == Outcome::Succeeded && item.action != Action::Fail {
+            if matches!(outcome, Outcome::Succeeded) && item.action != Action::Fail {
                 self.on_probe_succeeded(&item, view);
             }
         }
