@@ -41,7 +41,7 @@ async fn redrive(fixture: &Fixture, letters: &Topic) -> Vec<(u32, u64)> {
 }
 
 async fn a_redrive_handles_each_letter_of_one_group_once() {
-    let (fixture, letters) = (Fixture::any().await, Topic::new(&unique("letters")).unwrap());
+    let (fixture, letters) = (Fixture::any().await, Topic::new(unique("letters")).unwrap());
     // The third partition stays empty.
     fixture.create(3).await;
     fixture.create_topic(&letters, 4).await;

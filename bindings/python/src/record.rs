@@ -197,7 +197,7 @@ impl Record {
         offset: Unsigned<u64>,
         value: Payload,
         key: Payload,
-        details: Option<Bound<'py, PyAny>>,
+        details: Option<&Bound<'py, PyAny>>,
         key_deserializer: Option<Bound<'py, PyAny>>,
         value_deserializer: Option<Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, Self>> {
@@ -205,7 +205,7 @@ impl Record {
         let partition = cursus_consumer::TopicPartition::new(topic, partition.0);
         let (Payload(key), Payload(value)) = (key, value);
         let record = enter(py, || cursus_consumer::Record::new(partition, offset.0, &key, &value))?;
-        let details = details.as_ref().map(crate::details::from_python).transpose()?.unwrap_or_default();
+        let details = details.map(crate::details::from_python).transpose()?.unwrap_or_default();
         let record = enter(py, || with_details(record, &details, Spelling::Snake))?;
         Self::wrap(py, record, &DeserializersRef::new(key_deserializer, value_deserializer)?)
     }

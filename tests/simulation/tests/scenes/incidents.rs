@@ -93,6 +93,9 @@ fn an_outage_is_waited_out_through_a_rebalance() {
                     || Service::start(scene.consumer(&settings), options().ordering(ordering), database.clone());
                 let first = start();
                 sleep(30 * SECOND).await;
+                let calls = first.calls.lock().unwrap().clone();
+                let has_failed =
+                    |partition| calls.iter().any(|it| *it.partition() == partition && it.offset() % 3 != 0);
                 let failed: BTreeSet<_> = first.take_calls().into_iter().filter(|offset| offset % 3 != 0).collect();
                 sleep(60 * SECOND).await;
                 let probes = first.take_calls();
@@ -101,8 +104,8 @@ fn an_outage_is_waited_out_through_a_rebalance() {
 
                 let second = start();
                 sleep(100 * SECOND).await;
-                // In the cooperative group, the only failed call can move with its partition, so a new backoff begins.
-                let least = if (protocol, ordering) == ("cooperative", Ordering::Partition) { 80.0 } else { 180.0 };
+                // If all failed calls have moved with their partition, a new backoff has begun.
+                let least = if first.consumer.assignment().into_iter().any(has_failed) { 180.0 } else { 80.0 };
                 assert!(first.consumer.statistics().handler_backoff_seconds > Some(least), "{protocol} {ordering:?}");
                 for health in [first.consumer.health(), second.consumer.health()] {
                     assert!(health.live && health.reason.unwrap().contains("no database"));

@@ -8,7 +8,7 @@ use cursus_embedded::{ClusterConfig, WireVersion};
 use cursus_simulation::{Scene, play};
 use tokio::time::sleep;
 
-fn play_with_topics(version: WireVersion, test: impl AsyncFn(&Scene)) {
+fn play_with_topics(version: WireVersion, test: impl AsyncFnOnce(&Scene)) {
     let mut config = ClusterConfig::default();
     config.wire_version = version;
     play(config, async |scene| {
