@@ -9,7 +9,7 @@ import { types } from 'node:util'
 import { CursusError, type CursusErrorOptions, type Traits } from './base-errors.js'
 import { describeError, orElse } from './causes.js'
 import { type native, registerError } from './engine.js'
-import { checkDuration } from './options.js'
+import { checkDuration, warnOfUnknownFields, warnOnce } from './options.js'
 import type { Batch, Record } from './records.js'
 
 /** The method by which an error classifies itself. Every copy of this package uses the same symbol. */
@@ -55,6 +55,9 @@ export class UnavailableError extends Error {
 
   constructor(message?: string, options: { readonly delayMs?: number | undefined; readonly cause?: unknown } = {}) {
     super(message, options)
+    // Throwing would turn the outage into an unclassified failure.
+    if (typeof options !== 'object') warnOnce('UnavailableError ignores its second argument; pass { delayMs }')
+    warnOfUnknownFields('UnavailableError', options, 'delayMs', 'cause')
     checkDuration('delayMs', options.delayMs)
     this.delayMs = options.delayMs
   }

@@ -196,7 +196,7 @@ void test("the redrive example handles one group's letters", async (t) => {
     }
     work = async ({ topic, offset, value }) => print(topic, offset, value)\n`
   const ended = await runFragment(cluster, setup + exampleWith('billing-redrive'))
-  assert.deepEqual(ended, { code: 0, out: 'orders 7 two apples\n' })
+  assert.deepEqual(ended, { code: 0, out: 'orders 7 two apples\nfailed again: 0\n' })
   assert.deepEqual([...(await cluster.committed('billing-redrive', 'orders.failed')).values()], [3n])
 })
 

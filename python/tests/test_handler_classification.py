@@ -9,6 +9,7 @@ import pytest
 from blocking_adapter import BlockingAdapter
 from cursus_consumer import (
     Consumer,
+    HandlerFailedError,
     InvalidArgumentError,
     PermanentError,
     RetryAfterError,
@@ -81,3 +82,15 @@ def test_unavailable_error_checks_its_delay_and_pickles() -> None:
         UnavailableError("down", -1)
     copy = pickle.loads(pickle.dumps(UnavailableError("down", timedelta(seconds=2))))
     assert (copy.delay, str(copy), UnavailableError().delay) == (2, "down", None)
+
+
+def test_the_more_specific_type_wins(cluster, consumer):
+    cluster.produce("orders", ["order"], partition=0)
+    errors = [ConnectionError(), OSError(), FileNotFoundError()]
+
+    def handle(_):
+        raise errors.pop(0)
+
+    with pytest.raises(HandlerFailedError) as raised:
+        consumer.run(handle, unavailable_on=OSError, permanent_on=(FileNotFoundError, Exception), max_retries=3)
+    assert (type(raised.value.__cause__), raised.value.attempts) == (FileNotFoundError, 1)

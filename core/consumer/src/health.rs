@@ -123,7 +123,8 @@ impl Health {
     pub(crate) fn report_repeats(&self, cause: &str, timeout: &str, notes: Vec<String>) {
         for note in notes {
             let note = format!(
-                "{cause} ended before all work was finished: {note}. Unless a handler failed meanwhile, raise {timeout}"
+                "{cause} ended before all work was finished: {note}. That is expected if handlers were failing or \
+                 backing off. Otherwise raise {timeout}"
             );
             tracing::warn!(target: "cursus_consumer::stalled", "{note}");
             let repeats = &mut self.status().repeats;

@@ -68,9 +68,14 @@ class Classifier:
             return _Kind.PERMANENT
         if matches(RetryAfterError):
             return _Kind.RETRYABLE
-        if matches(self._unavailable):
+        if matches(self._unavailable) and not self._is_excepted(path[-1]):
             return _Kind.UNAVAILABLE
         return _Kind.PERMANENT if matches(self._permanent) else _Kind.RETRYABLE
+
+    def _is_excepted(self, error: Exception) -> bool:
+        """Return True if `permanent_on` names a more specific type of the error than `unavailable_on` does."""
+        named = (kind for kind in type(error).__mro__ if kind in self._unavailable or kind in self._permanent)
+        return next((kind not in self._unavailable for kind in named), False)
 
 
 def _error_types(name: str, given: object) -> tuple[type, ...]:

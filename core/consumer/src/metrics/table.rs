@@ -62,7 +62,7 @@ metrics! {
     handlers_in_flight, "cursus.consumer.handler.in_flight", "{call}" = Gauge(|it| it.handlers_in_flight as f64);
     /// How long the run has been backing off for an unavailable dependency or too many failures, or 0.
     handler_backoff_seconds, "cursus.consumer.handler.backoff", "s" = Gauge(|it| it.handler_backoff_seconds.unwrap_or(0.0));
-    /// How long the oldest ongoing failure has lasted, or 0 if nothing is failing.
+    /// How long the oldest ongoing failure has lasted, or 0. Failures of handlers do not count.
     failing_seconds, "cursus.consumer.failing", "s" = Gauge(|it| it.failing_seconds.unwrap_or(0.0));
     /// Age of the oldest unacknowledged record, or 0.
     oldest_unacknowledged_seconds, "cursus.consumer.oldest_unacknowledged", "s" =
