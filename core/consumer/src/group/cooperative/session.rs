@@ -44,6 +44,8 @@ pub(super) struct GroupSession {
     /// The response to a join was lost, so the group may list this member. To leave in that case, the member first
     /// repeats the join, because a leave request needs the session id and only a join returns it.
     may_have_joined: bool,
+    /// Since when the coordinator has answered every join as if the group had classic members.
+    refused_since: Option<Instant>,
     ownership: Ownership,
     final_commits: Option<BoxFuture<'static, ()>>,
     /// When to send the next request, apart from periodic heartbeats.
@@ -77,6 +79,7 @@ impl GroupSession {
             goal: Goal::Member,
             current: None,
             may_have_joined: false,
+            refused_since: None,
             ownership: Ownership::default(),
             final_commits: None,
             due: Some(Instant::now()),
@@ -166,6 +169,8 @@ impl GroupSession {
         if std::mem::take(&mut self.is_outdated) {
             return Ok(());
         }
+        let is_refused = matches!(&result, Err(JoinError::Request(RequestError::Broker(error))) if error.requires_cooperative_protocol());
+        self.refused_since = is_refused.then(|| self.refused_since.unwrap_or_else(Instant::now));
         match result {
             Ok(reply) if reply.session == 0 => self.on_fenced(member),
             Ok(reply) => self.on_grants(reply, member),
@@ -180,6 +185,8 @@ impl GroupSession {
                 self.cx.health.failed(Operation::Membership(self.identity.group.clone()), &error.to_string());
                 self.on_fenced(member.filter(|_| self.current.is_some()));
             }
+            // The group has been recreated. The next join shows whether it is classic, or was still being registered.
+            Err(_) if is_refused && self.current.is_some() => self.on_fenced(member),
             Err(JoinError::Request(error)) => {
                 if let Some(member) = member.filter(|_| self.goal == Goal::Member && error.means(&Meaning::Transient)) {
                     member.check_partitions();
@@ -255,6 +262,10 @@ impl GroupSession {
                 format!("is a multi-topic group, or reads another topic than {:?}: use another group", topic.as_str())
             }
             _ if error.requires_cooperative_protocol() => {
+                // The coordinator gives the same answer while another member's join is registering the group.
+                if self.refused_since.is_some_and(|since| since.elapsed() < self.cx.settings.request_timeout()) {
+                    return Ok(());
+                }
                 format!(
                     "has members that use the classic protocol: stop them all so that this consumer can convert the group to the cooperative protocol (permanently), or set {setting} to auto to join as a classic member"
                 )

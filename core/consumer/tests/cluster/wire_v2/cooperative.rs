@@ -322,3 +322,14 @@ async fn a_late_heartbeat_reply_does_not_restore_a_fenced_session() {
     assert_eq!(received(&cluster, "JOIN_GROUP"), 2, "the partition must come from a new join");
     finish(&cluster, &[consumer]).await;
 }
+
+#[tokio::test]
+async fn a_member_rejoins_if_its_heartbeat_finds_the_group_being_registered_again() {
+    let cluster = start(cooperative_options(), 1, 1).await;
+    let consumer = member(&cluster, &[]);
+    started(&consumer).await;
+    cluster.fail_next("HEARTBEAT", 1, "cooperative_protocol_required").unwrap();
+    within_timeout("the second join", wait_for_requests(&cluster, "JOIN_GROUP", 2)).await;
+    assert_eq!(offsets(&consumer, 1).await, [0]);
+    finish(&cluster, &[consumer]).await;
+}

@@ -1,6 +1,7 @@
 //! Behaviour that all group protocols share, and the errors for a protocol that does not fit.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cursus_consumer::ErrorKind::{Authorization, GroupTopicMismatch, MaxPollInterval, Unsupported};
 use cursus_consumer::{Consumer, State, Value};
@@ -45,8 +46,9 @@ async fn a_group_of_another_kind_is_fatal_and_stays_unchanged() {
         ("multi_topic", "cooperative", GroupTopicMismatch, "is a multi-topic group"),
     ] {
         let cluster = start(cooperative_options(), 1, 1).await;
-        let [first, second] =
-            [existing, joining].map(|name| consumer_with(&cluster, &[("group_protocol", name.into())]));
+        let [first, second] = [(existing, 10_000u64), (joining, 1_000)].map(|(name, timeout)| {
+            consumer_with(&cluster, &[("group_protocol", name.into()), ("request_timeout_ms", timeout.into())])
+        });
         started(&first).await;
         let before = cluster.group("g");
         assert_fatal(&second, kind, remedy).await;
@@ -197,4 +199,23 @@ async fn close_withdraws_a_join_that_is_still_being_prepared() {
         assert_eq!(received(&cluster, "JOIN_GROUP"), 0, "{protocol}");
         cluster.stop().await;
     }
+}
+
+#[tokio::test]
+async fn members_that_create_a_group_together_all_join() {
+    join_all(["cooperative", "classic", "auto", "multi_topic"].map(async |protocol| {
+        let mut config = cooperative_options();
+        config.options.brokers = 3;
+        config.options.rebalance_lag = Duration::from_millis(200);
+        let cluster = start(config, 3, 0).await;
+        let members = [(); 3].map(|()| consumer_with(&cluster, &[("group_protocol", protocol.into())]));
+        for result in join_all(members.iter().map(|member| member.start(Some(TIMEOUT)))).await {
+            result.unwrap_or_else(|error| panic!("{protocol}: {error}"));
+        }
+        for member in &members {
+            wait_until("an equal share", member, has(1)).await;
+        }
+        finish(&cluster, &members).await;
+    }))
+    .await;
 }

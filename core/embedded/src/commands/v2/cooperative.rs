@@ -51,6 +51,9 @@ pub(super) async fn membership(context: &Context<'_>, command: &str, arguments: 
         return Err("cooperative_not_enabled".into());
     }
     let names = arguments.get("group").zip(arguments.get("member")).ok_or(INVALID)?;
+    if command == "JOIN_GROUP" {
+        context.shared.read(|state| check_not_registering(state, context.at(), names.0))?;
+    }
     // While an earlier membership change is being stored, a join or leave waits for it, and a heartbeat fails.
     let is_busy = |state: &State| state.groups.get(names.0).is_some_and(Group::has_pending_change);
     while command != "HEARTBEAT" && context.shared.read(is_busy) && wait_until_stored(context).await {}
@@ -68,6 +71,16 @@ pub(super) async fn membership(context: &Context<'_>, command: &str, arguments: 
         json["grants"].take();
     }
     Ok(format!("OK cooperative={}", cooperative::encode(&json)))
+}
+
+/// While a new group's first join is being stored, its coordinator refuses other joins as if it had classic members.
+fn check_not_registering(state: &State, at: At, name: &str) -> Result<(), Refusal> {
+    let is_registering =
+        |group: &Group| group.generation == 0 && group.cooperative.is_none() && group.has_pending_change();
+    if state.coordinator(name) == at.broker && state.groups.get(name).is_some_and(is_registering) {
+        return Err(Refusal::CooperativeRequired);
+    }
+    Ok(())
 }
 
 /// Executes JOIN_GROUP, HEARTBEAT or LEAVE_GROUP without waiting for the change to be stored. Returns the reply, with
