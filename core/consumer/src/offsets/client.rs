@@ -10,8 +10,7 @@ use crate::protocol::{Fencing, Protocol};
 use crate::transport::{Coordinator, Precondition, RequestError};
 use crate::{context::Context, settings::CommitMode};
 
-/// A client that fetches and commits the group's offsets one partition at a time, under a fixed member id and
-/// generation.
+/// A client that fetches and commits the group's offsets under a fixed member id and generation.
 #[derive(Clone)]
 pub(crate) struct GroupOffsets {
     pub(crate) protocol: Arc<dyn Protocol>,
@@ -35,15 +34,25 @@ impl GroupOffsets {
     }
 
     pub(crate) async fn commit(&self, partition: u32, offset: u64) -> Result<(), RequestError> {
-        let Self { protocol, coordinator, topic, group, member, generation, ended, fencing } = self.clone();
-        let (generation, precondition) = (Some(generation), Arc::new(Precondition::new(move || !ended.is_cancelled())));
         // A multi-topic group answers every COMMIT_OFFSET with NOT_OWNER.
-        if matches!(fencing, Fencing::Registration(_)) {
-            let request = BatchCommit { topic, group, member, generation, commits: Commits(vec![(partition, offset)]) };
-            return protocol.commit(&coordinator, request, &fencing, &precondition).await.result.map(drop);
+        if matches!(self.fencing, Fencing::Registration(_)) {
+            return self.commit_batch(vec![(partition, offset)]).await.map(drop);
         }
-        let request = CommitOffset { topic, partition, group, offset, member, generation };
-        coordinator.call_if(&Fenced(request, fencing.tokens([partition])), precondition).await.map(drop)
+        let Self { coordinator, topic, group, member, generation, fencing, .. } = self.clone();
+        let request = CommitOffset { topic, partition, group, offset, member, generation: Some(generation) };
+        coordinator.call_if(&Fenced(request, fencing.tokens([partition])), self.while_member()).await.map(drop)
+    }
+
+    /// Commits in as few requests as possible, and returns how many offsets the coordinator has stored.
+    pub(super) async fn commit_batch(&self, offsets: Vec<(u32, u64)>) -> Result<usize, RequestError> {
+        let Self { protocol, coordinator, topic, group, member, generation, fencing, .. } = self.clone();
+        let request = BatchCommit { topic, group, member, generation: Some(generation), commits: Commits(offsets) };
+        Ok(protocol.commit(&coordinator, request, &fencing, &self.while_member()).await.result?.count)
+    }
+
+    fn while_member(&self) -> Arc<Precondition> {
+        let ended = self.ended.clone();
+        Arc::new(Precondition::new(move || !ended.is_cancelled()))
     }
 }
 

@@ -96,7 +96,11 @@ impl OffsetResolver {
             logs.push(found);
         }
         let missed = self.missed_commits(&logs).await?;
-        let (mut starts, all) = (Starts::new(), logs.into_iter().flatten().collect::<Vec<_>>());
+        let mut all: Vec<_> = logs.into_iter().flatten().collect();
+        let uncommitted = all.iter().filter(|(partition, _)| !missed.contains(partition));
+        let ends = uncommitted.map(|(partition, log)| (*partition, self.logs.end(&log.bounds))).collect();
+        let mut starts = self.pin_together(ends).await?;
+        all.retain(|(partition, _)| !starts.contains_key(&TopicPartition::new(self.logs.topic.clone(), *partition)));
         for chunk in all.chunks(CONCURRENCY) {
             let resolved =
                 chunk.iter().map(|(partition, log)| self.initial_one(*partition, log, missed.contains(partition)));
@@ -194,6 +198,24 @@ impl OffsetResolver {
                 Ok(offsets.fetch(partition).await?.unwrap_or(0))
             }
             Err(error) => Err(error),
+        }
+    }
+
+    /// Like [`pin`](Self::pin) for several partitions, on brokers where single commits are costly. Returns no starts if
+    /// the partitions must be resolved one by one.
+    async fn pin_together(&self, ends: Vec<(u32, u64)>) -> Result<Starts, RequestError> {
+        let Some(offsets) = &self.offsets else { return Ok(Starts::new()) };
+        if self.reset != Reset::Latest || ends.len() < 2 || !offsets.protocol.commits_store_snapshots() {
+            return Ok(Starts::new());
+        }
+        match offsets.commit_batch(ends.clone()).await {
+            Ok(count) if count == ends.len() => Ok(ends
+                .into_iter()
+                .map(|(partition, end)| self.start(partition, end, (end > 0).then_some(end)))
+                .collect()),
+            Err(error) if !error.means(&Meaning::OffsetRegression) => Err(error),
+            // Another member has committed a higher offset, or not all were stored. Single commits show which.
+            _ => Ok(Starts::new()),
         }
     }
 

@@ -43,6 +43,9 @@ pub(crate) trait Protocol: Send + Sync {
     /// Otherwise the committed offset only overrides the first requested offset on a connection.
     fn reads_consult_coordinator(&self) -> bool;
 
+    /// Whether the broker stores all of a group's offsets again for each commit request, however few it changes.
+    fn commits_store_snapshots(&self) -> bool;
+
     /// Classifies the frame that closed a stream.
     fn stream_end(&self, close: &StreamClose) -> StreamEnd;
 

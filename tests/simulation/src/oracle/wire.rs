@@ -15,6 +15,7 @@ use super::ownership::membership;
 use super::{MemberState, Oracle, OracleState};
 use crate::network::Tap;
 use crate::plan::Style;
+use crate::topics::index_of;
 
 /// An in-flight request, with the context needed to interpret its response.
 #[derive(Default)]
@@ -208,6 +209,7 @@ impl OracleState {
             }
             Command::BatchCommit(request) => {
                 commits = request.commits.0;
+                starts = self.latest && self.is_batch_of_starts(host, &commits);
                 request.generation.map(|generation| (request.member, generation))
             }
             Command::CommitOffset(request) => {
@@ -231,6 +233,17 @@ impl OracleState {
         }
         let question = whose.is_some().then(|| (text.to_owned(), Instant::now()));
         InFlight { id: None, whose, question, commit, joins, subscribes }
+    }
+
+    /// Whether a commit has several partitions and precedes their assignment, which only a start at `latest` does.
+    fn is_batch_of_starts(&self, host: usize, commits: &[(u32, u64)]) -> bool {
+        let Some(consumer) = self.members.get(&host).and_then(|watched| watched.consumer.upgrade()) else {
+            return false;
+        };
+        let assigned: BTreeSet<u32> = consumer.assignment().iter().map(index_of).collect();
+        commits.len() > 1
+            && consumer.state() != State::Closing
+            && commits.iter().all(|(partition, _)| !assigned.contains(partition))
     }
 
     /// Records an assignment request, which precedes the offset fetch. An existing assignment stays valid.

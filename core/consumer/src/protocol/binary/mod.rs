@@ -54,6 +54,10 @@ impl Protocol for BinaryProtocol {
         true
     }
 
+    fn commits_store_snapshots(&self) -> bool {
+        true
+    }
+
     fn has_group_kinds(&self) -> bool {
         true
     }

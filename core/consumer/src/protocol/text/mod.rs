@@ -45,6 +45,10 @@ impl Protocol for TextProtocol {
         false
     }
 
+    fn commits_store_snapshots(&self) -> bool {
+        false
+    }
+
     fn has_group_kinds(&self) -> bool {
         false
     }

@@ -113,3 +113,39 @@ async fn latest_starts_before_an_open_transaction() {
     closed(&consumer).await;
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn latest_commits_its_start_offsets_in_batches() {
+    for (protocol, batches) in [("classic", 1), ("cooperative", 4), ("multi_topic", 1)] {
+        // Some of the partitions stay empty.
+        let cluster = start(cooperative_options(), 200, 150).await;
+        let consumer =
+            consumer_with(&cluster, &[("group_protocol", protocol.into()), ("auto_offset_reset", "latest".into())]);
+        started(&consumer).await;
+        assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"), "{protocol}");
+        assert_eq!(
+            (received(&cluster, "BATCH_COMMIT"), received(&cluster, "COMMIT_OFFSET")),
+            (batches, 0),
+            "{protocol}"
+        );
+        finish(&cluster, &[consumer]).await;
+    }
+}
+
+#[tokio::test]
+async fn latest_adopts_a_commit_that_overtakes_its_batch_and_still_commits_the_others() {
+    let cluster = start(options(), 2, 10).await;
+    let hold = cluster.hold("BATCH_COMMIT");
+    let consumer = consumer_with(&cluster, &[("auto_offset_reset", "latest".into())]);
+    consumer.start_nowait().unwrap();
+    within_timeout("the batch", hold.reached()).await;
+    cluster.fill("t", 10, 1).unwrap();
+    let group = cluster.group("g").unwrap();
+    let (member, generation) = (group.members.keys().next().unwrap(), group.generation);
+    let commit = format!("COMMIT_OFFSET topic=t partition=0 group=g offset=8 member={member} generation={generation}");
+    send(&cluster, &commit).await;
+    hold.release();
+    assert_eq!(offsets(&consumer, 7).await, [8, 9]);
+    assert_eq!(cluster.committed("g", "t"), [(0, 8), (1, 5)].into());
+    finish(&cluster, &[consumer]).await;
+}
