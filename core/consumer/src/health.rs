@@ -215,6 +215,13 @@ impl Health {
         }
     }
 
+    /// Clears a failure because the broker answers, although that does not show that the failed request would succeed.
+    pub(crate) fn answered(&self, operation: &Operation) {
+        if self.status().failures.remove(operation).is_some() {
+            tracing::info!(target: "cursus_consumer::brokers", "another {operation} was answered");
+        }
+    }
+
     /// Removes the member id, coordinator address and ongoing failures of a group that the consumer has left.
     pub(crate) fn forget_group(&self, group: &Group) {
         self.status().members.remove(group);

@@ -12,9 +12,10 @@ use super::{client::GroupOffsets, handover::Handover};
 use crate::batch::{AssignmentEpoch, FencedOffsets};
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
+use crate::health::{Health, Operation};
 use crate::transport::{Precondition, RequestError, is_retryable};
 use crate::types::{OffsetMap, State, TopicPartition, listed};
-use crate::{backoff::Backoff, delivery::Refetch, health::Operation, protocol::CommitOutcome};
+use crate::{backoff::Backoff, delivery::Refetch, protocol::CommitOutcome};
 
 /// How many consecutive responses may confirm fewer offsets than were sent before the commits fail.
 const MAX_PARTIAL_RESPONSES: u32 = 5;
@@ -157,7 +158,7 @@ impl Committer {
             pending.end_stale(Error::rebalancing(message, stale, Vec::new()));
         }
         if self.queue.is_empty() && self.rejections < 2 {
-            return self.clear_failure();
+            return self.clear_failure(Health::cancelled);
         }
         let Some(client) = (self.queue.is_ready() && !self.is_backing_off).then(member).flatten() else { return };
         let Some((request, offsets)) = self.queue.next() else { return };
@@ -213,7 +214,7 @@ impl Committer {
             Ok(_) => {
                 self.cx.health.status().commits += 1;
                 self.rejections = 0;
-                self.clear_failure();
+                self.clear_failure(Health::recovered);
                 self.backoff.reset();
                 self.partial_responses = 0;
                 for (partition, (epoch, offset)) in &sent.offsets {
@@ -381,9 +382,9 @@ impl Committer {
         self.cx.health.failed(Operation::Commits(self.topic.clone()), reason);
     }
 
-    fn clear_failure(&mut self) {
+    fn clear_failure(&mut self, report: fn(&Health, &Operation)) {
         if std::mem::take(&mut self.is_failing) {
-            self.cx.health.recovered(&Operation::Commits(self.topic.clone()));
+            report(&self.cx.health, &Operation::Commits(self.topic.clone()));
         }
     }
 

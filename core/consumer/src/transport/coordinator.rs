@@ -1,12 +1,13 @@
 //! Discovers a group's coordinator, follows redirects, and sends requests to it.
 
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cursus_wire::command::{FindCoordinator, GroupStatus};
 use cursus_wire::extended::{AnyRequest, MultiTopicSync};
-use cursus_wire::{Group, Meaning, Member, reply};
+use cursus_wire::{BrokerError, Group, Meaning, Member, reply};
 use tokio::time::{Instant, timeout};
 
 use super::error::{RequestError, is_retryable};
@@ -28,12 +29,15 @@ pub(crate) struct Coordinator {
     address: Mutex<Option<Address>>,
     /// Held during discovery, so that concurrent requests share one lookup.
     discovery: tokio::sync::Mutex<()>,
+    /// A commit has failed, and none has succeeded since. Heartbeats can work meanwhile, because they store nothing.
+    has_commit_failed: AtomicBool,
 }
 
 impl Coordinator {
     pub(crate) fn new(group: Group, pool: Arc<ConnectionPool>, health: Arc<Health>) -> Self {
         let hedge_delay = Mutex::new(pool.hedge_delay());
-        Self { group, pool, health, hedge_delay, address: Mutex::new(None), discovery: tokio::sync::Mutex::new(()) }
+        let (address, discovery, has_commit_failed) = Default::default();
+        Self { group, pool, health, hedge_delay, address, discovery, has_commit_failed }
     }
 
     fn known(&self) -> Option<Address> {
@@ -172,24 +176,25 @@ impl Coordinator {
         request: &R,
         precondition: Option<Arc<Precondition>>,
     ) -> Result<R::Reply, RequestError> {
+        // Only commits have a precondition.
+        let is_commit = precondition.is_some();
         let result = self.call_unreported(purpose, request, precondition).await;
+        let operation = Operation::Coordinator(self.group.clone());
         match &result {
             Err(RequestError::Withdrawn(_)) => {}
             Err(RequestError::Unsent(reason) | RequestError::Lost(reason) | RequestError::Corrupt(reason)) => {
-                self.health.unreachable(Operation::Coordinator(self.group.clone()), reason);
+                self.has_commit_failed.fetch_or(is_commit, Relaxed);
+                self.health.unreachable(operation, reason);
             }
-            Ok(_) => self.health.recovered(&Operation::Coordinator(self.group.clone())),
-            Err(RequestError::Broker(error)) => match error.meaning() {
-                Meaning::GenerationMismatch { .. }
-                | Meaning::MemberNotFound
-                | Meaning::NotOwner
-                | Meaning::OffsetRegression
-                | Meaning::OtherTopic { .. } => self.health.recovered(&Operation::Coordinator(self.group.clone())),
-                _ if error.is_unstable_offset() || error.requires_cooperative_protocol() => {
-                    self.health.recovered(&Operation::Coordinator(self.group.clone()));
-                }
-                _ => self.health.failed(Operation::Coordinator(self.group.clone()), &error.to_string()),
-            },
+            Err(RequestError::Broker(error)) if !is_routine(error) => {
+                self.has_commit_failed.fetch_or(is_commit, Relaxed);
+                self.health.failed(operation, &error.to_string());
+            }
+            Ok(_) if is_commit || !self.has_commit_failed.load(Relaxed) => {
+                self.has_commit_failed.store(false, Relaxed);
+                self.health.recovered(&operation);
+            }
+            _ => self.health.answered(&operation),
         }
         result
     }
@@ -246,5 +251,17 @@ impl Coordinator {
             }
         }
         Err(RequestError::Unsent(format!("too many coordinator redirects: {last}")))
+    }
+}
+
+/// Whether an error is about the member or its request, and is no failure of the coordinator.
+fn is_routine(error: &BrokerError) -> bool {
+    match error.meaning() {
+        Meaning::GenerationMismatch { .. }
+        | Meaning::MemberNotFound
+        | Meaning::NotOwner
+        | Meaning::OffsetRegression
+        | Meaning::OtherTopic { .. } => true,
+        _ => error.is_unstable_offset() || error.requires_cooperative_protocol(),
     }
 }

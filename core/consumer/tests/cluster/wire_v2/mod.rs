@@ -9,6 +9,7 @@ mod fetch;
 mod final_commits;
 mod group_protocols;
 mod groups;
+mod logging;
 mod multi_topic;
 mod offsets;
 mod proxy;
