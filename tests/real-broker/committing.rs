@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cursus_consumer::{Batch, Commit, Consumer, ErrorKind};
 use cursus_embedded::TransactionalWriter;
-use cursus_wire::command::CommitOffset;
+use cursus_wire::command::{CommitOffset, JoinGroup};
 use cursus_wire::{Meaning, Member};
 
 use crate::client::ask;
@@ -235,8 +235,20 @@ async fn stage(writer: &mut TransactionalWriter, out: &str, batch: &Batch) {
     within_timeout("the offsets", writer.send_offsets(metadata, offsets)).await.unwrap();
 }
 
+async fn an_external_commit_waits_for_an_abandoned_member_to_expire() {
+    let fixture = Fixture::any().await;
+    fixture.create(1).await;
+    let (topic, group) = (fixture.topic.clone(), fixture.group.clone());
+    let member = Member::new("abandoned").unwrap();
+    fixture.ask_coordinator(&JoinGroup { topic, group, member, generation: None }).await;
+    fixture.wait_members(1).await;
+    fixture.commit_externally(0, 5).await;
+    fixture.wait_committed(&BTreeMap::from([(0, 5)])).await;
+}
+
 crate::harness::tests! {
     one thread:
+        an_external_commit_waits_for_an_abandoned_member_to_expire,
         a_commit_is_seen_by_fetch_offset_and_the_member_by_group_status,
         a_new_consumer_resumes_at_the_committed_offset,
         auto_commit_runs_periodically_and_at_close,

@@ -12,7 +12,7 @@ use cursus_wire::command::{
     CommitOffset, Create, Delete, FetchOffset, FindCoordinator, GroupStatus, JoinGroup, LeaveGroup, ListOffsets,
     Metadata,
 };
-use cursus_wire::{Group, Member, Request, WireVersion, reply};
+use cursus_wire::{Group, Meaning, Member, ReplyError, Request, WireVersion, reply};
 use futures_util::future::join_all;
 
 use crate::broker::Broker;
@@ -232,7 +232,7 @@ impl Fixture {
     }
 
     /// Asks the group's coordinator.
-    async fn ask_coordinator<R: Request>(&self, request: &R) -> R::Reply {
+    pub(crate) async fn ask_coordinator<R: Request>(&self, request: &R) -> R::Reply {
         within_timeout(R::NAME, async {
             loop {
                 let coordinator = self.coordinator(&self.group).await;
@@ -283,8 +283,27 @@ impl Fixture {
         assert!(done.is_ok(), "expected {expected:?} to be committed, FETCH_OFFSET says {seen:?}");
     }
 
-    /// Commits an offset through a temporary member.
+    /// Waits until the group has no member, or does not exist.
+    async fn wait_empty(&self) {
+        let request = GroupStatus { group: self.group.clone() };
+        within_timeout("an empty group", async {
+            loop {
+                match ask(&self.coordinator(&self.group).await, &request).await {
+                    Ok(status) if status.members.is_empty() => return,
+                    Err(Failure::Reply(ReplyError::Broker(error))) if error.meaning() == Meaning::GroupNotFound => {
+                        return;
+                    }
+                    _ => tokio::time::sleep(Duration::from_millis(50)).await,
+                }
+            }
+        })
+        .await;
+    }
+
+    /// Commits an offset through a temporary member. That must be the only one to be sure of getting the partition, and
+    /// a restarted Wire v2 broker restores earlier members.
     pub(crate) async fn commit_externally(&self, partition: u32, offset: u64) {
+        self.wait_empty().await;
         let (topic, group) = (self.topic.clone(), self.group.clone());
         let member = Member::new("by-hand").unwrap();
         let join = JoinGroup { topic: topic.clone(), group: group.clone(), member, generation: None };
