@@ -6,6 +6,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use tokio_util::task::TaskTracker;
 
 use crate::dead_letters::RecentLeaders;
+use crate::fetch::Localities;
 use crate::protocol::{LocalScratchGroups, Negotiator};
 use crate::shared::Shared;
 use crate::transport::{ConnectionPool, ProbeConnections};
@@ -16,6 +17,7 @@ pub(crate) struct Context {
     pub(crate) probes: ProbeConnections,
     pub(crate) negotiator: Arc<Negotiator>,
     pub(crate) scratch_groups: LocalScratchGroups,
+    pub(crate) localities: Localities,
     pub(crate) dead_letter_leaders: RecentLeaders,
     /// The fetcher and connection tasks, so that `close` can wait for them.
     pub(crate) tasks: TaskTracker,
@@ -28,8 +30,8 @@ impl Context {
         negotiator: Arc<Negotiator>,
         tasks: TaskTracker,
     ) -> Self {
-        let (probes, scratch_groups, dead_letter_leaders) = Default::default();
-        Self { shared, pool, probes, negotiator, scratch_groups, dead_letter_leaders, tasks }
+        let (probes, scratch_groups, localities, dead_letter_leaders) = Default::default();
+        Self { shared, pool, probes, negotiator, scratch_groups, localities, dead_letter_leaders, tasks }
     }
 }
 

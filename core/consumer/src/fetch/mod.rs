@@ -8,6 +8,7 @@ mod fetcher;
 mod fingerprints;
 mod history;
 mod idle;
+mod locality;
 mod manager;
 mod mismatch;
 mod mode;
@@ -17,5 +18,6 @@ mod sizing;
 mod streaming;
 mod verifier;
 
+pub(crate) use locality::Localities;
 pub(crate) use manager::{Event, FetchManager, Response};
 pub(crate) use partition::FetchIdentity;

@@ -10,6 +10,7 @@ use tokio::{sync::oneshot, task::JoinHandle};
 use tracing::Instrument;
 
 use super::fetcher::{End, Fallback, Fetcher};
+use super::locality::stream_while_local;
 use super::verifier::{Truncation, Verifier};
 use super::{history::SharedHistory, idle::IdleWatch, mode::Mode, polling, sizing::FetchSizer, streaming};
 use crate::error::{Error, ErrorKind, Result};
@@ -226,12 +227,14 @@ impl PartitionFetch {
         cx.health.status().leaders.insert(self.partition.clone(), leader.to_string());
         (self.leader, self.started, self.run) = (Some(leader), now, self.run + 1);
         let ((sender, exit), run, group) = (oneshot::channel(), self.run, group.clone());
+        let needs_local_coordinator = consults_coordinator && settings.is_catching_up();
         let task = async move {
             if consults_coordinator {
                 let Verifier { cx, leader, member, .. } = &fetcher.verifier;
                 fetcher.scratch_group = cx.scratch_groups.get(&cx.pool, leader, &group, member).await;
             }
             let end = match source {
+                Either::Left(permit) if needs_local_coordinator => stream_while_local(&mut fetcher, &permit).await,
                 Either::Left(permit) => streaming::run(&mut fetcher, &permit).await,
                 Either::Right(lease) => polling::run(&mut fetcher, lease).await,
             };

@@ -4,13 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cursus_wire::{Group, Meaning, Member, command::FindCoordinator, name::MAX_NAME};
-use tokio::{sync::OnceCell, time::timeout};
+use tokio::sync::OnceCell;
+use tokio::time::{Duration, Instant, timeout};
 
 use crate::address::Address;
 use crate::transport::{ConnectionPool, RequestError};
 
 /// How many names are tried for one leader. A broker may coordinate no group at all.
 const MAX_ATTEMPTS: u64 = 32;
+
+/// How long a name that another broker coordinates is kept, before a better one is sought.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Returns a scratch group that is unique to this member.
 pub(crate) fn scratch_group(group: &Group, member: &Member) -> Group {
@@ -29,16 +33,24 @@ fn with_suffix(group: &Group, suffix: &str) -> Group {
 #[derive(Default)]
 pub(crate) struct LocalScratchGroups(Mutex<BTreeMap<Address, Choice>>);
 
-#[derive(Default, Clone)]
+#[derive(Clone)]
 struct Choice {
     /// The number of earlier choices. Each tries other names, so that it can also get away from a failed coordinator.
     round: u64,
     group: Arc<OnceCell<Group>>,
+    since: Instant,
+}
+
+impl Choice {
+    fn new(round: u64) -> Self {
+        Self { round, group: Arc::default(), since: Instant::now() }
+    }
 }
 
 impl LocalScratchGroups {
     fn with_choice<T>(&self, leader: &Address, action: impl FnOnce(&mut Choice) -> T) -> T {
-        action(self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(leader.clone()).or_default())
+        let mut choices = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        action(choices.entry(leader.clone()).or_insert_with(|| Choice::new(0)))
     }
 
     /// Returns the leader's scratch group, and chooses one if necessary. Any name works, so this never fails.
@@ -70,9 +82,16 @@ impl LocalScratchGroups {
     pub(crate) fn discard(&self, leader: &Address, group: &Group) {
         self.with_choice(leader, |choice| {
             if choice.group.get() == Some(group) {
-                *choice = Choice { round: choice.round + 1, group: Arc::default() };
+                *choice = Choice::new(choice.round + 1);
             }
         });
+    }
+
+    /// Discards a scratch group that another broker coordinates, unless a recent search has found no better one.
+    pub(crate) fn discard_if_old(&self, leader: &Address, group: &Group) {
+        if self.with_choice(leader, |choice| choice.since.elapsed() >= SEARCH_INTERVAL) {
+            self.discard(leader, group);
+        }
     }
 }
 

@@ -14,6 +14,13 @@ impl Cluster {
         self.shared().change(|state| state.journal.clear());
     }
 
+    /// Wire v2: returns how often a leader has asked another broker for a group's committed offset. It does so for each
+    /// fetch, and ten times a second for an idle stream, unless it coordinates the group itself. A real broker opens
+    /// a connection each time. A change of this count does not wake [`wait_for`](Self::wait_for).
+    pub fn remote_offset_lookups(&self) -> u64 {
+        self.shared().read(|state| state.remote_offset_lookups)
+    }
+
     /// Waits until `condition` is true, checking it now and after every state change. It has no time limit, so wrap it
     /// in a timeout.
     ///

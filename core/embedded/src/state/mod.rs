@@ -83,6 +83,8 @@ pub(crate) struct State {
     pub(crate) streams: BTreeMap<(usize, String), OpenStream>,
     /// How long a stream waits after each frame of records.
     pub(crate) stream_pace: Duration,
+    /// How often a leader has asked another broker for a group's committed offset in order to serve a read.
+    pub(crate) remote_offset_lookups: u64,
     pub(crate) next_connection: u64,
     pub(crate) default_group_made: bool,
     /// The time of the next member expiry check.
@@ -127,6 +129,7 @@ impl State {
             journal: Journal::default(),
             streams: BTreeMap::new(),
             stream_pace: Duration::ZERO,
+            remote_offset_lookups: 0,
             next_connection: 0,
             default_group_made: false,
             next_check: started,

@@ -9,6 +9,7 @@ mod fetch;
 mod final_commits;
 mod group_protocols;
 mod groups;
+mod idle_streams;
 mod logging;
 mod multi_topic;
 mod offsets;

@@ -96,6 +96,9 @@ async fn committed(
     topic: &str,
     partition: u32,
 ) -> Result<Option<u64>, Refused> {
+    context.shared.change_quietly(|state| {
+        state.remote_offset_lookups += u64::from(state.coordinator(group) != context.at().broker);
+    });
     let lookup = |state: &State, at: At| {
         let coordinator = state.coordinator(group);
         if coordinator != at.broker {

@@ -1,0 +1,69 @@
+//! Keeps `auto` mode from streaming where an idle stream burdens the brokers.
+//!
+//! A Wire v2 leader that does not coordinate the group named in a stream connects to the coordinator at least ten times a
+//! second, even while no record arrives. Fetch requests of an idle partition cause a small fraction of those connections.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use cursus_wire::{Group, command::FindCoordinator};
+use tokio::sync::OnceCell;
+use tokio::time::{Duration, Instant, sleep, timeout};
+
+use super::fetcher::{End, Fetcher};
+use super::streaming;
+use crate::{address::Address, context::Context, transport::StreamPermit};
+
+/// Recent answers to whether a leader coordinates a group, so that its partitions share one request.
+#[derive(Default)]
+pub(crate) struct Localities(Mutex<BTreeMap<(Address, Group), Answer>>);
+
+struct Answer {
+    asked: Instant,
+    is_remote: Arc<OnceCell<bool>>,
+}
+
+impl Localities {
+    fn recent(&self, leader: &Address, group: &Group, max_age: Duration) -> Arc<OnceCell<bool>> {
+        let mut answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        answers.retain(|_, answer| answer.asked.elapsed() < max_age);
+        let new = || Answer { asked: Instant::now(), is_remote: Arc::default() };
+        Arc::clone(&answers.entry((leader.clone(), group.clone())).or_insert_with(new).is_remote)
+    }
+}
+
+/// Streams a partition for as long as its leader is not known to depend on another broker for that.
+pub(super) async fn stream_while_local(fetcher: &mut Fetcher, permit: &StreamPermit) -> End {
+    let (cx, leader, group) = (fetcher.verifier.cx.clone(), fetcher.verifier.leader.clone(), fetcher.group());
+    let interval = Duration::from_millis(cx.settings.metadata_refresh_ms());
+    if is_remote(&cx, &leader, &group, interval).await {
+        cx.scratch_groups.discard_if_old(&leader, &group);
+        return fetcher.no_stream(format!("the leader {leader} does not coordinate group {group}"));
+    }
+    let moved = async {
+        sleep(interval).await;
+        while !is_remote(&cx, &leader, &group, interval).await {
+            sleep(interval).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = moved => {
+            cx.scratch_groups.discard(&leader, &group);
+            End::Restart
+        }
+        end = streaming::run(fetcher, permit) => end,
+    }
+}
+
+/// Whether the leader names another broker as the group's coordinator. False if it does not say.
+async fn is_remote(cx: &Context, leader: &Address, group: &Group, max_age: Duration) -> bool {
+    let ask = || async {
+        let request = FindCoordinator { group: group.clone() };
+        match timeout(cx.pool.hedge_delay(), cx.pool.call(leader, &request, None)).await {
+            Ok(Ok(found)) => cx.pool.routes().locate_coordinator(found, leader) != *leader,
+            _ => false,
+        }
+    };
+    *cx.localities.recent(leader, group, max_age).get_or_init(ask).await
+}
