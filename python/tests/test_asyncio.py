@@ -348,7 +348,6 @@ def test_polling_inside_a_callback_is_rejected(
 
         consumer.on_assigned(begin)
         async with consumer:
-            assert not await consumer.poll(0.0) or True
             while not later:
                 await consumer.poll(0.01, max_records=1)
             consumer.seek(0, 0)
