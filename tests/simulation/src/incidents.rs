@@ -39,7 +39,7 @@ enum Release {
 #[derive(Default)]
 struct Fate {
     handled_in: Option<[u64; 3]>,
-    first_called_in: Option<[u64; 3]>,
+    has_changed_hands: bool,
     last_called_in: Option<[u64; 3]>,
     /// The run of the last call that failed, unless that was for the outage.
     failed_in_run: Option<usize>,
@@ -157,7 +157,7 @@ impl Service {
         let assignment = parts(&batch).next().map(|part| part.origin().into());
         for record in batch.iter() {
             let fate = ledger.fates.entry((record.partition().partition, record.offset())).or_default();
-            fate.first_called_in = fate.first_called_in.or(assignment);
+            fate.has_changed_hands |= fate.last_called_in.is_some() && fate.last_called_in != assignment;
             fate.last_called_in = assignment;
             fate.letters_at_last_call = letters;
             fate.failed_in_run = (result.is_err() && kind != "unavailable").then_some(run);
@@ -278,7 +278,7 @@ impl Service {
             return Err("an outage spent an attempt or led to a letter");
         }
         if fate.letters > 1 || fate.letters_at_last_call > offset || fate.failed_in_run != Some(run) {
-            if !loses_partitions || fate.first_called_in == fate.last_called_in {
+            if !loses_partitions || !fate.has_changed_hands {
                 return Err("a record was delivered again after its letter");
             }
             ledger.count("excused: letter of a lost partition");
