@@ -1,6 +1,7 @@
 //! Seeded runs of failing, slow and stuck handlers, while members restart, seek and pause, and brokers fail.
 //!
-//! In one seed of six, thousands of records arrive at once and few calls are unusual, so that leases reach their full size.
+//! In one seed of six, thousands of records arrive at once and few calls are unusual. Half of those seeds use only options
+//! that allow leases, which then reach their full size.
 //! In half of the seeds failed records go to a dead-letter topic, whose leader fails too.
 //!
 //! The checks never call the consumer from a handler, because that would revoke the leases of fast handlers.
@@ -62,6 +63,7 @@ struct Trial {
     rarity: u64,
     /// The most records that arrive at once.
     burst: u64,
+    has_long_leases: bool,
     has_dead_letters: bool,
     history: Mutex<History>,
 }
@@ -166,7 +168,7 @@ impl Trial {
     fn track_streak(&self, is_fast: bool) {
         let mut history = self.history();
         history.streak = if is_fast { history.streak + 1 } else { 0 };
-        if history.streak == LONG_STREAK {
+        if history.streak == LONG_STREAK && self.has_long_leases {
             *history.counts.entry("long streak").or_default() += 1;
         }
     }
@@ -277,13 +279,13 @@ impl Trial {
         let (draw, handler, callback) = (&self.draw, self.clone(), self.clone());
         let options = RunOptions::default().ordering(self.ordering).concurrency(self.concurrency);
         let mut options = options.max_pending(self.max_pending as usize).max_retries(draw.pick(&[0, 1, 3]));
-        if draw.one_in(2) {
+        if draw.one_in(2) && !self.has_long_leases {
             options = options.handler_timeout(self.millis(&[10, 300]));
         }
         if draw.one_in(4) {
             options = options.max_failures_per_minute(draw.pick(&[0, 5, 100]));
         }
-        if draw.one_in(6) {
+        if draw.one_in(6) && !self.has_long_leases {
             options = options.max_calls_per_second(1_000.0);
         }
         if self.has_dead_letters {
@@ -294,7 +296,7 @@ impl Trial {
             callback.count("failure callback");
             callback.clone().handle(batch, !callback.has_dead_letters)
         };
-        if draw.one_in(3) {
+        if draw.one_in(3) && !self.has_long_leases {
             let batching = Batching::new(draw.pick(&[2, 7, 100]), self.millis(&[0, 50]))?;
             let handler = Handler::batches(batching, move |batch| handler.clone().handle(batch, true));
             let handler = if draw.one_in(2) { handler.on_failure(move |batch, _| report(batch)) } else { handler };
@@ -309,12 +311,13 @@ impl Trial {
 
     /// Starts a member that runs handlers again after each failure, until it is closed.
     fn member(self: &Arc<Self>, scene: &Scene, protocol: &str) -> (Consumer, JoinHandle<()>) {
+        let fetch_size: u64 = if self.has_long_leases { 1_000 } else { self.draw.pick(&[7, 1_000]) };
         let consumer = scene.consumer(&[
             ("group_protocol", protocol.into()),
             ("auto_commit_interval_ms", self.draw.pick(&[50u64, 1_000]).into()),
             ("max_poll_interval_ms", 5_000u64.into()),
             ("revocation_timeout_ms", 2_000u64.into()),
-            ("fetch_batch_size", self.draw.pick(&[7u64, 1_000]).into()),
+            ("fetch_batch_size", fetch_size.into()),
         ]);
         let (trial, own) = (self.clone(), consumer.clone());
         let task = tokio::spawn(async move {
@@ -370,14 +373,17 @@ pub fn run_handlers(seed: u64) -> HandlerOutcome {
         let (cluster, partitions, keys) = (&scene.cluster, draw.between(1, 4), draw.pick(&[1, 5, 100]));
         cluster.create_topic("t", partitions as u32).expect("the topic is new");
         let has_bursts = draw.one_in(6);
+        let has_long_leases = has_bursts && draw.one_in(2);
+        let ordering = draw.pick(&[Ordering::Partition, Ordering::Key, Ordering::Key, Ordering::None]);
         let trial = Arc::new(Trial {
             cluster: cluster.clone(),
             draw: draw.fork(),
-            ordering: draw.pick(&[Ordering::Partition, Ordering::Key, Ordering::Key, Ordering::None]),
+            ordering: if has_long_leases { Ordering::Partition } else { ordering },
             concurrency: draw.pick(&[1, 3, 32]),
             max_pending: if has_bursts { 4_000 } else { draw.pick(&[1, 20, 1_000]) },
             rarity: if has_bursts { draw.pick(&[100, 1_000]) } else { draw.pick(&[1, 4, 30]) },
             burst: if has_bursts { 2_000 } else { 80 },
+            has_long_leases,
             has_dead_letters: draw.one_in(2),
             history: Mutex::default(),
         });
