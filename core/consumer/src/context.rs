@@ -5,11 +5,9 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio_util::task::TaskTracker;
 
-use crate::dead_letters::RecentLeaders;
-use crate::fetch::Localities;
-use crate::protocol::{LocalScratchGroups, Negotiator};
+use crate::protocol::{LocalScratchGroups, Localities, Negotiator};
 use crate::shared::Shared;
-use crate::transport::{ConnectionPool, ProbeConnections};
+use crate::transport::{ConnectionPool, ProbeConnections, RecentLeaders};
 
 pub(crate) struct Context {
     pub(crate) shared: Arc<Shared>,

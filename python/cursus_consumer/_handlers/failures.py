@@ -28,7 +28,7 @@ class _Kind(IntEnum):
 
 
 class Failure(NamedTuple):
-    """What the engine is told about a failed call."""
+    """The description of a failed call, for the engine."""
 
     cause: str
     kind: str

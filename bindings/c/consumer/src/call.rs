@@ -19,7 +19,7 @@ pub struct cursus_call_t {
     given: Mutex<GivenFailure>,
 }
 
-/// What the application has said about the failure of the current call.
+/// The application's description of the current call's failure.
 #[derive(Default)]
 pub(crate) struct GivenFailure {
     cause: Option<Box<cursus_error_t>>,

@@ -1,7 +1,6 @@
 //! Dead letters: copies of failed records in another topic, each with a description of its failure.
 
 mod envelope;
-mod leaders;
 mod letters;
 mod reading;
 mod saved_details;
@@ -9,7 +8,6 @@ mod writer;
 
 use cursus_wire::Topic;
 
-pub(crate) use self::leaders::RecentLeaders;
 pub(crate) use self::letters::{FailedRecords, Letters};
 pub use self::reading::DeadLetter;
 pub(crate) use self::writer::DeadLetterWriter;

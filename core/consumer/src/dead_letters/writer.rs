@@ -10,9 +10,9 @@ use cursus_wire::reply::Metadata;
 use cursus_wire::{BrokerError, Meaning, Topic};
 use tokio::time::{Duration, Instant, sleep};
 
-use super::{Letters, leaders::Leaders};
+use super::Letters;
 use crate::error::{Error, ErrorKind, Result};
-use crate::transport::{Purpose, RequestError, UNSUPPORTED_COMMAND};
+use crate::transport::{Leaders, Purpose, RequestError, UNSUPPORTED_COMMAND};
 use crate::{address::Address, context::Context, health::Operation};
 
 /// The errors for a batch that no retry can write. Others are retried even if the broker calls them permanent, because

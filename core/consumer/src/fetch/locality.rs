@@ -3,34 +3,12 @@
 //! A Wire v2 leader that does not coordinate the group named in a stream connects to the coordinator at least ten times a
 //! second, even while no record arrives. Fetch requests of an idle partition cause a small fraction of those connections.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
-
 use cursus_wire::{Group, command::FindCoordinator};
-use tokio::sync::OnceCell;
-use tokio::time::{Duration, Instant, sleep, timeout};
+use tokio::time::{Duration, sleep, timeout};
 
 use super::fetcher::{End, Fetcher};
 use super::streaming;
 use crate::{address::Address, context::Context, transport::StreamPermit};
-
-/// Recent answers to whether a leader coordinates a group, so that its partitions share one request.
-#[derive(Default)]
-pub(crate) struct Localities(Mutex<BTreeMap<(Address, Group), Answer>>);
-
-struct Answer {
-    asked: Instant,
-    is_remote: Arc<OnceCell<bool>>,
-}
-
-impl Localities {
-    fn recent(&self, leader: &Address, group: &Group, max_age: Duration) -> Arc<OnceCell<bool>> {
-        let mut answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        answers.retain(|_, answer| answer.asked.elapsed() < max_age);
-        let new = || Answer { asked: Instant::now(), is_remote: Arc::default() };
-        Arc::clone(&answers.entry((leader.clone(), group.clone())).or_insert_with(new).is_remote)
-    }
-}
 
 /// Streams a partition for as long as its leader is not known to depend on another broker for that.
 pub(super) async fn stream_while_local(fetcher: &mut Fetcher, permit: &StreamPermit) -> End {

@@ -18,6 +18,5 @@ mod sizing;
 mod streaming;
 mod verifier;
 
-pub(crate) use locality::Localities;
 pub(crate) use manager::{Event, FetchManager, Response};
 pub(crate) use partition::FetchIdentity;

@@ -27,7 +27,7 @@ impl Layer<Registry> for Log {
 
 #[tokio::test]
 async fn failing_commits_are_said_to_work_again_only_after_one_has_succeeded() {
-    // With only one subscriber, `tracing` disables a message for good if another test's thread reaches it first.
+    // With only one subscriber, `tracing` disables a message permanently if another test's thread reaches it first.
     let _second = Dispatch::new(Registry::default());
     let log = Log::default();
     let _guard = tracing::subscriber::set_default(Registry::default().with(log.clone()));

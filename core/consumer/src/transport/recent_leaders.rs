@@ -11,7 +11,7 @@ use crate::address::Address;
 const MAX_AGE: Duration = Duration::from_secs(1);
 
 /// Each partition's leader, if it has one.
-pub(super) type Leaders = Arc<[Option<Address>]>;
+pub(crate) type Leaders = Arc<[Option<Address>]>;
 
 struct Lookup {
     topic: Topic,
@@ -23,17 +23,17 @@ struct Lookup {
 pub(crate) struct RecentLeaders(Mutex<Option<Lookup>>);
 
 impl RecentLeaders {
-    pub(super) fn get(&self, topic: &Topic) -> Option<Leaders> {
+    pub(crate) fn get(&self, topic: &Topic) -> Option<Leaders> {
         let last = self.last();
         let usable = last.as_ref().filter(|lookup| lookup.topic == *topic && lookup.time.elapsed() < MAX_AGE);
         usable.map(|lookup| lookup.leaders.clone())
     }
 
-    pub(super) fn set(&self, topic: Topic, leaders: Leaders) {
+    pub(crate) fn set(&self, topic: Topic, leaders: Leaders) {
         *self.last() = Some(Lookup { topic, leaders, time: Instant::now() });
     }
 
-    pub(super) fn forget(&self) {
+    pub(crate) fn forget(&self) {
         *self.last() = None;
     }
 
