@@ -192,6 +192,10 @@ cursus_embedded_error_t *cursus_embedded_is_paused(cursus_embedded_t *cluster,
                                                    uint32_t broker,
                                                    bool *answer);
 
+/** How often a Wire v2 leader has asked another broker for a committed offset. */
+cursus_embedded_error_t *cursus_embedded_remote_offset_lookups(cursus_embedded_t *cluster,
+                                                               uint32_t *answer);
+
 /** How many connections a broker has. */
 cursus_embedded_error_t *cursus_embedded_connections(cursus_embedded_t *cluster,
                                                      uint32_t broker,

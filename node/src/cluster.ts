@@ -21,6 +21,11 @@ export abstract class ClusterCommands {
     return (await this._call('is_paused', { broker })) as boolean
   }
 
+  /** How often a Wire v2 leader has asked another broker for a committed offset. */
+  async remoteOffsetLookups(): Promise<number> {
+    return (await this._call('remote_offset_lookups', {})) as number
+  }
+
   /** How many connections a broker has. */
   async connections(broker: number): Promise<number> {
     return (await this._call('connections', { broker })) as number

@@ -20,6 +20,11 @@ class ClusterCommands(EmbeddedCluster):
         result: bool = self._call("is_paused", broker=broker)
         return result
 
+    def remote_offset_lookups(self) -> int:
+        """How often a Wire v2 leader has asked another broker for a committed offset."""
+        result: int = self._call("remote_offset_lookups")
+        return result
+
     def connections(self, broker: int) -> int:
         """How many connections a broker has."""
         result: int = self._call("connections", broker=broker)

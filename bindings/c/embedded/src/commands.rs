@@ -25,6 +25,15 @@ pub extern "C" fn cursus_embedded_is_paused(
     query(cluster, "is_paused", arguments![broker], answer)
 }
 
+/// How often a Wire v2 leader has asked another broker for a committed offset.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_embedded_remote_offset_lookups(
+    cluster: Option<&cursus_embedded_t>,
+    answer: Out<'_, u32>,
+) -> Option<Box<cursus_embedded_error_t>> {
+    query(cluster, "remote_offset_lookups", arguments![], answer)
+}
+
 /// How many connections a broker has.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_connections(

@@ -194,6 +194,13 @@ pub const TABLE: &[Command] = &[
         run: Run::Now(|session, args| ok(session.cluster.is_paused(session.broker(args)?))),
     },
     Command {
+        name: "remote_offset_lookups",
+        arguments: &[],
+        about: "How often a Wire v2 leader has asked another broker for a committed offset.",
+        answer: Answer::Number,
+        run: Run::Now(|session, _| ok(session.cluster.remote_offset_lookups())),
+    },
+    Command {
         name: "connections",
         arguments: &[BROKER],
         about: "How many connections a broker has.",

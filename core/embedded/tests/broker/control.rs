@@ -365,6 +365,7 @@ fn requests(folder: &Path) -> Vec<Value> {
         json!({"do": "repeat_reply", "command": "LIST", "times": 0}),
         json!({"do": "clear_faults"}),
         json!({"do": "connections", "broker": 0}),
+        json!({"do": "remote_offset_lookups"}),
         json!({"do": "cut_connections"}),
         json!({"do": "use_compression", "compression": "gzip"}),
         json!({"do": "restrict_topic", "topic": "t", "readers": "alice,bob", "writers": "*"}),

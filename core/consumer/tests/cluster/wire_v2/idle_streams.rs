@@ -35,8 +35,7 @@ async fn assert_auto_costs_at_most_twice_polling(brokers: usize, protocol: &str,
     let before = lookups();
     wait_until("more fetches", &poller, |_| lookups().1 >= before.1 + 2 * remote).await;
     let (of_auto, of_polling) = (lookups().0 - before.0, lookups().1 - before.1);
-    println!("{protocol}: {of_auto} lookups in auto mode, and {of_polling} when polling");
-    assert!(of_auto <= 2 * of_polling);
+    assert!(of_auto <= 2 * of_polling, "{protocol}: {of_auto} lookups in auto mode, and {of_polling} when polling");
     assert!(received(&auto, "STREAM") > 0, "the other partitions are streamed");
 
     auto.fill("t", 200, 1).unwrap();
