@@ -58,7 +58,7 @@ trap 'kill -- -$background 2>/dev/null' EXIT
 suite asan ASan sanitize SANITIZERS=address
 suite tsan TSan sanitize SANITIZERS=thread
 suite fuzzing "fuzzing, 60 s per target" fuzz SECONDS=60
-suite soak "soak, 10 minutes" soak MINUTES=10 ARGS="--wire-version 2 --fault-every 10"
+suite soak "soak, 10 minutes" soak MINUTES=10 ARGS="--fault-every 10"
 wait $background || exit
 
 printf '\nSummary, after %d minutes\n' $((SECONDS / 60))

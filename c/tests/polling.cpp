@@ -145,7 +145,7 @@ TEST(batch_select_join_and_empty_batches) {
 }
 
 TEST(nack_redelivers_and_ack_mode_commits_only_acknowledged_records) {
-  cluster cluster(1, 2);
+  cluster cluster(1);
   cluster.fill(10);
   const char *unset = nullptr;
   cursus::consumer consumer(cluster.settings().set("commit_mode", " ACK\n").set("tls", unset));
@@ -161,7 +161,7 @@ TEST(nack_redelivers_and_ack_mode_commits_only_acknowledged_records) {
 }
 
 TEST(partitions_are_listed_and_moved_to_their_ends) {
-  cluster cluster(2, 2);
+  cluster cluster(2);
   cluster.fill(20);
   cursus::check(cursus_embedded_delete_records(cluster, "t", 1, 4));
   cursus::consumer consumer(cluster.settings());

@@ -70,7 +70,7 @@ void fails(const char *file, int line, cursus_code_t code, const char *word, Cal
 /** Three brokers, and the topic "t" with some partitions. */
 class cluster : public cursus::embedded_cluster {
 public:
-  explicit cluster(unsigned partitions = 2, std::uint64_t wire_version = 1)
+  explicit cluster(unsigned partitions = 2, std::uint64_t wire_version = 2)
       : embedded_cluster({}, {{"wire_version", wire_version}}) {
     cursus::check(cursus_embedded_create_topic(*this, "t", partitions));
   }

@@ -39,7 +39,7 @@ function exampleWith(text: string): string {
 
 /** Starts a cluster with ten records in partition 0 of `orders`, and none in partition 1. */
 async function startOrders(t: TestContext): Promise<EmbeddedCluster> {
-  const cluster = await startCluster(t, { wireVersion: 2 })
+  const cluster = await startCluster(t)
   await cluster.createTopic('orders', 2)
   await cluster.produce(
     'orders',

@@ -8,10 +8,10 @@ import { EmbeddedCluster, TransactionalWriter, type WriterOptions } from 'cursus
 import { consume, startCluster, TIMEOUT } from './support.mjs'
 
 void test('subscription groups are opt-in', async (t) => {
-  const today = await startCluster(t, { brokers: 1 })
+  const today = await startCluster(t, { wireVersion: 1, brokers: 1 })
   assert.doesNotMatch(await today.send(0, 'PROTOCOL_INFO'), /subscription_groups_v1/)
   assert.equal(await today.subscriptionGroup('g'), undefined)
-  const cluster = await startCluster(t, { brokers: 1, partitions: 2, subscriptionGroups: true })
+  const cluster = await startCluster(t, { wireVersion: 1, brokers: 1, partitions: 2, subscriptionGroups: true })
   assert.match(await cluster.send(0, 'PROTOCOL_INFO'), /subscription_groups_v1/)
   assert.equal(await cluster.subscriptionGroup('g'), undefined)
   // The first request joins, and the second gets the assignment.

@@ -47,7 +47,7 @@ async function end({ process: program, errorOutput }: Program): Promise<number |
 }
 
 void test('the worker prints each record until Ctrl-C', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2, records: 100 })
+  const cluster = await startCluster(t, { records: 100 })
   const worker = start(t, 'worker.mjs', cluster, 't', 'g')
   await cluster.waitFor(() => worker.lines.length === 100, { timeoutMs: TIMEOUT })
   assert.equal(worker.lines[99], 't-0@99: 99')
@@ -58,7 +58,7 @@ void test('the worker prints each record until Ctrl-C', async (t) => {
 })
 
 void test('the service finishes its current record on SIGTERM and reprocesses nothing', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2, partitions: 2, records: 2000 })
+  const cluster = await startCluster(t, { partitions: 2, records: 2000 })
   const service = start(t, 'service.mjs', cluster, 't', 'g')
   await cluster.waitFor(() => service.lines.length > 50, { timeoutMs: TIMEOUT })
   service.process.kill('SIGTERM')
@@ -81,7 +81,7 @@ void test('the service finishes its current record on SIGTERM and reprocesses no
 })
 
 void test('the web service writes dead letters, serves metrics and probes, and commits on SIGTERM', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2 })
+  const cluster = await startCluster(t)
   await cluster.createTopic('dead', 1)
   await cluster.produce(
     't',
@@ -103,7 +103,7 @@ void test('the web service writes dead letters, serves metrics and probes, and c
 })
 
 void test('the streams example reads on demand', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2 })
+  const cluster = await startCluster(t)
   await cluster.produce('t', ['one', 'two', 'three', 'four'])
   const program = start(t, 'streams.mjs', cluster, 't', 'g', '3')
   await once(program.process, 'exit')
@@ -113,7 +113,7 @@ void test('the streams example reads on demand', async (t) => {
 })
 
 void test('the exactly-once example writes each result once, whenever it is killed', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2, partitions: 2 })
+  const cluster = await startCluster(t, { partitions: 2 })
   await cluster.createTopic('out', 1)
   const begin = () => start(t, 'exactly_once.mjs', cluster, 't', 'out', 'g', 'transactions')
   let written = 0
@@ -163,7 +163,7 @@ function startWithFault(t: TestContext, name: string, cluster: EmbeddedCluster, 
 
 for (const name of ['worker.mjs', 'service.mjs', 'streams.mjs']) {
   void test(`${name} survives a rebalance while it processes a record`, async (t) => {
-    const cluster = await startCluster(t, { wireVersion: 2, records: 20 })
+    const cluster = await startCluster(t, { records: 20 })
     const program = startWithFault(t, name, cluster, "log('blocked'); readSync(0, Buffer.alloc(1))")
     await cluster.waitFor(() => program.lines.includes('blocked'), { timeoutMs: TIMEOUT })
     const members = async () => Object.keys((await cluster.group('g'))!.members)
@@ -179,7 +179,7 @@ for (const name of ['worker.mjs', 'service.mjs', 'streams.mjs']) {
 }
 
 void test('the service waits for a dependency that refuses connections', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2, records: 5 })
+  const cluster = await startCluster(t, { records: 5 })
   const fault = "throw new TypeError('fetch failed', { cause: { code: 'ECONNREFUSED' } })"
   const { lines, errorOutput } = startWithFault(t, 'service.mjs', cluster, fault)
   const hasBackedOff = () => errorOutput.some((line) => line.includes('a dependency is unavailable'))
@@ -189,7 +189,7 @@ void test('the service waits for a dependency that refuses connections', async (
 
 for (const name of ['worker.mjs', 'streams.mjs']) {
   void test(`${name} commits exactly the records before a failing one`, async (t) => {
-    const cluster = await startCluster(t, { wireVersion: 2, records: 20 })
+    const cluster = await startCluster(t, { records: 20 })
     const program = startWithFault(t, name, cluster, "throw new Error('bad record')")
     await once(program.process, 'close')
     assert.equal(program.process.exitCode, 1)
@@ -198,7 +198,7 @@ for (const name of ['worker.mjs', 'streams.mjs']) {
 }
 
 void test('the exactly-once example survives a rebalance, and commits nothing of a failing batch', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2, records: 5 })
+  const cluster = await startCluster(t, { records: 5 })
   await cluster.createTopic('out', 1)
   const hold = await cluster.hold('SEND_OFFSETS_TO_TXN')
   const program = start(t, 'exactly_once.mjs', cluster, 't', 'out', 'g', 'transactions')

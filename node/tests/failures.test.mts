@@ -195,7 +195,7 @@ void test('a faulty predicate ends the run and gives up on nothing', async (t) =
 })
 
 void test('each kind of failure is logged with its stack, and a letter has its location', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2, records: 7 })
+  const cluster = await startCluster(t, { records: 7 })
   await cluster.createTopic('dead', 1)
   const [consumer, warnings] = [consume(cluster, AUTO), captureWarnings(t)]
   function work({ offset }: cursus.Record, { attempt }: cursus.HandlerContext) {

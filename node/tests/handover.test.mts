@@ -19,7 +19,7 @@ async function until(condition: () => boolean, what: string): Promise<void> {
 }
 
 void test('a handover waits for the acks of a stream', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2, cooperativeGroups: true, partitions: 2, records: 100 })
+  const cluster = await startCluster(t, { cooperativeGroups: true, partitions: 2, records: 100 })
   const first = consume(cluster, { ...SETTINGS, revocationTimeoutMs: 60_000 })
   const second = consume(cluster, SETTINGS)
   const [stream, mayFinish] = [first.stream(), deferred()]

@@ -12,7 +12,7 @@ import { committed, consume, startCluster, TIMEOUT } from './support.mjs'
 const COOPERATIVE = { groupProtocol: 'cooperative', heartbeatIntervalMs: 50 } as const
 
 async function start(t: TestContext) {
-  return startCluster(t, { wireVersion: 2, cooperativeGroups: true, partitions: 2, records: 10 })
+  return startCluster(t, { cooperativeGroups: true, partitions: 2, records: 10 })
 }
 
 async function pollUntil(consumer: Consumer, done: (count: number) => boolean): Promise<Record[]> {

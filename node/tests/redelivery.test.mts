@@ -14,7 +14,7 @@ const names = (records: Iterable<Record>) => Array.from(records, String).sort()
 
 for (const commitMode of ['auto', 'manual', 'ack'] as const) {
   void test(`nack redelivers in every partition in ${commitMode} mode`, async (t) => {
-    const cluster = await startCluster(t, { wireVersion: 2, partitions: 3, records: 30 })
+    const cluster = await startCluster(t, { partitions: 3, records: 30 })
     const consumer = consume(cluster, { commitMode, enableAutoCommit: null })
     await consumer.start()
     const pollAll = async () => {
@@ -37,7 +37,7 @@ for (const commitMode of ['auto', 'manual', 'ack'] as const) {
 }
 
 void test('ack mode commits only acknowledged records, and warns about a forgotten one', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2, records: 10 })
+  const cluster = await startCluster(t, { records: 10 })
   const consumer = consume(cluster, { commitMode: 'ack', maxPollIntervalMs: 2000 })
   const warned = once(process, 'warning') as Promise<[NodeJS.ErrnoException]>
   const batch: Record[] = []
@@ -72,7 +72,7 @@ for (const [name, loop] of Object.entries<(consumer: Consumer) => Promise<void>>
     pipeline(Readable.from(consumer, { highWaterMark: 100 }), (records) => handle(consumer, records)),
 })) {
   void test(`after a failure in ${name}, the next loop starts with the failed record`, async (t) => {
-    const consumer = consume(await startCluster(t, { wireVersion: 2, records: 100 }), { commitMode: 'ack' })
+    const consumer = consume(await startCluster(t, { records: 100 }), { commitMode: 'ack' })
     await assert.rejects(loop(consumer))
     for await (const record of consumer) {
       assert.equal(record.offset, 30n)
@@ -84,7 +84,7 @@ for (const [name, loop] of Object.entries<(consumer: Consumer) => Promise<void>>
 }
 
 void test('in ack mode a new loop receives the records that a failed pipeline read ahead', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2, records: 30 })
+  const cluster = await startCluster(t, { records: 30 })
   const consumer = consume(cluster, { commitMode: 'ack' })
   const sink = new Writable({ objectMode: true, highWaterMark: 100, write: () => {} })
   const failed = assert.rejects(pipeline(consumer, sink), /the database is down/)

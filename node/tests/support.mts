@@ -17,12 +17,12 @@ export const TIMEOUT = 30_000
 /** The consumers of a cluster, which are closed before it ends. */
 const consumers = new WeakMap<EmbeddedCluster, Consumer<unknown, unknown>[]>()
 
-/** A cluster with the topic `t`, which ends with the test. */
+/** A cluster with the topic `t`, which ends with the test. It speaks Wire v2 by default. */
 export async function startCluster(
   t: TestContext,
   { partitions = 1, records = 0, ...options }: ClusterOptions & { partitions?: number; records?: number } = {},
 ): Promise<EmbeddedCluster> {
-  const cluster = await EmbeddedCluster.start(options)
+  const cluster = await EmbeddedCluster.start({ wireVersion: 2, ...options })
   consumers.set(cluster, [])
   t.after(async () => {
     await Promise.all(consumers.get(cluster)!.map((consumer) => consumer.close({ timeoutMs: 1000 })))

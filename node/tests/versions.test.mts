@@ -84,7 +84,7 @@ for (const wireVersion of [1, 2] as const) {
 }
 
 void test('a record too large for a v1 frame is read, copied and committed', async (t) => {
-  const cluster = await startCluster(t, { wireVersion: 2, recordVersion: 2 })
+  const cluster = await startCluster(t, { recordVersion: 2 })
   const value = Buffer.alloc(16 << 20, 'v')
   await cluster.produce('t', [{ key: 'k', value }])
   const consumer = consume(cluster)

@@ -30,7 +30,7 @@ def pytest_collection_finish() -> None:
 @pytest.fixture
 def wire_version() -> int:
     """The protocol of the test's clusters. A module overrides it with a fixture or a parameter of the same name."""
-    return 1
+    return 2
 
 
 @pytest.fixture

@@ -103,10 +103,9 @@ def test_result_raises_the_error_on_every_call(cluster: EmbeddedCluster, read: C
         read.commit_async({0: 4}).result(timeout=10.0)
 
 
-def test_commit_that_times_out_before_sending_is_cancelled(
-    cluster: EmbeddedCluster, read: Consumer, group: str
-) -> None:
-    cluster.stop_broker(cluster.coordinator(group))
+def test_commit_that_times_out_before_sending_is_cancelled(cluster: EmbeddedCluster, read: Consumer) -> None:
+    for broker in range(3):
+        cluster.stop_broker(broker)
     until(lambda: read.stats().coordinator_unreachable_seconds is not None, "the coordinator is unreachable")
     with pytest.raises(TimedOutError, match="withdrawn"):
         read.commit_async({0: 5}, timeout=0.1).result()

@@ -19,7 +19,7 @@ BACKLOG = ["x" * 100] * 5000
 
 @pytest.fixture
 def cluster(make_cluster: MakeCluster) -> EmbeddedCluster:
-    cluster = make_cluster(wire_version=2, cooperative_groups=True, session_timeout_ms=60_000)
+    cluster = make_cluster(cooperative_groups=True, session_timeout_ms=60_000)
     cluster.create_topic("orders", 4)
     return cluster
 
@@ -67,7 +67,7 @@ def wait_for_heartbeats(cluster: EmbeddedCluster) -> None:
 
 @pytest.mark.parametrize("protocol", ["classic", "cooperative", "multi_topic", "subscription"])
 def test_a_lone_member_prints_everything(make_cluster: MakeCluster, protocol: str) -> None:
-    options = {"subscription_groups": True} if protocol == "subscription" else {"wire_version": 2}
+    options = {"wire_version": 1, "subscription_groups": True} if protocol == "subscription" else {}
     cluster = make_cluster(**options, cooperative_groups=protocol == "cooperative", session_timeout_ms=60_000)
     cluster.create_topic("orders", 4)
     cluster.fill("orders", 8, 10)
@@ -140,7 +140,7 @@ def test_lag_shows_the_members_of_a_multi_topic_group(cluster: EmbeddedCluster, 
 def test_the_replay_command_in_the_error_replaces_a_disabled_group(
     make_cluster: MakeCluster, template: str | None
 ) -> None:
-    cluster = make_cluster(wire_version=2, cooperative_groups=True, strict_cooperative_groups=True)
+    cluster = make_cluster(cooperative_groups=True, strict_cooperative_groups=True)
     cluster.create_topic("orders", 1)
     cluster.fill("orders", 3, 10)
     settings = {"brokers": cluster.brokers, "topic": "orders", "group_template": template, "commit_mode": "manual"}

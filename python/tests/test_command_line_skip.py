@@ -43,7 +43,7 @@ def stop_at_offset_2(cluster: EmbeddedCluster, topics: tuple[str, ...] = ("order
 def test_only_one_offset_of_the_group_changes(
     make_cluster: MakeCluster, make_consumer: MakeConsumer, protocol: str, topics: tuple[str, ...], template: str
 ) -> None:
-    cluster = make_cluster(wire_version=2, cooperative_groups=True)
+    cluster = make_cluster(cooperative_groups=True)
     for topic in topics:
         cluster.create_topic(topic, 2)
     stop_at_offset_2(cluster, topics, group_protocol=protocol, group_template=template or None)

@@ -90,10 +90,9 @@ def test_records_of_another_consumer_are_rejected(
     assert len(read.owned(batch)) == 0 and len(other.owned(batch)) == len(batch) == len(batch.owned())
 
 
-def test_commit_that_times_out_before_sending_is_cancelled(
-    cluster: EmbeddedCluster, read: Consumer, group: str
-) -> None:
-    cluster.stop_broker(cluster.coordinator(group))
+def test_commit_that_times_out_before_sending_is_cancelled(cluster: EmbeddedCluster, read: Consumer) -> None:
+    for broker in range(3):
+        cluster.stop_broker(broker)
     until(lambda: read.stats().coordinator_unreachable_seconds is not None, "the coordinator is unreachable")
     with duration(0.2, 0.6), pytest.raises(TimedOutError, match="withdrawn") as caught:
         read.commit({0: 5}, timeout=0.2)

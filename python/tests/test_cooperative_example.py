@@ -6,7 +6,7 @@ from test_documentation import Enough, example_with, run_example
 
 
 def test_close_commits_the_processed_records_in_on_revoked(make_cluster: MakeCluster) -> None:
-    cluster = make_cluster(wire_version=2, cooperative_groups=True)
+    cluster = make_cluster(cooperative_groups=True)
     cluster.create_topic("orders", 1)
     cluster.fill("orders", 10, 10)
 

@@ -13,11 +13,6 @@ from support import TIMEOUT
 DEMO = Path(__file__).parent.parent.parent / "demo"
 
 
-@pytest.fixture
-def wire_version() -> int:
-    return 2
-
-
 def demo(
     cluster: EmbeddedCluster, *arguments: str, stdin: int = subprocess.DEVNULL
 ) -> "subprocess.CompletedProcess[str]":

@@ -50,11 +50,6 @@ def examples(text: str | None) -> list[str]:
 
 
 @pytest.fixture
-def wire_version() -> int:
-    return 2
-
-
-@pytest.fixture
 def begun(cluster: EmbeddedCluster, monkeypatch: pytest.MonkeyPatch) -> list[Consumer]:
     """Redirect examples to this test's cluster, which has one record, and return the consumers they create."""
     made: list[Consumer] = []

@@ -274,6 +274,7 @@ def test_groups_and_requests_can_be_inspected(cluster: EmbeddedCluster, consumer
     assert not [request for request in cluster.requests() if request.command == "JOIN_GROUP"]
 
 
+@pytest.mark.parametrize("wire_version", [1])
 def test_subscription_groups_are_opt_in(make_cluster: MakeCluster) -> None:
     today = make_cluster(brokers=1)
     assert "subscription_groups_v1" not in today.send(0, "PROTOCOL_INFO")

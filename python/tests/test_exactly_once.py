@@ -22,11 +22,6 @@ Start = Callable[[str], Program]
 
 
 @pytest.fixture
-def wire_version() -> int:
-    return 2
-
-
-@pytest.fixture
 def processing(make_cluster: MakeCluster) -> EmbeddedCluster:
     """Three brokers with input records. Members expire only when the test expires them."""
     cluster = make_cluster(session_timeout_ms=600_000)

@@ -20,11 +20,6 @@ BAD = b"\xff"
 
 
 @pytest.fixture
-def wire_version() -> int:
-    return 2
-
-
-@pytest.fixture
 def rebalance_once(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> Rebalance:
     """Write five records. The first call lets another member join and leave, and waits for the new assignment."""
     cluster.produce("orders", ["1"] * 5, 0)

@@ -32,11 +32,6 @@ EXAMPLES = Path(__file__).parent.parent.parent / "examples"
 Start = Callable[..., "subprocess.Popen[str]"]
 
 
-@pytest.fixture
-def wire_version() -> int:
-    return 2
-
-
 def load(name: str) -> ModuleType:
     """Import an example."""
     spec = importlib.util.spec_from_file_location(name, EXAMPLES / f"{name}.py")

@@ -17,7 +17,7 @@ from support import TIMEOUT, partitions, poll_records, until
 
 @pytest.fixture
 def cluster(make_cluster: MakeCluster) -> EmbeddedCluster:
-    cluster = make_cluster(wire_version=2, cooperative_groups=True, session_timeout_ms=60_000)
+    cluster = make_cluster(cooperative_groups=True, session_timeout_ms=60_000)
     cluster.create_topic("orders", 2)
     cluster.fill("orders", 10, 10)
     return cluster

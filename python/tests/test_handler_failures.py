@@ -34,11 +34,6 @@ def consumer(request: pytest.FixtureRequest, cluster: EmbeddedCluster, group: st
     consumer.close()
 
 
-@pytest.fixture
-def wire_version() -> int:
-    return 2
-
-
 def raising(error: Exception) -> Any:
     def function(*_: object) -> None:
         raise error

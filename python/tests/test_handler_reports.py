@@ -17,11 +17,6 @@ from support import TIMEOUT, Background, poll_records, until
 both_consumers = pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
 
 
-@pytest.fixture
-def wire_version() -> int:
-    return 2
-
-
 class Rejected(Exception):
     pass
 

@@ -12,7 +12,7 @@ from support import TIMEOUT, Background, until
 
 @pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
 def test_a_handover_waits_for_the_acks_of_a_thread_pool(make_cluster: MakeCluster, make_consumer: MakeConsumer) -> None:
-    cluster = make_cluster(wire_version=2, cooperative_groups=True, session_timeout_ms=60_000)
+    cluster = make_cluster(cooperative_groups=True, session_timeout_ms=60_000)
     cluster.create_topic("orders", 2)
     for partition in (0, 1):
         cluster.produce("orders", ["order"] * 50, partition)

@@ -104,7 +104,7 @@ import warnings
 from cursus_consumer.testing import EmbeddedCluster
 warnings.simplefilter("ignore", DeprecationWarning)
 consumer = Consumer(brokers=sys.argv[1].split(","), **SETTINGS)
-with EmbeddedCluster(brokers=1) as cluster, cluster.hold("LIST"), consumer:
+with EmbeddedCluster(brokers=1, wire_version=2) as cluster, cluster.hold("LIST"), consumer:
     child = os.fork()
     if child == 0:
         sys.exit(7)
@@ -315,7 +315,7 @@ def child():
     for call in (lambda: cluster.brokers, cluster.stop, cluster.__enter__, hold.release):
         refused(call)
     assert repr(cluster) == "<EmbeddedCluster of another process>"
-    with EmbeddedCluster() as own:
+    with EmbeddedCluster(wire_version=2) as own:
         own.create_topic("orders", 1)
         own.produce("orders", ["x"])
         with Consumer(brokers=own.brokers, **SETTINGS) as consumer:
@@ -373,7 +373,7 @@ def test_killed_broker_is_down_even_if_a_child_inherited_its_sockets() -> None:
         + """
 import socket
 from cursus_consumer.testing import EmbeddedCluster
-with EmbeddedCluster() as cluster:
+with EmbeddedCluster(wire_version=2) as cluster:
     host, port = cluster.brokers[1].split(":")
     talking = socket.create_connection((host, int(port)), 10)
     cluster.wait_for(lambda: cluster.connections(1) == 1)
@@ -421,7 +421,7 @@ def refused(error, commit):
 
 if __name__ == "__main__":
     context = multiprocessing.get_context(sys.argv[1])
-    with EmbeddedCluster() as cluster, ProcessPoolExecutor(2, mp_context=context) as workers:
+    with EmbeddedCluster(wire_version=2) as cluster, ProcessPoolExecutor(2, mp_context=context) as workers:
         cluster.create_topic("orders", 1)
         cluster.produce("orders", [f"value {i}" for i in range(10)])
         with Consumer(brokers=cluster.brokers, group_id="pool", max_poll_records=5, **SETTINGS) as consumer:

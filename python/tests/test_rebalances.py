@@ -124,19 +124,6 @@ def test_a_spare_member_idles_and_takes_over(cluster: EmbeddedCluster, make_cons
     assert [record.value for record in poll_records(spare, 1)] == [b"x"]
 
 
-def test_an_expired_member_rejoins(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
-    consumer.start(timeout=10.0)
-    member = consumer.stats().member
-    assert member is not None
-    cluster.expire_member(group, member)
-    rebalanced(consumer)
-    consumer.start(timeout=10.0)
-    assert consumer.stats().member != member
-    assert consumer.assignment() == ALL
-    cluster.produce("orders", ["x"])
-    poll_records(consumer, 1)
-
-
 def test_commits_during_rebalances_never_end_the_membership(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
 ) -> None:

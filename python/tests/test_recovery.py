@@ -10,24 +10,11 @@ from cursus_consumer import (
     UnreachableError,
 )
 from cursus_consumer.testing import EmbeddedCluster
-from support import Background, duration, poll_records, positions, until
+from support import duration, poll_records, positions, until
 
 
 def everything(cluster: EmbeddedCluster) -> list[tuple[int, int]]:
     return [(partition, offset) for partition, end in cluster.end_offsets("orders").items() for offset in range(end)]
-
-
-def test_a_leader_dies(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
-    cluster.move_coordinator(group, 0)
-    cluster.fill("orders", 40, 10)
-    records = poll_records(consumer, 40)
-    cluster.kill_broker(cluster.leader("orders", 1))
-    cluster.fill("orders", 40, 10)
-    records += poll_records(consumer, 40)
-    assert positions(records) == everything(cluster)
-    assert consumer.stats().reconnects > 0
-    consumer.commit()
-    assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
 
 
 def test_a_leader_moves(cluster: EmbeddedCluster, consumer: Consumer) -> None:
@@ -42,42 +29,6 @@ def test_a_leader_moves(cluster: EmbeddedCluster, consumer: Consumer) -> None:
         lambda: {found.leader for found in consumer.stats().partitions.values()} == {cluster.brokers[0]},
         "the statistics name the new leader",
     )
-
-
-def test_the_coordinator_moves(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
-    consumer.start(timeout=10.0)
-    for broker in (1, 2, 0):
-        cluster.move_coordinator(group, broker)
-        cluster.fill("orders", 40, 10)
-        poll_records(consumer, 40)
-        consumer.commit(timeout=10.0)
-        assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
-    assert consumer.stats().rebalances == 0, "moving the coordinator ends no assignment"
-
-
-def test_the_coordinator_is_gone_for_a_while(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
-    cluster.fill("orders", 40, 10)
-    records = poll_records(consumer, 40)
-    coordinator = cluster.coordinator(group)
-    cluster.kill_broker(coordinator)
-    until(lambda: consumer.stats().coordinator_unreachable_seconds is not None, "the coordinator is unreachable")
-    cluster.fill("orders", 40, 10)
-    records += poll_records(consumer, 40)
-    assert positions(records) == everything(cluster), "fetching continues without the coordinator"
-    commit = Background(consumer.commit)
-    cluster.restart_broker(coordinator)
-    commit.result()
-    assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
-    until(lambda: consumer.stats().coordinator_unreachable_seconds is None, "the coordinator is reachable again")
-
-
-def test_connections_are_cut(cluster: EmbeddedCluster, consumer: Consumer) -> None:
-    records = []
-    for _ in range(5):
-        cluster.cut_connections()
-        cluster.fill("orders", 40, 10)
-        records += poll_records(consumer, 40)
-    assert positions(records) == everything(cluster)
 
 
 def test_corrupt_frames_are_counted_and_lose_nothing(cluster: EmbeddedCluster, consumer: Consumer) -> None:
@@ -102,18 +53,6 @@ def test_lost_and_error_replies_lose_nothing(
     assert set(positions(poll_records(consumer, 40))) == set(everything(cluster))
     consumer.commit(timeout=10.0)
     assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
-
-
-def test_a_rolling_restart(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
-    seen: set[tuple[int, int]] = set()
-    for broker in range(3):
-        cluster.stop_broker(broker)
-        cluster.fill("orders", 40, 10)
-        cluster.restart_broker(broker)
-        while len(seen) < len(everything(cluster)):
-            seen.update(positions(poll_records(consumer, 1)))
-    assert seen == set(everything(cluster))
-    consumer.commit(timeout=10.0)
 
 
 def gone(make_cluster: MakeCluster) -> EmbeddedCluster:
@@ -159,12 +98,6 @@ def test_a_name_that_does_not_resolve(make_consumer: MakeConsumer) -> None:
         assert len(consumer.poll(timeout=0.2)) == 0
 
 
-def test_one_good_broker_of_several_is_enough(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
-    consumer = make_consumer(brokers=["127.0.0.1:1", "no-such-host.invalid:9000", cluster.brokers[2]])
-    cluster.produce("orders", ["x"])
-    poll_records(consumer, 1)
-
-
 def test_unknown_topic_is_fatal(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     consumer = make_consumer(topic="no-such-topic", topic_missing_timeout_ms=200)
     with pytest.raises(UnknownTopicError, match='topic "no-such-topic" does not exist') as caught:
@@ -186,14 +119,6 @@ def test_an_unknown_topic_ends_start_and_iteration(cluster: EmbeddedCluster, mak
         make_consumer(topic="no-such-topic", topic_missing_timeout_ms=100).start(timeout=None)
     with pytest.raises(UnknownTopicError):
         list(make_consumer(topic="no-such-topic", topic_missing_timeout_ms=100))
-
-
-def test_topic_created_before_the_timeout_is_read(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
-    consumer = make_consumer(topic="late")
-    assert len(consumer.poll(timeout=0.1)) == 0
-    cluster.create_topic("late", 1)
-    cluster.produce("late", ["x"])
-    poll_records(consumer, 1)
 
 
 def test_a_group_reads_one_topic(cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str) -> None:

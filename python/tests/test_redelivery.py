@@ -15,11 +15,6 @@ from support import TIMEOUT, poll_records, positions, start_python, until
 
 
 @pytest.fixture
-def wire_version() -> int:
-    return 2
-
-
-@pytest.fixture
 def acking(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> Consumer:
     """A consumer in ack mode, with 100 records in partition 0."""
     cluster.produce("orders", ["v"] * 100, 0)

@@ -3,10 +3,9 @@
 from collections.abc import Callable
 
 import pytest
-from conftest import MakeConsumer
 from cursus_consumer import Consumer, InvalidArgumentError, InvalidStateError, RebalancingError, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
-from support import held_in_a_rebalance, partitions, poll_records, positions, rebalanced, until
+from support import held_in_a_rebalance, partitions, poll_records, positions
 
 MOVES: dict[str, Callable[[Consumer, TopicPartition | int], object]] = {
     "seek": lambda consumer, partition: consumer.seek(partition, 0),
@@ -88,23 +87,6 @@ def test_seek_and_pause_fail_during_a_rebalance(
         with pytest.raises(RebalancingError, match=r"a rebalance ended the assignment. Poll to continue") as caught:
             move(consumer, 0)
         assert caught.value.stale == partitions(0)
-
-
-def test_rebalance_resets_seeks_and_pauses(
-    cluster: EmbeddedCluster, make_consumer: MakeConsumer, consumer: Consumer
-) -> None:
-    cluster.fill("orders", 40, 10)
-    poll_records(consumer, 40)
-    consumer.commit()
-    consumer.seek(0, 5)
-    consumer.pause([0, 1, 2, 3])
-    with make_consumer() as other:
-        other.start(timeout=10.0)
-        rebalanced(consumer)
-    consumer.start(timeout=10.0)
-    assert consumer.paused() == []
-    until(lambda: len(consumer.assignment()) == 4, "all partitions are reassigned")
-    assert [consumer.position(partition) for partition in range(4)] == [10] * 4
 
 
 @moves

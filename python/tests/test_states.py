@@ -72,9 +72,10 @@ def test_while_rebalancing(cluster: EmbeddedCluster, consumer: Consumer, group: 
     assert messages == {name: EMPTY.get(name, RebalancingError) for name in CALLS}
 
 
+@pytest.mark.parametrize("wire_version", [1])
 def test_revoked_partitions(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     cluster.produce("orders", ["x", "y"], partition=0)
-    # Partitions go to members in the order of their ids.
+    # Wire v1 assigns partitions in the order of member ids. On Wire v2, the first member would keep partition 0.
     consumer = make_consumer(consumer_id="b", enable_auto_commit=False)
     batch = consumer.poll(timeout=10.0)
     make_consumer(consumer_id="a", enable_auto_commit=False).start(timeout=10.0)

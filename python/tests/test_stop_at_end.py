@@ -109,6 +109,7 @@ def test_a_member_that_expires_at_its_last_record_still_commits(
     assert cluster.committed(group, "orders") == {0: 5, 1: 5}
 
 
+@pytest.mark.parametrize("wire_version", [1])
 def test_a_restart_that_loses_the_group_does_not_end_the_loop(
     make_cluster: MakeCluster, make_consumer: MakeConsumer
 ) -> None:
@@ -127,7 +128,7 @@ def test_a_restart_that_loses_the_group_does_not_end_the_loop(
 def test_a_member_that_may_not_describe_its_group_gets_its_share(
     make_cluster: MakeCluster, make_consumer: MakeConsumer
 ) -> None:
-    cluster = make_cluster(wire_version=2, cooperative_groups=True)
+    cluster = make_cluster(cooperative_groups=True)
     cluster.create_topic("orders", 2)
     cluster.fill("orders", 6, 10)
     settings = {"brokers": cluster.brokers, "group_protocol": "cooperative", "revocation_timeout_ms": 2000}

@@ -92,7 +92,7 @@ def test_details_survive_every_kind_of_copy(batch: Batch, wire_version: int) -> 
 
 
 def test_record_version_2_lacks_the_newest_fields(make_cluster: MakeCluster, make_consumer: MakeConsumer) -> None:
-    cluster = make_cluster(wire_version=2, record_version=2)
+    cluster = make_cluster(record_version=2)
     cluster.create_topic("orders", 1)
     produce_all_fields(cluster)
     (record,) = poll_records(make_consumer(brokers=cluster.brokers, read_isolation="read_uncommitted"), 1)
@@ -120,7 +120,6 @@ def test_detail_columns_are_opt_in(batch: Batch, copied: bool) -> None:
     assert frame["event_type"].to_list() == ["créé", None, None, None]
 
 
-@pytest.mark.parametrize("wire_version", [2])
 def test_a_record_too_large_for_a_v1_frame_is_read_and_copied(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer
 ) -> None:

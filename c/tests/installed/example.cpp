@@ -39,7 +39,7 @@ static void produce_empty_record(const cluster &cluster) {
 }
 
 int main(int count, char **arguments) {
-  cluster cluster(2, /*wire_version=*/2);
+  cluster cluster(2);
   const bool has_dead_letters = count == 4;
   if (has_dead_letters) {
     cursus::check(cursus_embedded_create_topic(cluster, "dead", 1));

@@ -20,7 +20,7 @@ int main(int, char **arguments) {
   const bool outage = arguments[2] == std::string("outage");
   int warnings[2];
   CHECK(pipe(warnings) == 0);
-  cluster cluster(1, /*wire_version=*/2);
+  cluster cluster(1);
   const std::string brokers = cluster.brokers();
   const pid_t example = fork();
   if (example == 0) {

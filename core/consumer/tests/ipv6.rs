@@ -15,7 +15,7 @@ use libtest_mimic::{Arguments, Completion, Trial};
 async fn cluster_on_ipv6(brokers: usize, advertised_host: Option<&str>) -> Cluster {
     let host = Ipv6Addr::LOCALHOST.into();
     let options = Options { brokers, host, advertised_host: advertised_host.map(str::to_owned), ..Options::default() };
-    let cluster = Cluster::start(options).await.expect("a cluster on the IPv6 loopback");
+    let cluster = start_cluster(options).await;
     cluster.create_topic("t", 6).expect("a new topic");
     cluster.fill("t", 60, 10).expect("a topic to fill");
     cluster

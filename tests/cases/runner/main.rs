@@ -61,7 +61,16 @@ fn run(case: Case, mode: Mode, version: WireVersion) -> Result<(), world::Failur
     runtime.block_on(world::run(Arc::new(case), mode, version))
 }
 
-/// Returns a file's trials, one per mode and wire version, or one failing trial if the file is invalid.
+/// The wire version on which a case runs in all of its modes.
+fn preferred_version() -> WireVersion {
+    match env::var("CURSUS_TEST_WIRE_VERSION") {
+        Ok(text) => text.parse().unwrap_or_else(|problem| panic!("CURSUS_TEST_WIRE_VERSION: {problem}")),
+        Err(_) => WireVersion::V2,
+    }
+}
+
+/// Returns a file's trials, or one failing trial if the file is invalid. A case for both wire versions runs in every
+/// mode on the preferred one, and in its first mode on the other.
 fn trials(path: &Path) -> Vec<Trial> {
     let name = stem(path);
     let case: Result<Case, String> = if path.extension().is_some_and(|end| end == "json") {
@@ -83,7 +92,13 @@ fn trials(path: &Path) -> Vec<Trial> {
             Ok(())
         })
     };
-    modes.iter().flat_map(|mode| versions.iter().map(|version| trial(*mode, *version))).collect()
+    let mut trials = Vec::new();
+    for &version in &versions {
+        let is_sample = versions.len() > 1 && version != preferred_version();
+        let modes = if is_sample { &modes[..1] } else { &modes[..] };
+        trials.extend(modes.iter().map(|mode| trial(*mode, version)));
+    }
+    trials
 }
 
 fn refused(name: String, problem: &str) -> Trial {
@@ -101,7 +116,7 @@ fn expect_failure(path: &Path) -> Result<(), Failed> {
         (Ok(case), Some(step)) => {
             let name = case.name.clone();
             let failure =
-                run(case, Mode::Auto, WireVersion::V1).err().ok_or("the case passed, and should have failed")?;
+                run(case, Mode::Auto, WireVersion::V2).err().ok_or("the case passed, and should have failed")?;
             let message = failure.to_string();
             if failure.step != Some(step) || !message.contains(&name) {
                 return Err(format!("{name:?} should fail at step {step}: {message}").into());

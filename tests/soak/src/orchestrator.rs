@@ -41,7 +41,7 @@ pub(crate) struct Plan {
     #[arg(long, default_value_t = 60.0, value_parser = positive)]
     minutes: f64,
     /// The wire protocol of the brokers: 1 or 2.
-    #[arg(long, default_value_t = WireVersion::V1, value_name = "VERSION")]
+    #[arg(long, default_value_t = WireVersion::V2, value_name = "VERSION")]
     wire_version: WireVersion,
     /// Determines the faults, fetch modes and killed member. Taken from the clock by default.
     #[arg(long)]

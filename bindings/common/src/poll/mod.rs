@@ -226,7 +226,7 @@ mod tests {
     use std::time::Duration;
 
     use cursus_consumer::{Rebalance, Settings, Value};
-    use cursus_embedded::{Cluster, Options};
+    use cursus_embedded::{Cluster, Options, WireVersion};
 
     use super::*;
     use crate::SharedFuture;
@@ -239,7 +239,7 @@ mod tests {
     }
 
     fn client(records: u64, more: &[(&str, Value)]) -> (Cluster, Arc<Client>) {
-        let cluster = block(Cluster::start(Options::default())).unwrap();
+        let cluster = block(Cluster::start_with(Options::default().with_wire_version(WireVersion::V2))).unwrap();
         cluster.create_topic("t", 2).unwrap();
         cluster.fill("t", records, 10).unwrap();
         let settings: [(&str, Value); 3] =

@@ -46,23 +46,25 @@ async fn refused(consumer: &Consumer) -> Error {
 
 #[tokio::test]
 async fn a_group_is_read_and_committed_over_tls() {
-    for (shown, clients) in [
-        (Certificate::Valid, Clients::Anyone),
-        (Certificate::Valid, Clients::Known),
-        (Certificate::SelfSigned, Clients::Anyone),
-    ] {
-        let (cluster, folder) = (cluster_with(3, 6, 20).await, folder());
-        cluster.use_tls(folder.path(), shown, clients).unwrap();
-        let mut more = vec![("tls", true.into()), ("tls_ca_file", file(&folder, "ca.pem"))];
-        if clients == Clients::Known {
-            more.extend([
-                ("tls_cert_file", file(&folder, "client.pem")),
-                ("tls_key_file", file(&folder, "client.key")),
-            ]);
-            more.push(("tls_min_version", "1.3".into()));
+    for version in [V1, V2] {
+        for (shown, clients) in [
+            (Certificate::Valid, Clients::Anyone),
+            (Certificate::Valid, Clients::Known),
+            (Certificate::SelfSigned, Clients::Anyone),
+        ] {
+            let (cluster, folder) = (cluster_on(version, 3, 6, 20).await, folder());
+            cluster.use_tls(folder.path(), shown, clients).unwrap();
+            let mut more = vec![("tls", true.into()), ("tls_ca_file", file(&folder, "ca.pem"))];
+            if clients == Clients::Known {
+                more.extend([
+                    ("tls_cert_file", file(&folder, "client.pem")),
+                    ("tls_key_file", file(&folder, "client.key")),
+                ]);
+                more.push(("tls_min_version", "1.3".into()));
+            }
+            consume(&cluster, &more).await;
+            cluster.stop().await;
         }
-        consume(&cluster, &more).await;
-        cluster.stop().await;
     }
 }
 
@@ -140,43 +142,48 @@ fn alice(token: &str) -> [(&'static str, Value); 2] {
 
 #[tokio::test]
 async fn auth_is_the_first_command_on_every_connection() {
-    let cluster = cluster_with(3, 6, 20).await;
-    cluster.set_user("alice", "hunter2", ["topic.read", "group"]).unwrap();
-    cluster.restrict_topic("t", "bob,alice", "nobody").unwrap();
-    consume(&cluster, &alice("hunter2")).await;
-    let mut connections = std::collections::BTreeSet::new();
-    for request in cluster.requests() {
-        if connections.insert(request.connection) {
-            assert_eq!(request.command, "AUTH", "the first command on connection {}", request.connection);
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 3, 6, 20).await;
+        cluster.set_user("alice", "hunter2", ["topic.read", "group"]).unwrap();
+        cluster.restrict_topic("t", "bob,alice", "nobody").unwrap();
+        consume(&cluster, &alice("hunter2")).await;
+        let mut connections = std::collections::BTreeSet::new();
+        // On Wire v2, the negotiation is part of connecting.
+        for request in cluster.requests().iter().filter(|request| version == V1 || request.command != "NEGOTIATE") {
+            if connections.insert(request.connection) {
+                assert_eq!(request.command, "AUTH", "the first command on connection {}", request.connection);
+            }
         }
+        cluster.stop().await;
     }
-    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn wrong_or_missing_credentials_are_fatal_and_redacted() {
-    let cluster = cluster_with(3, 1, 0).await;
-    // A broker with authentication off rejects all credentials.
-    let error = refused(&consumer_with(&cluster, &alice("hunter2"))).await;
-    assert!(error.message().contains("has authentication enabled"), "{error}");
-    cluster.set_user("alice", "hunter2", [""; 0]).unwrap();
-    for (more, what) in [
-        (&alice("hunter3")[..], "authentication failed for principal=\"alice\""),
-        (&[], "set principal and auth_token"),
-    ] {
-        let consumer = consumer_with(&cluster, more);
-        let error = refused(&consumer).await;
-        assert_eq!(error.kind(), ErrorKind::Authentication, "{error}");
-        assert!(error.message().contains(what), "{error}");
-        let shown = format!("{error:?} {error} {:?} {:?} {consumer:?}", consumer.statistics(), consumer.settings());
-        assert!(!shown.contains("hunter"), "{shown}");
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 3, 1, 0).await;
+        // A broker with authentication off rejects all credentials.
+        let error = refused(&consumer_with(&cluster, &alice("hunter2"))).await;
+        assert!(error.message().contains("has authentication enabled"), "{error}");
+        cluster.set_user("alice", "hunter2", [""; 0]).unwrap();
+        for (more, what) in [
+            (&alice("hunter3")[..], "authentication failed for principal=\"alice\""),
+            (&[], "set principal and auth_token"),
+        ] {
+            let consumer = consumer_with(&cluster, more);
+            let error = refused(&consumer).await;
+            assert_eq!(error.kind(), ErrorKind::Authentication, "{error}");
+            assert!(error.message().contains(what), "{error}");
+            let shown = format!("{error:?} {error} {:?} {:?} {consumer:?}", consumer.statistics(), consumer.settings());
+            assert!(!shown.contains("hunter"), "{shown}");
+        }
+        // A consumer without a group gets the error too.
+        let alone = Settings::builder().brokers(cluster.brokers()).topic("t").build().unwrap();
+        let alone = Consumer::new(alone, cursus_consumer::Environment::current());
+        alone.assign([(tp(0), None)]).unwrap();
+        assert_eq!(refused(&alone).await.kind(), ErrorKind::Authentication);
+        cluster.stop().await;
     }
-    // A consumer without a group gets the error too.
-    let alone = Settings::builder().brokers(cluster.brokers()).topic("t").build().unwrap();
-    let alone = Consumer::new(alone, cursus_consumer::Environment::current());
-    alone.assign([(tp(0), None)]).unwrap();
-    assert_eq!(refused(&alone).await.kind(), ErrorKind::Authentication);
-    cluster.stop().await;
 }
 
 #[tokio::test]
@@ -230,13 +237,14 @@ async fn token_can_be_rotated_while_running() {
 
 #[tokio::test]
 async fn requests_are_compressed_as_the_brokers_expect_it() {
+    // Wire v2 negotiates the compression.
     for compression in Compression::ALL {
-        let cluster = cluster_with(3, 6, 20).await;
+        let cluster = cluster_on(V1, 3, 6, 20).await;
         cluster.use_compression(compression).unwrap();
         consume(&cluster, &[("compression", compression.name().into())]).await;
         cluster.stop().await;
     }
-    let cluster = cluster_with(1, 1, 0).await;
+    let cluster = cluster_on(V1, 1, 1, 0).await;
     let error = refused(&consumer_with(&cluster, &[("compression", "snappy".into())])).await;
     assert!(error.kind() == ErrorKind::Unsupported && error.message().contains("unset compression"), "{error}");
     cluster.use_compression(Compression::Lz4).unwrap();
@@ -248,7 +256,8 @@ async fn requests_are_compressed_as_the_brokers_expect_it() {
 
 #[tokio::test]
 async fn missing_required_feature_is_fatal() {
-    let cluster = cluster_with(3, 6, 20).await;
+    // Wire v2 has other features, and lists them in HELP.
+    let cluster = cluster_on(V1, 3, 6, 20).await;
     consume(&cluster, &[("required_features", "stream_control_v1, offset_resume_v1".into())]).await;
     let error =
         refused(&consumer_with(&cluster, &[("required_features", "stream_control_v1,time_travel_v1".into())])).await;

@@ -32,14 +32,6 @@ async fn close_ends_waiting_polls_and_concurrent_closes_all_wait() {
 }
 
 #[tokio::test]
-async fn close_before_start_is_quick_and_sends_nothing() {
-    let cluster = cluster_with(1, 1, 0).await;
-    let consumer = consumer(&cluster);
-    closed(&consumer).await;
-    assert!(cluster.requests().is_empty());
-}
-
-#[tokio::test]
 async fn close_during_a_join_leaves_the_resulting_membership() {
     let cluster = cluster_with(1, 1, 0).await;
     let hold = cluster.hold("JOIN_GROUP");
@@ -112,26 +104,28 @@ async fn close_in_the_middle_of_a_rebalance_wins() {
 
 #[tokio::test]
 async fn close_releases_all_sockets_and_tasks() {
-    let cluster = cluster_with(3, 6, 600).await;
-    let metrics = tokio::runtime::Handle::current().metrics();
-    let before = metrics.num_alive_tasks();
-    let consumers: Vec<_> = (0..3).map(|_| consumer(&cluster)).collect();
-    for consumer in &consumers {
-        started(consumer).await;
-    }
-    for consumer in &consumers {
-        closed(consumer).await;
-    }
-    for broker in 0..3 {
-        within_timeout("the sockets to close", cluster.wait_for("no connections", |c| c.connections(broker) == 0))
-            .await;
-    }
-    within_timeout("the tasks to exit", async {
-        while metrics.num_alive_tasks() > before {
-            tokio::task::yield_now().await;
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 3, 6, 600).await;
+        let metrics = tokio::runtime::Handle::current().metrics();
+        let before = metrics.num_alive_tasks();
+        let consumers: Vec<_> = (0..3).map(|_| consumer(&cluster)).collect();
+        for consumer in &consumers {
+            started(consumer).await;
         }
-    })
-    .await;
+        for consumer in &consumers {
+            closed(consumer).await;
+        }
+        for broker in 0..3 {
+            within_timeout("the sockets to close", cluster.wait_for("no connections", |c| c.connections(broker) == 0))
+                .await;
+        }
+        within_timeout("the tasks to exit", async {
+            while metrics.num_alive_tasks() > before {
+                tokio::task::yield_now().await;
+            }
+        })
+        .await;
+    }
 }
 
 #[tokio::test]

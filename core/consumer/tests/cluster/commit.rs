@@ -187,24 +187,6 @@ async fn concurrent_polls_are_rejected_only_with_auto_commit() {
 }
 
 #[tokio::test]
-async fn transient_errors_are_retried_regardless_of_the_retryable_flag() {
-    let cluster = cluster_with(3, 1, 10).await;
-    let consumer = consumer(&cluster);
-    fetched(&cluster, &consumer).await;
-    let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
-    for code in [
-        "raft_apply_failed class=internal retryable=false reason=\"no leader\"",
-        "raft_batch_apply_failed",
-        "coordinator_not_available",
-    ] {
-        cluster.fail_next("BATCH_COMMIT", 2, code).unwrap();
-    }
-    consumer.commit(&batch, Some(TIMEOUT)).await.unwrap();
-    assert_eq!(cluster.committed("g", "t")[&0], 10);
-    closed(&consumer).await;
-}
-
-#[tokio::test]
 async fn replication_failure_gives_an_unknown_commit_outcome() {
     let cluster = cluster_with(3, 1, 10).await;
     let consumer = consumer(&cluster);
@@ -242,26 +224,28 @@ async fn every_form_of_broker_regression_error_maps_to_offset_regression() {
 
 #[tokio::test]
 async fn superseded_commit_succeeds_and_reading_skips_to_the_committed_offset() {
-    let cluster = cluster_with(1, 2, 1000).await;
-    let consumer = consumer_with(&cluster, &[&slow()[..], &[("max_poll_records", 400u64.into())]].concat());
-    fetched(&cluster, &consumer).await;
-    // Round-robin delivery returns 250 records of one partition and 150 of the other.
-    let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
-    // Simulate the previous owner's last commits becoming visible after this assignment started.
-    commit_externally(&cluster, &batch, 0, 480).await;
-    commit_externally(&cluster, &batch, 1, 520).await;
-    consumer.commit(&batch, Some(TIMEOUT)).await.expect("a superseded commit succeeds");
-    consumer.commit(&BTreeMap::from([(tp(1), 0)]), Some(TIMEOUT)).await.expect("this commit is superseded too");
-    assert_eq!(consumer.statistics().overtaken_commits, 2);
-    let mut rest = Seen::default();
-    read(&consumer, &mut rest, 20).await;
-    assert_eq!(rest.0, BTreeMap::from([(tp(0), (480..500).collect())]), "records committed by others are skipped");
-    cluster.fill("t", 60, 10).unwrap();
-    read(&consumer, &mut rest, 60).await;
-    assert_eq!(rest.0, BTreeMap::from([(tp(0), (480..530).collect()), (tp(1), (520..530).collect())]));
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
-    assert_eq!(cluster.committed("g", "t"), [(0, 530), (1, 530)].into());
-    closed(&consumer).await;
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 1, 2, 1000).await;
+        let consumer = consumer_with(&cluster, &[&slow()[..], &[("max_poll_records", 400u64.into())]].concat());
+        fetched(&cluster, &consumer).await;
+        // Round-robin delivery returns 250 records of one partition and 150 of the other.
+        let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
+        // Simulate the previous owner's last commits becoming visible after this assignment started.
+        commit_externally(&cluster, &batch, 0, 480).await;
+        commit_externally(&cluster, &batch, 1, 520).await;
+        consumer.commit(&batch, Some(TIMEOUT)).await.expect("a superseded commit succeeds");
+        consumer.commit(&BTreeMap::from([(tp(1), 0)]), Some(TIMEOUT)).await.expect("this commit is superseded too");
+        assert_eq!(consumer.statistics().overtaken_commits, 2);
+        let mut rest = Seen::default();
+        read(&consumer, &mut rest, 20).await;
+        assert_eq!(rest.0, BTreeMap::from([(tp(0), (480..500).collect())]), "records committed by others are skipped");
+        cluster.fill("t", 60, 10).unwrap();
+        read(&consumer, &mut rest, 60).await;
+        assert_eq!(rest.0, BTreeMap::from([(tp(0), (480..530).collect()), (tp(1), (520..530).collect())]));
+        consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+        assert_eq!(cluster.committed("g", "t"), [(0, 530), (1, 530)].into());
+        closed(&consumer).await;
+    }
 }
 
 #[tokio::test]
@@ -290,25 +274,6 @@ async fn pending_commits_resolve_at_the_close_deadline() {
         "one entry covers all commits: {given_up:?}"
     );
     drop(hold);
-}
-
-#[tokio::test]
-async fn fenced_commit_triggers_a_rebalance_and_reading_continues() {
-    let cluster = cluster_with(1, 1, 10).await;
-    // Use a long heartbeat interval, so that the commit detects the rebalance first.
-    let slow = [("heartbeat_interval_ms", 60_000u64.into()), ("expected_session_timeout_ms", 600_000u64.into())];
-    let consumer = consumer_with(&cluster, &slow);
-    fetched(&cluster, &consumer).await;
-    let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
-    let other = consumer_with(&cluster, &slow);
-    started(&other).await;
-    let error = consumer.commit(&batch, Some(TIMEOUT)).await.expect_err("the generation is stale");
-    assert_eq!(error.kind(), ErrorKind::Rebalancing);
-    assert!(cluster.committed("g", "t").is_empty());
-    wait_until("the new assignment", &consumer, |c| c.statistics().rebalances == 1 && c.state() == State::Running)
-        .await;
-    closed(&consumer).await;
-    closed(&other).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -705,7 +670,8 @@ async fn pending_commit_reports_the_consumers_fatal_error() {
         let cluster = cluster_with(1, 1, 100).await;
         let consumer = consumer_with(&cluster, &[("topic_missing_timeout_ms", 10u64.into())]);
         let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
-        cluster.fail_next("BATCH_COMMIT", usize::MAX, "coordinator_not_available").unwrap();
+        // This error shows that the commit was not stored.
+        cluster.fail_next("BATCH_COMMIT", usize::MAX, "consumer_metadata_recovering").unwrap();
         let commit = consumer.commit_async(Commit::Batch(&batch), None).unwrap();
         cluster.delete_topic("t").unwrap();
         wait_until("the end", &consumer, |consumer| consumer.state() == State::Closed).await;

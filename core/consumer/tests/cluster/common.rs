@@ -1,4 +1,4 @@
-//! Shared fixtures: clusters, consumers and waits with a timeout.
+//! Shared fixtures: clusters, consumers and waits with a timeout. Clusters speak Wire v2 unless a test names a version.
 #![allow(dead_code, unreachable_pub)] // Each test file uses its part.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,25 +7,33 @@ use std::time::Duration;
 
 use cursus_consumer::driver::RebalanceEvent;
 use cursus_consumer::{Batch, Consumer, Environment, ErrorKind, Settings, State, Topic, TopicPartition, Value};
-use cursus_embedded::{Cluster, Options, SubscriptionGroups};
+pub use cursus_embedded::WireVersion::{V1, V2};
+use cursus_embedded::{Cluster, Options, SubscriptionGroups, WireVersion};
 use tokio::time::timeout;
 
 /// The timeout for expected events. It is generous so that slow machines do not cause failures.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A cluster whose sessions are long enough that nothing expires by itself.
-pub async fn cluster(brokers: usize) -> Cluster {
-    let options = Options {
+/// Options whose sessions are long enough that nothing expires by itself.
+pub fn cluster_options(brokers: usize) -> Options {
+    Options {
         brokers,
         session_timeout: Duration::from_secs(60),
         expiry_check: Duration::from_millis(100),
         leader_election: Duration::from_millis(100),
         ..Options::default()
-    };
-    Cluster::start(options).await.expect("a cluster on loopback")
+    }
 }
 
-/// A cluster with subscription groups.
+pub async fn start_cluster(options: Options) -> Cluster {
+    Cluster::start_with(options.with_wire_version(V2)).await.expect("a cluster on loopback")
+}
+
+pub async fn cluster(brokers: usize) -> Cluster {
+    start_cluster(cluster_options(brokers)).await
+}
+
+/// A cluster with subscription groups, which only Wire v1 has.
 pub async fn subscription_cluster(groups: SubscriptionGroups) -> Cluster {
     let options = Options {
         subscription_groups: Some(groups),
@@ -33,12 +41,18 @@ pub async fn subscription_cluster(groups: SubscriptionGroups) -> Cluster {
         leader_election: Duration::from_millis(100),
         ..Options::default()
     };
-    Cluster::start(options).await.expect("a cluster on loopback")
+    Cluster::start_with(options.with_wire_version(V1)).await.expect("a cluster on loopback")
 }
 
 /// A cluster with a topic `t` that has records `0..count` spread over its partitions.
 pub async fn cluster_with(brokers: usize, partitions: u32, count: u64) -> Cluster {
-    let cluster = cluster(brokers).await;
+    cluster_on(V2, brokers, partitions, count).await
+}
+
+/// Like [`cluster_with`], on a given wire version.
+pub async fn cluster_on(version: WireVersion, brokers: usize, partitions: u32, count: u64) -> Cluster {
+    let config = cluster_options(brokers).with_wire_version(version);
+    let cluster = Cluster::start_with(config).await.expect("a cluster on loopback");
     cluster.create_topic("t", partitions).unwrap();
     if count > 0 {
         cluster.fill("t", count, 100).unwrap();
@@ -216,6 +230,12 @@ pub async fn closed(consumer: &Consumer) {
 /// How often a command was received, by any broker.
 pub fn received(cluster: &Cluster, command: &str) -> usize {
     cluster.requests().iter().filter(|request| request.command == command).count()
+}
+
+/// How often the coordinator of a group was looked up, apart from the scratch groups under which Wire v2 reads.
+pub fn coordinator_lookups(cluster: &Cluster) -> usize {
+    let requests = cluster.requests();
+    requests.iter().filter(|request| request.command == "FIND_COORDINATOR" && !request.text.contains('~')).count()
 }
 
 /// Returns an address that refuses connections. Port 1 is never allocated dynamically, so no other test's broker can

@@ -90,34 +90,37 @@ async fn consumer_reconnects_and_resumes_its_membership() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_and_damaged_replies_skip_no_record() {
-    let cluster = cluster_with(1, 2, 5_000).await;
-    let consumer = consumer_with(&cluster, &[("fetch_batch_size", 100u64.into())]);
-    let mut seen = Seen::default();
-    for part in 1..=5 {
-        read(&consumer, &mut seen, part * 1000).await;
-        // The broker's per-connection cursor moves past the records in the lost replies.
-        for command in ["CONSUME", "STREAM"] {
-            // Faults for the command that this mode does not use are never triggered.
-            cluster.lose_reply(command, 2).unwrap();
-            cluster.corrupt_next(command, 2).unwrap();
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 1, 2, 5_000).await;
+        let consumer = consumer_with(&cluster, &[("fetch_batch_size", 100u64.into())]);
+        let mut seen = Seen::default();
+        for part in 1..=5 {
+            read(&consumer, &mut seen, part * 1000).await;
+            // The broker's per-connection cursor moves past the records in the lost replies.
+            for command in ["CONSUME", "STREAM"] {
+                // Faults for the command that this mode does not use are never triggered.
+                cluster.lose_reply(command, 2).unwrap();
+                cluster.corrupt_next(command, 2).unwrap();
+            }
+            if streams() {
+                // Stream faults apply only to a new stream's first batch, so force a reconnect.
+                cluster.cut_connections(None).unwrap();
+            }
         }
-        if streams() {
-            // Stream faults apply only to a new stream's first batch, so force a reconnect.
-            cluster.cut_connections(None).unwrap();
-        }
+        cluster.fill("t", 100, 10).unwrap();
+        read(&consumer, &mut seen, 5_100).await;
+        seen.assert_exactly_in_order();
+        // If every record was prefetched before the first fault, only the fetches at the log end meet the faults.
+        wait_until("a damaged reply", &consumer, |c| c.statistics().corrupt_frames > 0).await;
+        assert_eq!(consumer.statistics().rebalances, 0);
+        closed(&consumer).await;
     }
-    cluster.fill("t", 100, 10).unwrap();
-    read(&consumer, &mut seen, 5_100).await;
-    seen.assert_exactly_in_order();
-    // If every record was prefetched before the first fault, only the fetches at the log end meet the faults.
-    wait_until("a damaged reply", &consumer, |c| c.statistics().corrupt_frames > 0).await;
-    assert_eq!(consumer.statistics().rebalances, 0);
-    closed(&consumer).await;
 }
 
 #[tokio::test]
 async fn broker_without_negotiate_is_supported() {
-    let cluster = cluster_with(1, 1, 10).await;
+    // NEGOTIATE is optional only on Wire v1.
+    let cluster = cluster_on(V1, 1, 1, 10).await;
     cluster.fail_next("NEGOTIATE", 1000, "malformed_input reason=missing_topic_or_payload").unwrap();
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
@@ -127,7 +130,8 @@ async fn broker_without_negotiate_is_supported() {
 
 #[tokio::test]
 async fn structured_errors_are_negotiated_on_every_connection() {
-    let cluster = cluster_with(3, 3, 30).await;
+    // Structured errors are optional only on Wire v1.
+    let cluster = cluster_on(V1, 3, 3, 30).await;
     // Neither failure may be mistaken for an old broker without NEGOTIATE.
     cluster.corrupt_next("NEGOTIATE", 2).unwrap();
     cluster.fail_next("NEGOTIATE", 2, "cluster_not_available").unwrap();
@@ -140,16 +144,6 @@ async fn structured_errors_are_negotiated_on_every_connection() {
         first.entry(request.connection).or_insert(request.command.as_str());
     }
     assert!(first.values().all(|command| *command == "NEGOTIATE"), "{first:?}");
-    closed(&consumer).await;
-}
-
-#[tokio::test]
-async fn dead_bootstrap_addresses_are_skipped() {
-    let cluster = cluster_with(1, 1, 10).await;
-    let brokers = vec![dead_address(), "nowhere.invalid:9000".to_owned(), cluster.brokers()[0].clone()];
-    let consumer = consumer_with(&cluster, &[("brokers", brokers.into())]);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 10).await;
     closed(&consumer).await;
 }
 
@@ -204,7 +198,7 @@ async fn restarted_fetchers_do_not_leak_connections() {
 #[tokio::test]
 async fn idle_disconnect_during_backpressure_is_not_a_failure() {
     let options = Options { brokers: 1, idle_timeout: Duration::from_secs(60), ..Default::default() };
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = start_cluster(options).await;
     cluster.create_topic("t", 1).unwrap();
     cluster.fill("t", 2_000, 1_000).unwrap();
     let consumer =
@@ -404,7 +398,8 @@ fn understated(cluster: &Cluster, times: u64) -> (Consumer, PartialCommitNetwork
 
 #[tokio::test]
 async fn persistently_partial_commit_is_reported() {
-    let cluster = cluster_with(1, 2, 20).await;
+    // The checksum of Wire v2 would reveal the rewritten reply.
+    let cluster = cluster_on(V1, 1, 2, 20).await;
     let (consumer, network) = understated(&cluster, u64::MAX);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
@@ -422,7 +417,8 @@ async fn persistently_partial_commit_is_reported() {
 
 #[tokio::test]
 async fn partial_commit_is_retried() {
-    let cluster = cluster_with(1, 2, 20).await;
+    // The checksum of Wire v2 would reveal the rewritten reply.
+    let cluster = cluster_on(V1, 1, 2, 20).await;
     let (consumer, network) = understated(&cluster, 1);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;

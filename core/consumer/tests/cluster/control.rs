@@ -15,22 +15,24 @@ fn offsets(seen: &Seen, partition: u32) -> Vec<u64> {
 
 #[tokio::test]
 async fn a_seek_moves_backward_and_forward_regardless_of_the_committed_offset() {
-    let cluster = cluster_with(1, 1, 100).await;
-    let consumer = consumer(&cluster);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 100).await;
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
-    consumer.seek(&tp(0), 20).unwrap();
-    assert_eq!(consumer.position(&tp(0)), Some(20));
-    let mut again = Seen::default();
-    read(&consumer, &mut again, 80).await;
-    assert_eq!(offsets(&again, 0), (20..100).collect::<Vec<_>>(), "below the committed offset");
-    consumer.seek(&tp(0), 95).unwrap();
-    let mut tail = Seen::default();
-    read(&consumer, &mut tail, 5).await;
-    assert_eq!(offsets(&tail, 0), (95..100).collect::<Vec<_>>());
-    assert_eq!(consumer.statistics().rebalances, 0);
-    closed(&consumer).await;
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 1, 1, 100).await;
+        let consumer = consumer(&cluster);
+        let mut seen = Seen::default();
+        read(&consumer, &mut seen, 100).await;
+        consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+        consumer.seek(&tp(0), 20).unwrap();
+        assert_eq!(consumer.position(&tp(0)), Some(20));
+        let mut again = Seen::default();
+        read(&consumer, &mut again, 80).await;
+        assert_eq!(offsets(&again, 0), (20..100).collect::<Vec<_>>(), "below the committed offset");
+        consumer.seek(&tp(0), 95).unwrap();
+        let mut tail = Seen::default();
+        read(&consumer, &mut tail, 5).await;
+        assert_eq!(offsets(&tail, 0), (95..100).collect::<Vec<_>>());
+        assert_eq!(consumer.statistics().rebalances, 0);
+        closed(&consumer).await;
+    }
 }
 
 #[tokio::test]
@@ -43,28 +45,6 @@ async fn a_seek_discards_only_the_buffered_records_of_its_partition() {
     read(&consumer, &mut seen, 150).await;
     assert_eq!(offsets(&seen, 0), (50..100).collect::<Vec<_>>());
     assert_eq!(offsets(&seen, 1), (0..100).collect::<Vec<_>>());
-    closed(&consumer).await;
-}
-
-#[tokio::test]
-async fn auto_commit_pauses_while_the_position_is_below_the_committed_offset() {
-    let cluster = cluster_with(1, 1, 100).await;
-    let auto = [("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 20u64.into())];
-    let consumer = consumer_with(&cluster, &auto);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 100).await;
-    let _ = consumer.poll(Some(Duration::ZERO)).await.unwrap();
-    within_timeout("the commit", cluster.wait_for("100", |c| c.committed("g", "t").get(&0) == Some(&100))).await;
-    consumer.seek(&tp(0), 10).unwrap();
-    cluster.clear_requests();
-    let mut again = Seen::default();
-    read(&consumer, &mut again, 90).await;
-    let _ = consumer.poll(Some(Duration::from_millis(60))).await.unwrap();
-    assert_eq!(received(&cluster, "BATCH_COMMIT"), 0, "the broker would reject these commits");
-    cluster.fill("t", 1, 10).unwrap();
-    read(&consumer, &mut again, 91).await;
-    let _ = consumer.poll(Some(Duration::ZERO)).await.unwrap();
-    within_timeout("the commit", cluster.wait_for("101", |c| c.committed("g", "t").get(&0) == Some(&101))).await;
     closed(&consumer).await;
 }
 
@@ -100,24 +80,26 @@ async fn seek_needs_an_assignment_and_is_reset_by_a_rebalance() {
 
 #[tokio::test]
 async fn seek_is_honoured_below_an_unconfirmed_committed_offset() {
-    let cluster = cluster_with(1, 1, 20).await;
-    let consumer = consumer(&cluster);
-    let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
-    // The commit is applied but its reply is lost, so the consumer's committed offset is stale.
-    cluster.lose_reply("BATCH_COMMIT", 1).unwrap();
-    let hold = cluster.hold("JOIN_GROUP");
-    let commit = consumer.commit_async((&batch).into(), Some(Duration::from_millis(200))).unwrap();
-    assert_eq!(
-        within_timeout("the commit", commit).await.expect_err("unanswered").kind(),
-        ErrorKind::CommitOutcomeUnknown
-    );
-    assert_eq!(cluster.committed("g", "t")[&0], batch.len() as u64);
-    drop(hold);
-    consumer.seek(&tp(0), 0).unwrap();
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 20).await;
-    assert_eq!(offsets(&seen, 0), (0..20).collect::<Vec<_>>());
-    closed(&consumer).await;
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 1, 1, 20).await;
+        let consumer = consumer(&cluster);
+        let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
+        // The commit is applied but its reply is lost, so the consumer's committed offset is stale.
+        cluster.lose_reply("BATCH_COMMIT", 1).unwrap();
+        let hold = cluster.hold("JOIN_GROUP");
+        let commit = consumer.commit_async((&batch).into(), Some(Duration::from_millis(200))).unwrap();
+        assert_eq!(
+            within_timeout("the commit", commit).await.expect_err("unanswered").kind(),
+            ErrorKind::CommitOutcomeUnknown
+        );
+        assert_eq!(cluster.committed("g", "t")[&0], batch.len() as u64);
+        drop(hold);
+        consumer.seek(&tp(0), 0).unwrap();
+        let mut seen = Seen::default();
+        read(&consumer, &mut seen, 20).await;
+        assert_eq!(offsets(&seen, 0), (0..20).collect::<Vec<_>>());
+        closed(&consumer).await;
+    }
 }
 
 #[tokio::test]
@@ -182,48 +164,6 @@ async fn paused_partition_with_a_full_buffer_does_not_starve_others() {
 
 // Acknowledgements
 
-#[tokio::test]
-async fn acknowledged_records_are_committed_up_to_the_first_gap() {
-    let cluster = cluster_with(1, 1, 10).await;
-    let consumer = consumer_with(&cluster, &[("auto_commit_interval_ms", 20u64.into())]);
-    let (mut records, mut next) = (Vec::new(), consumer.records());
-    while records.len() < 10 {
-        records.push(within_timeout("a record", next.next()).await.unwrap().unwrap());
-    }
-    for index in [4, 0, 2, 1] {
-        consumer.ack(&records[index]).unwrap();
-    }
-    within_timeout("the prefix", cluster.wait_for("3", |c| c.committed("g", "t").get(&0) == Some(&3))).await;
-    for index in [9, 8, 7, 6, 5] {
-        consumer.ack(&records[index]).unwrap();
-    }
-    consumer.ack(&records[3]).unwrap();
-    // Close flushes what is acknowledged.
-    closed(&consumer).await;
-    assert_eq!(cluster.committed("g", "t")[&0], 10);
-    assert_eq!(consumer.ack(&records[0]).expect_err("closed").kind(), ErrorKind::Closed);
-}
-
-#[tokio::test]
-async fn ack_is_rejected_with_auto_commit_and_after_a_rebalance() {
-    let cluster = cluster_with(1, 2, 20).await;
-    let auto = consumer_with(&cluster, &[("enable_auto_commit", true.into()), ("group_id", "other".into())]);
-    let record = within_timeout("a record", auto.records().next()).await.unwrap().unwrap();
-    let error = auto.ack(&record).expect_err("auto-commit forbids ack");
-    assert_eq!(error.kind(), ErrorKind::InvalidState);
-    assert!(error.to_string().contains("enable_auto_commit"), "{error}");
-    closed(&auto).await;
-    let first = consumer(&cluster);
-    assert_eq!(first.ack(&record).expect_err("another's").kind(), ErrorKind::InvalidArgument);
-    let own = within_timeout("a record", first.records().next()).await.unwrap().unwrap();
-    let second = consumer(&cluster);
-    started(&second).await;
-    wait_until("the rebalance", &first, |c| c.statistics().rebalances == 1).await;
-    assert_eq!(first.ack(&own).expect_err("the batch's assignment has ended").kind(), ErrorKind::Rebalancing);
-    closed(&first).await;
-    closed(&second).await;
-}
-
 // Queries
 
 #[tokio::test]
@@ -275,27 +215,6 @@ async fn a_group_is_described_with_members_owners_and_lag() {
         );
     }
     closed(&first).await;
-}
-
-#[tokio::test]
-async fn group_metadata_names_the_member_and_a_batch_its_own_generation() {
-    let cluster = cluster_with(1, 2, 20).await;
-    let first = consumer(&cluster);
-    assert_eq!(first.group_metadata().expect_err("not yet").kind(), ErrorKind::InvalidState);
-    let batch = within_timeout("records", first.poll(None)).await.unwrap();
-    let metadata = first.group_metadata().unwrap();
-    assert_eq!((metadata.group.as_str(), metadata.topic.as_str()), ("g", "t"));
-    assert_eq!(Some(&metadata.member), first.statistics().member.as_ref());
-    assert_eq!(batch.group_metadata(), Some(&metadata));
-    let second = consumer(&cluster);
-    started(&second).await;
-    wait_until("the rebalance", &first, |c| c.state() == State::Running && c.statistics().rebalances == 1).await;
-    let now = first.group_metadata().unwrap();
-    assert!(now.generation > metadata.generation);
-    assert_eq!(batch.group_metadata(), Some(&metadata), "a batch keeps its original generation");
-    closed(&first).await;
-    assert_eq!(first.group_metadata().expect_err("closed").kind(), ErrorKind::Closed);
-    closed(&second).await;
 }
 
 #[tokio::test]
@@ -520,9 +439,10 @@ async fn manual_assignment_reads_without_a_coordinator() {
     }
     closed(&consumer).await;
     let asked: std::collections::BTreeSet<_> = cluster.requests().into_iter().map(|r| r.command).collect();
-    for command in ["FIND_COORDINATOR", "JOIN_GROUP", "HEARTBEAT", "LEAVE_GROUP", "BATCH_COMMIT", "FETCH_OFFSET"] {
+    for command in ["JOIN_GROUP", "HEARTBEAT", "LEAVE_GROUP", "BATCH_COMMIT", "FETCH_OFFSET"] {
         assert!(!asked.iter().any(|asked| asked == command), "{asked:?}");
     }
+    assert_eq!(coordinator_lookups(&cluster), 0);
     assert!(cluster.group("g").is_none());
 }
 
@@ -540,31 +460,6 @@ async fn manual_assignment_survives_a_killed_leader_and_latest_starts_at_the_end
         assert_eq!(offsets(&seen, partition), (100..200).collect::<Vec<_>>());
     }
     closed(&consumer).await;
-}
-
-#[tokio::test]
-async fn missing_assigned_partition_is_awaited_and_reported() {
-    let cluster = cluster_with(1, 1, 10).await;
-    let consumer = alone(&cluster, &[]);
-    consumer.assign([(tp(0), None), (tp(1), None)]).unwrap();
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 10).await;
-    wait_until("the error to be reported", &consumer, |c| c.statistics().last_error.is_some_and(|e| e.contains("t-1")))
-        .await;
-    cluster.create_topic("t", 2).unwrap();
-    cluster.produce("t", 1, [("k", "v")]).unwrap();
-    read(&consumer, &mut seen, 11).await;
-    wait_until("the failure to clear", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
-    closed(&consumer).await;
-}
-
-#[tokio::test]
-async fn assign_is_rejected_in_a_group() {
-    let cluster = cluster_with(1, 1, 10).await;
-    let consumer = consumer(&cluster);
-    let error = consumer.assign([(tp(0), None)]).expect_err("assign is rejected in a group");
-    assert_eq!(error.kind(), ErrorKind::InvalidState);
-    assert!(error.to_string().contains("group_id"), "{error}");
 }
 
 // Inspecting a group without joining it

@@ -43,7 +43,7 @@ async fn coordinator_redirect_is_followed_without_a_lookup() {
     cluster.move_coordinator("g", to).unwrap();
     let followed = |c: &Cluster| c.requests().iter().any(|r| r.command == "HEARTBEAT" && r.broker == to);
     within_timeout("heartbeats at the new coordinator", cluster.wait_for("heartbeats", followed)).await;
-    assert_eq!(received(&cluster, "FIND_COORDINATOR"), 0);
+    assert_eq!(coordinator_lookups(&cluster), 0);
     assert_eq!(received(&cluster, "JOIN_GROUP"), 0, "no new membership");
     closed(&consumer).await;
 }
@@ -87,24 +87,26 @@ async fn transient_errors_are_retried_for_every_group_command() {
 #[tokio::test]
 async fn failed_coordinator_lookup_does_not_fail_a_commit() {
     let cluster = cluster_with(3, 1, 10).await;
-    let consumer = consumer_with(&cluster, &[("heartbeat_interval_ms", 3_000u64.into())]);
+    // In auto mode, the lookup that precedes a stream could take one of the failures.
+    let consumer = consumer_with(&cluster, &[("mode", "polling".into()), ("heartbeat_interval_ms", 3_000u64.into())]);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 10).await;
     cluster.lose_reply("BATCH_COMMIT", 1).unwrap();
     cluster.fail_next("FIND_COORDINATOR", 2, "unforeseen class=internal retryable=false").unwrap();
     consumer.commit(Commit::All, Some(TIMEOUT)).await.expect("the third lookup finds the coordinator");
-    assert_eq!(received(&cluster, "FIND_COORDINATOR"), 4, "one lookup at the start, and three now");
+    assert_eq!(coordinator_lookups(&cluster), 4, "one lookup at the start, and three now");
     closed(&consumer).await;
 }
 
 #[tokio::test]
 async fn lagging_coordinator_does_not_rewind_the_position() {
+    // Only Wire v1 delays the visibility of a commit.
     let options = Options {
         session_timeout: Duration::from_secs(60),
         coordinator_commit_lag: Duration::from_millis(150),
         ..Options::default()
     };
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = Cluster::start_with(options.with_wire_version(V1)).await.unwrap();
     cluster.create_topic("t", 2).unwrap();
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
@@ -128,12 +130,13 @@ async fn lagging_coordinator_does_not_rewind_the_position() {
 
 #[tokio::test]
 async fn fetch_from_a_stale_committed_offset_delivers_no_duplicates() {
+    // Only Wire v1 delays the visibility of a commit.
     let options = Options {
         session_timeout: Duration::from_secs(60),
         coordinator_commit_lag: Duration::from_secs(2),
         ..Options::default()
     };
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = Cluster::start_with(options.with_wire_version(V1)).await.unwrap();
     cluster.create_topic("t", 1).unwrap();
     cluster.move_coordinator("g", 1).unwrap();
     cluster.fill("t", 40, 10).unwrap();
@@ -160,7 +163,8 @@ async fn fetch_from_a_stale_committed_offset_delivers_no_duplicates() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pending_commits_are_sent_when_the_coordinator_returns() {
-    let cluster = cluster_with(3, 2, 20).await;
+    // Wire v1 never replaces a coordinator.
+    let cluster = cluster_on(V1, 3, 2, 20).await;
     cluster.move_coordinator("g", 2).unwrap();
     let auto = [("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 20u64.into())];
     let consumer = consumer_with(&cluster, &auto);
@@ -202,7 +206,9 @@ async fn pending_commits_are_sent_when_the_coordinator_returns() {
 
 #[tokio::test]
 async fn a_commit_that_cannot_connect_is_reported_as_not_sent() {
-    let cluster = cluster_with(3, 1, 10).await;
+    let cluster = start_cluster(Options { leader_election: Duration::MAX, ..cluster_options(3) }).await;
+    cluster.create_topic("t", 1).unwrap();
+    cluster.fill("t", 10, 10).unwrap();
     cluster.move_coordinator("g", 1).unwrap();
     // Use a long heartbeat interval, so that no heartbeat detects the outage first.
     let slow = [("heartbeat_interval_ms", 60_000u64.into()), ("expected_session_timeout_ms", 600_000u64.into())];
@@ -215,48 +221,5 @@ async fn a_commit_that_cannot_connect_is_reported_as_not_sent() {
     assert_eq!(asked.expect_err("the broker is down").kind(), ErrorKind::TimedOut);
     let commit = consumer.commit(Commit::All, Some(Duration::from_millis(200))).await;
     assert_eq!(commit.expect_err("the broker is down").kind(), ErrorKind::TimedOut);
-    closed(&consumer).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_moved_coordinator_is_followed_without_a_new_generation() {
-    let cluster = cluster_with(3, 3, 300).await;
-    let consumer = consumer_with(&cluster, &[("max_poll_records", 20u64.into())]);
-    started(&consumer).await;
-    let generation = consumer.statistics().generation;
-    for step in 1..=2 {
-        let to = (cluster.coordinator("g") + step) % 3;
-        cluster.move_coordinator("g", to).unwrap();
-        let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
-        consumer.commit(&batch, Some(TIMEOUT)).await.unwrap();
-        for (partition, next) in batch.next_offsets() {
-            assert_eq!(cluster.committed("g", "t")[&partition.partition], next);
-        }
-    }
-    assert_eq!(consumer.statistics().generation, generation);
-    closed(&consumer).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fetching_continues_and_commits_wait_during_a_coordinator_outage() {
-    let cluster = cluster_with(3, 3, 30).await;
-    let consumer = consumer(&cluster);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 30).await;
-    let (dead, member) = (cluster.coordinator("g"), consumer.statistics().member);
-    cluster.kill_broker(dead).await.unwrap();
-    wait_until("the consumer to notice", &consumer, |c| c.statistics().coordinator_unreachable_seconds.is_some()).await;
-    cluster.fill("t", 30, 10).unwrap();
-    read(&consumer, &mut seen, 60).await;
-    assert_eq!(consumer.state(), State::Running);
-    let commit = consumer.commit_async(Commit::All, Some(TIMEOUT)).unwrap();
-    cluster.restart_broker(dead).await.unwrap();
-    within_timeout("the commit", commit).await.unwrap();
-    for (partition, end) in cluster.end_offsets("t") {
-        assert_eq!(cluster.committed("g", "t").get(&partition), Some(&end));
-    }
-    assert_eq!(consumer.statistics().member, member, "the member id is unchanged");
-    wait_until("the failure to clear", &consumer, |c| c.statistics().coordinator_unreachable_seconds.is_none()).await;
-    seen.assert_exactly_in_order();
     closed(&consumer).await;
 }

@@ -15,7 +15,7 @@ async fn cluster_and_leaderless() -> (Cluster, u32, usize) {
         leader_election: Duration::from_secs(3_600),
         ..Options::default()
     };
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = start_cluster(options).await;
     cluster.create_topic("t", 3).unwrap();
     cluster.fill("t", 300, 10).unwrap();
     let lost = (0..3).find(|p| ![0, cluster.coordinator("g")].contains(&cluster.leader("t", *p).unwrap())).unwrap();

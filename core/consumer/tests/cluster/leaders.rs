@@ -71,56 +71,62 @@ async fn redirect_to_itself_or_without_an_address_triggers_a_metadata_refresh() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_cluster_restart_loses_no_records() {
-    let cluster = cluster_with(3, 6, 600).await;
-    let consumer = consumer(&cluster);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 600).await;
-    let before = consumer.statistics();
-    for broker in 0..3 {
-        cluster.kill_broker(broker).await.unwrap();
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 3, 6, 600).await;
+        let consumer = consumer(&cluster);
+        let mut seen = Seen::default();
+        read(&consumer, &mut seen, 600).await;
+        let before = consumer.statistics();
+        for broker in 0..3 {
+            cluster.kill_broker(broker).await.unwrap();
+        }
+        wait_until("the consumer to notice", &consumer, |c| c.statistics().failing_seconds.is_some()).await;
+        cluster.fill("t", 600, 10).unwrap();
+        for broker in 0..3 {
+            cluster.restart_broker(broker).await.unwrap();
+        }
+        read(&consumer, &mut seen, 1200).await;
+        seen.assert_exactly_in_order();
+        consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+        let after = consumer.statistics();
+        assert_eq!((after.member, after.rebalances), (before.member, 0));
+        closed(&consumer).await;
     }
-    wait_until("the consumer to notice", &consumer, |c| c.statistics().failing_seconds.is_some()).await;
-    cluster.fill("t", 600, 10).unwrap();
-    for broker in 0..3 {
-        cluster.restart_broker(broker).await.unwrap();
-    }
-    read(&consumer, &mut seen, 1200).await;
-    seen.assert_exactly_in_order();
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
-    let after = consumer.statistics();
-    assert_eq!((after.member, after.rebalances), (before.member, 0));
-    closed(&consumer).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_moved_leader_is_followed() {
-    let cluster = cluster_with(3, 3, 300).await;
-    let consumer = consumer(&cluster);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 300).await;
-    for partition in 0..3 {
-        let leader = cluster.leader("t", partition).unwrap();
-        cluster.move_leader("t", partition, (leader + 1) % 3).unwrap();
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 3, 3, 300).await;
+        let consumer = consumer(&cluster);
+        let mut seen = Seen::default();
+        read(&consumer, &mut seen, 300).await;
+        for partition in 0..3 {
+            let leader = cluster.leader("t", partition).unwrap();
+            cluster.move_leader("t", partition, (leader + 1) % 3).unwrap();
+        }
+        cluster.fill("t", 300, 10).unwrap();
+        read(&consumer, &mut seen, 600).await;
+        seen.assert_exactly_in_order();
+        closed(&consumer).await;
     }
-    cluster.fill("t", 300, 10).unwrap();
-    read(&consumer, &mut seen, 600).await;
-    seen.assert_exactly_in_order();
-    closed(&consumer).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn consumer_survives_a_killed_leader() {
-    let cluster = cluster_with(3, 6, 600).await;
-    let consumer = consumer(&cluster);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 600).await;
-    let dead = (cluster.coordinator("g") + 1) % 3;
-    cluster.kill_broker(dead).await.unwrap();
-    cluster.fill("t", 600, 10).unwrap();
-    read(&consumer, &mut seen, 1200).await;
-    seen.assert_exactly_in_order();
-    assert_eq!(consumer.statistics().rebalances, 0, "a leader's death is no rebalance");
-    closed(&consumer).await;
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 3, 6, 600).await;
+        let consumer = consumer(&cluster);
+        let mut seen = Seen::default();
+        read(&consumer, &mut seen, 600).await;
+        let dead = (cluster.coordinator("g") + 1) % 3;
+        cluster.kill_broker(dead).await.unwrap();
+        cluster.fill("t", 600, 10).unwrap();
+        read(&consumer, &mut seen, 1200).await;
+        seen.assert_exactly_in_order();
+        assert_eq!(consumer.statistics().rebalances, 0, "a leader's death is no rebalance");
+        closed(&consumer).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

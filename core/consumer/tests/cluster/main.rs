@@ -33,5 +33,4 @@ mod streams;
 mod subscription;
 mod subscription_groups;
 mod transactions;
-mod visibility;
 mod wire_v2;

@@ -106,7 +106,7 @@ async fn the_advertised_port_is_not_tried_while_the_standalone_broker_fails() {
 
 #[tokio::test]
 async fn a_principal_without_the_group_permission_can_query_a_standalone_broker() {
-    let (cluster, other) = behind_mapped_port(WireVersion::V2).await;
+    let (cluster, other) = behind_mapped_port(V2).await;
     cluster.set_user("alice", "hunter2", ["topic.read"]).unwrap();
     let login = [("principal", "alice".into()), ("auth_token", "hunter2".into()), ("group_id", Value::Unset)];
     let consumer = consumer_with(&cluster, &login);
@@ -117,7 +117,7 @@ async fn a_principal_without_the_group_permission_can_query_a_standalone_broker(
 
 #[tokio::test]
 async fn tls_verifies_the_bootstrap_host_of_a_standalone_broker() {
-    let (cluster, folder) = (brokers(1, WireVersion::V2).await, TempDir::new().unwrap());
+    let (cluster, folder) = (brokers(1, V2).await, TempDir::new().unwrap());
     let (reserved, _) = closed_port();
     // The certificate does not name this loopback address.
     cluster.advertise(0, Some(&format!("[::ffff:127.0.0.1]:{}", reserved.local_addr().unwrap().port()))).unwrap();
@@ -181,7 +181,7 @@ async fn the_check_suggests_the_entry_that_works() {
 
 #[tokio::test]
 async fn the_check_suggests_an_entry_if_another_broker_has_the_advertised_port() {
-    let (cluster, other) = (brokers(3, WireVersion::V2).await, brokers(1, WireVersion::V2).await);
+    let (cluster, other) = (brokers(3, V2).await, brokers(1, V2).await);
     other.delete_topic("t").unwrap();
     cluster.advertise(1, Some(&other.brokers()[0])).unwrap();
     let failure = failures(&cluster, &[("group_id", Value::Unset)]).await.remove(0);

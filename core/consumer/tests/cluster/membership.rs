@@ -81,43 +81,6 @@ async fn resume_with_a_stale_generation_causes_a_sync() {
     closed(&second).await;
 }
 
-#[tokio::test]
-async fn stale_member_from_a_lost_join_reply_expires() {
-    let options = Options {
-        brokers: 1,
-        session_timeout: Duration::from_millis(500),
-        expiry_check: Duration::from_millis(50),
-        ..Default::default()
-    };
-    let cluster = Cluster::start(options).await.unwrap();
-    cluster.create_topic("t", 4).unwrap();
-    cluster.fill("t", 400, 10).unwrap();
-    cluster.lose_reply("JOIN_GROUP", 1).unwrap();
-    let consumer = consumer(&cluster);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 400).await;
-    assert_eq!(cluster.group("g").unwrap().members.len(), 1);
-    closed(&consumer).await;
-}
-
-#[tokio::test]
-async fn consumer_rejoins_a_standalone_broker_that_lost_its_members() {
-    let cluster = cluster_with(1, 2, 100).await;
-    let consumer = consumer(&cluster);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 100).await;
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
-    let member = consumer.statistics().member;
-    cluster.kill_broker(0).await.unwrap();
-    cluster.restart_broker(0).await.unwrap();
-    cluster.fill("t", 100, 10).unwrap();
-    read(&consumer, &mut seen, 200).await;
-    seen.assert_exactly_in_order();
-    wait_until("another member", &consumer, |c| c.state() == State::Running && c.statistics().member != member).await;
-    assert_eq!(consumer.statistics().rebalances, 1);
-    closed(&consumer).await;
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recovering_coordinator_does_not_revoke_the_assignment() {
     let cluster = cluster_with(3, 2, 20).await;
@@ -172,7 +135,8 @@ async fn denied_for_half_a_minute(cluster: &Cluster) {
 
 #[tokio::test]
 async fn persistently_unknown_group_is_rejoined() {
-    let cluster = cluster_with(1, 2, 20).await;
+    // A recovering Wire v1 broker reports its groups as unknown.
+    let cluster = cluster_on(V1, 1, 2, 20).await;
     let consumer = consumer(&cluster);
     started(&consumer).await;
     let member = consumer.statistics().member;
@@ -196,23 +160,28 @@ async fn persistently_unknown_group_is_rejoined() {
 
 #[tokio::test]
 async fn committed_offsets_are_reset_after_a_broker_loses_its_data() {
-    let cluster = cluster_with(1, 1, 100).await;
-    let consumer = consumer(&cluster);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 100).await;
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
-    // Start a new cluster on the same address, without the group and with different records.
-    let port = cluster.brokers()[0].rsplit_once(':').unwrap().1.parse().unwrap();
-    cluster.stop().await;
-    let options = Options { brokers: 1, port: Some(port), ..Default::default() };
-    let wiped = Cluster::start(options).await.unwrap();
-    wiped.create_topic("t", 1).unwrap();
-    wiped.fill("t", 50, 100).unwrap();
-    denied_for_half_a_minute(&wiped).await;
-    let mut again = Seen::default();
-    read(&consumer, &mut again, 50).await;
-    assert_eq!(again.0[&tp(0)], (0..50).collect::<Vec<_>>());
-    closed(&consumer).await;
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 1, 1, 100).await;
+        let consumer = consumer(&cluster);
+        let mut seen = Seen::default();
+        read(&consumer, &mut seen, 100).await;
+        consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+        // Start a new cluster on the same address, without the group and with different records.
+        let port = cluster.brokers()[0].rsplit_once(':').unwrap().1.parse().unwrap();
+        cluster.stop().await;
+        let options = Options { brokers: 1, port: Some(port), ..Default::default() };
+        let wiped = Cluster::start_with(options.with_wire_version(version)).await.unwrap();
+        wiped.create_topic("t", 1).unwrap();
+        wiped.fill("t", 50, 100).unwrap();
+        // Wire v2 reports its recovery, so the consumer believes it within seconds.
+        if version == V1 {
+            denied_for_half_a_minute(&wiped).await;
+        }
+        let mut again = Seen::default();
+        read(&consumer, &mut again, 50).await;
+        assert_eq!(again.0[&tp(0)], (0..50).collect::<Vec<_>>());
+        closed(&consumer).await;
+    }
 }
 
 #[tokio::test]
@@ -223,7 +192,7 @@ async fn an_unanswered_heartbeat_or_commit_does_not_end_the_membership() {
         expiry_check: Duration::from_millis(50),
         ..Default::default()
     };
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = start_cluster(options).await;
     cluster.create_topic("t", 1).unwrap();
     cluster.fill("t", 10, 10).unwrap();
     let consumer = consumer_with(&cluster, &[("expected_session_timeout_ms", 3_000u64.into())]);

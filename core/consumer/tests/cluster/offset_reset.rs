@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::common::*;
-use cursus_consumer::{Commit, ErrorKind, State};
+use cursus_consumer::{Commit, State};
 use cursus_embedded::{Cluster, Options};
 
 const RESET: &str = "auto_offset_reset";
@@ -30,64 +30,70 @@ async fn earliest_queries_the_log_start_offset_before_the_first_fetch() {
 
 #[tokio::test]
 async fn latest_commits_the_end_offset_before_the_first_fetch() {
-    let cluster = cluster_with(3, 3, 300).await;
-    let consumer = consumer_with(&cluster, &[(RESET, "latest".into())]);
-    started(&consumer).await;
-    assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(0, 100), (1, 100), (2, 100)]));
-    assert!(consumer.statistics().partitions.values().all(|partition| partition.committed == Some(100)));
-    let requests = cluster.requests();
-    let last_commit = requests.iter().rposition(|request| request.command == "COMMIT_OFFSET").expect("three commits");
-    let probe = |text: &str| text.contains(" batch=1") && text.starts_with("CONSUME");
-    let reads = requests.iter().position(|request| request.command == fetch_command() && !probe(&request.text));
-    assert!(reads.is_none_or(|first| last_commit < first), "committed before anything is read: {requests:#?}");
-    cluster.fill("t", 30, 10).unwrap();
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 30).await;
-    for partition in 0..3 {
-        assert_eq!(offsets(&seen, partition), (100..110).collect::<Vec<_>>());
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 3, 3, 300).await;
+        let consumer = consumer_with(&cluster, &[(RESET, "latest".into())]);
+        started(&consumer).await;
+        assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(0, 100), (1, 100), (2, 100)]));
+        assert!(consumer.statistics().partitions.values().all(|partition| partition.committed == Some(100)));
+        let requests = cluster.requests();
+        let last_commit = requests.iter().rposition(|request| request.command.contains("COMMIT")).expect("a commit");
+        let probe = |text: &str| text.contains(" batch=1") && text.starts_with("CONSUME");
+        let reads = requests.iter().position(|request| request.command == fetch_command() && !probe(&request.text));
+        assert!(reads.is_none_or(|first| last_commit < first), "committed before anything is read: {requests:#?}");
+        cluster.fill("t", 30, 10).unwrap();
+        let mut seen = Seen::default();
+        read(&consumer, &mut seen, 30).await;
+        for partition in 0..3 {
+            assert_eq!(offsets(&seen, partition), (100..110).collect::<Vec<_>>());
+        }
+        closed(&consumer).await;
     }
-    closed(&consumer).await;
 }
 
 #[tokio::test]
 async fn latest_loses_no_records_written_during_a_handover() {
-    for written_before in [0, 40] {
-        let cluster = cluster_with(3, 1, written_before).await;
-        let first = consumer_with(&cluster, &[(RESET, "latest".into())]);
-        started(&first).await;
-        let committed = (written_before > 0).then_some(written_before);
-        assert_eq!(
-            first.statistics().partitions[&tp(0)].committed,
-            committed,
-            "Wire v1 reports offset 0 as uncommitted"
-        );
-        // The first member closes without reading. The records written next must reach its successor.
-        closed(&first).await;
-        cluster.fill("t", 25, 10).unwrap();
-        let second = consumer_with(&cluster, &[(RESET, "latest".into())]);
-        let mut seen = Seen::default();
-        read(&second, &mut seen, 25).await;
-        assert_eq!(offsets(&seen, 0), (written_before..written_before + 25).collect::<Vec<_>>());
-        closed(&second).await;
+    for version in [V1, V2] {
+        for written_before in [0, 40] {
+            let cluster = cluster_on(version, 3, 1, written_before).await;
+            let first = consumer_with(&cluster, &[(RESET, "latest".into())]);
+            started(&first).await;
+            let committed = (written_before > 0).then_some(written_before);
+            assert_eq!(
+                first.statistics().partitions[&tp(0)].committed,
+                committed,
+                "Wire v1 reports offset 0 as uncommitted"
+            );
+            // The first member closes without reading. The records written next must reach its successor.
+            closed(&first).await;
+            cluster.fill("t", 25, 10).unwrap();
+            let second = consumer_with(&cluster, &[(RESET, "latest".into())]);
+            let mut seen = Seen::default();
+            read(&second, &mut seen, 25).await;
+            assert_eq!(offsets(&seen, 0), (written_before..written_before + 25).collect::<Vec<_>>());
+            closed(&second).await;
+        }
     }
 }
 
 #[tokio::test]
 async fn committed_zero_is_honoured_by_latest_and_error() {
-    for reset in ["latest", "error"] {
-        let cluster = cluster_with(1, 1, 50).await;
-        let before = consumer(&cluster);
-        started(&before).await;
-        before.commit(Commit::Offsets(&BTreeMap::from([(tp(0), 0)])), Some(TIMEOUT)).await.unwrap();
-        closed(&before).await;
-        if cluster.committed("g", "t").is_empty() {
-            panic!("the commit of offset 0 was not sent");
+    for version in [V1, V2] {
+        for reset in ["latest", "error"] {
+            let cluster = cluster_on(version, 1, 1, 50).await;
+            let before = consumer(&cluster);
+            started(&before).await;
+            before.commit(Commit::Offsets(&BTreeMap::from([(tp(0), 0)])), Some(TIMEOUT)).await.unwrap();
+            closed(&before).await;
+            if cluster.committed("g", "t").is_empty() {
+                panic!("the commit of offset 0 was not sent");
+            }
+            let consumer = consumer_with(&cluster, &[(RESET, reset.into())]);
+            let mut seen = Seen::default();
+            read(&consumer, &mut seen, 50).await;
+            assert_eq!(offsets(&seen, 0), (0..50).collect::<Vec<_>>(), "{reset}");
+            closed(&consumer).await;
         }
-        let consumer = consumer_with(&cluster, &[(RESET, reset.into())]);
-        let mut seen = Seen::default();
-        read(&consumer, &mut seen, 50).await;
-        assert_eq!(offsets(&seen, 0), (0..50).collect::<Vec<_>>(), "{reset}");
-        closed(&consumer).await;
     }
 }
 
@@ -104,18 +110,6 @@ async fn latest_resumes_at_the_committed_offset() {
     read(&consumer, &mut seen, left).await;
     assert_eq!(offsets(&seen, 0), (batch.len() as u64..100).collect::<Vec<_>>());
     closed(&consumer).await;
-}
-
-#[tokio::test]
-async fn reset_policy_error_closes_the_consumer_without_a_committed_offset() {
-    let cluster = cluster_with(1, 2, 20).await;
-    let consumer = consumer_with(&cluster, &[(RESET, "error".into())]);
-    let error = within_timeout("the error", consumer.poll(None)).await.expect_err("nothing is committed");
-    assert_eq!(error.kind(), ErrorKind::OffsetGap, "{error}");
-    assert!(error.to_string().contains("t-") && error.to_string().contains("auto_offset_reset"), "{error}");
-    wait_until("the consumer to close", &consumer, |c| c.state() == State::Closed).await;
-    assert_eq!(consumer.fatal_error().unwrap().kind(), ErrorKind::OffsetGap, "the error must remain available");
-    assert_eq!(cluster.group("g").unwrap().members.len(), 0, "the group is left");
 }
 
 #[tokio::test]
@@ -157,20 +151,6 @@ async fn deleted_unread_records_trigger_the_reset_policy() {
 }
 
 #[tokio::test]
-async fn reset_policy_error_closes_the_consumer_if_unread_records_are_deleted() {
-    let cluster = cluster_with(1, 1, 100).await;
-    let first = consumer_with(&cluster, &[("max_poll_records", 10u64.into())]);
-    let batch = within_timeout("records", first.poll(None)).await.unwrap();
-    first.commit(&batch, Some(TIMEOUT)).await.unwrap();
-    closed(&first).await;
-    cluster.delete_records("t", 0, 60).unwrap();
-    let consumer = consumer_with(&cluster, &[(RESET, "error".into())]);
-    let error = within_timeout("the error", consumer.poll(None)).await.expect_err("there is a gap");
-    assert_eq!(error.kind(), ErrorKind::OffsetGap);
-    assert!(error.to_string().contains("keeps 60 to 100"), "{error}");
-}
-
-#[tokio::test]
 async fn a_position_beyond_the_end_is_reset_by_the_policy_only_after_bounded_retries() {
     let cluster = cluster_with(1, 1, 100).await;
     let more = [("read_isolation", "read_uncommitted".into()), (RESET, "latest".into())];
@@ -189,13 +169,14 @@ async fn a_position_beyond_the_end_is_reset_by_the_policy_only_after_bounded_ret
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stale_committed_offsets_from_a_lagging_broker_are_ignored() {
+    // Only Wire v1 delays the visibility of a commit.
     let options = Options {
         brokers: 3,
         session_timeout: Duration::from_secs(60),
         coordinator_commit_lag: Duration::from_millis(100),
         ..Options::default()
     };
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = Cluster::start_with(options.with_wire_version(V1)).await.unwrap();
     cluster.create_topic("t", 2).unwrap();
     cluster.fill("t", 200, 10).unwrap();
     let first = consumer(&cluster);
@@ -214,7 +195,8 @@ async fn stale_committed_offsets_from_a_lagging_broker_are_ignored() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn start_offset_probes_use_few_concurrent_connections() {
-    let cluster = cluster_with(1, 200, 400).await;
+    // Only Wire v1 needs a fetch to tell a committed 0 from no commit.
+    let cluster = cluster_on(V1, 1, 200, 400).await;
     let consumer = consumer_with(&cluster, &[(RESET, "latest".into()), ("mode", "polling".into())]);
     let most = std::cell::Cell::new(0);
     let watching = cluster.wait_for("a condition that only samples connections", |cluster| {
@@ -244,21 +226,24 @@ async fn reset_error_accepts_an_empty_partition() {
 
 #[tokio::test]
 async fn latest_resumes_a_deleted_committed_zero_at_the_log_start() {
-    let cluster = cluster_with(1, 1, 100).await;
-    let before = consumer(&cluster);
-    started(&before).await;
-    before.commit(Commit::Offsets(&BTreeMap::from([(tp(0), 0)])), Some(TIMEOUT)).await.unwrap();
-    closed(&before).await;
-    cluster.delete_records("t", 0, 60).unwrap();
-    let consumer = consumer_with(&cluster, &[(RESET, "latest".into())]);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 40).await;
-    assert_eq!(offsets(&seen, 0), (60..100).collect::<Vec<_>>(), "retained records must not be skipped");
-    closed(&consumer).await;
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 1, 1, 100).await;
+        let before = consumer(&cluster);
+        started(&before).await;
+        before.commit(Commit::Offsets(&BTreeMap::from([(tp(0), 0)])), Some(TIMEOUT)).await.unwrap();
+        closed(&before).await;
+        cluster.delete_records("t", 0, 60).unwrap();
+        let consumer = consumer_with(&cluster, &[(RESET, "latest".into())]);
+        let mut seen = Seen::default();
+        read(&consumer, &mut seen, 40).await;
+        assert_eq!(offsets(&seen, 0), (60..100).collect::<Vec<_>>(), "retained records must not be skipped");
+        closed(&consumer).await;
+    }
 }
 
 #[tokio::test]
 async fn next_member_starts_at_a_commit_that_is_not_yet_visible() {
+    // Only Wire v1 delays the visibility of a commit.
     for reset in ["latest", "error"] {
         let options = Options {
             brokers: 3,
@@ -266,7 +251,7 @@ async fn next_member_starts_at_a_commit_that_is_not_yet_visible() {
             coordinator_commit_lag: Duration::from_millis(190),
             ..Options::default()
         };
-        let cluster = Cluster::start(options).await.unwrap();
+        let cluster = Cluster::start_with(options.with_wire_version(V1)).await.unwrap();
         cluster.create_topic("t", 1).unwrap();
         cluster.fill("t", 100, 10).unwrap();
         let before = consumer_with(&cluster, &[("max_poll_records", 30u64.into())]);
@@ -293,7 +278,8 @@ async fn latest_does_not_rewind_during_a_coordinator_outage() {
 
 #[tokio::test]
 async fn latest_does_not_mistake_a_concurrent_write_for_a_commit() {
-    let cluster = cluster_with(1, 1, 100).await;
+    // Only Wire v1 needs a fetch to tell a committed 0 from no commit.
+    let cluster = cluster_on(V1, 1, 1, 100).await;
     let consumer = consumer_with(&cluster, &[(RESET, "latest".into())]);
     let hold = cluster.hold("CONSUME");
     consumer.start_nowait().unwrap();

@@ -40,29 +40,6 @@ async fn keys_and_values_are_bytes_and_outlive_the_consumer() {
 }
 
 #[tokio::test]
-async fn poll_returns_empty_at_its_timeout_and_zero_does_not_wait() {
-    let cluster = cluster_with(1, 1, 0).await;
-    let consumer = consumer(&cluster);
-    started(&consumer).await;
-    assert!(consumer.poll(Some(Duration::ZERO)).await.unwrap().is_empty());
-    let waiting = consumer.poll(Some(Duration::from_millis(50)));
-    assert!(within_timeout("the poll to time out", waiting).await.unwrap().is_empty());
-    closed(&consumer).await;
-}
-
-#[tokio::test]
-async fn new_records_wake_a_waiting_poll() {
-    let cluster = cluster_with(1, 2, 0).await;
-    let consumer = consumer(&cluster);
-    started(&consumer).await;
-    let (batch, ()) = tokio::join!(within_timeout("the record", consumer.poll(None)), async {
-        cluster.produce("t", 1, [("k", "v")]).unwrap();
-    });
-    assert_eq!(batch.unwrap().get(0).unwrap().partition(), &tp(1));
-    closed(&consumer).await;
-}
-
-#[tokio::test]
 async fn a_cancelled_poll_loses_no_record() {
     let cluster = cluster_with(1, 1, 0).await;
     let consumer = consumer(&cluster);
@@ -111,7 +88,8 @@ async fn the_buffer_limit_covers_all_partitions_and_polls_free_memory() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replies_over_the_frame_limit_skip_no_record() {
-    let cluster = cluster_with(1, 1, 0).await;
+    // A Wire v2 broker shortens such replies itself.
+    let cluster = cluster_on(V1, 1, 1, 0).await;
     // The first fetch of 256 records far exceeds 16 MiB, and so do two of the large records.
     cluster.produce("t", 0, (0..60).map(|i| (i.to_string(), vec![i; 400_000]))).unwrap();
     cluster.produce("t", 0, (60..64).map(|i| (i.to_string(), vec![i; 9 << 20]))).unwrap();

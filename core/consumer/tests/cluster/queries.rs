@@ -5,14 +5,18 @@ use std::time::Duration;
 
 use crate::common::*;
 use cursus_consumer::{Commit, Consumer, ErrorKind, Result};
-use cursus_embedded::Cluster;
+use cursus_embedded::{Cluster, WireVersion};
 
 /// The error that a recovering broker returns for an existing topic.
 const DENIED: &str = "topic_not_found topic=t";
 
 /// Returns a consumer that has read and committed all records. Each log ends with a control record.
-async fn at_the_end(partitions: u32, more: &[(&str, cursus_consumer::Value)]) -> (Cluster, std::sync::Arc<Consumer>) {
-    let cluster = cluster_with(1, partitions, u64::from(partitions) * 10).await;
+async fn at_the_end(
+    version: WireVersion,
+    partitions: u32,
+    more: &[(&str, cursus_consumer::Value)],
+) -> (Cluster, std::sync::Arc<Consumer>) {
+    let cluster = cluster_on(version, 1, partitions, u64::from(partitions) * 10).await;
     let consumer = consumer_with(&cluster, more);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, u64::from(partitions) * 10).await;
@@ -44,7 +48,7 @@ async fn run_all_queries(consumer: &Consumer, mut before: impl FnMut()) {
 
 #[tokio::test]
 async fn temporarily_unknown_topic_is_retried() {
-    let (cluster, consumer) = at_the_end(2, &[]).await;
+    let (cluster, consumer) = at_the_end(V2, 2, &[]).await;
     for commands in [&["METADATA"][..], &["LIST_OFFSETS", "FETCH_OFFSET", "GROUP_STATUS"]] {
         let denied = || commands.iter().for_each(|command| cluster.fail_next(command, 3, DENIED).unwrap());
         run_all_queries(&consumer, denied).await;
@@ -54,7 +58,7 @@ async fn temporarily_unknown_topic_is_retried() {
 
 #[tokio::test]
 async fn corrupt_reply_is_retried() {
-    let (cluster, consumer) = at_the_end(2, &[]).await;
+    let (cluster, consumer) = at_the_end(V2, 2, &[]).await;
     let damaged = || {
         for command in ["METADATA", "LIST_OFFSETS", "FETCH_OFFSET", "GROUP_STATUS"] {
             cluster.corrupt_next(command, 2).unwrap();
@@ -67,7 +71,7 @@ async fn corrupt_reply_is_retried() {
 
 #[tokio::test]
 async fn topic_is_missing_after_all_brokers_report_it_unknown_for_the_timeout() {
-    let (cluster, consumer) = at_the_end(1, &[("topic_missing_timeout_ms", 300u64.into())]).await;
+    let (cluster, consumer) = at_the_end(V2, 1, &[("topic_missing_timeout_ms", 300u64.into())]).await;
     cluster.fail_next("METADATA", 100_000, DENIED).unwrap();
     let before = tokio::time::Instant::now();
     let error = within_timeout("an answer", consumer.end_offsets(&[tp(0)], None)).await.expect_err("there is no topic");
@@ -80,7 +84,7 @@ async fn topic_is_missing_after_all_brokers_report_it_unknown_for_the_timeout() 
 #[tokio::test]
 async fn broker_restart_resets_the_missing_topic_timer() {
     let missing_timeout = Duration::from_secs(3);
-    let (cluster, consumer) = at_the_end(1, &[("topic_missing_timeout_ms", 3_000u64.into())]).await;
+    let (cluster, consumer) = at_the_end(V2, 1, &[("topic_missing_timeout_ms", 3_000u64.into())]).await;
     cluster.fail_next("METADATA", 100_000, DENIED).unwrap();
     let asking = consumer.clone();
     let asked = tokio::spawn(async move { asking.end_offsets(&[tp(0)], None).await });
@@ -102,7 +106,7 @@ async fn broker_restart_resets_the_missing_topic_timer() {
 
 #[tokio::test]
 async fn topic_unknown_only_to_its_leader_times_out_with_the_cause() {
-    let (cluster, consumer) = at_the_end(1, &[("topic_missing_timeout_ms", 1u64.into())]).await;
+    let (cluster, consumer) = at_the_end(V2, 1, &[("topic_missing_timeout_ms", 1u64.into())]).await;
     cluster.fail_next("LIST_OFFSETS", 100_000, DENIED).unwrap();
     let asked: Result<_> = consumer.lag(Some(Duration::from_millis(500))).await;
     let error = asked.expect_err("the leader does not know the topic");
@@ -113,19 +117,24 @@ async fn topic_unknown_only_to_its_leader_times_out_with_the_cause() {
 
 #[tokio::test]
 async fn lag_probes_many_partitions_over_one_connection() {
-    let (cluster, consumer) = at_the_end(64, &[]).await;
-    // Open the long-lived connections before counting.
-    consumer.end_offsets(&[tp(0)], Some(TIMEOUT)).await.expect("the end");
-    cluster.clear_requests();
-    let lag = consumer.lag(Some(TIMEOUT)).await.expect("the lag");
-    assert_eq!(lag, (0..64).map(|partition| (tp(partition), 0)).collect());
-    let requests = cluster.requests();
-    let looks: Vec<_> = requests.iter().filter(|request| request.text.ends_with(" batch=1")).collect();
-    let connections: BTreeSet<u64> = looks.iter().map(|request| request.connection).collect();
-    assert_eq!((looks.len(), connections.len()), (64, 1), "{looks:#?}");
-    let opened = requests.iter().filter(|request| request.command == "NEGOTIATE").count();
-    assert_eq!(opened, 1, "connections were opened");
-    closed(&consumer).await;
+    for version in [V1, V2] {
+        let (cluster, consumer) = at_the_end(version, 64, &[]).await;
+        // Open the long-lived connections before counting.
+        consumer.end_offsets(&[tp(0)], Some(TIMEOUT)).await.expect("the end");
+        cluster.clear_requests();
+        let lag = consumer.lag(Some(TIMEOUT)).await.expect("the lag");
+        assert_eq!(lag, (0..64).map(|partition| (tp(partition), 0)).collect());
+        let requests = cluster.requests();
+        let looks: Vec<_> = requests
+            .iter()
+            .filter(|request| request.command == "BROWSE_MESSAGES" || request.text.ends_with(" batch=1"))
+            .collect();
+        let connections: BTreeSet<u64> = looks.iter().map(|request| request.connection).collect();
+        assert_eq!((looks.len(), connections.len()), (64, 1), "{looks:#?}");
+        let opened = requests.iter().filter(|request| request.command == "NEGOTIATE").count();
+        assert_eq!(opened, 1, "connections were opened");
+        closed(&consumer).await;
+    }
 }
 
 #[tokio::test]

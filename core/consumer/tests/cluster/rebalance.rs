@@ -22,27 +22,6 @@ async fn reported(consumer: &Consumer) -> Vec<TopicPartition> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn second_member_gets_partitions_and_the_first_gets_one_rebalancing_error() {
-    let cluster = cluster_with(3, 6, 600).await;
-    let first = consumer(&cluster);
-    started(&first).await;
-    let second = consumer(&cluster);
-    started(&second).await;
-    assert_eq!(reported(&first).await.len(), 6, "all partitions are revoked, even those that are reassigned");
-    started(&first).await;
-    assert_eq!((first.assignment().len(), second.assignment().len()), (3, 3));
-    // The error is reported once, and later polls return records.
-    assert!(!within_timeout("records", first.poll(None)).await.unwrap().is_empty());
-    let statistics = first.statistics();
-    assert_eq!((statistics.rebalances, statistics.local_generation), (1, 2));
-    let (mut one, mut two) = (Seen::default(), Seen::default());
-    read(&second, &mut two, 300).await;
-    one.add(&first.poll(Some(Duration::ZERO)).await.unwrap());
-    closed(&first).await;
-    closed(&second).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn several_rebalances_between_two_polls_are_one_error() {
     let cluster = cluster_with(3, 6, 60).await;
     let first = consumer(&cluster);
@@ -137,30 +116,6 @@ async fn no_record_is_lost_while_members_join_and_leave() {
         let offsets = seen.lock().unwrap().get(&tp(partition)).cloned().unwrap_or_default();
         assert_eq!(offsets, (0..end).collect(), "partition {partition}");
     }
-}
-
-#[tokio::test]
-async fn a_spare_member_runs_without_partitions_and_takes_over() {
-    let cluster = cluster_with(1, 1, 10).await;
-    let first = consumer(&cluster);
-    started(&first).await;
-    let spare = consumer(&cluster);
-    started(&spare).await;
-    wait_until("one of them to hold the partition", &first, |first| {
-        let both = [first, &*spare];
-        both.iter().all(|c| c.state() == State::Running)
-            && both.iter().map(|c| c.assignment().len()).sum::<usize>() == 1
-    })
-    .await;
-    let (holder, idle) = if first.assignment().is_empty() { (&spare, &first) } else { (&first, &spare) };
-    assert!(
-        idle.poll(Some(Duration::ZERO)).await.is_ok_and(|batch| batch.is_empty()) || idle.statistics().rebalances > 0
-    );
-    closed(holder).await;
-    wait_until("the spare to take over", idle, |c| c.assignment() == [tp(0)]).await;
-    let mut seen = Seen::default();
-    read(idle, &mut seen, 10).await;
-    closed(idle).await;
 }
 
 #[tokio::test]

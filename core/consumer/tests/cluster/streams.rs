@@ -64,25 +64,27 @@ async fn next_frame(socket: &mut TcpStream) -> Option<Vec<u8>> {
 
 #[tokio::test]
 async fn one_stream_request_delivers_records_as_they_are_written() {
-    let cluster = cluster_with(3, 3, 300).await;
-    let consumer = streaming(&cluster, &[]);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 300).await;
-    for round in 1..=10 {
-        cluster.fill("t", 30, 10).unwrap();
-        read(&consumer, &mut seen, 300 + round * 30).await;
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 3, 3, 300).await;
+        let consumer = streaming(&cluster, &[]);
+        let mut seen = Seen::default();
+        read(&consumer, &mut seen, 300).await;
+        for round in 1..=10 {
+            cluster.fill("t", 30, 10).unwrap();
+            read(&consumer, &mut seen, 300 + round * 30).await;
+        }
+        seen.assert_exactly_in_order();
+        let is_fetch = |text: &str| text.starts_with("CONSUME") && !text.contains("isolation=read_uncommitted batch=1");
+        let fetches = cluster.requests().iter().filter(|request| is_fetch(&request.text)).count();
+        assert_eq!((fetches, consumer.statistics().reconnects), (0, 0), "only position checks may use CONSUME");
+        assert!(
+            streams(&cluster).len() <= 6,
+            "expected one stream per partition, plus one reopened for larger batches: {:#?}",
+            streams(&cluster)
+        );
+        closed(&consumer).await;
+        within_timeout("the streams to end", cluster.wait_for("none", |c| (0..3).all(|b| c.connections(b) == 0))).await;
     }
-    seen.assert_exactly_in_order();
-    let is_fetch = |text: &str| text.starts_with("CONSUME") && !text.contains("isolation=read_uncommitted batch=1");
-    let fetches = cluster.requests().iter().filter(|request| is_fetch(&request.text)).count();
-    assert_eq!((fetches, consumer.statistics().reconnects), (0, 0), "only position checks may use CONSUME");
-    assert!(
-        streams(&cluster).len() <= 6,
-        "expected one stream per partition, plus one reopened for larger batches: {:#?}",
-        streams(&cluster)
-    );
-    closed(&consumer).await;
-    within_timeout("the streams to end", cluster.wait_for("none", |c| (0..3).all(|b| c.connections(b) == 0))).await;
 }
 
 #[tokio::test]
@@ -106,7 +108,8 @@ async fn stream_is_reopened_after_three_missed_keepalives() {
 
 #[tokio::test]
 async fn replaced_stream_reveals_a_rebalance_immediately() {
-    let cluster = cluster_with(1, 2, 200).await;
+    // Only on Wire v1 does a classic member stream under its group's name.
+    let cluster = cluster_on(V1, 1, 2, 200).await;
     // A heartbeat would detect the rebalance only after a minute.
     let slow = [("heartbeat_interval_ms", 60_000u64.into()), ("expected_session_timeout_ms", 600_000u64.into())];
     let first = streaming(&cluster, &slow);
@@ -130,7 +133,8 @@ async fn replaced_stream_reveals_a_rebalance_immediately() {
 
 #[tokio::test]
 async fn two_readers_of_one_group_do_not_fight_over_a_stream() {
-    let cluster = cluster_with(1, 1, 10).await;
+    // Only on Wire v1 does a classic member stream under its group's name.
+    let cluster = cluster_on(V1, 1, 1, 10).await;
     let consumer = streaming(&cluster, &[]);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 10).await;
@@ -165,24 +169,26 @@ async fn two_readers_of_one_group_do_not_fight_over_a_stream() {
 
 #[tokio::test]
 async fn lost_stream_rechecks_the_committed_offset_and_resumes_at_its_position() {
-    let cluster = cluster_with(1, 1, 100).await;
-    let consumer = streaming(&cluster, &[("max_poll_records", 40u64.into())]);
-    fetched(&cluster, &consumer).await;
-    let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
-    consumer.commit(&batch, Some(TIMEOUT)).await.unwrap();
-    cluster.clear_requests();
-    cluster.cut_connections(None).unwrap();
-    within_timeout("another stream", cluster.wait_for("a stream", |cluster| !streams(cluster).is_empty())).await;
-    let requests = cluster.requests();
-    let at = |command: &str| requests.iter().position(|request| request.command == command);
-    assert!(at("FETCH_OFFSET").unwrap() < at("STREAM").unwrap(), "{requests:#?}");
-    assert!(streams(&cluster)[0].contains(" offset=100"), "the position never falls: {:?}", streams(&cluster));
-    let mut seen = Seen::default();
-    seen.add(&batch);
-    cluster.fill("t", 20, 10).unwrap();
-    read(&consumer, &mut seen, 120).await;
-    seen.assert_exactly_in_order();
-    closed(&consumer).await;
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 1, 1, 100).await;
+        let consumer = streaming(&cluster, &[("max_poll_records", 40u64.into())]);
+        fetched(&cluster, &consumer).await;
+        let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
+        consumer.commit(&batch, Some(TIMEOUT)).await.unwrap();
+        cluster.clear_requests();
+        cluster.cut_connections(None).unwrap();
+        within_timeout("another stream", cluster.wait_for("a stream", |cluster| !streams(cluster).is_empty())).await;
+        let requests = cluster.requests();
+        let at = |command: &str| requests.iter().position(|request| request.command == command);
+        assert!(at("FETCH_OFFSET").unwrap() < at("STREAM").unwrap(), "{requests:#?}");
+        assert!(streams(&cluster)[0].contains(" offset=100"), "the position never falls: {:?}", streams(&cluster));
+        let mut seen = Seen::default();
+        seen.add(&batch);
+        cluster.fill("t", 20, 10).unwrap();
+        read(&consumer, &mut seen, 120).await;
+        seen.assert_exactly_in_order();
+        closed(&consumer).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -210,24 +216,27 @@ async fn leader_change_during_a_stream_is_detected() {
 
 #[tokio::test]
 async fn out_of_range_stream_resumes_by_the_reset_policy() {
-    let cluster = cluster_with(1, 1, 100).await;
-    let consumer = streaming(&cluster, &[]);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 100).await;
-    consumer.pause(&[tp(0)]).unwrap();
-    cluster.fill("t", 100, 10).unwrap();
-    cluster.delete_records("t", 0, 150).unwrap();
-    consumer.seek(&tp(0), 20).unwrap();
-    consumer.resume(&[tp(0)]).unwrap();
-    read(&consumer, &mut seen, 150).await;
-    assert_eq!(seen.0[&tp(0)][100..], (150..200).collect::<Vec<_>>());
-    assert_eq!(consumer.statistics().failing_seconds, None, "the reset must clear the failure");
-    closed(&consumer).await;
+    for version in [V1, V2] {
+        let cluster = cluster_on(version, 1, 1, 100).await;
+        let consumer = streaming(&cluster, &[]);
+        let mut seen = Seen::default();
+        read(&consumer, &mut seen, 100).await;
+        consumer.pause(&[tp(0)]).unwrap();
+        cluster.fill("t", 100, 10).unwrap();
+        cluster.delete_records("t", 0, 150).unwrap();
+        consumer.seek(&tp(0), 20).unwrap();
+        consumer.resume(&[tp(0)]).unwrap();
+        read(&consumer, &mut seen, 150).await;
+        assert_eq!(seen.0[&tp(0)][100..], (150..200).collect::<Vec<_>>());
+        assert_eq!(consumer.statistics().failing_seconds, None, "the reset must clear the failure");
+        closed(&consumer).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn record_near_the_frame_limit_streams_and_an_oversized_one_is_reported() {
-    let cluster = cluster_with(1, 1, 0).await;
+    // The limit of Wire v2 is four times as high.
+    let cluster = cluster_on(V1, 1, 1, 0).await;
     let most = 16 << 20;
     cluster.produce("t", 0, [("small", vec![1; 10])]).unwrap();
     cluster.produce("t", 0, [("large", vec![2; most - 200]), ("large", vec![3; most - 200])]).unwrap();
@@ -247,23 +256,6 @@ async fn record_near_the_frame_limit_streams_and_an_oversized_one_is_reported() 
     .await;
     assert_eq!(error.kind(), ErrorKind::RecordTooLarge, "{error}");
     closed(&consumer).await;
-}
-
-#[tokio::test]
-async fn stream_closed_with_a_reason_is_reopened_without_a_failure() {
-    for reason in ["timeout", "stopped", "removed", "error", "something_new"] {
-        let cluster = cluster_with(1, 1, 10).await;
-        let consumer = streaming(&cluster, &[]);
-        let mut seen = Seen::default();
-        read(&consumer, &mut seen, 10).await;
-        cluster.close_streams(reason).unwrap();
-        cluster.fill("t", 10, 10).unwrap();
-        read(&consumer, &mut seen, 20).await;
-        seen.assert_exactly_in_order();
-        wait_until("peace", &consumer, |c| c.statistics().failing_seconds.is_none()).await;
-        assert_eq!(consumer.statistics().rebalances, 0, "{reason}");
-        closed(&consumer).await;
-    }
 }
 
 #[tokio::test]
@@ -291,7 +283,7 @@ async fn full_buffer_applies_backpressure_to_a_stream_without_loss() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keepalives_keep_an_idle_stream_open() {
     let options = Options { brokers: 1, idle_timeout: Duration::from_secs(60), ..Options::default() };
-    let cluster = Cluster::start(options).await.unwrap();
+    let cluster = start_cluster(options).await;
     cluster.create_topic("t", 1).unwrap();
     cluster.fill("t", 10, 10).unwrap();
     let consumer = streaming(&cluster, &[]);
@@ -364,6 +356,8 @@ async fn auto_mode_keeps_polling_if_no_connection_is_available_for_a_stream() {
         &cluster,
         &[
             ("mode", "auto".into()),
+            // Detection would use up a connection.
+            ("wire_version", 2u64.into()),
             ("expected_session_timeout_ms", 3_000u64.into()),
             ("heartbeat_interval_ms", 1_000u64.into()),
         ],

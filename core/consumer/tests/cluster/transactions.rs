@@ -71,7 +71,9 @@ async fn rebalance_fences_a_transaction_from_the_previous_generation() {
     let error = within_timeout("the commit", writer.commit()).await.unwrap_err();
     assert!(matches!(error.meaning(), Some(Meaning::GenerationMismatch { .. })), "{error}");
     within_timeout("the abort", writer.abort()).await.unwrap();
-    assert_eq!((cluster.end_offsets("out")[&0], cluster.committed("g", "t").len()), (0, 0));
+    assert!(cluster.committed("g", "t").is_empty());
+    cluster.produce("out", 0, [("", "later")]).unwrap();
+    assert_eq!(written(&cluster, 1).await, ["later"]);
     closed(&first).await;
     closed(&second).await;
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use cursus_consumer::net::{BoxFuture, Listener, Network, Socket, Tcp};
 use cursus_consumer::{Consumer, Environment, ErrorKind};
-use cursus_embedded::{Certificate, Clients, Cluster, Compression, WireVersion};
+use cursus_embedded::{Certificate, Clients, Cluster, Compression};
 
 use super::support::*;
 use crate::common::*;
@@ -42,7 +42,7 @@ impl Network for Balancer {
 
 #[tokio::test]
 async fn detection_costs_one_connection_and_no_retry() {
-    for (wire_version, extra) in [(WireVersion::V1, 0), (WireVersion::V2, 1)] {
+    for (wire_version, extra) in [(V1, 0), (V2, 1)] {
         let (cluster, network) = (
             start(options_with(|config| config.wire_version = wire_version), 1, 5).await,
             Arc::new(Balancer::default()),
@@ -64,7 +64,7 @@ async fn detection_costs_one_connection_and_no_retry() {
 
 #[tokio::test]
 async fn a_replaced_cluster_is_detected_and_read_from_its_start() {
-    for [old, new] in [[WireVersion::V1, WireVersion::V2], [WireVersion::V2, WireVersion::V1]] {
+    for [old, new] in [[V1, V2], [V2, V1]] {
         let old = start(options_with(|config| config.wire_version = old), 1, 5).await;
         let replacement = start(options_with(|config| config.wire_version = new), 1, 9).await;
         let network = Arc::new(Balancer::default());
@@ -85,7 +85,7 @@ async fn a_replaced_cluster_is_detected_and_read_from_its_start() {
 
 #[tokio::test]
 async fn a_wrong_pinned_version_names_the_other_one() {
-    for (wire_version, pinned) in [(WireVersion::V1, 2u64), (WireVersion::V2, 1)] {
+    for (wire_version, pinned) in [(V1, 2u64), (V2, 1)] {
         let cluster = start(options_with(|config| config.wire_version = wire_version), 1, 0).await;
         let consumer = consumer_with(&cluster, &[("wire_version", pinned.into())]);
         consumer.begin().unwrap();

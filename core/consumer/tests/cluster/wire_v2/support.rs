@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use cursus_consumer::{Consumer, Environment, Error, ErrorKind, Settings, State, Value};
 use cursus_embedded::control_port::Session;
-use cursus_embedded::{Cluster, ClusterConfig, Options, WireVersion};
+use cursus_embedded::{Cluster, ClusterConfig, Options};
 
 use crate::common::*;
 
 pub(super) fn options() -> ClusterConfig {
-    Options { brokers: 1, session_timeout: Duration::from_secs(60), ..Options::default() }
-        .with_wire_version(WireVersion::V2)
+    Options { brokers: 1, session_timeout: Duration::from_secs(60), ..Options::default() }.with_wire_version(V2)
 }
 
 pub(super) fn options_with(change: impl FnOnce(&mut ClusterConfig)) -> ClusterConfig {
