@@ -1,12 +1,19 @@
 # Static checks. Linters and formatters cover source and tests; type checkers cover source only.
 
-.PHONY: lint lint-rust lint-python lint-node lint-c lint-api lint-workflows check-minimum-rust audit
+.PHONY: lint lint-toolchain lint-rust lint-python lint-node lint-c lint-api lint-workflows check-minimum-rust audit
 
 C_FILES = $(foreach folder,c/examples c/tests c/tests/* include include/* bench demo tests/install tests/windows,$(wildcard $(addprefix $(folder)/*.,c cpp hpp))) c/examples/probes.h
 PYTHON_SOURCE := python/cursus_consumer examples demo bench scripts
 PYTHON_TESTS := python/tests tests/install tests/monitoring tests/windows
 
 lint: lint-rust lint-api lint-python lint-node lint-c docs-check ## Check formatting, lints, types, generated files and API compatibility
+
+# Each Rust release adds lints, and may change the rustdoc format that lint-api reads.
+LINT_RUST := 1.95.0
+
+lint-toolchain: ## Run `make lint` with the pinned Rust, which it installs; LINT_RUST=stable selects the newest
+	rustup toolchain install $(LINT_RUST) --profile minimal --component clippy,rustfmt --no-self-update
+	RUSTUP_TOOLCHAIN=$(LINT_RUST) $(MAKE) --keep-going lint
 
 lint-rust: $(VENV)/pyvenv.cfg
 	cargo fmt --all --check

@@ -45,7 +45,7 @@ jobs:
       - uses: actions/checkout@v6
         with: { persist-credentials: false }
       - uses: ./.github/actions/setup
-      - run: make lint
+      - run: make lint-toolchain
 
   minimum-rust:
     runs-on: ubuntu-latest

@@ -18,6 +18,15 @@ jobs:
       - uses: ./.github/actions/setup
       - run: make audit
 
+  newest-rust:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with: { persist-credentials: false }
+      - uses: ./.github/actions/setup
+      - run: make lint-toolchain LINT_RUST=stable
+
   simulate:
     strategy:
       fail-fast: false
