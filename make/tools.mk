@@ -37,8 +37,10 @@ NODE_TOOLS := $(if $(filter tools test% lint% docs%,$(MAKECMDGOALS)),node/)node_
 .PHONY: tools
 tools: $(VENV)/.lint $(NODE_TOOLS) ## Install the Python and Node tools that the tests and linters need
 
+# The package's install script downloads the executable. npm 12 runs only the scripts that the manifest allows.
 target/node/%/node_modules/node/bin/node:
-	mkdir -p target/node/$* && cd target/node/$* && echo '{"private": true}' >package.json && npm install $(NPM_FLAGS) node@$*
+	rm -rf target/node/$* && mkdir -p target/node/$*
+	cd target/node/$* && echo '{"private": true, "allowScripts": {"node": true}}' >package.json && npm install $(NPM_FLAGS) node@$*
 
 PROMETHEUS := $(shell { command -v prometheus && command -v promtool; } >/dev/null || echo target/prometheus/.ready)
 

@@ -9,6 +9,7 @@ import { test, type TestContext } from 'node:test'
 import { PACKAGE, run } from './support.mjs'
 
 const tools = join(PACKAGE, 'node_modules')
+const platform = `${process.platform}-${process.arch}${process.platform === 'linux' ? '-gnu' : ''}`
 
 /** Packs the package, and installs it in a new folder. */
 async function install(t: TestContext): Promise<string> {
@@ -16,12 +17,15 @@ async function install(t: TestContext): Promise<string> {
   t.after(() => rm(folder, { recursive: true }))
   const packed = await run('npm', ['pack', '--json', '--loglevel=error', '--pack-destination', folder], PACKAGE)
   assert.equal(packed.code, 0, packed.out)
-  const [{ filename, files }] = JSON.parse(packed.out) as [{ filename: string; files: { path: string }[] }]
+  // npm 12 prints an object, and earlier versions an array.
+  const [{ filename, files }] = Object.values(JSON.parse(packed.out) as object) as [
+    { filename: string; files: { path: string }[] },
+  ]
   const sources = await readdir(join(PACKAGE, 'src'))
   const modules = sources.filter((it) => it.endsWith('.ts')).map((it) => it.replace('.ts', ''))
   const built = modules.flatMap((it) => [`dist/${it}.d.ts`, `dist/${it}.js`])
   const entries = ['index.d.mts', 'index.mjs', 'testing.d.mts', 'testing.mjs']
-  const native = [`cursus-consumer.${process.platform}-${process.arch}-gnu.node`, 'native.cjs', 'native.d.cts']
+  const native = [`cursus-consumer.${platform}.node`, 'native.cjs', 'native.d.cts']
   assert.deepEqual(
     files.map((file) => file.path).sort(),
     ['LICENSE', 'README.md', 'package.json', ...built, ...entries, ...native].sort(),
@@ -140,7 +144,6 @@ void test("without a bundled addon, the platform's package is used", async (t) =
   t.after(() => rm(folders, { recursive: true, force: true }))
   const made = await run(join(tools, '.bin/napi'), ['create-npm-dirs', '--npm-dir', 'build/npm'], PACKAGE)
   assert.equal(made.code, 0, made.out)
-  const platform = `${process.platform}-${process.arch}-gnu`
   const addon = `cursus-consumer.${platform}.node`
   const own = join(folder, 'node_modules/cursus-consumer', addon)
   await copyFile(own, join(folders, platform, addon))

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from pathlib import Path
 
 import pytest
 from application import ROOT, assert_consumes, check_cmake, check_pip, npm_install, output, run
@@ -33,10 +34,14 @@ def test_pip_from_the_sdist():
     check_pip(sdist)
 
 
+@pytest.mark.usefixtures("each_npm")
 def test_npm_from_git():
+    Path(".npmrc").write_text("allow-git=root\n")
     npm_install(f"git+{URL}#{COMMIT}")
     assert_consumes("node", "consume.mjs")
     assert output("node", "-p", "require('cursus-consumer/testing').EmbeddedCluster.name") == "EmbeddedCluster"
+    run("npm", "ci", "--no-audit", "--cache=empty")
+    assert_consumes("node", "consume.mjs")
 
 
 def test_cmake_fetch_content():

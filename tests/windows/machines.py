@@ -137,7 +137,7 @@ class Native(AbstractContextManager):
 
     def install_node(self):
         run("npm", "ci", "--no-audit", "--no-fund", cwd=ROOT / "node")
-        npm_install(WORK / "node", f"git+{ROOT.as_uri()}")
+        npm_install(WORK / "node", f"git+{ROOT.as_uri()}", "--allow-git=root")
 
     def install_c(self):
         run("cargo", "build", "--release", "--locked", "-p", "cursus-consumer-c", "-p", "cursus-embedded-c", cwd=ROOT)
