@@ -5,16 +5,14 @@
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 
 check-tag:
-	@[ '$(TAG)' = 'v$(VERSION)' ] || { echo "The tag is '$(TAG)', but the version is $(VERSION): tag v$(VERSION), or change the version"; exit 1; }
-	@grep -qxF '## $(VERSION)' CHANGELOG.md || { echo "CHANGELOG.md has no section for $(VERSION): add one"; exit 1; }
+	@$(PYTHON) scripts/check_tag.py '$(TAG)'
 
 publish-pypi: $(VENV)/pyvenv.cfg
 	$(PIP) twine==7.0.0
 	$(BIN)/twine upload --non-interactive target/dist/*.whl target/dist/cursus_consumer-$(VERSION).tar.gz
 
-# The tarball with every platform's addon.
 publish-npm:
-	npm publish ./target/dist/cursus-consumer-$(VERSION).tgz
+	scripts/publish_npm.sh target/dist/npm $(VERSION)
 
 publish-github:
-	gh release create v$(VERSION) --verify-tag --notes 'See CHANGELOG.md.' target/dist/*
+	gh release create v$(VERSION) --verify-tag --notes 'See CHANGELOG.md.' target/dist/cursus* target/dist/SHA256SUMS

@@ -3,7 +3,6 @@
 
 import argparse
 import hashlib
-import json
 import shutil
 import subprocess
 import tarfile
@@ -11,10 +10,10 @@ import tempfile
 from pathlib import Path
 
 from cross import BIN, GLIBC, Toolchain
+from npm_tarballs import MANIFEST, pack_all
 
 ROOT = Path(__file__).resolve().parent.parent
 BUILD = ROOT / "target/cross"
-MANIFEST = json.loads((ROOT / "node/package.json").read_text())
 # The MSVC target needs Microsoft's SDK. Libraries for the MinGW target load into the same programs.
 TARGETS = [target.replace("-msvc", "-gnu") for target in MANIFEST["napi"]["targets"]]
 # Free-threaded Python 3.14 has no stable ABI, so it needs a wheel of its own.
@@ -29,7 +28,7 @@ def run(*command: str | Path, cwd: Path = ROOT, env: dict[str, str] | None = Non
 
 def cargo_options(target: str) -> list[str]:
     """Return the options that cargo and maturin share."""
-    return ["--release", "--locked", f"--target={target}", f"--target-dir={BUILD}"]
+    return ["--profile=release", "--locked", f"--target={target}", f"--target-dir={BUILD}"]
 
 
 def library_file(name: str, target: str) -> str:
@@ -87,21 +86,6 @@ def build_c_archive(target: str, tools: Toolchain, output: Path) -> None:
                 archive.add(prefix, prefix.name)
 
 
-def pack_npm(addons: Path, output: Path) -> None:
-    """Pack one self-contained tarball per platform, and one with every platform's addon."""
-    run("npm", "run", "build", cwd=ROOT / "node")
-    name = f"{MANIFEST['name']}-{MANIFEST['version']}"
-    tarballs = {f"{name}-{addon.name.split('.')[1]}": [addon] for addon in addons.iterdir()}
-    for tarball, included in (tarballs | {name: list(addons.iterdir())}).items():
-        with tempfile.TemporaryDirectory() as folder:
-            ignore = shutil.ignore_patterns("node_modules", "*.node")
-            shutil.copytree(ROOT / "node", folder, ignore=ignore, dirs_exist_ok=True)
-            for addon in included:
-                shutil.copy(addon, folder)
-            run("npm", "pack", "--silent", cwd=Path(folder))
-            shutil.move(Path(folder, f"{name}.tgz"), output / f"{tarball}.tgz")
-
-
 def main() -> None:
     """Replace the output folder's contents."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -125,10 +109,12 @@ def main() -> None:
             build_c_archive(target, tools, output)
     if arguments.wheels_only:
         return
-    pack_npm(addons, output)
+    run("npm", "run", "build", cwd=ROOT / "node")
+    pack_all(addons, output)
     run(BIN / "maturin", "sdist", "--out", output)
 
-    sums = "".join(f"{hashlib.sha256(it.read_bytes()).hexdigest()}  {it.name}\n" for it in sorted(output.iterdir()))
+    files = sorted(output.rglob("cursus*"))
+    sums = "".join(f"{hashlib.sha256(it.read_bytes()).hexdigest()}  {it.relative_to(output)}\n" for it in files)
     (output / "SHA256SUMS").write_text(sums)
     print(f"\nIn {output}:\n{sums}")
 

@@ -15,10 +15,12 @@ from pathlib import Path
 import pytest
 from application import ROOT, assert_consumes, check_cmake, check_pip, npm_install, run
 from elftools.elf.elffile import ELFFile
+from registry import registry
 
 DIST = ROOT / "target/dist"
 MACHINE = platform.machine()
 NODE_ARCHITECTURES = {"x86_64": "x64", "aarch64": "arm64"}
+OWN_ADDON = f"cursus-consumer-linux-{NODE_ARCHITECTURES.get(MACHINE)}-gnu"
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="these tests run the Linux artifacts")
 each_architecture = pytest.mark.parametrize("architecture", NODE_ARCHITECTURES)
@@ -56,7 +58,8 @@ def members(archive):
 
 def test_checksums_cover_every_artifact():
     listed = dict(line.split()[::-1] for line in (DIST / "SHA256SUMS").read_text().splitlines())
-    assert listed == {file.name: hashlib.sha256(file.read_bytes()).hexdigest() for file in DIST.glob("cursus*")}
+    files = DIST.rglob("cursus*")
+    assert listed == {str(file.relative_to(DIST)): hashlib.sha256(file.read_bytes()).hexdigest() for file in files}
 
 
 @each_architecture
@@ -99,11 +102,41 @@ def test_npm_tarball(architecture, libc, monkeypatch):
     assert_consumes(*node, "consume.mjs")
 
 
-def test_esbuild_bundles_the_tarball_for_all_platforms():
-    artifact(f"*-linux-{NODE_ARCHITECTURES[MACHINE]}-gnu.tgz")
-    npm_install(artifact("*.[0-9].tgz"), "esbuild@0.28.2")
+def publish_npm():
+    artifact(f"npm/{OWN_ADDON}-*.tgz")
+    run("make", "-C", ROOT, "publish-npm")
+
+
+def test_npm_publishes_the_addons_first_and_nothing_twice(monkeypatch):
+    with registry(monkeypatch) as published:
+        publish_npm()
+        publish_npm()
+    assert len(published) == len(list(DIST.glob("npm/*")))
+    assert published[-1] == "cursus-consumer"
+
+
+@pytest.mark.usefixtures("each_npm")
+def test_npm_installs_only_this_platforms_addon(monkeypatch):
+    with registry(monkeypatch):
+        publish_npm()
+        npm_install("cursus-consumer")
+        assert [addon.parent.name for addon in Path("node_modules").rglob("*.node")] == [OWN_ADDON]
+        assert_consumes("node", "consume.mjs")
+        run("npm", "ci", "--no-audit")
+        assert_consumes("node", "consume.mjs")
+
+
+@pytest.mark.parametrize("source", ["file", "registry"])
+def test_esbuild_bundles_the_addon(source, monkeypatch):
+    run("npm", "install", "--no-audit", "--prefix=tools", "esbuild@0.28.2")
+    if source == "file":
+        npm_install(artifact(f"*-linux-{NODE_ARCHITECTURES[MACHINE]}-gnu.tgz"))
+    else:
+        with registry(monkeypatch):
+            publish_npm()
+            npm_install("cursus-consumer")
     options = ["--bundle", "--platform=node", "--loader:.node=copy", "--outfile=out/app.cjs"]
-    run("node_modules/.bin/esbuild", "consume.mjs", *options)
+    run("tools/node_modules/.bin/esbuild", "consume.mjs", *options)
     shutil.rmtree("node_modules")
     assert_consumes("node", "out/app.cjs")
 
