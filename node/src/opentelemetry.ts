@@ -4,9 +4,12 @@
  * @module
  */
 
+import { performance } from 'node:perf_hooks'
+
 import {
   type Attributes,
   context,
+  type Histogram,
   type Meter,
   type MeterProvider,
   metrics,
@@ -34,7 +37,7 @@ export interface InstrumentOptions {
   readonly meterProvider?: MeterProvider | undefined
   /** The provider for spans. By default the global one. */
   readonly tracerProvider?: TracerProvider | undefined
-  /** Whether to create a span for each handler call. True by default. */
+  /** Whether to create a span for each handler call, and record it in `messaging.process.duration`. True by default. */
   readonly spans?: boolean | undefined
 }
 
@@ -50,6 +53,8 @@ const OPERATIONS = new Map([
   ['messaging.client.consumed.messages', 'receive'],
   ['messaging.process.duration', 'process'],
 ])
+/** The bucket boundaries that the conventions advise, in seconds. */
+const DURATION_BOUNDS = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10]
 
 const setsByProvider = new WeakMap<MeterProvider, ConsumerSet>()
 const setsByConsumer = new WeakMap<Consumer<unknown, unknown>, ConsumerSet>()
@@ -84,8 +89,20 @@ function firstOf(item: Item): Exclude<Item, Batch<unknown, unknown>> {
   return item instanceof Batch ? item.at(0)! : item
 }
 
+/** A subclass of `Error` inherits that name unless it sets its own. */
+function errorType(error: unknown): string {
+  if (!(error instanceof Error)) return '_OTHER'
+  return (error.name === 'Error' && error.constructor.name) || error.name
+}
+
 /** Makes a call, and waits for its work, with `span` as the active span. Then ends the span. */
-async function callInSpan(span: Span, { signal }: HandlerContext, call: () => unknown): Promise<void> {
+async function callInSpan(
+  span: Span,
+  { signal }: HandlerContext,
+  call: () => unknown,
+  onEnd?: (seconds: number, failure: string | undefined) => void,
+): Promise<void> {
+  const started = performance.now()
   let failure: string | undefined
   try {
     await context.with(trace.setSpan(context.active(), span), async () => {
@@ -93,13 +110,14 @@ async function callInSpan(span: Span, { signal }: HandlerContext, call: () => un
       if (mayHoldWork(result)) await complete(result)
     })
   } catch (error) {
-    failure = error instanceof Error ? error.name : '_OTHER'
+    failure = errorType(error)
     if (error instanceof Error || typeof error === 'string') span.recordException(error)
     throw error
   } finally {
     if (signal.aborted) failure = 'cancelled'
     if (failure !== undefined) span.setAttribute('error.type', failure).setStatus({ code: SpanStatusCode.ERROR })
     span.end()
+    onEnd?.((performance.now() - started) / 1000, failure)
   }
 }
 
@@ -127,7 +145,14 @@ class LatestSpans {
   }
 }
 
-function withSpans(tracer: Tracer, labels: Sample['labels']): CallbackWrapper {
+function withSpans(tracer: Tracer, durations: Histogram, labels: Sample['labels']): CallbackWrapper {
+  function recordDuration(item: Item, seconds: number, failure: string | undefined): void {
+    const attributes = attributesOf({ ...labels, topic: firstOf(item).topic })
+    attributes['messaging.operation.name'] = 'process'
+    if (failure !== undefined) attributes['error.type'] = failure
+    durations.record(seconds, attributes)
+  }
+
   /** Without a parent, starts a trace. As children of the span around `run`, all calls would share one trace. */
   function startSpan(operation: string, item: Item, { attempt }: HandlerContext, parent?: SpanContext): Span {
     const { topic, partition, offset } = firstOf(item)
@@ -150,7 +175,7 @@ function withSpans(tracer: Tracer, labels: Sample['labels']): CallbackWrapper {
         const span = startSpan('process', item, call)
         // Note the span now, because `onFailure` can start before a call that timed out returns.
         latest?.put(item, span)
-        await callInSpan(span, call, () => handler(item, call))
+        await callInSpan(span, call, () => handler(item, call), recordDuration.bind(undefined, item))
         if (!call.signal.aborted) latest?.take(item)
       },
       onFailure(item, cause, call) {
@@ -177,7 +202,12 @@ export function instrument(consumer: Consumer<unknown, unknown>, options: Instru
   consumers.add(consumer)
   if (spans) {
     const { labels } = families.flatMap((family) => family.samples)[0]!
-    callbackWrappers.set(consumer, withSpans(tracerProvider.getTracer(SCOPE), labels))
+    const durations = meterProvider.getMeter(SCOPE).createHistogram('messaging.process.duration', {
+      description: 'Duration of handler calls.',
+      unit: 's',
+      advice: { explicitBucketBoundaries: DURATION_BOUNDS },
+    })
+    callbackWrappers.set(consumer, withSpans(tracerProvider.getTracer(SCOPE), durations, labels))
   }
 }
 

@@ -5,6 +5,7 @@ from collections.abc import Generator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from threading import Lock
+from time import perf_counter
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -14,7 +15,7 @@ from cursus_consumer._handlers.base import call_scopes
 from cursus_consumer._handlers.failures import CallNotes
 
 try:
-    from opentelemetry.metrics import CallbackOptions, Meter, MeterProvider, Observation, get_meter_provider
+    from opentelemetry.metrics import CallbackOptions, Histogram, Meter, MeterProvider, Observation, get_meter_provider
     from opentelemetry.trace import (
         INVALID_SPAN_CONTEXT,
         NonRecordingSpan,
@@ -41,10 +42,26 @@ _ATTRIBUTE_NAMES = {
 }
 # The semantic conventions require `messaging.operation.name` on these metrics.
 _OPERATIONS = {"messaging.client.consumed.messages": "receive", "messaging.process.duration": "process"}
+# The bucket boundaries that the conventions advise, in seconds.
+_DURATION_BOUNDS = (0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0)
 
 
 def _attributes(labels: Mapping[str, str]) -> dict[str, str | int]:
     return {"messaging.system": "cursus", **{_ATTRIBUTE_NAMES[name]: value for name, value in labels.items() if value}}
+
+
+def _error_type(error: BaseException) -> str:
+    kind = type(error)
+    return kind.__qualname__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__qualname__}"
+
+
+def _duration_histogram(meter: Meter) -> Histogram:
+    create = partial(meter.create_histogram, "messaging.process.duration", "s", "Duration of handler calls.")
+    try:
+        return create(explicit_bucket_boundaries_advisory=_DURATION_BOUNDS)
+    except TypeError:
+        # Older versions of the API take no advice.
+        return create()
 
 
 class _Instruments:
@@ -52,6 +69,7 @@ class _Instruments:
 
     def __init__(self, meter: Meter, families: list[MetricFamily]) -> None:
         self.consumers = ConsumerSet()
+        self.durations = _duration_histogram(meter)
         self._samples: defaultdict[str, list[Sample]] | None = None
         self._observed: set[tuple[str, str | None]] = set()
         for family in families:
@@ -92,10 +110,10 @@ def _instruments_of(provider: MeterProvider, families: list[MetricFamily]) -> _I
 
 
 class _Spans:
-    """Creates the spans of one consumer's handler and `on_failure` calls."""
+    """Creates the spans of one consumer's handler and `on_failure` calls, and records the handler's durations."""
 
-    def __init__(self, tracer: Tracer, labels: Mapping[str, str]) -> None:
-        self._tracer, self._labels = tracer, labels
+    def __init__(self, tracer: Tracer, durations: Histogram, labels: Mapping[str, str]) -> None:
+        self._tracer, self._durations, self._labels = tracer, durations, labels
         self._unsuccessful = CallNotes[SpanContext]()
 
     @contextmanager
@@ -121,8 +139,9 @@ class _Spans:
     def _span(self, operation: str, item: Record[Any, Any] | Batch[Any, Any], parent: SpanContext) -> Generator[Span]:
         call = handler_context()
         first = item[0] if isinstance(item, Batch) else item
-        attributes = _attributes({**self._labels, "topic": first.topic, "partition": str(first.partition)}) | {
-            "messaging.operation.name": operation,
+        series = _attributes({**self._labels, "topic": first.topic}) | {"messaging.operation.name": operation}
+        attributes = series | {
+            _ATTRIBUTE_NAMES["partition"]: str(first.partition),
             "messaging.operation.type": "process",
             "messaging.cursus.offset": first.offset,
             "messaging.cursus.attempt": call.attempt,
@@ -131,16 +150,19 @@ class _Spans:
             attributes["messaging.batch.message_count"] = len(item)
         name, context = f"{operation} {first.topic}", set_span_in_context(NonRecordingSpan(parent))
         with self._tracer.start_as_current_span(name, context, SpanKind.CONSUMER, attributes) as span:
-            failure = None
+            failure, started = None, perf_counter()
             try:
                 yield span
             except BaseException as error:
-                failure = type(error).__qualname__
+                failure = _error_type(error)
                 raise
             finally:
                 if failure := "cancelled" if call.cancelled else failure:
                     span.set_attribute("error.type", failure)
                     span.set_status(StatusCode.ERROR)
+                    series["error.type"] = failure
+                if operation == "process":
+                    self._durations.record(perf_counter() - started, series)
 
 
 def instrument(
@@ -153,16 +175,18 @@ def instrument(
     """Export a consumer's metrics and, unless `spans` is false, create a span for each handler call.
 
     Each such span starts a trace, which includes the span of `on_failure` if the call was the last attempt.
+    Its duration is recorded in the histogram `messaging.process.duration`.
     Spans are created only for `run` and `run_batches` calls that start afterwards. The providers default to the global
     ones, and consumers can share them. A second call for the same consumer replaces the first.
     """
     families = consumer.metrics()
     uninstrument(consumer)
     with _lock:
-        _instruments_of(meter_provider or get_meter_provider(), families).consumers.add(consumer)
+        instruments = _instruments_of(meter_provider or get_meter_provider(), families)
+        instruments.consumers.add(consumer)
     if spans:
         labels = next(sample.labels for family in families for sample in family.samples)
-        call_scopes[consumer] = _Spans(get_tracer(_SCOPE, __version__, tracer_provider), labels)
+        call_scopes[consumer] = _Spans(get_tracer(_SCOPE, __version__, tracer_provider), instruments.durations, labels)
 
 
 def uninstrument(consumer: BaseConsumer[Any, Any]) -> None:

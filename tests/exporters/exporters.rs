@@ -128,3 +128,27 @@ async fn a_batch_that_times_out_ends_its_span_with_an_error() {
     assert!(attributes.contains(&KeyValue::new("error.type", "interrupted")));
     consumer.close(None).await;
 }
+
+#[tokio::test]
+async fn the_duration_histogram_separates_calls_by_error_type() {
+    let ((_cluster, [consumer, _]), exporter) = (setup().await, InMemoryMetricExporter::default());
+    let provider = SdkMeterProvider::builder().with_periodic_exporter(exporter.clone()).build();
+    let handler = metrics::opentelemetry::timed(&consumer, &provider.meter("test"), std::future::ready);
+    handler(Ok(())).await.unwrap();
+    handler(Err(std::fmt::Error)).await.unwrap_err();
+    drop(handler(Ok(())));
+    provider.force_flush().unwrap();
+
+    let exported = exporter.get_finished_metrics().unwrap();
+    let metric = exported[0].scope_metrics().flat_map(|scope| scope.metrics()).next().unwrap();
+    assert_eq!((metric.name(), metric.unit()), ("messaging.process.duration", "s"));
+    let AggregatedMetrics::F64(MetricData::Histogram(durations)) = metric.data() else {
+        panic!("expected a histogram")
+    };
+    let mut counts = Vec::from_iter(durations.data_points().map(|point| {
+        let error_type = point.attributes().find(|attribute| attribute.key.as_str() == "error.type");
+        (error_type.map(|attribute| attribute.value.to_string()), point.count())
+    }));
+    counts.sort();
+    assert_eq!(counts, [(None, 1), (Some("core::fmt::Error".into()), 1), (Some("interrupted".into()), 1)]);
+}

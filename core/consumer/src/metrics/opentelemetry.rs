@@ -14,9 +14,10 @@
 use std::fmt::Display;
 
 use futures_util::future::BoxFuture;
-use opentelemetry::metrics::{AsyncInstrument, Meter};
+use opentelemetry::metrics::{self, AsyncInstrument, Meter};
 use opentelemetry::trace::{FutureExt, SpanKind, Status, TraceContextExt, Tracer};
 use opentelemetry::{Context, KeyValue};
+use tokio::time::Instant;
 
 use super::{Labels, METRICS, Metric, MetricKind, Sample, SampleValue};
 use crate::{Batch, Consumer, Histogram, Record, TopicPartition};
@@ -24,6 +25,7 @@ use crate::{Batch, Consumer, Histogram, Record, TopicPartition};
 /// Reports a consumer's metrics until the consumer is dropped. Several consumers can share a meter.
 ///
 /// OpenTelemetry has no observable histogram, so each histogram becomes two counters, `NAME.count` and `NAME.sum`.
+/// [`timed`] records the handler's duration in a real histogram.
 pub fn register(consumer: &Consumer, meter: &Meter) {
     for metric in METRICS {
         let counter = |suffix: &str, unit: &'static str, part| {
@@ -182,5 +184,61 @@ impl Drop for CallSpan {
             self.fail("interrupted", "the handler was cancelled or panicked".to_owned());
         }
         self.context.span().end();
+    }
+}
+
+/// Wraps a record or batch handler, so that each call is recorded in the histogram `messaging.process.duration`. A call
+/// that fails, panics or is cancelled has the attribute `error.type`. The topic is that of the `topic` setting.
+pub fn timed<T, H, F, E>(
+    consumer: &Consumer,
+    meter: &Meter,
+    handler: H,
+) -> impl Fn(T) -> BoxFuture<'static, Result<(), E>> + use<T, H, F, E>
+where
+    H: Fn(T) -> F,
+    F: Future<Output = Result<(), E>> + Send + 'static,
+{
+    let histogram = meter
+        .f64_histogram("messaging.process.duration")
+        .with_description("Duration of handler calls.")
+        .with_unit("s")
+        .with_boundaries(DURATION_BOUNDS.to_vec())
+        .build();
+    let mut attributes = attributes(Labels::new(consumer).of_consumer());
+    attributes.push(KeyValue::new("messaging.operation.name", "process"));
+    move |item| {
+        let timer = CallTimer {
+            histogram: histogram.clone(),
+            attributes: attributes.clone(),
+            started: Instant::now(),
+            error_type: Some("interrupted"),
+        };
+        let call = handler(item);
+        Box::pin(async move { timer.finish(call.await) })
+    }
+}
+
+/// The bucket boundaries that the semantic conventions advise, in seconds.
+const DURATION_BOUNDS: [f64; 14] = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0];
+
+/// Records the duration of one handler call when it is dropped.
+struct CallTimer {
+    histogram: metrics::Histogram<f64>,
+    attributes: Vec<KeyValue>,
+    started: Instant,
+    error_type: Option<&'static str>,
+}
+
+impl CallTimer {
+    fn finish<E>(mut self, result: Result<(), E>) -> Result<(), E> {
+        self.error_type = result.is_err().then(std::any::type_name::<E>);
+        result
+    }
+}
+
+impl Drop for CallTimer {
+    fn drop(&mut self) {
+        self.attributes.extend(self.error_type.map(|name| KeyValue::new("error.type", name)));
+        self.histogram.record(self.started.elapsed().as_secs_f64(), &self.attributes);
     }
 }
