@@ -2,7 +2,7 @@
 
 import re
 import sys
-from argparse import SUPPRESS, ArgumentParser, ArgumentTypeError, Namespace, RawDescriptionHelpFormatter
+from argparse import SUPPRESS, Action, ArgumentParser, ArgumentTypeError, Namespace, RawDescriptionHelpFormatter
 from collections.abc import Sequence
 from itertools import pairwise
 
@@ -27,6 +27,9 @@ Settings are also read from environment variables such as CURSUS_CONSUMER_BROKER
 
 MAX_SECONDS = 86_400
 
+# `brokers` is a list too, but adding to it could mix the brokers of two clusters.
+ADDITIVE_SETTINGS = ("address_map", "required_features")
+
 
 class Arguments(Namespace):
     """The validated options. `topic`, `group` and `start` are empty if they were not given."""
@@ -36,6 +39,8 @@ class Arguments(Namespace):
     brokers: str | None
     settings: str | None
     overrides: dict[str, str]
+    """The last value of each setting in `--set`."""
+    set: list[tuple[str, str]]
     timeout: float
     partitions: list[range]
     start: str
@@ -56,6 +61,17 @@ class Arguments(Namespace):
     skip: list[tuple[int, int]]
     """The partition and offset of `--skip`. There is at most one entry."""
     skip_earlier: bool
+
+
+class StoreLast(Action):
+    """Keeps the last value of an option that a user might expect to add up, and warns if that replaces another."""
+
+    def __call__(
+        self, parser: ArgumentParser, namespace: Namespace, values: object, option_string: str | None = None
+    ) -> None:
+        if getattr(namespace, self.dest) not in (self.default, values):
+            report(f"warning: {option_string} is given more than once, and only the last applies")
+        setattr(namespace, self.dest, values)
 
 
 def partition_ranges(text: str) -> list[range]:
@@ -102,8 +118,17 @@ def build_parser() -> ArgumentParser:
     )
     add = parser.add_argument
     add("topic", nargs="?", default="", metavar="TOPIC", help="required for printing records, --replay and --skip")
-    add("-t", "--topic", dest="topic_option", metavar="TOPIC", help="the same as the positional TOPIC")
-    add("-g", "-G", "--group", default="", help="the consumer group; when printing records, join it and commit them")
+    add(
+        "-t", "--topic", action=StoreLast, dest="topic_option", metavar="TOPIC", help="the same as the positional TOPIC"
+    )
+    add(
+        "-g",
+        "-G",
+        "--group",
+        action=StoreLast,
+        default="",
+        help="the consumer group; when printing records, join it and commit them",
+    )
     add(
         "-p",
         "--partition",
@@ -118,6 +143,7 @@ def build_parser() -> ArgumentParser:
         "-o",
         "--from",
         "--offset",
+        action=StoreLast,
         dest="start",
         metavar="POSITION",
         help="earliest (or beginning), latest (or end), an offset, -N for the last N records of each partition, or "
@@ -171,8 +197,14 @@ def build_parser() -> ArgumentParser:
     action("--l", dest="lag", action="store_true", help=SUPPRESS)
 
     add = parser.add_argument_group("connection").add_argument
-    add("-b", "--brokers", metavar="HOST:PORT,...", help="the bootstrap brokers")
-    add("-F", "--settings", metavar="FILE", help="read settings from this TOML file's [cursus_consumer] table")
+    add("-b", "--brokers", action=StoreLast, metavar="HOST:PORT,...", help="the bootstrap brokers")
+    add(
+        "-F",
+        "--settings",
+        action=StoreLast,
+        metavar="FILE",
+        help="read settings from this TOML file's [cursus_consumer] table",
+    )
     add(
         "-X",
         "--set",
@@ -180,7 +212,7 @@ def build_parser() -> ArgumentParser:
         action="append",
         default=[],
         metavar="NAME=VALUE",
-        help="set a consumer setting by name; repeatable",
+        help=f"set a consumer setting by name; repeatable, and the entries of {' and '.join(ADDITIVE_SETTINGS)} add up",
     )
     add(
         "--timeout",
@@ -237,6 +269,8 @@ def read_names(args: Arguments) -> None:
     for name, explicit in (("topic", args.topic), ("brokers", args.brokers), ("group_id", args.group)):
         if explicit and name in args.overrides:
             raise ValueError(f"{name} is given twice: by --set, and as {explicit}")
+        if len({value for given, value in args.set if given == name}) > 1:
+            report(f"warning: --set {name} is given more than once, and only the last applies")
     if args.overrides.get("commit_mode", "").strip().lower() not in ("", "manual"):
         raise ValueError(
             "commit_mode can only be manual: with --group, this command commits each batch after printing it"

@@ -5,7 +5,7 @@ from math import ceil
 from typing import Any
 
 from cursus_consumer import Consumer, load_settings
-from cursus_consumer._cli.arguments import Arguments
+from cursus_consumer._cli.arguments import ADDITIVE_SETTINGS, Arguments
 from cursus_consumer._cli.output import CommandError
 from cursus_consumer._native import Admin, _read_setting
 from cursus_consumer._settings import RUN_SETTINGS
@@ -20,7 +20,7 @@ def settings(args: Arguments, group: str) -> dict[str, Any]:
     found |= {"enable_auto_commit": False, "commit_mode": None}
     if args.start in ("earliest", "latest"):
         found["auto_offset_reset"] = args.start
-    found |= {name: _read_setting(name, value) for name, value in args.overrides.items()}
+    found |= {name: override(args, name) for name in args.overrides}
     # A service's settings may include run options, but this command runs no handlers.
     found = {name: value for name, value in found.items() if name not in RUN_SETTINGS}
     if not group:
@@ -29,6 +29,16 @@ def settings(args: Arguments, group: str) -> dict[str, Any]:
         found = {name: value for name, value in found.items() if name not in GROUP_SETTINGS}
     explicit = {"topic": args.topic, "brokers": args.brokers, "group_id": group}
     return found | {name: value for name, value in explicit.items() if value}
+
+
+def override(args: Arguments, name: str) -> object:
+    """Return the value that `--set` gives a setting. An empty value discards the entries before it."""
+    if name not in ADDITIVE_SETTINGS:
+        return _read_setting(name, args.overrides[name])
+    entries: list[str] = []
+    for value in (_read_setting(name, text) for given, text in args.set if given == name):
+        entries = [] if value is None else [*entries, str(value)]
+    return _read_setting(name, entries)
 
 
 def open_consumer(configured: Any) -> "closing[Consumer]":
