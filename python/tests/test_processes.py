@@ -366,7 +366,7 @@ def test_workers_of_a_pool(cluster: EmbeddedCluster, tmp_path: Path, method: str
     assert (ended.stderr, ended.returncode, ended.stdout.strip()) == ("", 0, "[40, 40, 40, 40]")
 
 
-@forks
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can shut down a listening socket")
 def test_killed_broker_is_down_even_if_a_child_inherited_its_sockets() -> None:
     run_python(
         CHILD

@@ -67,9 +67,13 @@ fn build() -> Result<Runtime> {
 fn check_threads() -> Result<()> {
     let gate = Mutex::new(());
     thread::scope(|threads| {
-        let _closed = gate.lock();
+        let closed = gate.lock();
         let wait = || drop(gate.lock());
-        (0..WORKERS).try_for_each(|_| thread::Builder::new().spawn_scoped(threads, wait).map(drop))
+        let spawned = [(); WORKERS].map(|()| thread::Builder::new().spawn_scoped(threads, wait));
+        drop(closed);
+        // Join them all here. The scope would park this thread instead, which aborts a forked child on macOS.
+        let joined = spawned.map(|thread| thread.map(|thread| drop(thread.join())));
+        joined.into_iter().collect::<io::Result<()>>()
     })
     .map_err(|error| resource_exhausted("threads", &error))
 }

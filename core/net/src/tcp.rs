@@ -54,6 +54,8 @@ fn bind_idle(address: SocketAddr) -> io::Result<TcpSocket> {
 
 /// Shuts a socket down on drop, so that it closes even if a forked child holds a copy of the descriptor. A drop in the
 /// child does not shut it down, so that the parent can keep using it.
+///
+/// Only Linux can shut down a listener. Elsewhere, its port stays open until the child has exited.
 struct ShutdownOnDrop<T: AsSocket> {
     socket: T,
     process: u32,
@@ -80,7 +82,7 @@ trait AsSocket {
 #[cfg(unix)]
 impl<T: std::os::fd::AsFd> AsSocket for T {
     fn shut_down(&self) {
-        // An error means that the socket is already disconnected.
+        // An error means that the socket is already disconnected, or is a listener outside Linux.
         let _ = rustix::net::shutdown(self, rustix::net::Shutdown::Both);
     }
 }
@@ -202,8 +204,10 @@ mod tests {
         let copies = [listener.socket.as_fd(), accepted.socket.as_fd()].map(|it| it.try_clone_to_owned().unwrap());
         drop((listener, accepted));
         assert_eq!(client.read(&mut [0; 1]).await.unwrap(), 0, "the connection has ended");
-        assert!(Tcp.connect(address).await.is_err(), "the listener must be closed");
-        Tcp.listen(address).await.unwrap();
+        if cfg!(target_os = "linux") {
+            assert!(Tcp.connect(address).await.is_err(), "the listener must be closed");
+            Tcp.listen(address).await.unwrap();
+        }
         drop(copies);
     }
 

@@ -11,7 +11,10 @@ use tokio::runtime::Handle;
 
 use crate::runtime;
 use crate::timeout::Deadline;
+#[cfg(target_os = "linux")]
 use parker::Parker;
+#[cfg(not(target_os = "linux"))]
+use portable_parker::Parker;
 
 /// The longest that a thread may block without checking for signals. On Linux a signal usually interrupts the wait at
 /// once, so the interval only matters if the signal arrives just before the wait starts or goes to another thread.
@@ -100,28 +103,37 @@ mod parker {
     }
 }
 
-#[cfg(not(target_os = "linux"))]
-mod parker {
-    use std::thread::{self, Thread};
+/// Thread parking that survives a fork. On macOS, `std::thread::park` waits on a semaphore that the thread keeps for
+/// life, and that is invalid in a forked child.
+#[cfg(any(test, not(target_os = "linux")))]
+mod portable_parker {
+    use std::sync::{Condvar, Mutex, PoisonError};
 
     use super::{Arc, Duration, Wake};
 
-    pub(super) struct Parker(Thread);
+    pub(super) struct Parker {
+        is_woken: Mutex<bool>,
+        woken: Condvar,
+    }
 
     impl Parker {
         pub(super) fn new() -> Self {
-            Self(thread::current())
+            Self { is_woken: Mutex::new(false), woken: Condvar::new() }
         }
 
         pub(super) fn sleep(&self, time: Duration) -> bool {
-            thread::park_timeout(time);
+            let is_woken = self.is_woken.lock().unwrap_or_else(PoisonError::into_inner);
+            let waited = self.woken.wait_timeout_while(is_woken, time, |is_woken| !*is_woken);
+            let (mut is_woken, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            *is_woken = false;
             true
         }
     }
 
     impl Wake for Parker {
         fn wake(self: Arc<Self>) {
-            self.0.unpark();
+            *self.is_woken.lock().unwrap_or_else(PoisonError::into_inner) = true;
+            self.woken.notify_one();
         }
     }
 }
@@ -129,6 +141,20 @@ mod parker {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn portable_parker_ends_one_sleep_per_wakeup() {
+        let parker = Arc::new(portable_parker::Parker::new());
+        parker.wake_by_ref();
+        assert!(parker.sleep(Duration::MAX), "an early wakeup is kept");
+        thread::scope(|threads| {
+            threads.spawn(|| parker.wake_by_ref());
+            assert!(parker.sleep(Duration::MAX));
+        });
+        let (started, time) = (Instant::now(), Duration::from_millis(5));
+        parker.sleep(time);
+        assert!(started.elapsed() >= time, "no wakeup is left");
+    }
 
     #[test]
     fn future_resumes_after_a_timeout() {

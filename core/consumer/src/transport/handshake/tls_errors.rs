@@ -90,6 +90,10 @@ fn certificate(error: &CertificateError, settings: &Settings) -> String {
             Some(file) => format!(
                 "the broker's certificate isn't signed by an authority in {ca}={file:?}: add the broker's CA certificate to that file"
             ),
+            None if cfg!(windows) => format!(
+                "the broker's certificate isn't signed by an authority that this system trusts: set {ca} to its CA certificate. \
+                 Even a public CA can be missing, because Windows installs those on demand"
+            ),
             None => format!(
                 "the broker's certificate isn't signed by an authority that this system trusts: set {ca} to its CA certificate"
             ),
