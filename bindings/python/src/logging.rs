@@ -2,8 +2,8 @@
 //! for a log handler.
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel, sync_channel};
-use std::sync::{Mutex, PoisonError};
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::{Arc, Barrier, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -29,6 +29,9 @@ static FORWARDER: Mutex<Option<ForkGuard<Forwarder>>> = Mutex::new(None);
 
 /// Starts the logging thread, once per process.
 pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
+    // Before Python 3.13, the thread that first imports `threading` counts as the main one, and the interpreter waits for
+    // it at exit. That must not be the logging thread.
+    py.import("threading")?;
     if STARTED_IN.swap(fork::process_id(), Ordering::Relaxed) == fork::process_id() {
         return Ok(());
     }
@@ -41,30 +44,37 @@ pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
             let _ = sender.try_send(line);
         }
     };
-    let (starting, started) = channel();
+    // A channel would park this thread, which aborts a forked child on macOS.
+    let started = Arc::new(Barrier::new(2));
+    let starting = Arc::clone(&started);
     // If no thread can be spawned, continue without logging.
-    let worker = thread::Builder::new().name("cursus-logs".to_owned()).spawn(|| run(starting, lines));
+    let worker = thread::Builder::new().name("cursus-logs".to_owned()).spawn(move || run(&starting, lines));
     let Ok(worker) = worker else { return Ok(()) };
     // Keep the GIL while registering the listener, so that no other Python thread can fork in the meantime.
     let listening = enter(py, || listen("debug", enqueue))?;
     let before = FORWARDER.lock().unwrap_or_else(PoisonError::into_inner).replace(ForkGuard::new((listening, worker)));
     drop(before);
     // Return only once the thread has its Python thread state, because the caller may fork next.
-    py.detach(move || started.recv().ok());
+    py.detach(move || started.wait());
     // Stop the thread at exit, so that no handler runs while the interpreter shuts down.
     let end = py.import("cursus_consumer._native")?.getattr("_stop_logging")?;
     py.import("atexit")?.call_method1("register", (end,)).map(drop)
 }
 
-/// The body of the logging thread. It creates its Python thread state once, and then drops `starting`.
+/// The body of the logging thread. It creates its Python thread state once, and then passes `starting`.
 ///
 /// Creating a thread state takes an interpreter lock without the GIL. Before Python 3.12, a child that is forked at that
 /// moment hangs inside `os.fork`, so the thread must not create one for each message.
-fn run(starting: Sender<()>, lines: Receiver<LogMessage>) {
-    Python::try_attach(|py| {
-        drop(starting);
-        py.detach(|| forward(lines));
+fn run(starting: &Barrier, lines: Receiver<LogMessage>) {
+    let attached = Python::try_attach(|py| {
+        py.detach(|| {
+            starting.wait();
+            forward(lines);
+        });
     });
+    if attached.is_none() {
+        starting.wait();
+    }
 }
 
 fn forward(lines: Receiver<LogMessage>) {
