@@ -1,50 +1,46 @@
 /**
  * Event loop utilities: keeping the process alive, timeouts, and yielding while records are buffered.
  *
+ * They avoid `setTimeout`, `setInterval` and `setImmediate`. A test runner may have replaced those with fakes before this
+ * module is loaded, even in `node:timers`.
+ *
  * @module
  */
 
 import { performance } from 'node:perf_hooks'
-import timers from 'node:timers'
+import { scheduler } from 'node:timers/promises'
+import { MessageChannel, type MessagePort } from 'node:worker_threads'
 
 import { awaitNative, native } from './engine.js'
 import { TimedOutError } from './errors.js'
 import { checkWait } from './options.js'
 
-// Take the timer functions from `node:timers`, because a test runner may have replaced the global ones with fakes.
-const { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } = timers
 const now = performance.now.bind(performance)
-
-/** The longest delay that a Node timer supports, in milliseconds. */
-const MAX_TIMER_MS = 2 ** 31 - 1
 
 /** A reference count that keeps the process alive while it is above zero. */
 export class KeepAlive {
-  #timer: NodeJS.Timeout | undefined
+  #port: MessagePort | undefined
   #count = 0
   #enabled = true
 
   acquire(): void {
-    this.#count += 1
-    this.#timer ??= this.#begin()
-  }
-
-  #begin(): NodeJS.Timeout {
-    const timer = setInterval(noop, MAX_TIMER_MS)
-    return this.#enabled ? timer : timer.unref()
+    if (this.#count++ > 0) return
+    this.#port = new MessageChannel().port1
+    if (this.#enabled) this.#port.ref()
   }
 
   release(): void {
     if (--this.#count > 0) return
-    clearInterval(this.#timer)
-    this.#timer = undefined
+    this.#port?.unref()
+    this.#port?.close()
+    this.#port = undefined
   }
 
   /** If set to false, this object does not keep the process alive, whatever its reference count. */
   set enabled(enabled: boolean) {
     this.#enabled = enabled
-    if (enabled) this.#timer?.ref()
-    else this.#timer?.unref()
+    if (enabled) this.#port?.ref()
+    else this.#port?.unref()
   }
 
   /** Like {@link awaitNative}, but keeps the process alive during the wait. */
@@ -58,10 +54,10 @@ export class KeepAlive {
   }
 }
 
-/**
- * Does nothing. It is defined at the top level, because a closure passed to a timer could keep the consumer from being
- * collected.
- */
+/** Keeps the process alive during each `sleep`. */
+const sleeping = new KeepAlive()
+
+/** Does nothing. It is defined at the top level, because a closure could keep the consumer from being collected. */
 export function noop(): void {}
 
 /**
@@ -86,10 +82,11 @@ export async function withTimeout<T>(
     const out = () => {
       reject(new TimedOutError(timeoutMessage))
     }
-    const timer = timeoutMs === undefined || timeoutMs > MAX_TIMER_MS ? undefined : setTimeout(out, timeoutMs)
+    const timer = new AbortController()
+    if (timeoutMs !== undefined && timeoutMs !== Infinity) sleep(timeoutMs, timer.signal).then(out, noop)
     end = () => {
       signal?.removeEventListener('abort', abort)
-      clearTimeout(timer)
+      timer.abort()
     }
   })
   try {
@@ -142,7 +139,7 @@ function isSliceOver(): boolean {
   const time = now()
   if (sliceStart === undefined) {
     sliceStart = time
-    setImmediate(resetTimeSlice)
+    void scheduler.yield().then(resetTimeSlice)
   } else if (time - sliceStart >= TIME_SLICE_MS) return true
   clock.skips = clock.stride = time - clock.lastRead < FAST_LOOP_MS ? Math.min(clock.stride + 1, MAX_SKIPPED_READS) : 0
   clock.lastRead = time
@@ -158,11 +155,8 @@ let nextTurn: Promise<void> | undefined
 
 /** Lets timers and I/O callbacks run. All callers resume together, so that they share the next time slice. */
 export function yieldToEventLoop(): Promise<void> {
-  return (nextTurn ??= new Promise((resolve) => {
-    setImmediate(() => {
-      nextTurn = undefined
-      resolve()
-    })
+  return (nextTurn ??= scheduler.yield().then(() => {
+    nextTurn = undefined
   }))
 }
 
@@ -175,6 +169,6 @@ export function onAbort(signal: AbortSignal, listener: () => void): () => void {
   }
 }
 
-export async function sleep(ms: number): Promise<void> {
-  await new Promise((resolve) => setTimeout(resolve, ms))
+export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+  await sleeping.wait(native.sleep(ms), signal)
 }

@@ -70,8 +70,8 @@ export class UnavailableError extends Error {
 
 /**
  * The options that classify what a handler or `onFailure` throws. They are not asked about an {@link UnavailableError},
- * a {@link PermanentError} or a {@link RetryAfterError}. If one throws, the run rejects with that error, and the record
- * is delivered again.
+ * a {@link PermanentError} or a {@link RetryAfterError}. If one throws, the run rejects with a `TypeError` whose
+ * `cause` is that error, and the record is delivered again.
  */
 export interface ErrorPredicates {
   /** Returns true for an error to treat like {@link UnavailableError}. It is asked first. */
@@ -87,7 +87,13 @@ export function toFailure(error: unknown, predicates: ErrorPredicates): native.F
 
 function classify(error: unknown, predicates: ErrorPredicates): Retry {
   const matches = (name: keyof ErrorPredicates) => {
-    const result: unknown = predicates[name]?.(error)
+    let result: unknown
+    try {
+      result = predicates[name]?.(error)
+    } catch (cause) {
+      const problem = `${name} threw (${describeError(cause).cause}) when asked about (${describeError(error).cause})`
+      throw new TypeError(`${problem}: it must return a boolean for any error`, { cause })
+    }
     if (types.isPromise(result)) throw new TypeError(`${name} must return a boolean, not a promise`, { cause: error })
     return Boolean(result)
   }

@@ -6,6 +6,7 @@
  */
 
 import { AsyncResource } from 'node:async_hooks'
+import { inspect } from 'node:util'
 
 import { type ErrorDescription, type native, toError } from './engine.js'
 import { type CursusError, InvalidStateError, TimedOutError } from './errors.js'
@@ -83,14 +84,34 @@ class AsyncScopes {
 /**
  * The context of one handler call. It creates its signal on first use, because an `AbortController` costs more than the
  * rest of a call.
+ *
+ * `signal` must be an own property, or `{ ...context }` would lose it. The handler therefore receives a proxy that fills
+ * it in. Defining a getter on each context would cost several times as much.
  */
-class CallContext implements HandlerContext {
+class CallContext {
   #controller: AbortController | undefined
+  signal: AbortSignal | undefined = undefined
 
   constructor(readonly attempt: number) {}
 
-  get signal(): AbortSignal {
-    return (this.#controller ??= new AbortController()).signal
+  static readonly #traps: ProxyHandler<CallContext> = {
+    get: (context, key) => CallContext.#prepare(context, key)[key as keyof CallContext],
+    getOwnPropertyDescriptor: (context, key) =>
+      Reflect.getOwnPropertyDescriptor(CallContext.#prepare(context, key), key),
+  }
+
+  static #prepare(context: CallContext, key: string | symbol): CallContext {
+    if (key === 'signal') context.signal ??= (context.#controller ??= new AbortController()).signal
+    return context
+  }
+
+  static forHandler(context: CallContext): HandlerContext {
+    return new Proxy(context, CallContext.#traps) as HandlerContext
+  }
+
+  /** `console.log` bypasses the traps, but calls this method on the proxy. */
+  [inspect.custom](): object {
+    return Object.assign({}, this)
   }
 
   /** The signal's reason is an `AbortError`, because handlers recognise a cancellation by that name. */
@@ -191,7 +212,7 @@ export class Runner<T extends Item> {
         continue
       }
       reported = action === REPORT ? this.#takeErrors(slot).cause : undefined
-      const context = (this.#calls[slot] = new CallContext(attempt))
+      const context = CallContext.forHandler((this.#calls[slot] = new CallContext(attempt)))
       const callback = action === REPORT ? report : handler
       try {
         // Await even a synchronous handler's result, so that concurrent jobs take turns.

@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use cursus_bindings_common::{guard, guard_async, runtime};
+use cursus_bindings_common::{Timeout, guard, guard_async, runtime};
 use cursus_consumer::{Error, Result};
 use futures_util::future::{Either, select};
 use napi::bindgen_prelude::{BufferSlice, FnArgs, Function, FunctionRef, Unknown};
@@ -118,6 +118,16 @@ fn running() -> MutexGuard<'static, BTreeMap<u64, oneshot::Sender<()>>> {
 #[napi]
 pub fn cancel(promise: f64) {
     running().remove(&(promise as u64));
+}
+
+/// Returns the id of a promise that resolves after a delay. A test runner's fake timers do not affect it.
+#[napi]
+pub fn sleep(env: &Env, milliseconds: f64) -> napi::Result<f64> {
+    let delay = enter(env, || Timeout::from_milliseconds(milliseconds))?.or_forever();
+    promise(env, async move {
+        tokio::time::sleep(delay).await;
+        Ok::<_, Error>(())
+    })
 }
 
 /// Throws the error with the given number, or panics if no error has that number. For the package's tests.

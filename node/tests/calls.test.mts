@@ -1,0 +1,90 @@
+/** One handler call: its context, the classification of its error, and its recorded duration. */
+
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { test } from 'node:test'
+import { inspect } from 'node:util'
+
+import { DataPointType, MeterProvider, MetricReader } from '@opentelemetry/sdk-metrics'
+import { type HandlerContext, UnavailableError } from 'cursus-consumer'
+import { instrument } from 'cursus-consumer/opentelemetry'
+
+import { committed, consume, failureOf, startCluster } from './support.mjs'
+
+const COPIES: Record<string, (context: HandlerContext) => unknown> = {
+  spread: (context) => ({ ...context, log: true }),
+  inheritance: (context) => Object.create(context) as unknown,
+  descriptors: (context) => Object.defineProperties({}, Object.getOwnPropertyDescriptors(context)),
+  freezing: (context) => ({ ...Object.freeze(context) }),
+}
+
+for (const [name, copyOf] of Object.entries(COPIES)) {
+  void test(`a timeout aborts the signal of a context after ${name}`, async (t) => {
+    const consumer = consume(await startCluster(t, { records: 1 }))
+    let copy: HandlerContext | undefined
+    const handler = (_: unknown, context: HandlerContext) => {
+      copy = copyOf(context) as HandlerContext
+      return once(copy.signal, 'abort')
+    }
+    await failureOf(consumer.run(handler, { handlerTimeoutMs: 50 }))
+    assert.deepEqual([copy?.attempt, copy?.signal.aborted], [1, true])
+  })
+}
+
+void test('a logged context shows its signal', async (t) => {
+  let shown = ''
+  await consume(await startCluster(t, { records: 1 }), { stopAtEnd: true }).run((_, it) => (shown = inspect(it)))
+  assert.match(shown, /attempt: 1.*signal: AbortSignal/s)
+})
+
+void test('the error of a predicate names its option', async (t) => {
+  const consumer = consume(await startCluster(t, { records: 1 }))
+  const cause = new RangeError('no code')
+  for (const name of ['unavailableOn', 'permanentOn']) {
+    const run = consumer.run(() => Promise.reject(new Error('down')), { [name]: () => assert.fail(cause) })
+    await assert.rejects(run, { message: new RegExp(`^${name} threw .*no code.*down`), cause })
+  }
+})
+
+void test('an UnavailableError after the timeout spends no attempt', async (t) => {
+  const cluster = await startCluster(t, { records: 1 })
+  const attempts: number[] = []
+  await consume(cluster, { stopAtEnd: true }).run(
+    async (_, { attempt, signal }) => {
+      if (attempts.push(attempt) > 1) return
+      await once(signal, 'abort')
+      throw new UnavailableError('down', { delayMs: 1 })
+    },
+    { handlerTimeoutMs: 200, maxRetries: 0 },
+  )
+  assert.deepEqual([attempts, await committed(cluster)], [[1, 1], 1])
+})
+
+void test('a misplaced delay of an UnavailableError causes a warning', (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => {})
+  for (const delay of [500, { delay: 500 }])
+    assert.equal(new UnavailableError('down', delay as never).delayMs, undefined)
+  assert.deepEqual(
+    warn.mock.calls.map((call) => call.arguments[0]),
+    [
+      'UnavailableError ignores its second argument; pass { delayMs }',
+      'UnavailableError ignores the property delay; it accepts delayMs, cause',
+    ],
+  )
+})
+
+void test('the duration histogram separates calls by error type', async (t) => {
+  class Declined extends Error {}
+  class Reader extends MetricReader {
+    protected override onShutdown = () => Promise.resolve()
+    protected override onForceFlush = () => Promise.resolve()
+  }
+  const [consumer, reader] = [consume(await startCluster(t, { records: 3 }), { stopAtEnd: true }), new Reader()]
+  instrument(consumer, { meterProvider: new MeterProvider({ readers: [reader] }) })
+  await consumer.run(({ offset }) => offset === 1n && assert.fail(new Declined()), { onFailure() {} })
+  const { metrics } = (await reader.collect()).resourceMetrics.scopeMetrics[0]!
+  const durations = metrics.find(({ descriptor }) => descriptor.name === 'messaging.process.duration')
+  assert.equal(durations?.dataPointType, DataPointType.HISTOGRAM)
+  const counts = durations.dataPoints.map(({ attributes, value }) => [attributes['error.type'] ?? 'none', value.count])
+  assert.deepEqual(Object.fromEntries(counts), { none: 2, Declined: 1 })
+})
