@@ -898,6 +898,9 @@ bool cursus_consumer_stop(cursus_consumer_t *consumer,
  * abandoned at the timeout is listed in the statistic "given_up". A poll in progress fails with
  * `CURSUS_ERR_CLOSED`. Pending callbacks run before the function returns. In a cooperative group,
  * the revocation callback runs first and can still commit.
+ *
+ * After `cursus_consumer_stop`, it first lets that stop finish, within the shorter of the two
+ * timeouts.
  */
 cursus_error_t *cursus_consumer_close(cursus_consumer_t *consumer,
                                       int64_t timeout_ms);
@@ -1542,7 +1545,8 @@ void cursus_group_free(cursus_group_t *group);
  * assignment is returned.
  *
  * Use the callback to seek or pause. The time that it takes counts against "max_poll_interval_ms".
- * It replaces the previous callback and receives only assignments that occur after this call. NULL
+ * It replaces the previous callback and receives the assignments that occur after this call. The
+ * first callback also receives the current assignment, if no record has been delivered yet. NULL
  * removes the callback.
  */
 cursus_error_t *cursus_consumer_on_assigned(cursus_consumer_t *consumer,

@@ -121,7 +121,8 @@ export interface PendingCommit {
  * A listener may call any method, including `close`, except that polling and iterating reject with `InvalidStateError`.
  * A `revoked` listener can still commit the partitions if {@link Consumer.subscribe} removed their topic, or if the
  * group uses the `cooperative` or `subscription` protocol. Otherwise another member may already own them, and a commit
- * fails. A listener receives only events that occur after it was added.
+ * fails. A listener receives the events that occur after it was added. The first `assigned` listener also receives the
+ * current assignment, if no record has been delivered yet.
  *
  * After `close`, methods fail with `ClosedError`; after a fatal error they fail with that error.
  */
@@ -183,7 +184,9 @@ export class Consumer<K = Buffer, V = Buffer>
   /** Checks a new listener's event, and enables the engine's rebalance events if it needs them. */
   #listen(event: keyof ConsumerEvents): void {
     warnOfUnknownEvent(event)
-    if ((event === 'assigned' || event === 'revoked' || event === 'lost') && !this.#isEnded()) this.#native.listen()
+    if (this.#isEnded()) return
+    if (event === 'assigned') this.#native.listenForAssignments()
+    else if (event === 'revoked' || event === 'lost') this.#native.listen()
   }
 
   /** The lifecycle state. Also available after close. */
@@ -599,7 +602,7 @@ export class Consumer<K = Buffer, V = Buffer>
    * Begin a graceful stop: deliver no more records, finish those in progress, commit, leave the group and close.
    *
    * This returns immediately, so you can call it from a handler, a loop body or a signal listener. To wait for the
-   * stop, await the promise of `run` or the `for await` loop, which ends normally once the consumer is closed.
+   * stop, await `close`, `run` or the `for await` loop, which ends normally once the consumer is closed.
    * `timeoutMs` defaults to 10 seconds. Records that are unfinished after three quarters of the timeout are not
    * committed, and their handlers are aborted.
    */
@@ -623,7 +626,8 @@ export class Consumer<K = Buffer, V = Buffer>
    *
    * This is idempotent: every call resolves once the consumer is closed. `timeoutMs` defaults to 10 seconds, and work
    * abandoned at the timeout is listed in `stats().givenUp`. A poll in progress rejects with `ClosedError`, and an
-   * iteration ends. Handlers are aborted; {@link Consumer.stop} lets them finish.
+   * iteration ends. Handlers are aborted, unless you call {@link Consumer.stop} first: `close` then lets that stop
+   * finish, within the shorter of the two timeouts.
    *
    * In a cooperative group the `revoked` listeners run first, and can commit. In other groups they run after the
    * consumer has closed. A listener that is still running at the deadline continues in the background.

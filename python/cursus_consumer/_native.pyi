@@ -432,7 +432,8 @@ class BaseConsumer(Generic[_K, _V]):
         `Consumer` runs an `async def` callback on a temporary event loop. If the thread already runs a loop, `Consumer`
         skips the callback and emits a `RuntimeWarning`: use `AsyncConsumer` there.
 
-        A new callback replaces the previous one and receives only later events.
+        The first callback also receives the current assignment, if no record has been delivered yet. A new callback
+        replaces the previous one and receives only later events.
         """
 
     def on_revoked(self, callback: _Callback) -> _Callback:
@@ -598,7 +599,8 @@ class Consumer(BaseConsumer[_K, _V]):
 
         This is idempotent and thread-safe: every call returns once the consumer is closed. Work abandoned at the
         timeout is listed in `stats().given_up`. A poll in progress raises `ClosedError`, and an iteration ends.
-        Running handlers are cancelled: use `stop` to let them finish.
+        Running handlers are cancelled, unless you call `stop` first: `close` then lets that stop finish, within the
+        shorter of the two timeouts.
 
         `close` calls the `on_revoked` callback and waits for callbacks on other threads. In a cooperative group it does
         so first, and the callback can still commit. If `close` is interrupted, closing continues in the background.

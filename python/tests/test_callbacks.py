@@ -311,17 +311,17 @@ def test_closing_thread_runs_the_last_callback_while_an_iteration_ends(
         assert events == [threading.get_ident()]
 
 
-def test_late_callback_receives_only_later_events(
+def test_late_callback_receives_the_assignment_and_later_events(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, consumer: Consumer
 ) -> None:
     consumer.start(timeout=10.0)
     events = record_events(consumer)
     consumer.poll(timeout=0)
-    assert events == []
+    assert events == [("assigned", ALL)]
     with make_consumer() as other:
         other.start(timeout=10.0)
         rebalanced(consumer)
-    assert events[0] == ("revoked", ALL)
+    assert events[1] == ("revoked", ALL)
 
 
 def test_new_callback_replaces_the_previous_one(consumer: Consumer) -> None:

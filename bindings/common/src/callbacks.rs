@@ -44,6 +44,11 @@ impl Caller {
         each.into_iter().any(|caller| caller.id == id)
     }
 
+    /// Whether this caller blocks the current thread while it waits, unlike a task of an event loop.
+    pub(crate) fn is_blocking(&self) -> bool {
+        self.id == Self::this_thread().id
+    }
+
     /// Returns the identity of the current thread.
     pub fn this_thread() -> Self {
         thread_local!(static THREAD: u64 = Caller::new().id);
@@ -123,7 +128,7 @@ impl CallbackDispatcher {
         // Set `listening` before the engine queues events. A queued event blocks record delivery, and a poll that saw
         // `listening` unset would never dispatch that event.
         self.0.listening.store(true, Ordering::Release);
-        driver.listen();
+        driver.listen_for_changes();
     }
 
     /// Calls `take` to dequeue records, unless a callback is pending or running. `take` must not block.

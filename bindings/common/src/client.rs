@@ -198,8 +198,8 @@ impl Client {
     /// Closes the consumer. Once the future has been polled, closing continues even if it is dropped. Afterwards, run
     /// the remaining rebalance callbacks with [`Client::next_callback`].
     pub fn close(&self, timeout: Timeout) -> Result<impl Future<Output = ()> + Send + 'static + use<>> {
-        let consumer = self.consumer()?.clone();
-        Ok(async move { consumer.close(Some(timeout.or_forever())).await })
+        let driver = self.driver()?.clone();
+        Ok(async move { driver.close_now(Some(timeout.or_forever())).await })
     }
 
     /// Starts a graceful stop; see [`Consumer::stop`].
@@ -207,10 +207,14 @@ impl Client {
         guard(|| self.consumer().map(|consumer| consumer.stop(Some(timeout.or_forever()))))
     }
 
-    /// In a cooperative group with rebalance callbacks, queues the revocation of all partitions, so that the callback
-    /// can still commit their offsets, and returns true. Otherwise does nothing and returns false. Call this before
-    /// [`close`](Self::close) and, if it returns true, run the pending rebalance callbacks in between.
+    /// Call this before [`close`](Self::close). If it returns true, follow [`Client::next_callback`] in between.
+    ///
+    /// It limits a stop in progress to `timeout`. Otherwise, in a cooperative group with rebalance callbacks, it queues
+    /// the revocation of all partitions, so that the callback can still commit their offsets.
     pub fn revoke_before_close(&self, timeout: Timeout) -> Result<bool> {
+        if self.driver()?.was_stopped() && self.open().is_ok() {
+            return self.stop(timeout).map(|()| true);
+        }
         guard(|| Ok(self.driver()?.revoke_before_close(Some(timeout.or_forever()))))
     }
 
@@ -231,6 +235,13 @@ impl Client {
         self.open()?;
         self.dispatcher.listen(self.driver()?);
         Ok(())
+    }
+
+    /// Like [`listen`](Self::listen), for an assignment callback. Before the first record, it receives the current
+    /// assignment too.
+    pub fn listen_for_assignments(&self) -> Result<()> {
+        self.listen()?;
+        self.driver().map(Driver::listen)
     }
 
     /// Calls `handle_signals`, which runs the language's signal handlers, after [`Client::step`] has dequeued `item` (a

@@ -110,6 +110,12 @@ impl Consumer {
         enter(env, || self.client.listen())
     }
 
+    /// Like `listen`, for an `assigned` listener, which may have missed the current assignment.
+    #[napi]
+    pub fn listen_for_assignments(&self, env: &Env) -> napi::Result<()> {
+        enter(env, || self.client.listen_for_assignments())
+    }
+
     #[napi]
     pub fn start(&self, env: &Env, timeout_ms: Option<f64>) -> napi::Result<f64> {
         self.spawn(env, |client| client.start(timeout(timeout_ms)?))

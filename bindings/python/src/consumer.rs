@@ -281,9 +281,12 @@ impl BaseConsumer {
     /// `Consumer` runs an `async def` callback on a temporary event loop. If the thread already runs a loop, `Consumer`
     /// skips the callback and emits a `RuntimeWarning`: use `AsyncConsumer` there.
     ///
-    /// A new callback replaces the previous one and receives only later events.
+    /// The first callback also receives the current assignment, if no record has been delivered yet. A new callback
+    /// replaces the previous one and receives only later events.
     fn on_assigned<'py>(&self, callback: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-        self.set_callback(&self.shared.on_assigned, callback)
+        let callback = self.set_callback(&self.shared.on_assigned, callback)?;
+        self.client().listen_for_assignments().or_raise(callback.py())?;
+        Ok(callback)
     }
 
     /// Register `callback(consumer, partitions)` for revoked partitions, also on close. Returns the callback.

@@ -34,14 +34,19 @@ fn listen(
 /// thread, after the revocation callback and before any record of the new assignment is returned.
 ///
 /// Use the callback to seek or pause. The time that it takes counts against "max_poll_interval_ms". It replaces the
-/// previous callback and receives only assignments that occur after this call. NULL removes the callback.
+/// previous callback and receives the assignments that occur after this call. The first callback also receives the
+/// current assignment, if no record has been delivered yet. NULL removes the callback.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_on_assigned(
     consumer: Option<&cursus_consumer_t>,
     callback: cursus_rebalance_callback_t,
     user_data: UserData,
 ) -> Option<Box<cursus_error_t>> {
-    listen(consumer, |callbacks| &callbacks.assigned, callback, user_data)
+    let error = listen(consumer, |callbacks| &callbacks.assigned, callback, user_data);
+    if error.is_some() || callback.is_none() {
+        return error;
+    }
+    ffi_result(|| consumer.required("consumer")?.client().listen_for_assignments())
 }
 
 /// Register a callback for partitions revoked by a rebalance, by close or by a fatal error. It runs inside poll,

@@ -217,6 +217,8 @@ pub extern "C" fn cursus_consumer_stop(consumer: Option<&cursus_consumer_t>, tim
 /// This is idempotent and thread-safe: every call returns once the consumer is closed. Work abandoned at the timeout is
 /// listed in the statistic "given_up". A poll in progress fails with `CURSUS_ERR_CLOSED`. Pending callbacks run before
 /// the function returns. In a cooperative group, the revocation callback runs first and can still commit.
+///
+/// After `cursus_consumer_stop`, it first lets that stop finish, within the shorter of the two timeouts.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_close(
     consumer: Option<&cursus_consumer_t>,
@@ -225,6 +227,7 @@ pub extern "C" fn cursus_consumer_close(
     ffi_result(|| {
         let (consumer, timeout) = (consumer.required("consumer")?, timeout(timeout_ms)?);
         let (shared, deadline) = (consumer.shared(), timeout.deadline());
+        shared.apply_stop()?;
         if shared.client.revoke_before_close(timeout)? {
             shared.run_callbacks(deadline)?;
         }

@@ -10,6 +10,7 @@ pub mod source;
 use std::ops::Deref;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use cursus_consumer::driver::{Changed, IteratorState, WaitGuard};
 use cursus_consumer::{Error, ErrorKind, Result};
@@ -201,8 +202,19 @@ impl Client {
     ///
     /// If another caller is running a callback, this returns `Wait`, or `Done` once the deadline has passed. From
     /// inside a callback it returns `Done`, because the caller that runs that callback also runs the remaining ones.
+    ///
+    /// Until the deadline, it also returns `Wait` while a graceful stop can still finish.
     pub fn next_callback(&self, caller: &Caller, deadline: Deadline) -> Result<Step<()>> {
-        Ok(match self.dispatcher().next(self.driver()?, caller, || ()) {
+        let driver = self.driver()?;
+        let changed = driver.changed();
+        let follows_stop = driver.was_stopped() && !deadline.has_passed();
+        let awaits_stop = follows_stop && driver.can_stop_finish(caller.is_blocking());
+        if follows_stop && !awaits_stop {
+            // The stop will not reach its revocation, so revoke as a close without a stop does.
+            guard(|| Ok(driver.revoke_before_close(Some(deadline.slice(Duration::MAX)))))?;
+        }
+        Ok(match self.dispatcher().next(driver, caller, || ()) {
+            Dispatch::Ready(()) if awaits_stop => Step::Wait(WaitFuture::either(changed, None)),
             Dispatch::Callback(event) => Step::Callback(event),
             Dispatch::Wait(finished) if !deadline.has_passed() => {
                 Step::Wait(WaitFuture(ForkGuard::new(WaitFor::CallbackFinished(finished))))
@@ -223,7 +235,6 @@ mod tests {
     use std::sync::Arc;
     use std::sync::mpsc::channel;
     use std::thread;
-    use std::time::Duration;
 
     use cursus_consumer::{Rebalance, Settings, Value};
     use cursus_embedded::{Cluster, Options, WireVersion};

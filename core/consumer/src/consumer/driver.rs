@@ -117,7 +117,14 @@ impl Driver {
 
     /// Starts queueing assignment changes for [`next_rebalance`](Self::next_rebalance), to implement rebalance
     /// callbacks. No record is delivered while an event is pending.
+    ///
+    /// If no record has been delivered yet, the first call also queues the current assignment.
     pub fn listen(&self) {
+        self.0.0.shared.delivery.notifications.listen_with_assignment();
+    }
+
+    /// Like [`listen`](Self::listen), but never queues the current assignment. Use it for a revocation callback.
+    pub fn listen_for_changes(&self) {
         self.0.0.shared.delivery.notifications.listen();
     }
 
@@ -206,6 +213,17 @@ impl Driver {
     /// its input ends. The timeout of that stop is `max_poll_interval_ms`.
     pub fn set_acks_follow_stop(&self, follow: bool) {
         self.0.shared().delivery.end.set_acks_follow_stop(follow);
+    }
+
+    /// Whether a graceful stop is in progress that a close should wait for. Check again after each
+    /// [change](Self::changed). `is_caller_blocked` means that a loop of this thread or Tokio task cannot advance meanwhile.
+    pub fn can_stop_finish(&self, is_caller_blocked: bool) -> bool {
+        self.0.shared().delivery.stop.can_finish(is_caller_blocked)
+    }
+
+    /// Like [`Consumer::close`], but does not wait for a graceful stop.
+    pub async fn close_now(&self, timeout: Option<Duration>) {
+        self.0.close_now(timeout).await;
     }
 
     /// Prepares a close in a cooperative group with rebalance callbacks: ends delivery and queues the revocation event

@@ -330,10 +330,18 @@ impl Consumer {
     /// means 10 seconds. Concurrent calls all wait until the consumer is closed. The statistic `given_up` lists any
     /// work that was abandoned at the timeout.
     ///
+    /// After [`stop`](Self::stop), it first lets that stop finish, within the shorter of the two timeouts. It waits for
+    /// handlers, acknowledgements, rebalance events and the loop of another task, but not for another poll.
+    ///
     /// # Cancel safety
     ///
     /// Closing starts when the future is first polled, and continues if the future is dropped.
     pub async fn close(&self, timeout: Option<Duration>) {
+        stop::finish(self, timeout).await;
+        self.close_now(timeout).await;
+    }
+
+    async fn close_now(&self, timeout: Option<Duration>) {
         let deadline = self.0.shared.delivery.stop.deadline().into_iter().fold(close_deadline(timeout), Instant::min);
         self.begin_close(deadline);
         self.until_closed().await;

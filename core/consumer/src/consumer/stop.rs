@@ -30,6 +30,21 @@ impl Consumer {
     }
 }
 
+/// Limits a stop in progress to `timeout`, and waits until it begins to close the consumer or cannot finish.
+pub(super) async fn finish(consumer: &Consumer, timeout: Option<Duration>) {
+    let delivery = &consumer.shared().delivery;
+    if delivery.stop.can_finish(true) {
+        consumer.stop(timeout);
+    }
+    loop {
+        let changed = delivery.lifecycle.changed();
+        if !delivery.stop.can_finish(true) {
+            return;
+        }
+        changed.await;
+    }
+}
+
 /// Ends delivery, and closes the consumer in the background once the revocation callback has returned. With `drains`,
 /// it also waits for the records being processed and for their acknowledgements.
 pub(super) fn close_gracefully(consumer: &Consumer, timeout: Option<Duration>, drains: bool) {
@@ -55,7 +70,7 @@ pub(super) fn close_when_settled(consumer: &Consumer, deadline: Instant, drains:
                 stop.report_revocation();
             }
             // Without a group, no record can be acknowledged.
-stop.settled(drains && consumer.settings().group_id().is_some()).await;
+            stop.settled(drains && consumer.settings().group_id().is_some()).await;
         };
         if timeout_at(close_at, finished).await.is_err() {
             tracing::warn!(

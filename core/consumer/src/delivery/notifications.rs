@@ -14,6 +14,27 @@ impl Notifications {
         self.0.lock().events.enable_callbacks();
     }
 
+    /// Like `listen`. The first call also queues the current assignment, unless records have been delivered: a seek in
+    /// the callback would then repeat or skip some.
+    pub(crate) fn listen_with_assignment(&self) {
+        self.0.update(|inner| {
+            let has_missed_assignment = inner.events.enable_assignment_callback();
+            let is_ending = inner.stop_deadline.is_some() || inner.is_closing();
+            if !has_missed_assignment || is_ending || inner.buffer.counts().records > 0 {
+                return;
+            }
+            let queued = inner.events.queued_assignments();
+            let missed = inner.buffer.iter().filter(|(name, state)| !state.revoking && !queued.contains(name));
+            let missed: Vec<_> = missed.map(|(name, _)| name.clone()).collect();
+            let is_standby = inner.state == State::Running && inner.buffer.is_empty();
+            if is_standby || !missed.is_empty() {
+                inner.events.push(Rebalance::Assigned(missed));
+                // An idle run takes the partitions again once the callback has returned.
+                inner.buffer.release_from_handlers();
+            }
+        });
+    }
+
     /// Returns the next rebalance event whose callback may start. Returns `None` while another event is being handled.
     pub(crate) fn next_rebalance(&self) -> Option<RebalanceEvent> {
         let mut inner = self.0.lock();

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::state::{Inner, Monitor};
-use crate::types::Rebalance;
+use super::state::{Inner, Monitor, Reader};
+use crate::types::{Rebalance, State};
 
 /// When a stop that begins `now` closes the consumer even if work is unfinished. The last quarter of its time is for the
 /// final commit and for leaving the group.
@@ -47,6 +47,18 @@ impl Stop {
             }
             changed.await;
         }
+    }
+
+    /// Whether a stop is in progress, and can finish while the caller waits. It cannot if it needs another poll, or the
+    /// next step of a loop that has ended or that the caller blocks.
+    pub(crate) fn can_finish(&self, is_caller_blocked: bool) -> bool {
+        let inner = self.0.lock();
+        if inner.stop_deadline.is_none() || !matches!(inner.state, State::Running | State::Rebalancing) {
+            return false;
+        }
+        let needs_poll = |(name, state)| inner.run.is_none() && inner.is_busy(name, state) && !inner.awaits_acks(state);
+        let will_poll = inner.reader.is_some_and(|reader| !is_caller_blocked || reader != Reader::current());
+        will_poll || !inner.buffer.iter().any(needs_poll)
     }
 
     /// Whether the consumer is open, has rebalance callbacks and is in a cooperative group. Its revocation callback

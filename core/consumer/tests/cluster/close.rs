@@ -247,3 +247,19 @@ async fn members_that_close_one_after_another_commit_what_each_has_processed() {
     assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(0, 100), (1, 100)]));
     drop(holds);
 }
+
+#[tokio::test]
+async fn close_after_stop_waits_only_for_the_loop_of_another_task() {
+    let cluster = cluster_with(1, 1, 2).await;
+    let consumer = consumer(&cluster);
+    let mut records = consumer.records();
+    within_timeout("a record", records.next()).await.unwrap();
+    consumer.stop(Some(Duration::MAX));
+    let other = consumer.clone();
+    let closing = tokio::spawn(async move {
+        tokio::time::timeout(Duration::from_millis(10), other.close(Some(Duration::MAX))).await.unwrap_err();
+        other.state()
+    });
+    assert_eq!(closing.await.unwrap(), State::Running);
+    within_timeout("the close that blocks the loop", consumer.close(Some(Duration::MAX))).await;
+}

@@ -18,6 +18,8 @@ pub(crate) struct PendingEvents {
     /// The partitions that were removed before their revocation callback started. That callback reports them as lost.
     lost: BTreeSet<TopicPartition>,
     has_callbacks: bool,
+    has_assignment_callback: bool,
+    has_had_assignment: bool,
     is_in_callback: bool,
     /// The partitions of the assignment callback that is running.
     assigning: BTreeSet<TopicPartition>,
@@ -65,6 +67,21 @@ impl PendingEvents {
 
     pub(crate) fn enable_callbacks(&mut self) {
         self.has_callbacks = true;
+    }
+
+    /// Returns true if this is the first assignment callback, and an assignment has preceded it.
+    pub(crate) fn enable_assignment_callback(&mut self) -> bool {
+        self.enable_callbacks();
+        !std::mem::replace(&mut self.has_assignment_callback, true) && self.has_had_assignment
+    }
+
+    /// The partitions whose assignment callback is queued.
+    pub(crate) fn queued_assignments(&self) -> BTreeSet<&TopicPartition> {
+        let assignments = self.rebalances.iter().filter_map(|event| match event {
+            Rebalance::Assigned(partitions) => Some(partitions),
+            Rebalance::Revoked(_) => None,
+        });
+        assignments.flatten().collect()
     }
 
     pub(crate) fn are_enabled(&self) -> bool {
@@ -132,6 +149,7 @@ impl PendingEvents {
     /// Queues an event if rebalance callbacks are enabled. If the last queued event is of the same kind, the two are
     /// merged.
     pub(crate) fn push(&mut self, rebalance: Rebalance) {
+        self.has_had_assignment |= matches!(rebalance, Rebalance::Assigned(_));
         if !self.has_callbacks {
             return;
         }

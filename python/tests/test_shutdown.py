@@ -1,0 +1,99 @@
+"""`close` after `stop` in loops and callbacks, and the interpreter's exit. The shared cases cover handlers."""
+
+import asyncio
+import os
+import subprocess
+import sys
+import threading
+
+import pytest
+from blocking_adapter import BlockingAdapter
+from cursus_consumer import AsyncConsumer, Consumer
+from support import TIMEOUT
+
+MODES = ["auto", "manual", "ack"]
+NEVER = 3600.0
+
+
+@pytest.fixture(autouse=True)
+def records(cluster):
+    cluster.produce("orders", ["a", "b"], partition=0)
+
+
+def test_a_program_without_threading_exits_after_a_warning(cluster):
+    program = """
+import sys, time
+from cursus_consumer import Consumer
+with Consumer(brokers=sys.argv[1], topic="orders", group_id="g", max_retries=1) as consumer:
+    consumer.poll(timeout=0)
+    while "logging" not in sys.modules or "threading" not in sys.modules:
+        time.sleep(0.01)
+"""
+    # -S, because another package's .pth file may import threading.
+    command = [sys.executable, "-S", "-c", program, ",".join(cluster.brokers)]
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+    ended = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=TIMEOUT, check=True)
+    assert "the settings for handlers have no effect" in ended.stderr
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_close_waits_for_the_loop_of_another_thread(cluster, make_consumer, group, mode):
+    consumer = make_consumer(commit_mode=mode)
+    closing = threading.Thread(target=consumer.close)
+    for record in consumer:
+        consumer.stop()
+        closing.start()
+        closing.join(0.1)
+        if mode == "manual":
+            consumer.commit(record)
+        elif mode == "ack":
+            consumer.ack(record)
+    closing.join()
+    assert cluster.committed(group, "orders")[0] == 1
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_close_waits_for_the_loop_of_another_task(cluster, group, run, mode):
+    async def main():
+        async with AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id=group, commit_mode=mode) as consumer:
+            async for record in consumer:
+                consumer.stop()
+                closing = asyncio.create_task(consumer.close())
+                await asyncio.wait([closing], timeout=0.1)
+                if mode == "manual":
+                    await consumer.commit(record)
+                elif mode == "ack":
+                    consumer.ack(record)
+            await closing
+
+    run(main())
+    assert cluster.committed(group, "orders")[0] == 1
+
+
+@pytest.mark.parametrize("mode", ["auto", "manual"])
+def test_close_does_not_wait_for_the_loop_that_it_blocks(cluster, make_consumer, group, mode):
+    consumer = make_consumer(commit_mode=mode)
+    for _ in consumer:
+        consumer.stop(NEVER)
+        consumer.close(NEVER)
+    assert not cluster.committed(group, "orders").get(0)
+
+
+@pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
+@pytest.mark.parametrize("mode", ["auto", "manual"])
+def test_close_does_not_wait_for_a_loop_that_has_ended(cluster, make_consumer, group, mode):
+    consumer = make_consumer(commit_mode=mode)
+    for _ in consumer:
+        consumer.stop(NEVER)
+        break
+    consumer.close(NEVER)
+    assert not cluster.committed(group, "orders").get(0)
+
+
+@pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
+def test_close_in_the_revocation_callback_of_a_stop_does_not_wait_for_itself(cluster, make_consumer, group):
+    consumer = make_consumer()
+    consumer.on_revoked(lambda *_: consumer.close(NEVER))
+    for _ in consumer:
+        consumer.stop(NEVER)
+    assert cluster.committed(group, "orders")[0] == 1
