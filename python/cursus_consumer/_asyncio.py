@@ -260,7 +260,12 @@ class AsyncConsumer(BaseConsumer[K, V]):
         Returns None if the operation ends or a rebalance callback outlasts the deadline. Nothing is awaited between
         dequeuing records and returning them, so a cancellation loses none.
         """
-        if isinstance(step, (AsyncResult, EllipsisType)):
+        if isinstance(step, RebalanceEvent) and (context := _current_callback.get()) and context.poller:
+            # Take the event again as a nested call, so that its callback also counts as inside the outer one.
+            step.requeue()
+            poller.nest_in(context.poller)
+            step = poller.next()
+        elif isinstance(step, (AsyncResult, EllipsisType)):
             outer = context.poller if (context := _current_callback.get()) else None
             if outer is not None:
                 poller.nest_in(outer)
