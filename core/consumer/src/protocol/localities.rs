@@ -14,11 +14,11 @@ pub(crate) struct Localities(Mutex<BTreeMap<(Address, Group), Answer>>);
 
 struct Answer {
     asked: Instant,
-    is_remote: Arc<OnceCell<bool>>,
+    is_remote: Arc<OnceCell<Option<bool>>>,
 }
 
 impl Localities {
-    pub(crate) fn recent(&self, leader: &Address, group: &Group, max_age: Duration) -> Arc<OnceCell<bool>> {
+    pub(crate) fn recent(&self, leader: &Address, group: &Group, max_age: Duration) -> Arc<OnceCell<Option<bool>>> {
         let mut answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         answers.retain(|_, answer| answer.asked.elapsed() < max_age);
         let new = || Answer { asked: Instant::now(), is_remote: Arc::default() };

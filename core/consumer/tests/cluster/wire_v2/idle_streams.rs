@@ -90,3 +90,26 @@ async fn every_partition_is_streamed_in_streaming_mode_and_on_a_standalone_broke
         finish(&cluster, &[consumer]).await;
     }
 }
+
+#[tokio::test]
+async fn a_failed_coordinator_lookup_opens_no_stream_unless_it_is_forbidden() {
+    for (error, streams) in [("request_timeout outcome=not_accepted", 0), ("NOT_AUTHORIZED_FOR_OPERATION", 3)] {
+        let mut config = cooperative_options();
+        config.options.brokers = 3;
+        let cluster = start(config, 3, 0).await;
+        let consumer = consumer_with(&cluster, &[("group_protocol", "cooperative".into()), ("mode", "auto".into())]);
+        let joined = cluster.hold("FETCH_OFFSET");
+        consumer.start_nowait().unwrap();
+        within_timeout("the join", joined.reached()).await;
+        cluster.fail_next("FIND_COORDINATOR", usize::MAX, error).unwrap();
+        joined.release();
+        wait_until("streams or repeated fetches", &consumer, |_| {
+            received(&cluster, "STREAM") == 3 || received(&cluster, "CONSUME") >= 15
+        })
+        .await;
+        assert_eq!(received(&cluster, "STREAM"), streams, "{error}");
+        cluster.fill("t", 3, 1).unwrap();
+        assert_eq!(offsets(&consumer, 3).await, [0]);
+        finish(&cluster, &[consumer]).await;
+    }
+}
