@@ -17,7 +17,7 @@ use super::lookup::{JoinError, Kind, LookupPurpose, lookup};
 use super::membership::{Action, Event as Input, Membership, MembershipFailure};
 use crate::context::{Context, Spawner};
 use crate::error::Error;
-use crate::offsets::{GroupOffsets, Handover, OffsetResolver, QueryClient, ResetError, Starts};
+use crate::offsets::{GroupOffsets, Handover, OffsetResolver, QueryClient, ResetError, Starts, is_fencing};
 use crate::protocol::{Fencing, scratch_group};
 use crate::settings::GroupKind;
 use crate::transport::{Coordinator, RequestError};
@@ -461,8 +461,7 @@ impl TopicMember {
         self.is_unsubscribed && self.state().has_ended() && self.pending.fenced.is_none() && !self.has_final_commits()
     }
 
-    /// Returns a future that commits `final_offsets`, with one request per partition so that one failure does not
-    /// affect the others.
+    /// Returns a future that commits `final_offsets`.
     pub(super) fn commit_final_offsets(&mut self) -> BoxFuture<'static, ()> {
         let (offsets, client, cx) = (std::mem::take(&mut self.final_offsets), self.offsets(), self.cx.clone());
         Box::pin(async move {
@@ -472,9 +471,8 @@ impl TopicMember {
                 // would withdraw these commits.
                 client.ended = CancellationToken::new();
             }
-            let commits =
-                offsets.iter().map(|(name, offset)| commit_with_retries(&cx, &client, name.partition, *offset));
-            let _ = timeout(FINAL_COMMIT_TIMEOUT, join_all(commits)).await;
+            let offsets: Vec<_> = offsets.iter().map(|(name, offset)| (name.partition, *offset)).collect();
+            let _ = timeout(FINAL_COMMIT_TIMEOUT, commit_all(&cx, &client, &offsets)).await;
         })
     }
 
@@ -641,6 +639,20 @@ impl TopicMember {
             Action::Done { left: false } => self.report_failed_leave(),
         }
     }
+}
+
+/// Commits offsets together if possible, and otherwise one by one, so that one failure does not affect the others.
+async fn commit_all(cx: &Context, client: &GroupOffsets, offsets: &[(u32, u64)]) {
+    let mut backoff = cx.backoff();
+    loop {
+        match client.commit_together(offsets).await {
+            Ok(true) => return,
+            Err(error) if error.means(&Meaning::Transient) => sleep(backoff.next()).await,
+            Err(error) if is_fencing(&error) => return,
+            Ok(false) | Err(_) => break,
+        }
+    }
+    join_all(offsets.iter().map(|(partition, offset)| commit_with_retries(cx, client, *partition, *offset))).await;
 }
 
 /// Commits an offset, and retries for as long as the coordinator reports a temporary error.

@@ -7,7 +7,7 @@ use cursus_wire::{Group, Meaning, Member, Topic, extended::Fenced};
 use tokio_util::sync::CancellationToken;
 
 use crate::protocol::{Fencing, Protocol};
-use crate::transport::{Coordinator, Precondition, RequestError};
+use crate::transport::{Coordinator, Precondition, RequestError, is_retryable};
 use crate::{context::Context, settings::CommitMode};
 
 /// A client that fetches and commits the group's offsets under a fixed member id and generation.
@@ -43,8 +43,24 @@ impl GroupOffsets {
         coordinator.call_if(&Fenced(request, fencing.tokens([partition])), self.while_member()).await.map(drop)
     }
 
+    /// Commits several partitions at once, on brokers where single commits are costly. Returns false if the caller must
+    /// commit them one by one, either because batching saves nothing or to find the partition that was refused.
+    pub(crate) async fn commit_together(&self, offsets: &[(u32, u64)]) -> Result<bool, RequestError> {
+        if offsets.len() < 2 || !self.protocol.commits_store_snapshots() {
+            return Ok(false);
+        }
+        match self.commit_batch(offsets.to_vec()).await {
+            Ok(count) => Ok(count == offsets.len()),
+            Err(error) if is_fencing(&error) => Err(error),
+            Err(RequestError::Broker(error)) if error.is_unstable_offset() || !is_retryable(&error.meaning()) => {
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     /// Commits in as few requests as possible, and returns how many offsets the coordinator has stored.
-    pub(super) async fn commit_batch(&self, offsets: Vec<(u32, u64)>) -> Result<usize, RequestError> {
+    async fn commit_batch(&self, offsets: Vec<(u32, u64)>) -> Result<usize, RequestError> {
         let Self { protocol, coordinator, topic, group, member, generation, fencing, .. } = self.clone();
         let request = BatchCommit { topic, group, member, generation: Some(generation), commits: Commits(offsets) };
         Ok(protocol.commit(&coordinator, request, &fencing, &self.while_member()).await.result?.count)

@@ -205,18 +205,10 @@ impl OffsetResolver {
     /// the partitions must be resolved one by one.
     async fn pin_together(&self, ends: Vec<(u32, u64)>) -> Result<Starts, RequestError> {
         let Some(offsets) = &self.offsets else { return Ok(Starts::new()) };
-        if self.reset != Reset::Latest || ends.len() < 2 || !offsets.protocol.commits_store_snapshots() {
+        if self.reset != Reset::Latest || !offsets.commit_together(&ends).await? {
             return Ok(Starts::new());
         }
-        match offsets.commit_batch(ends.clone()).await {
-            Ok(count) if count == ends.len() => Ok(ends
-                .into_iter()
-                .map(|(partition, end)| self.start(partition, end, (end > 0).then_some(end)))
-                .collect()),
-            Err(error) if !error.means(&Meaning::OffsetRegression) => Err(error),
-            // Another member has committed a higher offset, or not all were stored. Single commits show which.
-            _ => Ok(Starts::new()),
-        }
+        Ok(ends.into_iter().map(|(partition, end)| self.start(partition, end, (end > 0).then_some(end))).collect())
     }
 
     /// Chooses a new position for one that is out of range.

@@ -99,10 +99,14 @@ impl StartLookup {
     }
 
     /// Commits the offsets that were processed under the previous assignment, for the partitions that were assigned
-    /// again. Each offset has its own request, because another member may have committed further, which would fail a
-    /// combined request. Returns the offsets that were committed.
+    /// again. Another member may have committed further, which fails a combined request, so single commits are the
+    /// fallback. Returns the offsets that were committed.
     async fn commit_carried(&self, offsets: &GroupOffsets) -> Result<BTreeMap<TopicPartition, u64>, ResetError> {
         let ours = self.carried.iter().filter(|(partition, _)| self.partitions.contains(&partition.partition));
+        let batch: Vec<_> = ours.clone().map(|(partition, offset)| (partition.partition, *offset)).collect();
+        if offsets.commit_together(&batch).await? {
+            return Ok(ours.map(|(partition, offset)| (partition.clone(), *offset)).collect());
+        }
         let commits = ours.map(|(partition, offset)| async move {
             match offsets.commit(partition.partition, *offset).await {
                 Ok(()) => Ok(Some((partition.clone(), *offset))),

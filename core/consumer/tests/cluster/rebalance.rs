@@ -212,15 +212,17 @@ async fn assert_resumes(first: &Consumer, processed: &BTreeMap<TopicPartition, u
 
 #[tokio::test]
 async fn processed_offsets_are_committed_after_a_rebalance_despite_a_brief_outage() {
-    let cluster = cluster_with(1, 4, 40).await;
-    let first = auto(&cluster);
-    let processed = uncommitted(&cluster, &first).await;
-    cluster.fail_next("COMMIT_OFFSET", 1, "coordinator_not_available").unwrap();
-    let second = consumer(&cluster);
-    started(&second).await;
-    assert_resumes(&first, &processed, 2).await;
-    closed(&first).await;
-    closed(&second).await;
+    for (version, command) in [(V1, "COMMIT_OFFSET"), (V2, "BATCH_COMMIT")] {
+        let cluster = cluster_on(version, 1, 4, 40).await;
+        let first = auto(&cluster);
+        let processed = uncommitted(&cluster, &first).await;
+        cluster.fail_next(command, 1, "coordinator_not_available").unwrap();
+        let second = consumer(&cluster);
+        started(&second).await;
+        assert_resumes(&first, &processed, 2).await;
+        closed(&first).await;
+        closed(&second).await;
+    }
 }
 
 #[tokio::test]
@@ -228,7 +230,7 @@ async fn processed_offsets_are_committed_in_the_latest_generation() {
     let cluster = cluster_with(1, 4, 40).await;
     let first = auto(&cluster);
     let processed = uncommitted(&cluster, &first).await;
-    let commits = cluster.hold("COMMIT_OFFSET");
+    let commits = cluster.hold("BATCH_COMMIT");
     let second = consumer_with(
         &cluster,
         &[("heartbeat_interval_ms", 60_000u64.into()), ("expected_session_timeout_ms", 600_000u64.into())],
@@ -252,6 +254,7 @@ async fn rebalance_resumes_at_a_higher_offset_committed_by_another_member() {
     let first = auto(&cluster);
     let mut processed = uncommitted(&cluster, &first).await;
     let error = "offset_regression reason=\"offset regression group=g topic=t partition=0 current=50 attempted=10\"";
+    cluster.fail_next("BATCH_COMMIT", 1, error).unwrap();
     cluster.fail_next("COMMIT_OFFSET", 1, error).unwrap();
     let second = consumer(&cluster);
     started(&second).await;

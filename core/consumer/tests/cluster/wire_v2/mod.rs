@@ -3,6 +3,7 @@
 mod added_partitions;
 mod auto_protocol;
 mod bad_frames;
+mod batched_commits;
 mod connect;
 mod cooperative;
 mod fetch;
