@@ -17,7 +17,8 @@ def everything(cluster: EmbeddedCluster) -> list[tuple[int, int]]:
     return [(partition, offset) for partition, end in cluster.end_offsets("orders").items() for offset in range(end)]
 
 
-def test_a_leader_moves(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+def test_a_leader_moves(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+    consumer = make_consumer(metadata_refresh_ms=100)
     records = []
     for broker in (1, 2, 0):
         for partition in range(4):
