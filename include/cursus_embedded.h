@@ -359,6 +359,11 @@ cursus_embedded_error_t *cursus_embedded_delete_records(cursus_embedded_t *clust
                                                         uint32_t partition,
                                                         uint64_t earliest);
 
+/** Removes each of a partition's records whose key a later record has, as compaction does. */
+cursus_embedded_error_t *cursus_embedded_compact(cursus_embedded_t *cluster,
+                                                 const char *topic,
+                                                 uint32_t partition);
+
 /** Removes a partition's records from offset `end` on and cuts all connections, as a crash does. */
 cursus_embedded_error_t *cursus_embedded_lose_tail(cursus_embedded_t *cluster,
                                                    const char *topic,

@@ -156,6 +156,11 @@ export abstract class ClusterCommands {
     await this._call('delete_records', { topic, partition, earliest })
   }
 
+  /** Removes each of a partition's records whose key a later record has, as compaction does. */
+  async compact(topic: string, partition: number): Promise<void> {
+    await this._call('compact', { topic, partition })
+  }
+
   /** Removes a partition's records from offset `end` on and cuts all connections, as a crash does. */
   async loseTail(topic: string, partition: number, end: number | bigint): Promise<void> {
     await this._call('lose_tail', { topic, partition, end })

@@ -159,6 +159,10 @@ class ClusterCommands(EmbeddedCluster):
         """Deletes the records of a partition below `earliest`, as retention does."""
         self._call("delete_records", topic=topic, partition=partition, earliest=earliest)
 
+    def compact(self, topic: str, partition: int) -> None:
+        """Removes each of a partition's records whose key a later record has, as compaction does."""
+        self._call("compact", topic=topic, partition=partition)
+
     def lose_tail(self, topic: str, partition: int, end: int) -> None:
         """Removes a partition's records from offset `end` on and cuts all connections, as a crash does."""
         self._call("lose_tail", topic=topic, partition=partition, end=end)

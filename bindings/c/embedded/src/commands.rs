@@ -303,6 +303,16 @@ pub extern "C" fn cursus_embedded_delete_records(
     execute(cluster, "delete_records", arguments![topic, partition, earliest])
 }
 
+/// Removes each of a partition's records whose key a later record has, as compaction does.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_embedded_compact(
+    cluster: Option<&cursus_embedded_t>,
+    topic: Text<'_>,
+    partition: u32,
+) -> Option<Box<cursus_embedded_error_t>> {
+    execute(cluster, "compact", arguments![topic, partition])
+}
+
 /// Removes a partition's records from offset `end` on and cuts all connections, as a crash does.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_lose_tail(

@@ -277,6 +277,18 @@ impl Cluster {
         Ok(())
     }
 
+    /// Removes each of a partition's records whose key a later record has, as compaction does. The others keep their
+    /// offsets. The topic's cleanup policy does not matter.
+    ///
+    /// # Errors
+    ///
+    /// No such topic or partition, or the cluster was stopped.
+    pub fn compact(&self, topic: &str, partition: u32) -> Result<(), ControlError> {
+        self.log_handle(topic, partition)?.write(|log, _| log.compact());
+        self.shared().changed();
+        Ok(())
+    }
+
     /// Removes a partition's records from offset `end` on, and cuts all connections, as a crash or a restored backup
     /// does. New records reuse the lost offsets. Committed offsets are kept.
     ///

@@ -449,6 +449,16 @@ pub const TABLE: &[Command] = &[
         }),
     },
     Command {
+        name: "compact",
+        arguments: &[TOPIC, PARTITION],
+        about: "Removes each of a partition's records whose key a later record has, as compaction does.",
+        answer: Answer::Nothing,
+        run: Run::Now(|session, args| {
+            let (topic, partition) = topic_and_partition(args)?;
+            done(session.cluster.compact(&topic, partition))
+        }),
+    },
+    Command {
         name: "lose_tail",
         arguments: &[TOPIC, PARTITION, required("end", Kind::Large)],
         about: "Removes a partition's records from offset `end` on and cuts all connections, as a crash does.",

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use cursus_wire::batch::Record;
+use cursus_wire::batch::{Record, RecordBatch};
 use cursus_wire::binary::record::Entry;
 use cursus_wire::command::Isolation;
 
@@ -51,8 +51,10 @@ pub(crate) struct Log {
     topic: String,
     partition: u32,
     earliest: u64,
-    /// The offsets that `read_committed` skips: control records and aborted records.
+    /// The offsets that `read_committed` skips: control records, aborted records and those in `compacted`.
     hidden: BTreeSet<u64>,
+    /// The offsets that compaction has removed, which every read skips.
+    compacted: BTreeSet<u64>,
     /// The record offsets of each transaction that is neither committed nor aborted yet. `read_committed` stops at the
     /// lowest of them.
     undecided: BTreeMap<TransactionKey, Vec<u64>>,
@@ -142,6 +144,33 @@ impl Log {
         self.earliest = earliest.clamp(self.earliest, self.end());
         self.closed.retain(|(index, _)| index.end() > self.earliest);
         self.hidden = self.hidden.split_off(&self.earliest);
+        self.compacted = self.compacted.split_off(&self.earliest);
+    }
+
+    /// Removes each record whose key a later one has. Records without a key, and those of transactions, are kept.
+    pub(crate) fn compact(&mut self) {
+        let mut latest = BTreeMap::new();
+        for offset in self.earliest..self.last_stable_offset() {
+            if let Some(key) = self.compaction_key(offset)
+                && let Some(superseded) = latest.insert(key, offset)
+            {
+                self.compacted.insert(superseded);
+                self.hidden.insert(superseded);
+            }
+        }
+    }
+
+    /// Returns a record's key, unless compaction ignores the record.
+    fn compaction_key(&self, offset: u64) -> Option<Vec<u8>> {
+        if self.hidden.contains(&offset) {
+            return None;
+        }
+        let slices = self.read_stored(offset, 1);
+        let mut frame = self.layout.batch_head(&self.topic, self.partition, &slices).ok()?;
+        frame.extend(slices.bytes);
+        let batch = RecordBatch::parse(frame.freeze()).ok()?;
+        let key = batch.record(0).key;
+        (!key.is_empty() && batch.details(0).transactional_id.is_none()).then(|| key.to_vec())
     }
 
     /// Removes the records from `end` on, so that the next records reuse their offsets.
@@ -157,25 +186,29 @@ impl Log {
         self.open.starts.truncate(count);
         self.open.sequences.truncate(count);
         self.hidden.retain(|offset| *offset < end);
+        self.compacted.retain(|offset| *offset < end);
         self.undecided.values_mut().for_each(|offsets| offsets.retain(|offset| *offset < end));
     }
 
     /// Reads up to `limit` committed records, starting at `from`.
     pub(crate) fn read_committed(&self, from: u64, limit: u32) -> Slices {
-        self.read_visible(from.max(self.earliest), self.last_stable_offset(), limit)
+        self.read_except(&self.hidden, from.max(self.earliest), self.last_stable_offset(), limit)
     }
 
     /// Reads at most `limit` records from the offsets in `range`. It looks at no more than `max_bytes` of the log,
     /// except that it always looks at the first record. With `read_committed`, if fewer than `limit` records are found,
     /// the result's `next` offset is past any trailing control records and aborted records.
     pub(crate) fn page(&self, range: Range<u64>, limit: u32, max_bytes: usize, isolation: Isolation) -> Slices {
-        let from = range.start;
+        let mut from = range.start;
+        while self.compacted.contains(&from) {
+            from += 1;
+        }
         let end = range.end.min(self.end_within(from, max_bytes).max(from.saturating_add(1)));
         if isolation == Isolation::ReadUncommitted {
-            return self.read(from, end.saturating_sub(from).min(limit.into()) as u32);
+            return self.read_except(&self.compacted, from, end, limit);
         }
         let end = end.min(self.last_stable_offset());
-        let slices = self.read_visible(from, end, limit);
+        let slices = self.read_except(&self.hidden, from, end, limit);
         if slices.count < limit { Slices { next: end.max(from), ..slices } } else { slices }
     }
 
@@ -194,27 +227,31 @@ impl Log {
         self.end()
     }
 
-    fn read_visible(&self, from: u64, end: u64, limit: u32) -> Slices {
+    fn read_except(&self, skipped: &BTreeSet<u64>, from: u64, end: u64, limit: u32) -> Slices {
         let mut all = Slices { next: from, ..Slices::default() };
         if from >= end {
             return all;
         }
-        // Read each stretch of consecutive records between the hidden (control or aborted) ones.
+        // Read each stretch of consecutive records between the skipped ones.
         let mut start = from;
-        for hidden in self.hidden.range(from..end).copied().chain([end]) {
+        for hidden in skipped.range(from..end).copied().chain([end]) {
             let wanted = limit - all.count;
             if wanted == 0 {
                 break;
             }
             let run = u32::try_from(hidden - start).unwrap_or(u32::MAX).min(wanted);
-            all.extend(self.read(start, run));
+            all.extend(self.read_stored(start, run));
             start = hidden + 1;
         }
         all
     }
 
-    /// Reads up to `limit` records, starting at `from`, without filtering.
+    /// Reads up to `limit` records, starting at `from`, whatever their transactions' outcome.
     pub(crate) fn read(&self, from: u64, limit: u32) -> Slices {
+        self.read_except(&self.compacted, from.max(self.earliest), self.end(), limit)
+    }
+
+    fn read_stored(&self, from: u64, limit: u32) -> Slices {
         let from = from.max(self.earliest);
         let to = self.end().min(from.saturating_add(u64::from(limit)));
         if from >= to {
@@ -243,7 +280,7 @@ impl Log {
 
 #[cfg(test)]
 mod tests {
-    use cursus_wire::batch::{Head, RecordBatch, put_head};
+    use cursus_wire::batch::{Head, put_head};
 
     use super::*;
 
@@ -322,6 +359,22 @@ mod tests {
         assert_eq!((log.earliest(), log.end()), (5_000, 5_000));
         log.append(&Record::default());
         assert_eq!(decode(&log.read(5_000, 10)).bounds(), Some((5_000, 5_000)));
+    }
+
+    #[test]
+    fn a_read_at_a_compacted_offset_returns_the_next_record() {
+        let mut log = Log::default();
+        for key in ["a", "", "b", "a", "", "b", "a"] {
+            log.append(&Record { key: key.as_bytes(), ..Record::default() });
+        }
+        log.compact();
+        let offsets = |slices: Slices| decode(&slices).iter().map(|record| record.offset).collect::<Vec<_>>();
+        assert_eq!((log.earliest(), log.end()), (0, 7));
+        assert_eq!(offsets(log.read(0, 10)), [1, 4, 5, 6]);
+        assert_eq!(offsets(log.read_committed(2, 2)), [4, 5]);
+        for isolation in [Isolation::ReadCommitted, Isolation::ReadUncommitted] {
+            assert_eq!(offsets(log.page(2..7, 10, 0, isolation)), [4]);
+        }
     }
 
     #[test]

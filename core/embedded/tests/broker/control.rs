@@ -334,6 +334,7 @@ fn requests(folder: &Path) -> Vec<Value> {
         json!({"do": "append_marker", "topic": "t", "partition": 1}),
         json!({"do": "append_aborted", "topic": "t", "partition": 1, "records": [{"value": "v"}]}),
         json!({"do": "delete_records", "topic": "t", "partition": 0, "earliest": 1}),
+        json!({"do": "compact", "topic": "t", "partition": 1}),
         json!({"do": "lose_tail", "topic": "t", "partition": 1, "end": 2}),
         json!({"do": "end_offsets", "topic": "t"}),
         json!({"do": "move_leader", "topic": "t", "partition": 0, "broker": 1}),
