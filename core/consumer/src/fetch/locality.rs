@@ -10,6 +10,9 @@ use super::fetcher::{End, Fetcher};
 use super::streaming;
 use crate::{address::Address, context::Context, transport::StreamPermit};
 
+/// How long a lookup may delay the partition's records. Its connection may be half-open.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Streams a partition if its leader coordinates the stream's group, and until it names another coordinator.
 pub(super) async fn stream_while_local(fetcher: &mut Fetcher, permit: &StreamPermit) -> End {
     let (cx, leader, group) = (fetcher.verifier.cx.clone(), fetcher.verifier.leader.clone(), fetcher.group());
@@ -43,7 +46,7 @@ pub(super) async fn stream_while_local(fetcher: &mut Fetcher, permit: &StreamPer
 async fn is_remote(cx: &Context, leader: &Address, group: &Group, max_age: Duration) -> Option<bool> {
     let ask = || async {
         let request = FindCoordinator { group: group.clone() };
-        match timeout(cx.pool.hedge_delay(), cx.pool.call(leader, &request, None)).await {
+        match timeout(LOOKUP_TIMEOUT, cx.pool.call(leader, &request, None)).await {
             Ok(Ok(found)) => Some(cx.pool.routes().locate_coordinator(found, leader) != *leader),
             // A principal without the group permission would otherwise never stream, even from a standalone broker.
             Ok(Err(error)) if error.means(&Meaning::Unauthorized) => Some(false),
