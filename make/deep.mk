@@ -25,13 +25,14 @@ instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions p
 	$(BIN)/python bench/instructions.py
 
 deep: ## Run all of the long test suites; takes most of a day
-	$(MAKE) simulate SEEDS=$(or $(SEEDS),90000) ARGS=--keep-going
+	$(MAKE) simulate SEEDS=$(or $(SEEDS),80000) ARGS=--keep-going
+	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --wire-version 1"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --subscription"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --cooperative"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --multi-topic"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --handlers"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --incidents"
-	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --lost-tails --wire-version 2"
+	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --lost-tails"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --lost-tails --cooperative"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),100000) ARGS="--keep-going --progress"
 	$(MAKE) explore

@@ -42,6 +42,16 @@ async fn read_new(consumer: &Consumer) -> Vec<u64> {
     offsets
 }
 
+/// Polls until the record at `last` has arrived, and returns the offsets received.
+async fn offsets_until(consumer: &Consumer, last: u64) -> Vec<u64> {
+    let mut offsets = Vec::new();
+    while offsets.last() != Some(&last) {
+        let batch = within_timeout("the records", consumer.poll(None)).await.unwrap();
+        offsets.extend(batch.iter().map(|record| record.offset()));
+    }
+    offsets
+}
+
 async fn the_records_written_after_a_restored_backup_are_all_delivered() {
     let (mut fixture, consumer) = restored().await;
     fixture.broker().restart().await;
@@ -84,8 +94,38 @@ async fn a_committed_offset_past_the_restored_log_raises_with_the_error_policy()
     assert!(error.message().contains("below position 60: it was found to end at 50"), "{error}");
 }
 
+async fn compaction_of_the_compared_records_is_no_truncation() {
+    let config = ["log_cleanup_policy: compact", "log_compaction_check_interval_ms: 200"];
+    let mut fixture = Fixture::own_with(&config, &[("LOG_SEGMENT_BYTES", "4096")]).await;
+    fixture.create(1).await;
+    let updates = vec![(b"key".to_vec(), vec![b'v'; 500]); 20];
+    fixture.publish(0, &updates).await;
+    let reader_at = |fixture: &Fixture, offset| {
+        let reader = fixture.alone(&[]);
+        reader.assign([(fixture.tp(0), Some(offset))]).unwrap();
+        reader
+    };
+    let consumer = reader_at(&fixture, 0);
+    offsets_until(&consumer, 19).await;
+    consumer.pause(&[fixture.tp(0)]).unwrap();
+    for _ in 0..5 {
+        fixture.publish(0, &updates).await;
+    }
+    let compacted = async { while offsets_until(&reader_at(&fixture, 0), 119).await.len() > 40 {} };
+    within_timeout("the compaction", compacted).await;
+    fixture.broker().terminate().await;
+    fixture.broker().restart().await;
+    consumer.resume(&[fixture.tp(0)]).unwrap();
+    fixture.publish(0, &updates).await;
+    let offsets = offsets_until(&consumer, 139).await;
+    assert!(offsets[0] >= 20 && offsets.is_sorted(), "{offsets:?}");
+    assert_eq!(consumer.statistics().log_truncations, 0);
+    closed(&consumer).await;
+}
+
 crate::harness::tests! {
     one thread:
+        compaction_of_the_compared_records_is_no_truncation,
         the_records_written_after_a_restored_backup_are_all_delivered,
         a_manual_assignment_goes_back_to_where_the_logs_diverge,
         a_committed_offset_past_the_restored_log_raises_with_the_error_policy;

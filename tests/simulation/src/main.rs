@@ -29,7 +29,7 @@ struct Arguments {
     /// Run and trace the plan in this file.
     #[arg(long)]
     plan: Option<PathBuf>,
-    /// With a subscription group instead of a classic one.
+    /// With a subscription group instead of a classic one, on wire version 1.
     #[arg(long, conflicts_with = "plan")]
     subscription: bool,
     /// With a cooperative group, on wire version 2.
@@ -53,8 +53,8 @@ struct Arguments {
     #[arg(long, conflicts_with_all = ["plan", "subscription", "multi_topic", "handlers", "progress", "shrink"])]
     lost_tails: bool,
     /// The wire protocol of the brokers: 1 or 2.
-    #[arg(long, default_value_t = WireVersion::V1, value_name = "VERSION", conflicts_with = "plan")]
-    #[arg(default_value_ifs = [("cooperative", "true", "2"), ("multi_topic", "true", "2")])]
+    #[arg(long, default_value_t = WireVersion::V2, value_name = "VERSION", conflicts_with = "plan")]
+    #[arg(default_value_if("subscription", "true", "1"))]
     wire_version: WireVersion,
     /// Finds the smallest schedule of this seed or plan that still fails.
     #[arg(long)]

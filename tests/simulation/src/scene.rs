@@ -11,7 +11,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::time::timeout;
 
 use crate::draw::Draw;
-use crate::network::{Direction, SimulatedNetwork};
+use crate::network::{Direction, SimulatedNetwork, Tap};
 
 /// The limit on a scene's simulated time.
 const STUCK: Duration = Duration::from_secs(3_600);
@@ -64,6 +64,10 @@ impl Scene {
         self.network.host(self.hosts.fetch_add(1, Ordering::Relaxed))
     }
 
+    pub(crate) fn tap(&self, tap: Arc<dyn Tap>) {
+        self.network.tap(Some(tap));
+    }
+
     /// Limits the bandwidth to each consumer, over all its connections.
     pub fn bandwidth_limit(&self, bytes_per_second: u64) {
         self.network.bandwidth_limit(bytes_per_second);
@@ -104,6 +108,13 @@ impl Scene {
     /// How many members a group has.
     pub fn members(&self, group: &str) -> usize {
         self.cluster.group(group).map_or(0, |group| group.members.len())
+    }
+}
+
+impl Drop for Scene {
+    /// A tap may hold the cluster, which holds the network.
+    fn drop(&mut self) {
+        self.network.tap(None);
     }
 }
 

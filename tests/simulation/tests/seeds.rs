@@ -6,11 +6,11 @@ use cursus_simulation::{Action, Plan, Step, run, run_progress};
 
 #[test]
 fn no_seed_contradicts_the_contract() {
-    check(0..200, on_alternating_versions);
+    check(0..200, mostly_on_wire_v2);
 }
 
-fn on_alternating_versions(seed: u64) -> Plan {
-    if seed.is_multiple_of(2) { Plan::drawn(seed) } else { Plan::drawn(seed).on_wire_v2() }
+fn mostly_on_wire_v2(seed: u64) -> Plan {
+    if seed.is_multiple_of(4) { Plan::drawn(seed) } else { Plan::drawn(seed).on_wire_v2() }
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn check(seeds: std::ops::Range<u64>, drawn: fn(u64) -> Plan) {
 #[test]
 fn a_seed_is_deterministic() {
     for seed in 0..20 {
-        let plan = on_alternating_versions(seed);
+        let plan = mostly_on_wire_v2(seed);
         let (once, again) = (run(&plan, true), run(&plan, true));
         assert_eq!(once.fingerprint, again.fingerprint, "seed {seed} is not deterministic");
         assert!(once.delivered > 0 || once.done.is_empty(), "seed {seed} delivered nothing");

@@ -22,6 +22,9 @@ impl Flow {
                 return Ok(Refetch::new());
             }
             inner.seek(partition, offset);
+            if let Some(state) = inner.buffer.get_mut(partition) {
+                state.sought = Some(state.fetched);
+            }
             Ok(vec![(partition.clone(), inner.buffer[partition].epoch)])
         })
     }
@@ -93,6 +96,24 @@ impl Flow {
             "the session may have expired, because the coordinator has confirmed no heartbeat within {setting}: \
              delivery of topic {topic} is suspended until it does"
         )
+    }
+
+    /// Invalidates the records from `offset` on, which the log has lost, and goes back there if the position has passed it.
+    /// Returns false if the partition has been moved or reassigned since `fetch_epoch`.
+    pub(crate) fn truncate(
+        &self,
+        partition: &TopicPartition,
+        epoch: AssignmentEpoch,
+        fetch_epoch: u64,
+        offset: u64,
+    ) -> bool {
+        let mut inner = self.0.lock();
+        let is_current = inner.buffer.current(partition, epoch).is_some_and(|state| state.fetch_epoch == fetch_epoch);
+        if is_current {
+            inner.reset_back(partition, offset);
+            inner.buffer.grant();
+        }
+        is_current
     }
 
     /// Applies an offset reset. Returns false if the partition has been moved or reassigned since the reset was requested.

@@ -132,12 +132,36 @@ impl Offsets {
         self.0.lock().buffer.iter_mut(Some(topic)).filter_map(submit).collect()
     }
 
-    /// Keeps commits from passing `log_end` while a log is shorter than the position, or ends that with `None`. A commit
+    /// Keeps commits from passing `limit` while a log may be truncated, or ends that with `None`. A commit
     /// cannot be lowered, so it would skip the records that replace the missing ones.
-    pub(crate) fn limit_commits(&self, partition: &TopicPartition, epoch: AssignmentEpoch, log_end: Option<u64>) {
+    pub(crate) fn limit_commits(&self, partition: &TopicPartition, epoch: AssignmentEpoch, limit: Option<u64>) {
         if let Some(state) = self.0.lock_keeping_leases().buffer.current(partition, epoch) {
-            state.commits.limit = log_end;
+            state.commits.limit = limit;
         }
+    }
+
+    /// Returns, for those of these offsets that may cover lost records, the highest offset that does not.
+    pub(crate) fn exceeded_ceilings(&self, offsets: &FencedOffsets) -> FencedOffsets {
+        let buffer = &mut self.0.lock().buffer;
+        let exceeded = offsets.iter().filter_map(|(partition, (epoch, offset))| {
+            let ceiling = buffer.current(partition, *epoch)?.commit_ceiling().filter(|ceiling| ceiling < offset)?;
+            Some((partition.clone(), (*epoch, ceiling)))
+        });
+        exceeded.collect()
+    }
+
+    /// Like [`exceeded_ceilings`](Self::exceeded_ceilings), for a caller that will not send the offsets that exceed them.
+    /// Those of a log that is still being checked are committed later, as far as it turns out to be unchanged.
+    pub(crate) fn withhold_lost(&self, offsets: &FencedOffsets) -> FencedOffsets {
+        let ceilings = self.exceeded_ceilings(offsets);
+        for (partition, (epoch, _)) in &ceilings {
+            if let Some(state) = self.0.lock().buffer.current(partition, *epoch)
+                && state.commits.limit.is_some()
+            {
+                state.commits.withhold(offsets[partition].1);
+            }
+        }
+        ceilings
     }
 
     /// Records a successful commit by this consumer.

@@ -119,6 +119,9 @@ impl Session {
         match response {
             Response::Member(response) => member.on_response(response),
             Response::Metadata(response) => self.on_metadata(response)?,
+            Response::Monitor(monitor::Response::ShortLog(partition, end)) => {
+                self.fetches.on_short_log(&partition, end)
+            }
             Response::Monitor(response) => self.on_monitor(response)?,
             Response::Commit(response) => self.on_commit(response),
             Response::Revocation(response) => {
@@ -132,7 +135,7 @@ impl Session {
                 Some(fetch::Event::Committed(partition, offset)) => member.handover.note_committed(&partition, offset),
                 Some(fetch::Event::Reset(partition)) => {
                     self.monitor.report_uncommittable(&partition);
-                    // Replace a waiting automatic commit, which may cover lost records.
+                    self.committer.withdraw_lost();
                     self.auto_commit();
                 }
                 None => {}
@@ -285,6 +288,12 @@ impl Session {
     pub(super) fn report_unreached_commits(&self) {
         let partitions = self.cx.delivery.assignment.of_topic(&self.member.topic);
         self.cx.health.abandon(partitions.iter().filter_map(|(name, state)| {
+            if let Some(limit) = state.commit_limit {
+                return Some(format!(
+                    "committing {name} past offset {limit}: its log may have been truncated. If the group's committed offset is \
+                     higher, the next owner may skip the records in between; replay them with another group"
+                ));
+            }
             let committed = state.unreached_commit()?;
             Some(format!(
                 "committing {name}: offset {committed} was committed before its log was truncated. The next owner may \

@@ -110,13 +110,9 @@ impl Fetcher {
         match self.verifier.verify(self.position, &self.scratch_group).await {
             Ok(Verdict::Intact) => {
                 self.is_verified = true;
-                self.delivery.offsets.limit_commits(&self.partition, self.epoch, None);
                 Ok(())
             }
-            Ok(Verdict::Behind(end)) => {
-                self.delivery.offsets.limit_commits(&self.partition, self.epoch, Some(end));
-                Err(End::Behind(end))
-            }
+            Ok(Verdict::Behind(end)) => Err(End::Behind(end)),
             Ok(Verdict::Truncated(truncation)) => Err(End::Truncated(truncation)),
             Err(RequestError::Broker(error)) => Err(End::Rejected(error)),
             Err(RequestError::Withdrawn(_)) => Err(End::Restart),

@@ -5,7 +5,7 @@ use cursus_wire::RecordBatch;
 use twox_hash::XxHash32;
 
 /// This many of the newest records all have a fingerprint. Before them, the gaps grow with the distance.
-const DENSE: usize = 64;
+pub(super) const DENSE: usize = 64;
 
 /// The number of fingerprints at which the older ones are thinned out.
 const MAX_FINGERPRINTS: usize = 160;
@@ -16,7 +16,9 @@ const VALUE_END: usize = 512;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Fingerprint {
     pub(super) offset: u64,
-    hash: u32,
+    pub(super) hash: u32,
+    /// The size of the encoded record.
+    pub(super) bytes: u32,
 }
 
 impl Fingerprint {
@@ -27,7 +29,7 @@ impl Fingerprint {
         let tail = &rest[rest.len().saturating_sub(VALUE_END)..];
         let seed = record.sequence as u32 ^ (record.value.len() as u32).rotate_left(16);
         let hash = [record.producer_id, record.key, head, tail].into_iter().fold(seed, XxHash32::oneshot);
-        Self { offset: record.offset, hash }
+        Self { offset: record.offset, hash, bytes: batch.encoded(index).len() as u32 }
     }
 }
 
@@ -38,6 +40,11 @@ pub(super) struct Fingerprints(Vec<Fingerprint>);
 impl Fingerprints {
     pub(super) fn all(&self) -> &[Fingerprint] {
         &self.0
+    }
+
+    /// Whether there is a fingerprint of the record before `position`, or of a later one.
+    pub(super) fn reach(&self, position: u64) -> bool {
+        self.0.last().is_some_and(|last| position <= last.offset.saturating_add(1))
     }
 
     /// Adds the records of a batch from offset `from` on. They replace the fingerprints of later offsets.
@@ -111,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_long_value_is_recognised_by_its_length_and_its_ends() {
-        let of = |value: &[u8]| Fingerprint::of(&batch(7..8, value), 0);
+        let of = |value: &[u8]| Fingerprint::of(&batch(7..8, value), 0).hash;
         let value = vec![0; 5_000];
         assert_ne!(of(&value), of(&value[1..]));
         for index in [0, 4_999] {

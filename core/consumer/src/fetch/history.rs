@@ -32,56 +32,57 @@ pub(super) struct LogHistory {
     lost_commit: Option<(Range<u64>, AssignmentEpoch)>,
 }
 
-/// The log ends before the position, and no record shows yet whether it is truncated or only behind.
-#[derive(Clone, Copy)]
-pub(super) struct Shortfall {
+/// The log has been seen without records that it once had, and nothing shows yet whether it is truncated or only behind.
+struct Shortfall {
+    /// The highest position that the log was too short for.
     position: u64,
-    /// The offset after the last record that is known to be unchanged.
-    matched: Option<u64>,
-    /// When `matched` last changed.
-    matched_at: Instant,
+    lowest_end: u64,
+    /// The offset below which the log is known to be unchanged.
+    proven: Option<u64>,
+    /// When `proven` last changed.
+    proven_at: Instant,
     end: u64,
     /// When `end` last changed.
     end_at: Instant,
-    pub(super) lowest_end: u64,
-}
-
-impl Shortfall {
-    pub(super) fn may_catch_up(&self) -> bool {
-        self.end_at.elapsed() < IDLE_TIME && self.matched_at.elapsed() < GROWING_TIME
-    }
 }
 
 impl LogHistory {
-    /// Returns the fingerprint that vouches for all records before `position`. If a seek or another member has moved
-    /// out of the range of the fingerprints, they are discarded.
-    pub(super) fn anchor(&mut self, position: u64) -> Option<Fingerprint> {
-        self.shortfall.take_if(|shortfall| shortfall.position != position);
-        let all = self.fingerprints.all();
-        let anchor = all.iter().find(|known| known.offset >= position - 1 && all[0].offset < position).copied();
-        if anchor.is_none() {
+    /// Returns the fingerprints that can vouch for the records before `position`. If a seek or another member has moved
+    /// past all that is known about the log, that is discarded.
+    pub(super) fn begin_check(&mut self, position: u64) -> Vec<Fingerprint> {
+        if !self.fingerprints.reach(position) {
             self.fingerprints.forget_from(0);
+            self.shortfall.take_if(|shortfall| !(shortfall.lowest_end + 1..=shortfall.position).contains(&position));
         }
-        anchor
+        self.fingerprints.all().to_vec()
     }
 
-    pub(super) fn shortfall(&self) -> Option<Shortfall> {
-        self.shortfall
+    /// The lowest end of the log since it was last verified, if it has been too short.
+    pub(super) fn lowest_end(&self) -> Option<u64> {
+        self.shortfall.as_ref().map(|shortfall| shortfall.lowest_end)
     }
 
-    /// Records that the log ends at `end`, and is unchanged up to `matched`.
-    pub(super) fn on_short(&mut self, position: u64, matched: Option<u64>, end: u64) -> Shortfall {
-        let now = Instant::now();
-        let first = Shortfall { position, matched, matched_at: now, end, end_at: now, lowest_end: end };
+    /// Records that the log ends at `end`, which is too early. Returns true if it has not been seen that short yet.
+    pub(super) fn on_short(&mut self, position: u64, end: u64) -> bool {
+        let (is_new, now) = (self.lowest_end().is_none_or(|lowest| end < lowest), Instant::now());
+        let first = Shortfall { position, lowest_end: end, proven: None, proven_at: now, end, end_at: now };
         let shortfall = self.shortfall.get_or_insert(first);
-        if shortfall.matched != matched {
-            (shortfall.matched, shortfall.matched_at) = (matched, now);
-        }
-        if shortfall.end != end {
-            (shortfall.end, shortfall.end_at) = (end, now);
-        }
+        shortfall.position = shortfall.position.max(position);
         shortfall.lowest_end = shortfall.lowest_end.min(end);
-        *shortfall
+        is_new
+    }
+
+    /// Whether to keep waiting for a short log that ends at `end`, and is unchanged below `proven`.
+    pub(super) fn may_catch_up(&mut self, proven: Option<u64>, end: u64) -> bool {
+        let Some(shortfall) = &mut self.shortfall else { return false };
+        // Waiting for an empty log delays no record, so that time does not count.
+        if shortfall.proven != proven || end == 0 {
+            (shortfall.proven, shortfall.proven_at) = (proven, Instant::now());
+        }
+        if shortfall.end != end || end == 0 {
+            (shortfall.end, shortfall.end_at) = (end, Instant::now());
+        }
+        shortfall.end_at.elapsed() < IDLE_TIME && shortfall.proven_at.elapsed() < GROWING_TIME
     }
 
     pub(super) fn on_intact(&mut self) {

@@ -130,6 +130,19 @@ impl FetchManager {
         }
     }
 
+    /// Holds a partition's commits until a new fetcher has checked its log, which the leader reports to end at `end`,
+    /// before the position.
+    pub(crate) fn on_short_log(&mut self, partition: &TopicPartition, end: u64) {
+        let Some(state) = self.cx.delivery.assignment.get(partition) else { return };
+        let mut history = self.histories.entry(partition.partition).or_default().lock();
+        let was_fetched = history.fingerprints.reach(state.fetched);
+        if end < state.fetched && (was_fetched || state.is_within_committed()) && history.on_short(state.fetched, end) {
+            drop(history);
+            self.cx.delivery.offsets.limit_commits(partition, state.epoch, Some(0));
+            self.restart(partition, state.epoch);
+        }
+    }
+
     pub(crate) fn restart_if_idle(&mut self, partition: &TopicPartition, epoch: AssignmentEpoch) -> bool {
         let Some(entry) = self.entry(partition, epoch).filter(|entry| entry.fetch.is_idle_stream()) else {
             return false;
@@ -220,7 +233,7 @@ impl FetchManager {
                     continue;
                 }
                 entry.is_restart_scheduled = false;
-                if state.is_fetched_to_end {
+                if state.is_fetched_to_end && state.commit_limit.is_none() {
                     self.cx.health.cancelled(&Operation::Partition(partition));
                     continue;
                 }
@@ -281,11 +294,13 @@ impl FetchManager {
             Step::Truncated { fetch_epoch, truncation } => {
                 let history = entry.fetch.history.clone();
                 // Go back even with `auto_offset_reset=error`, so that the final commit covers no lost record.
-                if delivery.flow.reset(&partition, epoch, fetch_epoch, truncation.offset)
+                if delivery.flow.truncate(&partition, epoch, fetch_epoch, truncation.offset)
                     && let Some(rewound) = delivery.assignment.get(&partition)
                 {
                     history.lock().on_truncated(truncation.offset, &rewound);
-                    report_truncation(&self.cx, &partition, state.fetched, truncation)?;
+                    if truncation.offset < state.fetched {
+                        report_truncation(&self.cx, &partition, state.fetched, truncation)?;
+                    }
                     event = Some(Event::Reset(partition.clone()));
                 }
                 Retry::Now

@@ -4,6 +4,7 @@
 //! module then decides how to retry, and `manager` carries that out. On each new connection, `verifier` first checks
 //! that the log has not been truncated below the position.
 
+mod comparison;
 mod fetcher;
 mod fingerprints;
 mod history;

@@ -165,7 +165,7 @@ impl PartitionFetch {
             *fetch_epoch == state.fetch_epoch && lease.is_usable() && *lease.connection.address() == leader
         });
         mode.is_stream = permit.is_some();
-        let is_verified = !mode.is_stream && fallback.is_some();
+        let is_verified = !mode.is_stream && fallback.is_some() && state.commit_limit.is_none();
         let source = match permit.inspect(|permit| mode.keep_alives = Arc::clone(&permit.idle)) {
             Some(permit) => Either::Left(permit),
             None => Either::Right(
@@ -204,7 +204,7 @@ impl PartitionFetch {
                 partition: partition.clone(),
                 leader: leader.clone(),
                 member: member.clone(),
-                is_committed: at_committed,
+                state: *state,
             },
             is_verified,
             max_long_polls: protocol.limits().long_polls,
@@ -234,6 +234,8 @@ impl PartitionFetch {
                 fetcher.scratch_group = cx.scratch_groups.get(&cx.pool, leader, &group, member).await;
             }
             let end = match source {
+                // With `stop_at_end`, nothing is left to fetch, but the commits wait for a check of the log.
+                _ if fetcher.verifier.state.is_fetched_to_end => fetcher.verify().await.err().unwrap_or(End::Stale),
                 Either::Left(permit) if needs_local_coordinator => stream_while_local(&mut fetcher, &permit).await,
                 Either::Left(permit) => streaming::run(&mut fetcher, &permit).await,
                 Either::Right(lease) => polling::run(&mut fetcher, lease).await,
@@ -380,7 +382,9 @@ impl PartitionFetch {
 /// Whether the leader may have failed the read because it could not reach the coordinator of the named group.
 fn may_be_coordinator_failure(end: &End) -> bool {
     match end {
-        End::Rejected(error) => error.code.contains("coordinator") || error.meaning() == Meaning::Transient,
+        End::Rejected(error) => {
+            error.code.to_lowercase().contains("coordinator") || error.meaning() == Meaning::Transient
+        }
         End::Closed { close, .. } => close.reason == "error",
         _ => false,
     }

@@ -9,8 +9,9 @@ use cursus_wire::command::{Consume, Isolation, ListOffsets};
 use cursus_wire::{Group, Meaning, Member, reply::Bounds};
 use tokio::time::Duration;
 
-use super::{fingerprints::Fingerprint, history::SharedHistory, mismatch::wrong_partition};
-use crate::{address::Address, context::Context, settings::Reset, transport::RequestError, types::TopicPartition};
+use super::{comparison::Comparison, fingerprints::Fingerprint, history::SharedHistory, mismatch::wrong_partition};
+use crate::{address::Address, context::Context, delivery::PartitionSnapshot};
+use crate::{settings::Reset, transport::RequestError, types::TopicPartition};
 
 #[derive(Debug)]
 pub(super) enum Verdict {
@@ -22,7 +23,7 @@ pub(super) enum Verdict {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Truncation {
-    /// The offset to continue at.
+    /// The first offset that may have been lost. If the position has not passed it, no record needs repeating.
     pub(super) offset: u64,
     /// Whether the record before `offset` is known to be unchanged. If not, the logs may diverge anywhere.
     pub(super) is_located: bool,
@@ -30,13 +31,15 @@ pub(crate) struct Truncation {
     pub(super) log_end: u64,
 }
 
-/// The leader's record at one offset.
-#[derive(PartialEq)]
+/// The result of a read of the leader's log.
 enum Found {
-    Record(Fingerprint),
-    /// Retention or compaction has deleted the record, or it is too large to fetch.
-    Unreadable,
-    PastEnd,
+    /// At least one record. Compaction may have removed some of those requested.
+    Records(Vec<Fingerprint>),
+    /// Retention has deleted the records before this offset.
+    Earliest(u64),
+    /// The log ends at this offset, or earlier.
+    End(u64),
+    TooLarge,
 }
 
 pub(super) struct Verifier {
@@ -45,96 +48,136 @@ pub(super) struct Verifier {
     pub(super) partition: TopicPartition,
     pub(super) leader: Address,
     pub(super) member: Member,
-    /// The position is the group's committed offset, which the log must have reached. An offset that the application
-    /// has chosen may be past the end.
-    pub(super) is_committed: bool,
+    /// The partition's state when the fetcher started.
+    pub(super) state: PartitionSnapshot,
 }
 
 impl Verifier {
+    /// Checks the log. From the first sign of a loss until it is cleared up, this also limits the partition's commits.
     pub(super) async fn verify(&self, position: u64, group: &Group) -> Result<Verdict, RequestError> {
-        if position == 0 {
-            return Ok(Verdict::Intact);
+        let known = self.history.lock().begin_check(position);
+        let verdict = if position == 0 && self.lowest_end().is_none() {
+            Verdict::Intact
+        } else if known.is_empty() {
+            self.verify_start(position, group).await?
+        } else {
+            let comparison = self.compare(known, position, group).await?;
+            self.judge(position, comparison).await?
+        };
+        if matches!(verdict, Verdict::Intact) {
+            self.history.lock().on_intact();
+            self.limit_commits(None);
         }
-        let anchor = self.history.lock().anchor(position);
-        let Some(anchor) = anchor else { return self.verify_start(position, group).await };
-        match self.probe(anchor.offset, group).await? {
-            Found::Record(record) if record != anchor => self.locate(position, self.bounds().await?, true, group).await,
-            Found::PastEnd => self.locate(position, self.bounds().await?, false, group).await,
-            Found::Record(_) | Found::Unreadable => {
-                self.history.lock().on_intact();
-                Ok(Verdict::Intact)
-            }
-        }
+        Ok(verdict)
     }
 
     /// Checks a position that this consumer has not read up to, and takes a first fingerprint for later checks.
     async fn verify_start(&self, position: u64, group: &Group) -> Result<Verdict, RequestError> {
-        let found = self.probe(position - 1, group).await?;
-        if found == Found::PastEnd && self.is_committed {
-            let bounds = self.bounds().await?;
-            if bounds.log_end < position {
-                return self.locate(position, bounds, false, group).await;
+        let must_exist = self.state.is_within_committed();
+        let mut comparison = Comparison::new(Vec::new());
+        match self.probe(position - 1, 1, group).await? {
+            // An empty response alone proves nothing, because a broker does not read what it has not flushed.
+            Found::End(end) if must_exist && (end + 1 < position || self.bounds().await?.log_end < position) => {
+                self.on_short(position, end);
+                comparison.on_end(end);
             }
+            // A log that was too short may have grown by other records.
+            _ if must_exist && self.lowest_end().is_some() => {}
+            Found::Records(records) if records[0].offset < position => {
+                self.history.lock().fingerprints.add(records[0]);
+                return Ok(Verdict::Intact);
+            }
+            _ => return Ok(Verdict::Intact),
         }
-        let mut history = self.history.lock();
-        if let Some(shortfall) = history.shortfall() {
-            // The log has grown past the position while it was being checked, possibly with other records.
-            let offset = shortfall.lowest_end;
-            return Ok(Verdict::Truncated(Truncation {
-                offset: offset.min(position - 1),
-                is_located: false,
-                log_end: offset,
-            }));
-        }
-        if let Found::Record(record) = found {
-            history.fingerprints.add(record);
-        }
-        Ok(Verdict::Intact)
+        self.judge(position, comparison).await
     }
 
-    /// Searches the fingerprints for the last record that is unchanged. `has_changed` means that a later one is known
-    /// to have changed, rather than just to be missing.
-    async fn locate(
-        &self,
-        position: u64,
-        bounds: Bounds,
-        mut has_changed: bool,
-        group: &Group,
-    ) -> Result<Verdict, RequestError> {
-        let Bounds { earliest, log_end, .. } = bounds;
-        if log_end == 0 {
-            // A recovering partition looks empty. Waiting delays no record, however long it takes.
-            return Ok(Verdict::Behind(0));
-        }
-        let mut known = self.history.lock().fingerprints.all().to_vec();
-        let oldest = known.first().map_or(position - 1, |oldest| oldest.offset);
-        known.retain(|fingerprint| (earliest..log_end.min(position - 1)).contains(&fingerprint.offset));
-        let (mut unchanged, mut changed) = (0, known.len());
-        while unchanged < changed {
-            let middle = unchanged.midpoint(changed);
-            match self.probe(known[middle].offset, group).await? {
-                Found::Record(record) if record == known[middle] => unchanged = middle + 1,
-                found => {
-                    has_changed |= matches!(found, Found::Record(_));
-                    changed = middle;
+    async fn compare(&self, known: Vec<Fingerprint>, position: u64, group: &Group) -> Result<Comparison, RequestError> {
+        let (mut comparison, mut max_records) = (Comparison::new(known), u64::MAX);
+        while let Some(mut page) = comparison.next_page(self.lowest_end().is_some()) {
+            while !page.is_empty() {
+                let count = max_records.min(page.end - page.start) as u32;
+                match self.probe(page.start, count, group).await? {
+                    Found::Records(records) => {
+                        comparison.on_records(&records);
+                        page.start = page.start.max(records[records.len() - 1].offset).saturating_add(1);
+                    }
+                    Found::Earliest(earliest) => {
+                        comparison.on_earliest(earliest);
+                        page.start = earliest;
+                    }
+                    Found::End(end) => {
+                        comparison.on_end(end);
+                        self.on_short(position, end);
+                        break;
+                    }
+                    Found::TooLarge if count > 1 => max_records = 1,
+                    Found::TooLarge => page.start += 1,
+                }
+                if comparison.first_change().is_some() {
+                    self.limit_commits(Some(0));
                 }
             }
         }
-        let matched = known[..unchanged].last().map(|fingerprint| fingerprint.offset + 1);
-        let shortfall = self.history.lock().on_short(position, matched, log_end);
-        if !has_changed && shortfall.may_catch_up() {
-            return Ok(Verdict::Behind(log_end));
+        Ok(comparison)
+    }
+
+    async fn judge(&self, position: u64, mut comparison: Comparison) -> Result<Verdict, RequestError> {
+        if let Some(end) = comparison.end().filter(|_| comparison.proven_end().is_none()) {
+            // An empty response does not say where the log ends.
+            let end = end.min(self.bounds().await?.log_end);
+            comparison.on_end(end);
+            self.on_short(position, end);
         }
-        let offset = matched.unwrap_or_else(|| match self.cx.settings.reset() {
+        let (mut proven, lowest_end) = (comparison.proven_end(), self.lowest_end());
+        // A log that was too short has only been behind if a record that was missing is back.
+        if !comparison.has_diverged() && (lowest_end.is_none() || proven > lowest_end) {
+            return Ok(Verdict::Intact);
+        }
+        let first_lost = comparison.first_change().into_iter().chain(lowest_end).min().unwrap_or(0);
+        if position <= first_lost && (self.is_sought(position) || position == 0) {
+            proven = proven.max(Some(position));
+        }
+        self.limit_commits(Some(proven.unwrap_or(0).min(first_lost)));
+        if let Some(end) = comparison.end()
+            && comparison.first_change().is_none()
+            && proven < Some(position)
+            && self.history.lock().may_catch_up(proven, end)
+        {
+            return Ok(Verdict::Behind(end));
+        }
+        let Bounds { earliest, log_end, .. } = self.bounds().await?;
+        let oldest = self.history.lock().fingerprints.all().first().map_or(position, |oldest| oldest.offset);
+        let offset = proven.unwrap_or_else(|| match self.cx.settings.reset() {
             Reset::Earliest => earliest,
-            Reset::Latest | Reset::Error => oldest.min(shortfall.lowest_end).max(earliest),
+            Reset::Latest | Reset::Error => oldest.min(first_lost).max(earliest),
         });
-        let offset = offset.min(position - 1);
-        Ok(Verdict::Truncated(Truncation { offset, is_located: matched.is_some(), log_end }))
+        let log_end = comparison.end().or(lowest_end).unwrap_or(log_end);
+        Ok(Verdict::Truncated(Truncation { offset, is_located: proven.is_some(), log_end }))
+    }
+
+    /// Whether the application has chosen this position, and so expects no record before it.
+    fn is_sought(&self, position: u64) -> bool {
+        self.state.sought == Some(position)
+    }
+
+    fn lowest_end(&self) -> Option<u64> {
+        self.history.lock().lowest_end()
+    }
+
+    fn on_short(&self, position: u64, end: u64) {
+        if self.history.lock().on_short(position, end) {
+            // The log may have been shorter still, and have grown since.
+            self.limit_commits(Some(0));
+        }
+    }
+
+    fn limit_commits(&self, limit: Option<u64>) {
+        self.cx.delivery.offsets.limit_commits(&self.partition, self.state.epoch, limit);
     }
 
     /// Reads the raw log, in which an open transaction or a lagging high watermark hides no record.
-    async fn probe(&self, offset: u64, group: &Group) -> Result<Found, RequestError> {
+    async fn probe(&self, offset: u64, count: u32, group: &Group) -> Result<Found, RequestError> {
         let request = Consume {
             topic: self.partition.topic.clone(),
             partition: self.partition.partition,
@@ -143,7 +186,7 @@ impl Verifier {
             group: Some(group.clone()),
             generation: None,
             isolation: Some(Isolation::ReadUncommitted),
-            batch: Some(1),
+            batch: Some(count),
             wait_ms: None,
         };
         let connection = self.cx.probes.get(&self.cx.pool, &self.leader, &self.partition);
@@ -153,12 +196,12 @@ impl Verifier {
             return Err(RequestError::Corrupt(format!("{}: {problem}", self.leader)));
         }
         match result {
-            Ok(reply) if reply.0.is_empty() => Ok(Found::PastEnd),
-            Ok(reply) if reply.0.offset(0) == offset => Ok(Found::Record(Fingerprint::of(&reply.0, 0))),
-            Ok(_) => Ok(Found::Unreadable),
+            Ok(reply) if reply.0.is_empty() => Ok(Found::End(offset)),
+            Ok(reply) => Ok(Found::Records((0..reply.0.len()).map(|index| Fingerprint::of(&reply.0, index)).collect())),
             Err(RequestError::Broker(error)) => match error.meaning() {
-                Meaning::OutOfRange { earliest, .. } if offset >= earliest => Ok(Found::PastEnd),
-                Meaning::OutOfRange { .. } | Meaning::ReplyTooLarge => Ok(Found::Unreadable),
+                Meaning::OutOfRange { earliest, .. } if offset < earliest => Ok(Found::Earliest(earliest)),
+                Meaning::OutOfRange { latest, .. } => Ok(Found::End(latest.min(offset))),
+                Meaning::ReplyTooLarge => Ok(Found::TooLarge),
                 _ => Err(RequestError::Broker(error)),
             },
             Err(error) => Err(error),

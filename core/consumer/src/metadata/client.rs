@@ -123,6 +123,17 @@ impl LogClient {
         metadata: &MetadataSnapshot,
         partitions: &BTreeSet<u32>,
     ) -> (BTreeMap<u32, Watermarks>, Option<RequestError>) {
+        self.unverified_with(metadata, partitions, &|_| ()).await
+    }
+
+    /// Like [`unverified`](Self::unverified), and also passes each partition's bounds to `on_bounds` as soon as its leader
+    /// has responded.
+    pub(super) async fn unverified_with(
+        &self,
+        metadata: &MetadataSnapshot,
+        partitions: &BTreeSet<u32>,
+        on_bounds: &(dyn Fn(&Bounds) + Sync),
+    ) -> (BTreeMap<u32, Watermarks>, Option<RequestError>) {
         let mut problem = None;
         let mut by_leader: BTreeMap<&Address, BTreeSet<u32>> = BTreeMap::new();
         for partition in partitions {
@@ -137,17 +148,19 @@ impl LogClient {
         let responses = join_all(by_leader.into_iter().map(|(leader, wanted)| async move {
             let partition = if wanted.len() == 1 { wanted.first().copied() } else { None };
             let request = ListOffsets { topic: self.topic.clone(), partition };
-            (leader, wanted, self.pool.call(leader, &request, None).await)
+            let mut reported = self.pool.call(leader, &request, None).await?.partitions;
+            reported.retain(|bounds| wanted.contains(&bounds.partition));
+            reported.iter().for_each(on_bounds);
+            Ok((leader, reported))
         }))
         .await;
         let mut logs = BTreeMap::new();
-        for (leader, wanted, response) in responses {
+        for response in responses {
             match response {
-                Ok(offsets) => {
-                    let requested = offsets.partitions.into_iter().filter(|bounds| wanted.contains(&bounds.partition));
-                    logs.extend(
-                        requested.map(|bounds| (bounds.partition, Watermarks { leader: leader.clone(), bounds })),
-                    );
+                Ok((leader, reported)) => {
+                    for bounds in reported {
+                        logs.insert(bounds.partition, Watermarks { leader: leader.clone(), bounds });
+                    }
                 }
                 Err(error) => problem = Some(error),
             }

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use cursus_wire::Group;
+use cursus_wire::{Group, reply::Bounds};
 use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
@@ -19,6 +19,9 @@ pub(crate) enum Response {
     /// arrived, so that no request was sent.
     Probe(Option<Result<MetadataSnapshot, MetadataError>>),
     Check(Result<Report, MetadataError>),
+    /// A check has found that a log ends at this offset, before the position. This does not wait for the other leaders,
+    /// because no commit may follow it.
+    ShortLog(TopicPartition, u64),
 }
 
 pub(crate) struct Report {
@@ -36,6 +39,7 @@ impl Response {
         match self {
             Self::Probe(result) => result.as_ref().map(Result::as_ref),
             Self::Check(result) => Some(result.as_ref().map(|report| &report.metadata)),
+            Self::ShortLog(..) => None,
         }
     }
 }
@@ -68,12 +72,20 @@ impl LogMonitor {
             return;
         }
         let (client, positions) = (self.client.clone(), self.positions());
+        let short_logs = self.spawner.child(|(partition, end)| Response::ShortLog(partition, end));
         let report = async move {
             let metadata = client.metadata().await?;
             let partitions = positions.keys().map(|partition| partition.partition).collect();
             before_watermarks.await;
             let requested = Instant::now();
-            let (watermarks, _) = client.unverified(&metadata, &partitions).await;
+            let on_bounds = |bounds: &Bounds| {
+                let partition = TopicPartition::new(client.topic.clone(), bounds.partition);
+                // A recovering partition reports 0.
+                if (1..positions[&partition]).contains(&bounds.log_end) {
+                    short_logs.spawn(std::future::ready((partition, bounds.log_end)));
+                }
+            };
+            let (watermarks, _) = client.unverified_with(&metadata, &partitions, &on_bounds).await;
             let count = async { Some(coordinator?.status().await.ok()?.partition_count) };
             Ok(Report { metadata, positions, requested, watermarks, group_partitions: count.await })
         };
@@ -103,7 +115,7 @@ impl LogMonitor {
 
     /// Handles the result of a check: updates the log bounds for the lag statistics, and reports positions past the log
     /// end. `reopen` restarts a partition's stream if it is idle, and returns whether it did. Returns the partitions whose
-    /// log may have been truncated, so that their fetchers must restart to verify the position.
+    /// log appears empty, so that their fetchers must restart to verify the position.
     pub(crate) fn on_response(
         &mut self,
         response: Response,
@@ -134,7 +146,7 @@ impl LogMonitor {
             // Report only what two consecutive checks find at the same position, because a new leader may briefly
             // report an outdated log end.
             let Some(&(_, mut reopened_at)) = before.get(&partition).filter(|(last, _)| *last == position) else {
-                unverified.extend(state.filter(|_| position > end).map(|state| (partition.clone(), state.epoch)));
+                unverified.extend(state.filter(|_| end == 0).map(|state| (partition.clone(), state.epoch)));
                 self.off_end.insert(partition, (position, None));
                 continue;
             };

@@ -202,6 +202,33 @@ impl CommitQueue {
         (*newest == epoch).then_some(*offset)
     }
 
+    /// Per partition, the highest offset that is waiting or in flight.
+    pub(super) fn highest(&self) -> FencedOffsets {
+        let last = self.index.iter().filter_map(|(partition, offsets)| Some((partition, offsets.last()?)));
+        last.map(|(partition, (epoch, offset, _))| (partition.clone(), (*epoch, *offset))).collect()
+    }
+
+    /// Removes the offsets above these ceilings from all commits. A commit that has no others succeeds.
+    pub(super) fn withdraw_above(&mut self, ceilings: &FencedOffsets) {
+        let exceeds = |(partition, epoch, offset): &(TopicPartition, AssignmentEpoch, u64)| {
+            ceilings.get(partition).is_some_and(|(of, ceiling)| of == epoch && offset > ceiling)
+        };
+        let affected = self.all.iter().filter(|(_, pending)| pending.offsets.iter().any(exceeds));
+        for id in affected.map(|(id, _)| *id).collect::<Vec<_>>() {
+            let waits = self.waiting.contains(&id);
+            let Some(mut pending) = self.remove(id) else { continue };
+            pending.offsets.retain(|entry| !exceeds(entry));
+            if pending.offsets.is_empty() {
+                pending.end(Ok(()));
+                continue;
+            }
+            self.put(id, pending);
+            if waits {
+                self.waiting.insert(id);
+            }
+        }
+    }
+
     pub(super) fn is_pending(&self, partition: &TopicPartition) -> bool {
         self.index.contains_key(partition)
     }

@@ -1,6 +1,7 @@
 //! Commits the offsets of one topic. One request is in flight at a time, and it merges all waiting commits.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use cursus_wire::command::{BatchCommit, Commits};
 use cursus_wire::{BrokerError, Meaning, Member, Topic, reply::BatchCommitted};
@@ -51,6 +52,8 @@ pub(crate) struct Committer {
     /// after the assignment has been removed, so that the caller cannot poll another record of that assignment after
     /// seeing the error.
     fenced: Vec<Pending>,
+    /// Shared with the requests made since the last withdrawal, which are not written once it is set.
+    is_withdrawn: Arc<AtomicBool>,
     backoff: Backoff,
     is_backing_off: bool,
     is_failing: bool,
@@ -70,6 +73,7 @@ impl Committer {
             topic,
             queue,
             fenced,
+            is_withdrawn: Arc::default(),
             is_backing_off,
             is_failing,
             partial_responses,
@@ -116,7 +120,10 @@ impl Committer {
     /// offsets (`is_all`) never fails as a regression: its offset is raised to the committed or pending one instead.
     fn validate(&self, mut offsets: FencedOffsets, is_all: bool) -> Result<FencedOffsets> {
         let assignment = &self.cx.delivery.assignment;
-        offsets.retain(|name, (epoch, offset)| !self.is_blocked_by_truncation(name, *epoch, *offset));
+        let lost = self.cx.delivery.offsets.withhold_lost(&offsets);
+        offsets.retain(|name, (epoch, offset)| {
+            !lost.contains_key(name) && !self.is_below_lost_commit(name, *epoch, *offset)
+        });
         self.cx.delivery.offsets.submit(&offsets)?;
         for (partition, (epoch, offset)) in &mut offsets {
             let floor = assignment.get(partition).and_then(|state| state.commit_floor);
@@ -134,15 +141,22 @@ impl Committer {
         Ok(offsets)
     }
 
-    /// Whether an offset is past the end of a log that may be truncated, or below one that is committed or pending only
-    /// because it covers lost records.
-    fn is_blocked_by_truncation(&self, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) -> bool {
+    /// Removes the offsets that may cover lost records from the commits that are waiting or being retried.
+    pub(crate) fn withdraw_lost(&mut self) {
+        let ceilings = self.cx.delivery.offsets.withhold_lost(&self.queue.highest());
+        if !ceilings.is_empty() {
+            std::mem::take(&mut self.is_withdrawn).store(true, Ordering::Relaxed);
+            self.queue.withdraw_above(&ceilings);
+        }
+    }
+
+    /// Whether an offset is below one that is committed or pending only because it covers lost records.
+    fn is_below_lost_commit(&self, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) -> bool {
         let Some(state) = self.cx.delivery.assignment.get(partition).filter(|state| state.epoch == epoch) else {
             return false;
         };
         let floor = state.commit_floor.max(self.queue.floor(partition, epoch));
-        state.commit_limit.is_some_and(|limit| offset > limit)
-            || floor.is_some_and(|floor| offset < floor && floor <= state.lost_commit)
+        floor.is_some_and(|floor| offset < floor && floor <= state.lost_commit)
     }
 
     /// Fails the commits that were rejected as outdated (`fenced`), and sends the next commit request. Call it after
@@ -166,8 +180,12 @@ impl Committer {
         let commits = Commits(offsets.iter().map(|(partition, (_, offset))| (partition.partition, *offset)).collect());
         let batch = BatchCommit { topic, group, member: member.clone(), generation: Some(generation), commits };
         let delivery = Arc::clone(&self.cx.delivery);
-        // The assignment may end while the request waits for a connection.
-        let precondition = Arc::new(Precondition::new(move || delivery.offsets.submit(&offsets).is_ok()));
+        let is_withdrawn = Arc::clone(&self.is_withdrawn);
+        // While the request waits for a connection, the assignment may end or the log may lose its records.
+        let precondition = Arc::new(Precondition::new(move || {
+            let is_lost = !delivery.offsets.exceeded_ceilings(&offsets).is_empty();
+            !is_lost && !is_withdrawn.load(Ordering::Relaxed) && delivery.offsets.submit(&offsets).is_ok()
+        }));
         let (health, started) = (Arc::clone(&self.cx.health), Instant::now());
         self.spawner.spawn(async move {
             let mut outcome = protocol.commit(&coordinator, batch, &fencing, &precondition).await;
@@ -224,7 +242,10 @@ impl Committer {
                 self.queue.confirm(&sent.offsets);
                 return Some(Event::Accepted(sender));
             }
-            Err(RequestError::Withdrawn(_)) => self.requeue(&sent),
+            Err(RequestError::Withdrawn(_)) => {
+                self.withdraw_lost();
+                self.requeue(&sent);
+            }
             Err(RequestError::Broker(error)) if error.meaning() == Meaning::OffsetRegression => {
                 return Some(self.on_regression(&sent, &error, handover));
             }

@@ -1,4 +1,4 @@
-//! Short-lived connections that concurrent single-record fetches share. A broker keeps a read position per connection and
+//! Short-lived connections that concurrent checks of logs share. A broker keeps a read position per connection and
 //! partition, so each connection serves a partition only once.
 
 use std::collections::{BTreeMap, BTreeSet};

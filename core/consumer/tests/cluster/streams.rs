@@ -74,7 +74,7 @@ async fn one_stream_request_delivers_records_as_they_are_written() {
             read(&consumer, &mut seen, 300 + round * 30).await;
         }
         seen.assert_exactly_in_order();
-        let is_fetch = |text: &str| text.starts_with("CONSUME") && !text.contains("isolation=read_uncommitted batch=1");
+        let is_fetch = |text: &str| text.starts_with("CONSUME") && !text.contains("isolation=read_uncommitted");
         let fetches = cluster.requests().iter().filter(|request| is_fetch(&request.text)).count();
         assert_eq!((fetches, consumer.statistics().reconnects), (0, 0), "only position checks may use CONSUME");
         assert!(

@@ -1,19 +1,35 @@
-//! The oracle for lost tails. Offsets are reused, so it identifies a record by the unique number in its value.
+//! The oracle for lost tails. Offsets are reused and values repeat, so each record carries an id as its producer epoch,
+//! which the consumer does not compare.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use cursus_wire::batch::RecordDetails;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Content {
+    Unique,
+    Ping,
+    Control,
+}
+
 struct Written {
     partition: u32,
     offset: u64,
-    is_control: bool,
+    content: Content,
     /// The members that have processed the record.
     readers: BTreeSet<usize>,
+    /// The members that a broker has sent the record to.
+    receivers: BTreeSet<usize>,
 }
 
 impl Written {
     fn is_unprocessed(&self) -> bool {
-        !self.is_control && self.readers.is_empty()
+        self.content != Content::Control && self.readers.is_empty()
+    }
+
+    fn differs_from(&self, other: &Self) -> bool {
+        self.content != other.content || self.content == Content::Unique
     }
 }
 
@@ -25,8 +41,28 @@ struct Loss {
     offsets: Range<u64>,
     /// The number of records that had been written by then, in all partitions.
     written: usize,
-    /// The members that have owned the partition since, until the records that reuse the offsets were processed.
-    owners: BTreeSet<usize>,
+    /// Whether an owner of the partition has received a reply that shows the loss.
+    is_seen: bool,
+    /// The offsets that were sent in commits before that, and not sent again later.
+    early_commits: BTreeSet<u64>,
+    /// The highest of them that the brokers have stored.
+    committed: u64,
+    /// Per member, the lowest end of the log in such a reply.
+    lowest_ends: BTreeMap<usize, u64>,
+}
+
+impl Loss {
+    fn record_at(&self, offset: u64) -> Option<usize> {
+        self.records.get(offset.checked_sub(self.offsets.start)? as usize).copied()
+    }
+}
+
+/// A commit as it was sent.
+struct Commit {
+    member: usize,
+    offset: u64,
+    /// The id of the newest record below `offset` that the member had processed.
+    newest: Option<usize>,
 }
 
 #[derive(Default)]
@@ -35,8 +71,10 @@ pub(super) struct Ledger {
     records: Vec<Written>,
     /// Per partition, the id of the record that the log now has at each offset.
     logs: BTreeMap<u32, Vec<usize>>,
+    commits: BTreeMap<u32, Vec<Commit>>,
+    /// Per member and partition, the ids of the records that it has processed, without control records.
+    processed: BTreeMap<(usize, u32), BTreeSet<usize>>,
     losses: Vec<Loss>,
-    members: usize,
     pub(super) violation: Option<String>,
 }
 
@@ -51,70 +89,134 @@ impl Ledger {
         losses.map(|loss| loss.offsets.end).fold(self.end(partition), u64::max)
     }
 
-    /// Returns the id of a new member.
-    pub(super) fn add_member(&mut self) -> usize {
-        self.members += 1;
-        self.members
-    }
-
     /// Appends a record, and returns its id.
-    pub(super) fn write(&mut self, partition: u32, is_control: bool) -> usize {
+    pub(super) fn write(&mut self, partition: u32, content: Content) -> usize {
         let id = self.records.len();
-        self.records.push(Written { partition, offset: self.end(partition), is_control, readers: BTreeSet::new() });
+        let (readers, receivers) = Default::default();
+        self.records.push(Written { partition, offset: self.end(partition), content, readers, receivers });
         self.logs.entry(partition).or_default().push(id);
         id
     }
 
-    /// Returns the id of the latest control record at this offset. Its value has none.
-    pub(super) fn control_record(&self, partition: u32, offset: u64) -> usize {
-        let is_match = |it: &Written| it.is_control && (it.partition, it.offset) == (partition, offset);
+    /// Returns a record's id. A control record carries none, so it is taken for the latest one at its offset.
+    pub(super) fn identify(&self, partition: u32, offset: u64, value: &[u8], details: &RecordDetails<'_>) -> usize {
+        if value == b"ping" || value.first().is_some_and(u8::is_ascii_digit) {
+            return details.producer_epoch.unwrap_or(0) as usize;
+        }
+        let is_match = |it: &Written| (it.content, it.partition, it.offset) == (Content::Control, partition, offset);
         self.records.iter().rposition(is_match).expect("a control record was written there")
     }
 
     pub(super) fn lose_tail(&mut self, partition: u32, end: u64) {
-        let offsets = end..self.end(partition);
-        let records = self.logs.entry(partition).or_default().drain(end as usize..).collect();
-        self.losses.push(Loss { partition, records, offsets, written: self.records.len(), owners: BTreeSet::new() });
+        let commits = self.commits.get(&partition).into_iter().flatten();
+        let loss = Loss {
+            partition,
+            offsets: end..self.end(partition),
+            records: self.logs.entry(partition).or_default().drain(end as usize..).collect(),
+            written: self.records.len(),
+            is_seen: false,
+            early_commits: commits.map(|commit| commit.offset).collect(),
+            committed: 0,
+            lowest_ends: BTreeMap::new(),
+        };
+        self.losses.push(loss);
     }
 
     pub(super) fn has_losses(&self) -> bool {
         !self.losses.is_empty()
     }
 
-    pub(super) fn on_owned(&mut self, member: usize, partition: u32) {
-        for index in 0..self.losses.len() {
-            let loss = &self.losses[index];
-            if loss.partition == partition && !self.is_repaired(loss) {
-                self.losses[index].owners.insert(member);
+    /// Records that a broker has sent a record to the owner of its partition.
+    pub(super) fn on_received(&mut self, member: usize, id: usize) {
+        self.records[id].receivers.insert(member);
+        let record = &self.records[id];
+        for loss in self.losses.iter_mut().filter(|loss| loss.partition == record.partition && loss.written <= id) {
+            let lost = loss.record_at(record.offset).map(|id| &self.records[id]);
+            loss.is_seen |= lost.is_some_and(|lost| lost.receivers.contains(&member) && lost.differs_from(record));
+        }
+    }
+
+    /// Records that a broker has told the owner of a partition where its log ends.
+    pub(super) fn on_log_end(&mut self, member: usize, partition: u32, end: u64) {
+        for loss in self.losses.iter_mut().filter(|loss| loss.partition == partition && end < loss.offsets.end) {
+            let mut lost = loss.records.iter().map(|id| &self.records[*id]);
+            // An end beyond all that was committed or received is normal, even if lost records are still in transit.
+            if end < loss.committed || lost.any(|it| it.offset >= end && it.receivers.contains(&member)) {
+                loss.is_seen = true;
+                loss.lowest_ends.entry(member).and_modify(|lowest| *lowest = end.min(*lowest)).or_insert(end);
             }
         }
     }
 
-    fn is_repaired(&self, loss: &Loss) -> bool {
-        let log = &self.logs[&loss.partition];
-        let reused = log.get(loss.offsets.start as usize..loss.offsets.end as usize);
-        reused.is_some_and(|ids| !ids.iter().any(|id| self.records[*id].is_unprocessed()))
+    /// Records the group's committed offsets.
+    pub(super) fn on_stored(&mut self, offsets: &BTreeMap<u32, u64>) {
+        for loss in &mut self.losses {
+            if let Some(offset) = offsets.get(&loss.partition).filter(|offset| loss.early_commits.contains(offset)) {
+                loss.committed = *offset;
+            }
+        }
+    }
+
+    /// Records that a member has sent a commit.
+    pub(super) fn on_commit(&mut self, member: usize, partition: u32, offset: u64) {
+        for loss in self.losses.iter_mut().filter(|loss| loss.partition == partition) {
+            if loss.is_seen {
+                loss.early_commits.remove(&offset);
+            } else {
+                loss.early_commits.insert(offset);
+            }
+        }
+        let processed = self.processed.entry((member, partition)).or_default();
+        let newest = processed.iter().copied().rfind(|id| self.records[*id].offset < offset);
+        self.commits.entry(partition).or_default().push(Commit { member, offset, newest });
     }
 
     pub(super) fn on_processed(&mut self, member: usize, partition: u32, offset: u64, id: usize) {
-        self.on_owned(member, partition);
         let record = &mut self.records[id];
         record.readers.insert(member);
+        if record.content != Content::Control {
+            self.processed.entry((member, partition)).or_default().insert(id);
+        }
         if (record.partition, record.offset) != (partition, offset) {
             self.violation.get_or_insert(format!("record {id} was delivered at {partition}:{offset}"));
         }
     }
 
-    /// Whether no consumer could have known of this record: it reuses the offset of a lost record that was processed,
-    /// and the partition changed hands before the loss was repaired. Brokers cannot lower a committed offset, so the
-    /// next owner may start after it.
-    fn is_excused(&self, id: usize) -> bool {
+    /// Returns the member that skipped a record, by committing a newer one, and the offset at which it continued.
+    fn skipped_by(&self, id: usize) -> Option<(usize, u64)> {
+        let partition = self.records[id].partition;
+        let member = self.commits.get(&partition)?.iter().find(|commit| commit.newest > Some(id))?.member;
+        let next = self.processed[&(member, partition)].range(id..).next()?;
+        Some((member, self.records[*next].offset))
+    }
+
+    /// Returns why no consumer should have skipped this unprocessed record, or `None` if one of the losses excuses it.
+    fn blame(&self, id: usize) -> Option<String> {
+        let Some((member, next)) = self.skipped_by(id) else { return Some("no later one was committed".to_owned()) };
+        let partition = self.records[id].partition;
+        let losses = self.losses.iter().filter(|loss| loss.partition == partition && loss.written <= id);
+        let objections = losses.map(|loss| self.objection(loss, id, member, next)).collect::<Option<Vec<_>>>()?;
+        Some(format!("member {member} continued at {next}, which no loss excuses: {objections:?}"))
+    }
+
+    /// Returns why a loss does not excuse that `member` skipped a record and continued at `next`. Brokers cannot lower an
+    /// offset that was committed before anyone saw the loss, and a member may start there unless it knows better.
+    fn objection(&self, loss: &Loss, id: usize, member: usize, next: u64) -> Option<&'static str> {
         let Written { partition, offset, .. } = self.records[id];
-        self.losses.iter().filter(|loss| loss.partition == partition && loss.written <= id).any(|loss| {
-            let lost = loss.records.iter().map(|id| &self.records[*id]);
-            let last_read = lost.rev().find(|record| !record.readers.is_empty());
-            last_read.is_some_and(|last| offset <= last.offset && last.readers.union(&loss.owners).count() > 1)
-        })
+        let lost: Vec<_> = loss.records.iter().map(|id| &self.records[*id]).filter(|it| it.offset >= offset).collect();
+        let start = next.min(loss.committed);
+        if start <= offset || lost.iter().all(|it| it.readers.is_empty()) {
+            return Some("its offset was not committed for a lost record before the loss was seen");
+        }
+        if loss.lowest_ends.get(&member).is_some_and(|end| *end < start) {
+            return Some("the member saw a shorter log");
+        }
+        // If another member has read further meanwhile, changed records do not show whether it went back for them.
+        let own: Vec<_> = lost.iter().filter(|it| it.readers.contains(&member)).collect();
+        let log = &self.logs[&partition];
+        let has_changed = |it: &Written| it.offset < start && it.differs_from(&self.records[log[it.offset as usize]]);
+        let could_compare = own.iter().any(|it| it.offset + 1 >= start) && own.iter().any(|it| has_changed(it));
+        could_compare.then_some("the member had processed other records at these offsets")
     }
 
     fn unprocessed(&self) -> impl Iterator<Item = usize> {
@@ -123,17 +225,72 @@ impl Ledger {
 
     /// Describes the first record of the logs that must still be processed.
     pub(super) fn missing(&self) -> Option<String> {
-        let id = self.unprocessed().find(|id| !self.is_excused(*id))?;
+        let (id, blame) = self.unprocessed().find_map(|id| Some((id, self.blame(id)?)))?;
         let Written { partition, offset, .. } = self.records[id];
-        Some(format!("record {id} at {partition}:{offset} was never processed"))
+        Some(format!("record {id} at {partition}:{offset} was never processed, and {blame}"))
     }
 
-    /// Counts the records that reuse the offset of a processed record: those that were processed, and the others.
-    pub(super) fn reused(&self) -> (u64, u64) {
-        let read = self.losses.iter().flat_map(|loss| &loss.records).map(|id| &self.records[*id]);
-        let read: BTreeSet<_> = read.filter(|it| !it.readers.is_empty()).map(|it| (it.partition, it.offset)).collect();
+    /// The lost records that were processed at this record's offset.
+    fn predecessors<'a>(&'a self, record: &'a Written) -> impl Iterator<Item = &'a Written> {
+        let losses = self.losses.iter().filter(|loss| loss.partition == record.partition);
+        let lost = losses.filter_map(|loss| Some(&self.records[loss.record_at(record.offset)?]));
+        lost.filter(|lost| !lost.readers.is_empty())
+    }
+
+    pub(super) fn count_processed_at_reused_offsets(&self) -> u64 {
         let current = self.logs.values().flatten().map(|id| &self.records[*id]);
-        let processed = current.filter(|it| !it.readers.is_empty() && read.contains(&(it.partition, it.offset)));
-        (processed.count() as u64, self.unprocessed().count() as u64)
+        current.filter(|it| !it.readers.is_empty() && self.predecessors(it).next().is_some()).count() as u64
+    }
+
+    /// Counts the unprocessed records: those identical to one that was processed at the same offset, and the others.
+    pub(super) fn count_skipped(&self) -> (u64, u64) {
+        let skipped = self.unprocessed().map(|id| &self.records[id]);
+        let (identical, others): (Vec<_>, Vec<_>) =
+            skipped.partition(|it| self.predecessors(it).any(|lost| !lost.differs_from(it)));
+        (identical.len() as u64, others.len() as u64)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Member 0 processes offsets 0 and 1, and the log loses 1. After `events`, `next_owner` continues at 2.
+    fn missing(next_owner: usize, events: impl FnOnce(&mut Ledger)) -> Option<String> {
+        let mut ledger = Ledger::default();
+        for offset in 0..2 {
+            let id = ledger.write(0, Content::Unique);
+            ledger.on_received(0, id);
+            ledger.on_processed(0, 0, offset, id);
+        }
+        ledger.lose_tail(0, 1);
+        events(&mut ledger);
+        ledger.on_stored(&[(0, 2)].into());
+        ledger.write(0, Content::Unique);
+        let id = ledger.write(0, Content::Unique);
+        ledger.on_processed(next_owner, 0, 2, id);
+        ledger.on_commit(next_owner, 0, 3);
+        ledger.on_stored(&[(0, 3)].into());
+        ledger.missing()
+    }
+
+    #[test]
+    fn only_an_early_commit_and_an_owner_without_evidence_excuse_a_skip() {
+        let commit_then_see = |member| {
+            move |ledger: &mut Ledger| {
+                ledger.on_commit(0, 0, 2);
+                ledger.on_stored(&[(0, 2)].into());
+                ledger.on_log_end(member, 0, 1);
+            }
+        };
+        let see_then_retry = |ledger: &mut Ledger| {
+            ledger.on_commit(0, 0, 2);
+            ledger.on_log_end(0, 0, 1);
+            ledger.on_commit(0, 0, 2);
+        };
+        assert_eq!(missing(1, commit_then_see(0)), None);
+        assert!(missing(1, commit_then_see(1)).unwrap().contains("saw a shorter log"));
+        assert!(missing(1, see_then_retry).unwrap().contains("before the loss was seen"));
+        assert!(missing(0, |_| ()).unwrap().contains("had processed other records"));
     }
 }

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_consumer::{Commit, Consumer, Error, ErrorKind, Handler, HandlerError, Ordering, Record, RunOptions, State};
+use cursus_consumer::{Commit, Consumer, Error, ErrorKind, Handler, HandlerError, Ordering, Record, RunOptions};
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
 
 use super::Trial;
 use crate::plan::Style;
@@ -14,7 +13,7 @@ use crate::scene::Scene;
 const STYLES: [Style; 6] = [Style::Commit, Style::Auto, Style::Records, Style::Batches, Style::Handlers, Style::Acks];
 
 pub(super) struct Member {
-    pub(super) consumer: Consumer,
+    pub(super) consumer: Arc<Consumer>,
     task: JoinHandle<Result<(), Error>>,
     /// The truncations that this member's earlier processes reported.
     truncations: u64,
@@ -23,7 +22,7 @@ pub(super) struct Member {
 #[derive(Clone)]
 struct Application {
     trial: Arc<Trial>,
-    consumer: Consumer,
+    consumer: Arc<Consumer>,
     id: usize,
 }
 
@@ -35,7 +34,7 @@ impl Member {
             Style::Acks => "ack",
             _ => "auto",
         };
-        let consumer = scene.consumer(&[
+        let consumer = Arc::new(scene.consumer(&[
             ("group_protocol", trial.protocol.into()),
             ("commit_mode", commit_mode.into()),
             ("mode", draw.pick(&["auto", "polling", "streaming"]).into()),
@@ -44,11 +43,10 @@ impl Member {
             ("fetch_batch_size", draw.pick(&[7u64, 1_000]).into()),
             ("max_poll_records", draw.pick(&[3u64, 500]).into()),
             ("max_buffered_bytes", draw.pick(&[2_000u64, 1 << 26]).into()),
-        ]);
-        let id = trial.ledger().add_member();
+        ]));
+        let id = trial.traffic.add_member(&consumer);
         trial.trace(format_args!("member {id} starts: {style:?}, {}", consumer.settings().mode()));
         let application = Application { trial: Arc::clone(trial), consumer: consumer.clone(), id };
-        tokio::spawn(application.clone().report_assignments());
         Self { consumer, task: tokio::spawn(application.run(style)), truncations: 0 }
     }
 
@@ -68,24 +66,12 @@ impl Member {
 }
 
 impl Application {
-    async fn report_assignments(self) {
-        while self.consumer.state() != State::Closed {
-            for partition in self.consumer.assignment() {
-                self.trial.ledger().on_owned(self.id, partition.partition);
-            }
-            sleep(Duration::from_millis(250)).await;
-        }
-    }
-
     async fn process(&self, record: &Record) {
         if self.trial.draw.one_in(10) {
             self.trial.wait(&[1, 20, 300]).await;
         }
         let (member, partition, offset) = (self.id, record.partition().partition, record.offset());
-        let id = match record.is_control() {
-            true => self.trial.ledger().control_record(partition, offset),
-            false => String::from_utf8_lossy(record.value()).parse().expect("each value is an id"),
-        };
+        let id = self.trial.ledger().identify(partition, offset, record.value(), &record.details());
         self.trial.trace(format_args!("member {member} processes record {id} at {partition}:{offset}"));
         self.trial.ledger().on_processed(member, partition, offset, id);
     }

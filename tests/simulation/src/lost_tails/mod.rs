@@ -2,6 +2,7 @@
 
 mod ledger;
 mod member;
+mod traffic;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,13 +10,15 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use cursus_embedded::{Cluster, ClusterConfig, Options, WireVersion};
+use cursus_wire::batch::RecordDetails;
 use tokio::time::{Instant, sleep};
 
 use crate::draw::Draw;
 use crate::handlers::HandlerOutcome;
 use crate::scene::{Scene, play};
-use ledger::Ledger;
+use ledger::{Content, Ledger};
 use member::Member;
+use traffic::Traffic;
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -23,12 +26,19 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 const FAULTS: [&str; 6] =
     ["broker restart", "network partition", "pause", "half-open connections", "control record", "coordinator move"];
 
+/// Where a run's logs repeat a value: nowhere, periodically, at random, or in long series.
+const PINGS: [fn(&Draw, u64) -> bool; 4] =
+    [|_, _| false, |_, offset| offset % 4 == 3, |draw, _| draw.one_in(2), |draw, _| !draw.one_in(10)];
+
 struct Trial {
     cluster: Cluster,
     draw: Draw,
     partitions: u32,
     protocol: &'static str,
-    ledger: Mutex<Ledger>,
+    /// Whether the record at an offset has the repeated value.
+    is_ping: fn(&Draw, u64) -> bool,
+    ledger: Arc<Mutex<Ledger>>,
+    traffic: Arc<Traffic>,
     /// The start of the run, if its events are printed.
     traced_since: Option<Instant>,
 }
@@ -60,9 +70,15 @@ impl Trial {
 
     fn produce(&self, partition: u32, count: u64) {
         let mut ledger = self.ledger();
-        let records: Vec<_> = (0..count).map(|_| ("", ledger.write(partition, false).to_string())).collect();
-        let end = self.cluster.produce("t", partition, records).expect("the topic exists");
-        self.trace(format_args!("partition {partition} grows to {end}"));
+        for _ in 0..count {
+            let is_ping = (self.is_ping)(&self.draw, ledger.end(partition));
+            let id = ledger.write(partition, if is_ping { Content::Ping } else { Content::Unique });
+            let value = if is_ping { "ping".to_owned() } else { id.to_string() };
+            let mut details = RecordDetails::default();
+            details.producer_epoch = Some(id as i64);
+            self.cluster.produce_record("t", partition, ("", value), details).expect("the topic exists");
+        }
+        self.trace(format_args!("partition {partition} grows to {}", ledger.end(partition)));
     }
 
     /// Loses a partition's tail with a crash, an election or a restart too quick for a failover. New records may arrive
@@ -119,7 +135,7 @@ impl Trial {
             }
             "half-open connections" => scene.forget_connections(),
             "control record" => {
-                self.ledger().write(partition, true);
+                self.ledger().write(partition, Content::Control);
                 self.cluster.append_marker("t", partition).expect("the topic exists");
             }
             _ => self.cluster.move_coordinator("g", broker).expect("the broker exists"),
@@ -161,12 +177,17 @@ pub fn run_lost_tails(seed: u64, wire_version: WireVersion, is_cooperative: bool
     let mut config: ClusterConfig = Options { brokers: draw.pick(&[1, 3, 3]), ..options }.into();
     (config.wire_version, config.cooperative_groups) = (wire_version, is_cooperative);
     play(config, async |scene| {
+        let ledger = Arc::default();
+        let traffic = Arc::new(Traffic::new(scene.cluster.clone(), Arc::clone(&ledger), is_traced.then(Instant::now)));
+        scene.tap(traffic.clone());
         let trial = Arc::new(Trial {
             cluster: scene.cluster.clone(),
             draw: draw.fork(),
             partitions: if draw.one_in(20) { 30 } else { draw.between(1, 4) as u32 },
             protocol: if is_cooperative { "cooperative" } else { "classic" },
-            ledger: Mutex::default(),
+            is_ping: draw.pick(&PINGS),
+            ledger,
+            traffic,
             traced_since: is_traced.then(Instant::now),
         });
         scene.cluster.create_topic("t", trial.partitions).expect("the topic is new");
@@ -200,10 +221,11 @@ pub fn run_lost_tails(seed: u64, wire_version: WireVersion, is_cooperative: bool
         if truncations > 0 && !ledger.has_losses() {
             return Err("a consumer reported a truncated log, although no tail was lost".to_owned());
         }
-        let (processed, excused) = ledger.reused();
+        let (identical, different) = ledger.count_skipped();
         counts.insert("truncation reported", truncations);
-        counts.insert("record processed at a reused offset", processed);
-        counts.insert("record skipped after a change of owner, which cannot be detected", excused);
+        counts.insert("record processed at a reused offset", ledger.count_processed_at_reused_offsets());
+        counts.insert("record skipped and excused, identical to the one processed at its offset", identical);
+        counts.insert("record skipped and excused, with new content", different);
         ledger.violation.take().map_or(Ok(counts), Err)
     })
 }

@@ -28,6 +28,7 @@ pub(crate) enum Direction {
 
 /// Observes bytes at the moment a member writes or reads them.
 pub(crate) trait Tap: Send + Sync {
+    fn opened(&self, _connection: u64, _broker: SocketAddr) {}
     fn written(&self, host: usize, connection: u64, bytes: &[u8]);
     fn read(&self, host: usize, connection: u64, bytes: &[u8]);
     fn closed(&self, connection: u64);
@@ -138,8 +139,8 @@ impl SimulatedNetwork {
         Self { wires: Arc::new(Mutex::new(wires)), changed: Arc::new(Notify::new()) }
     }
 
-    pub(crate) fn tap(&self, tap: Arc<dyn Tap>) {
-        self.lock().tap = Some(tap);
+    pub(crate) fn tap(&self, tap: Option<Arc<dyn Tap>>) {
+        self.lock().tap = tap;
     }
 
     /// The network as the brokers see it.
@@ -270,6 +271,9 @@ impl Network for Host {
                 ends: 2,
             };
             wires.connections.insert(id, connection);
+            if let Some(tap) = &wires.tap {
+                tap.opened(id, address);
+            }
             drop(wires);
             let here = SimulatedSocket::new(&self.network, id, Direction::ToBroker);
             let there = SimulatedSocket::new(&self.network, id, Direction::ToMember);

@@ -12,24 +12,24 @@ use cursus_wire::frame;
 /// The request id, which Wire v1 lacks, and the command line.
 type Request = (Option<u64>, String);
 
-pub(super) struct Reply {
+pub(crate) struct Reply {
     /// The request id. Wire v1 has none: a reply answers the oldest open request.
-    pub(super) id: Option<u64>,
-    pub(super) body: Bytes,
+    pub(crate) id: Option<u64>,
+    pub(crate) body: Bytes,
     /// The memory that the frame needs: its size as sent, plus its decompressed size if it is compressed.
-    pub(super) size: usize,
+    pub(crate) size: usize,
 }
 
 #[derive(Default)]
-pub(super) struct Decoder {
-    pub(super) written: BytesMut,
-    pub(super) read: BytesMut,
+pub(crate) struct Decoder {
+    pub(crate) written: BytesMut,
+    pub(crate) read: BytesMut,
     is_v2: bool,
 }
 
 impl Decoder {
     /// The next complete request.
-    pub(super) fn next_request(&mut self) -> Result<Option<Request>, Box<dyn Error>> {
+    pub(crate) fn next_request(&mut self) -> Result<Option<Request>, Box<dyn Error>> {
         self.is_v2 |= self.written.starts_with(&binary::MAGIC);
         if !self.is_v2 {
             let Some(body) = frame::take(&mut self.written)? else { return Ok(None) };
@@ -46,7 +46,7 @@ impl Decoder {
     }
 
     /// The next complete reply. An error means that a Wire v2 frame is corrupt.
-    pub(super) fn next_reply(&mut self) -> Result<Option<Reply>, CodecError> {
+    pub(crate) fn next_reply(&mut self) -> Result<Option<Reply>, CodecError> {
         let before = self.read.len();
         if !self.is_v2 {
             let body = frame::take(&mut self.read).ok().flatten();

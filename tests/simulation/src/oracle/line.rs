@@ -10,23 +10,23 @@ use crate::topics::{GROUP, TOPIC, index};
 
 /// A command line.
 #[derive(Clone, Copy)]
-pub(super) struct Line<'a>(pub(super) &'a str);
+pub(crate) struct Line<'a>(pub(crate) &'a str);
 
 impl<'a> Line<'a> {
-    pub(super) fn command(self) -> &'a str {
+    pub(crate) fn command(self) -> &'a str {
         self.0.split(' ').next().unwrap_or_default()
     }
 
-    pub(super) fn get(self, key: &str) -> Option<&'a str> {
+    pub(crate) fn get(self, key: &str) -> Option<&'a str> {
         self.0.split(' ').find_map(|word| word.strip_prefix(key)?.strip_prefix('='))
     }
 
-    pub(super) fn json<T: DeserializeOwned>(self, key: &'static str) -> Option<T> {
+    pub(crate) fn json<T: DeserializeOwned>(self, key: &'static str) -> Option<T> {
         decode(key, self.get(key)?).ok()
     }
 
     /// The partition indexes and offsets of a fetch or commit.
-    pub(super) fn offsets(self) -> Vec<(u32, u64)> {
+    pub(crate) fn offsets(self) -> Vec<(u32, u64)> {
         if let Some(topics) = self.json::<BTreeMap<String, Vec<PartitionOffset>>>("topic_offsets") {
             return topics
                 .iter()
@@ -45,7 +45,7 @@ impl<'a> Line<'a> {
     }
 
     /// The equivalent request in a classic group. A cooperative session takes the place of the generation.
-    pub(super) fn to_classic(self) -> Option<String> {
+    pub(crate) fn to_classic(self) -> Option<String> {
         let offsets = match self.command() {
             "JOIN_GROUP" | "SYNC_GROUP" | "HEARTBEAT" | "LEAVE_GROUP" => String::new(),
             "COMMIT_OFFSET" => {

@@ -1,9 +1,9 @@
 //! The oracle tracks every record written, processed and committed, and checks each event. The first violation ends the run.
 
 mod commits;
-mod decoder;
+pub(crate) mod decoder;
 mod joining;
-mod line;
+pub(crate) mod line;
 mod liveness;
 mod log;
 mod ownership;

@@ -154,7 +154,7 @@ impl<'a> World<'a> {
             cluster.create_topic(topic, last + 1).expect("a topic");
         }
         let oracle = Oracle::new(plan, traced);
-        network.tap(Arc::clone(&oracle) as Arc<dyn crate::network::Tap>);
+        network.tap(Some(Arc::clone(&oracle) as Arc<dyn crate::network::Tap>));
         let listener = {
             let (cluster, oracle, brokers) = (cluster.clone(), Arc::clone(&oracle), plan.brokers);
             tokio::spawn(async move {

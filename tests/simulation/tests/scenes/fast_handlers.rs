@@ -7,7 +7,7 @@ use std::time::Duration;
 use cursus_consumer::driver::Action;
 use cursus_consumer::net::{Randomness as _, SplitMix};
 use cursus_consumer::{Batch, Batching, Cause, Commit, Handler, HandlerError, Ordering, Record, RunOptions};
-use cursus_embedded::{ClusterConfig, Options, WireVersion};
+use cursus_embedded::{ClusterConfig, WireVersion};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
@@ -19,7 +19,7 @@ const SECOND: Duration = Duration::from_secs(1);
 fn a_call_after_many_fast_ones_times_out_on_time() {
     for timeout in [SECOND / 10, 30 * SECOND] {
         for stuck in [1, 2, 7, 200, 256, 257, 700] {
-            play(Options::default(), async |scene| {
+            play(crate::default_cluster(), async |scene| {
                 scene.cluster.create_topic("t", 1).unwrap();
                 scene.cluster.fill("t", 1_000, 10).unwrap();
                 let (consumer, calls) = (scene.consumer(&[]), Arc::new(Mutex::new(Vec::new())));
@@ -54,7 +54,7 @@ fn a_call_after_many_fast_ones_times_out_on_time() {
 
 #[test]
 fn slow_calls_after_fast_ones_each_get_the_whole_timeout() {
-    play(Options::default(), async |scene| {
+    play(crate::default_cluster(), async |scene| {
         scene.cluster.create_topic("t", 60).unwrap();
         scene.cluster.fill("t", 60 * 200, 10).unwrap();
         let consumer = scene.consumer(&[]);
@@ -77,7 +77,7 @@ fn slow_calls_after_fast_ones_each_get_the_whole_timeout() {
 #[test]
 fn a_batch_of_100_000_records_is_whole_and_committed_despite_a_gap_after_each() {
     for ordering in [Ordering::Partition, Ordering::Key, Ordering::None] {
-        play(Options::default(), async |scene| {
+        play(crate::default_cluster(), async |scene| {
             scene.cluster.create_topic("t", 1).unwrap();
             for _ in 0..100_000 {
                 scene.cluster.produce("t", 0, [("k", "v")]).unwrap();
@@ -114,7 +114,7 @@ fn only_partition_ordering_without_a_timeout_takes_records_from_leases() {
         (default.clone().ordering(Ordering::Key), 0),
         (default.ordering(Ordering::None), 0),
     ] {
-        play(Options::default(), async |scene| {
+        play(crate::default_cluster(), async |scene| {
             fill_with_keys(scene, 1, 1_000);
             let consumer = scene.consumer(&[]);
             let run = consumer.driver().run(&options, None, false).unwrap();
@@ -134,7 +134,7 @@ fn only_partition_ordering_without_a_timeout_takes_records_from_leases() {
 #[test]
 fn partitions_take_turns_even_if_the_job_yields_after_each_call() {
     for ordering in [Ordering::Partition, Ordering::Key, Ordering::None] {
-        play(Options::default(), async |scene| {
+        play(crate::default_cluster(), async |scene| {
             fill_with_keys(scene, 4, 1_000);
             let consumer = scene.consumer(&[]);
             let run = consumer.driver().run(&RunOptions::default().ordering(ordering), None, false).unwrap();
@@ -154,7 +154,7 @@ fn partitions_take_turns_even_if_the_job_yields_after_each_call() {
 #[test]
 fn a_call_that_blocks_after_many_fast_ones_delays_no_other_key() {
     for (ordering, partitions) in [(Ordering::Key, 1), (Ordering::Key, 60), (Ordering::None, 1), (Ordering::None, 60)] {
-        play(Options::default(), async |scene| {
+        play(crate::default_cluster(), async |scene| {
             fill_with_keys(scene, partitions, 1_000);
             let consumer = scene.consumer(&[]);
             let options = RunOptions::default().ordering(ordering).concurrency(8);

@@ -1,19 +1,18 @@
 //! A broker loses the end of a log, and new records reuse its offsets.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use cursus_consumer::{Commit, Consumer, ErrorKind, Topic, TopicPartition, Value};
+use cursus_consumer::{Consumer, ErrorKind, Topic, TopicPartition, Value};
 use cursus_embedded::{ClusterConfig, Options, WireVersion};
 use cursus_simulation::{Scene, play, run_lost_tails};
 use tokio::time::{Instant, sleep};
 
-const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
 const GROUPS: [(WireVersion, &str); 3] =
     [(WireVersion::V1, "classic"), (WireVersion::V2, "classic"), (WireVersion::V2, "cooperative")];
 
-fn config(brokers: usize, version: WireVersion) -> ClusterConfig {
+pub(crate) fn config(brokers: usize, version: WireVersion) -> ClusterConfig {
     let mut config = Options { brokers, ..Options::default() }.with_wire_version(version);
     config.cooperative_groups = version == WireVersion::V2;
     config
@@ -21,7 +20,7 @@ fn config(brokers: usize, version: WireVersion) -> ClusterConfig {
 
 /// Plays a scene for each wire version, kind of group, fetch mode and isolation level.
 #[expect(clippy::print_stdout, reason = "a failed test shows the combination")]
-fn play_all(scene: impl AsyncFn(&Scene, &[(&str, Value)]) + Copy) {
+pub(crate) fn play_all(scene: impl AsyncFn(&Scene, &[(&str, Value)]) + Copy) {
     for (version, protocol) in GROUPS {
         for (mode, isolation) in
             [("auto", "read_committed"), ("polling", "read_uncommitted"), ("streaming", "read_committed")]
@@ -36,20 +35,20 @@ fn play_all(scene: impl AsyncFn(&Scene, &[(&str, Value)]) + Copy) {
     }
 }
 
-fn partition() -> TopicPartition {
+pub(crate) fn partition() -> TopicPartition {
     TopicPartition::new(Topic::new("t").unwrap(), 0)
 }
 
-fn values(prefix: &str, numbers: Range<u64>) -> Vec<String> {
+pub(crate) fn values(prefix: &str, numbers: Range<u64>) -> Vec<String> {
     numbers.map(|number| format!("{prefix}{number}")).collect()
 }
 
-fn produce(scene: &Scene, prefix: &str, numbers: Range<u64>) {
+pub(crate) fn produce(scene: &Scene, prefix: &str, numbers: Range<u64>) {
     scene.cluster.produce("t", 0, values(prefix, numbers).into_iter().map(|value| ("", value))).unwrap();
 }
 
 /// Polls for `seconds`, and returns the values received.
-async fn poll(consumer: &Consumer, seconds: u32) -> Vec<String> {
+pub(crate) async fn poll(consumer: &Consumer, seconds: u32) -> Vec<String> {
     let (deadline, mut values) = (Instant::now() + seconds * SECOND, Vec::new());
     while Instant::now() < deadline {
         match consumer.poll(Some(SECOND)).await {
@@ -61,7 +60,7 @@ async fn poll(consumer: &Consumer, seconds: u32) -> Vec<String> {
 }
 
 /// Returns a consumer that has read and committed 60 records.
-async fn caught_up(scene: &Scene, settings: &[(&str, Value)]) -> Consumer {
+pub(crate) async fn caught_up(scene: &Scene, settings: &[(&str, Value)]) -> Consumer {
     produce(scene, "old", 0..60);
     let consumer = scene.consumer(settings);
     assert_eq!(poll(&consumer, 8).await, values("old", 0..60));
@@ -158,15 +157,34 @@ fn a_committed_offset_past_the_end_is_reset_by_the_policy() {
 }
 
 #[test]
-fn a_log_that_grows_past_the_committed_offset_during_the_check_is_read_from_its_earlier_end() {
-    play_all(async |scene, settings| {
-        caught_up(scene, settings).await.close(None).await;
-        scene.cluster.lose_tail("t", 0, 50).unwrap();
-        let consumer = scene.consumer(settings);
-        assert!(poll(&consumer, 2).await.is_empty());
-        produce(scene, "new", 50..65);
-        assert_eq!(poll(&consumer, 5).await, values("new", 50..65));
-    });
+fn a_log_that_grows_past_the_committed_offset_during_the_check_is_reset_by_the_policy() {
+    for (reset, first) in [("earliest", 0), ("latest", 55)] {
+        play_all(async |scene, settings| {
+            caught_up(scene, settings).await.close(None).await;
+            scene.cluster.lose_tail("t", 0, 50).unwrap();
+            // The first end that the new owner sees is not where the logs diverge.
+            produce(scene, "new", 50..55);
+            let consumer = scene.consumer(&[settings, &[("auto_offset_reset", reset.into())]].concat());
+            assert!(poll(&consumer, 2).await.is_empty());
+            produce(scene, "new", 55..65);
+            assert_eq!(poll(&consumer, 5).await, [values("old", 0..50), values("new", 50..65)].concat()[first..]);
+        });
+    }
+}
+
+#[test]
+fn a_member_that_starts_on_an_emptied_log_receives_all_new_records() {
+    for reset in ["earliest", "latest"] {
+        play_all(async |scene, settings| {
+            caught_up(scene, settings).await.close(None).await;
+            scene.cluster.lose_tail("t", 0, 0).unwrap();
+            let consumer = scene.consumer(&[settings, &[("auto_offset_reset", reset.into())]].concat());
+            assert!(poll(&consumer, 15).await.is_empty());
+            produce(scene, "new", 0..150);
+            assert_eq!(poll(&consumer, 10).await, values("new", 0..150));
+            assert_eq!(consumer.statistics().log_truncations, 1);
+        });
+    }
 }
 
 #[test]
@@ -201,17 +219,21 @@ fn a_broker_that_lags_or_recovers_causes_no_replay() {
 }
 
 #[test]
-fn a_new_owner_repeats_only_what_a_slowly_recovering_broker_was_missing() {
-    play_all(async |scene, settings| {
-        caught_up(scene, settings).await.close(None).await;
-        scene.cluster.lose_tail("t", 0, 50).unwrap();
-        let consumer = scene.consumer(settings);
-        for offset in 50..60 {
-            assert!(poll(&consumer, 4).await.is_empty());
-            produce(scene, "old", offset..offset + 1);
-        }
-        assert_eq!(poll(&consumer, 5).await, values("old", 50..60));
-    });
+fn a_seek_to_just_before_the_lost_records_continues_at_once() {
+    for (delay, end) in [(0, 500), (3, 500), (0, 1_100)] {
+        play_all(async |scene, settings| {
+            produce(scene, "old", 0..1_000);
+            let consumer = scene.consumer(settings);
+            assert_eq!(poll(&consumer, 2).await.len(), 1_000);
+            scene.cluster.lose_tail("t", 0, 500).unwrap();
+            produce(scene, "new", 500..end);
+            sleep(delay * SECOND).await;
+            consumer.seek(&partition(), 490).unwrap();
+            assert_eq!(poll(&consumer, 1).await, [values("old", 490..500), values("new", 500..end)].concat());
+            assert!(poll(&consumer, 15).await.is_empty());
+            assert_eq!(consumer.statistics().log_truncations, 0);
+        });
+    }
 }
 
 #[test]
@@ -225,31 +247,6 @@ fn a_seek_into_the_surviving_log_is_no_truncation() {
         assert_eq!(poll(&consumer, 15).await, values("old", 40..50));
         assert_eq!(consumer.statistics().log_truncations, 0);
     });
-}
-
-#[test]
-fn nothing_is_committed_past_the_end_of_a_log_that_may_be_truncated() {
-    for commit_mode in ["auto", "manual"] {
-        play(config(1, WireVersion::V2), async |scene| {
-            scene.cluster.create_topic("t", 1).unwrap();
-            produce(scene, "old", 0..60);
-            let consumer = scene.consumer(&[("commit_mode", commit_mode.into())]);
-            let first = consumer.poll(None).await.unwrap().len();
-            sleep(SECOND).await;
-            assert_eq!(first + consumer.poll(None).await.unwrap().len(), 60);
-            scene.cluster.lose_tail("t", 0, 50).unwrap();
-            sleep(2 * SECOND).await;
-            let all = BTreeMap::from([(partition(), 60)]);
-            // The second round comes after the consumer has gone back.
-            for round in 0..2 {
-                poll(&consumer, 7).await;
-                consumer.commit(Commit::Offsets(&all), None).await.unwrap();
-                let committed = scene.cluster.committed("g", "t");
-                assert!(committed.get(&0) <= Some(&50), "{commit_mode}, round {round}: {committed:?}");
-            }
-            assert_eq!((consumer.statistics().log_truncations, consumer.health().reason), (1, None));
-        });
-    }
 }
 
 #[test]
@@ -284,57 +281,6 @@ fn a_rebalance_does_not_return_to_the_offset_that_was_committed_for_the_lost_rec
         scene.cluster.expire_member("g", &member).unwrap();
         assert_eq!(poll(&consumer, 20).await, values("new", 50..65));
         assert_eq!(consumer.statistics().log_truncations, 1);
-    });
-}
-
-#[test]
-fn commits_below_the_offset_that_was_committed_for_the_lost_records_succeed() {
-    play(config(1, WireVersion::V2), async |scene| {
-        scene.cluster.create_topic("t", 1).unwrap();
-        produce(scene, "old", 0..60);
-        let consumer = scene.consumer(&[("commit_mode", "manual".into())]);
-        assert_eq!(poll(&consumer, 2).await.len(), 60);
-        consumer.commit(Commit::All, None).await.unwrap();
-        scene.cluster.lose_tail("t", 0, 50).unwrap();
-        produce(scene, "new", 50..55);
-        let batch = consumer.poll(None).await.unwrap();
-        consumer.commit(&batch, None).await.unwrap();
-        consumer.commit(Commit::Offsets(&BTreeMap::from([(partition(), 55)])), None).await.unwrap();
-    });
-}
-
-#[test]
-fn closing_below_the_offset_that_was_committed_for_the_lost_records_is_reported() {
-    for (end, reports) in [(55, 1), (65, 0)] {
-        play_all(async |scene, settings| {
-            let consumer = caught_up(scene, settings).await;
-            scene.cluster.lose_tail("t", 0, 50).unwrap();
-            produce(scene, "new", 50..end);
-            assert_eq!(poll(&consumer, 5).await, values("new", 50..end));
-            consumer.close(None).await;
-            let given_up = consumer.statistics().given_up;
-            assert_eq!(given_up.len(), reports, "{given_up:?}");
-            assert!(given_up.iter().all(|note| note.contains("offset 60") && note.contains("from 55")), "{given_up:?}");
-        });
-    }
-}
-
-#[test]
-fn acknowledging_a_lost_record_does_not_finish_the_one_that_replaces_it() {
-    play(config(1, WireVersion::V2), async |scene| {
-        scene.cluster.create_topic("t", 1).unwrap();
-        produce(scene, "old", 0..8);
-        let consumer = scene.consumer(&[("commit_mode", "ack".into())]);
-        let old = consumer.poll(None).await.unwrap();
-        scene.cluster.lose_tail("t", 0, 5).unwrap();
-        produce(scene, "new", 5..10);
-        let new = consumer.poll(None).await.unwrap();
-        consumer.ack_batch(&old).unwrap();
-        sleep(6 * SECOND).await;
-        assert_eq!((old.len(), scene.cluster.committed("g", "t")[&0]), (8, 5));
-        consumer.ack_batch(&new).unwrap();
-        sleep(6 * SECOND).await;
-        assert_eq!(scene.cluster.committed("g", "t")[&0], 10);
     });
 }
 

@@ -9,8 +9,17 @@ mod idle;
 mod incidents;
 mod letter_contents;
 mod lost_tail;
+mod lost_tail_commits;
+mod lost_tail_contents;
 mod rolling;
 mod sessions;
 mod slow;
 mod streams;
 mod topics;
+
+use cursus_embedded::{ClusterConfig, Options, WireVersion};
+
+/// The cluster of the scenes that do not depend on the wire version.
+fn default_cluster() -> ClusterConfig {
+    Options::default().with_wire_version(WireVersion::V2)
+}

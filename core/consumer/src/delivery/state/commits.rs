@@ -18,8 +18,10 @@ pub(crate) struct CommitHistory {
     lost: u64,
     /// The offset after the records that the application had received when the log lost them, or 0.
     read_before_reset: u64,
-    /// The end of a log that is shorter than the position. No higher offset is committed.
+    /// Set while the log may be truncated, to the end of its verified part. No higher offset is committed.
     pub(crate) limit: Option<u64>,
+    /// The highest offset that `limit` has kept from being committed. An automatic commit makes up for it.
+    withheld: Option<u64>,
 }
 
 impl CommitHistory {
@@ -59,6 +61,14 @@ impl CommitHistory {
         offset > self.submitted_at_seek
     }
 
+    pub(super) fn withheld(&self) -> Option<u64> {
+        self.withheld
+    }
+
+    pub(crate) fn withhold(&mut self, offset: u64) {
+        self.withheld = self.withheld.max(Some(offset));
+    }
+
     pub(crate) fn submit(&mut self, offset: u64) {
         self.submitted = self.submitted.max(offset);
     }
@@ -84,6 +94,7 @@ impl CommitHistory {
     pub(super) fn on_reset(&mut self, offset: u64, read: u64) {
         self.read_before_reset = self.read_before_reset.max(read);
         self.limit = None;
+        self.withheld = self.withheld.min(Some(offset));
         if offset < self.submitted {
             self.lost = self.submitted;
         }

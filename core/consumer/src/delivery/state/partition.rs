@@ -18,6 +18,8 @@ pub(crate) struct PartitionState {
     pub(crate) queue: VecDeque<Slice>,
     /// The offset after the buffered records.
     pub(crate) fetched: u64,
+    /// Where fetching restarted after the application's last seek.
+    pub(crate) sought: Option<u64>,
     pub(crate) buffered: u64,
     /// The part of `buffered` that belongs to records which handlers have taken from the first buffered frame.
     pub(super) retained: u64,
@@ -60,6 +62,7 @@ impl PartitionState {
             seek_epoch: self.progress.seek_epoch(),
             position,
             fetched: self.fetched,
+            sought: self.sought,
             committed: self.commits.committed(),
             commit_floor: self.commits.floor(),
             has_seeked: self.commits.has_seeked(),
@@ -107,8 +110,15 @@ impl PartitionState {
 
     /// The offset for an automatic commit, unless it is committed already.
     pub(crate) fn uncommitted(&self) -> Option<u64> {
-        let processed = self.progress.processed()?.min(self.commits.limit.unwrap_or(u64::MAX));
+        let processed =
+            self.progress.processed().max(self.commits.withheld())?.min(self.commits.limit.unwrap_or(u64::MAX));
         Some(processed).filter(|processed| self.commits.committed().unwrap_or(0) < *processed)
+    }
+
+    /// The highest offset that a commit may have without covering records that the log has lost, or may have lost.
+    pub(crate) fn commit_ceiling(&self) -> Option<u64> {
+        let reread = Some(self.progress.dequeued_end()).filter(|end| *end < self.commits.read_before_reset());
+        reread.into_iter().chain(self.commits.limit).min()
     }
 
     /// Records a successful commit by this consumer.
@@ -141,6 +151,7 @@ pub(crate) struct PartitionSnapshot {
     pub(crate) seek_epoch: u64,
     pub(crate) position: u64,
     pub(crate) fetched: u64,
+    pub(crate) sought: Option<u64>,
     pub(crate) committed: Option<u64>,
     /// See [`CommitHistory::floor`].
     pub(crate) commit_floor: Option<u64>,
@@ -159,6 +170,12 @@ pub(crate) struct PartitionSnapshot {
 }
 
 impl PartitionSnapshot {
+    /// Whether the group's committed offset shows that the log once reached the fetch position. One that the application
+    /// has chosen may be past the end.
+    pub(crate) fn is_within_committed(&self) -> bool {
+        self.committed >= Some(self.fetched) && self.sought != Some(self.fetched)
+    }
+
     /// The committed offset, if it covers lost records and the position has not reached it again.
     pub(crate) fn unreached_commit(&self) -> Option<u64> {
         self.committed.filter(|offset| self.fetched < *offset && *offset <= self.lost_commit)
