@@ -60,12 +60,25 @@ struct Ledger {
     is_database_down: bool,
     fates: BTreeMap<(u32, u64), Fate>,
     runs: Vec<RunLog>,
+    /// The assignment of each partition's last call.
+    owners: BTreeMap<u32, [u64; 3]>,
+    /// An assignment began at a record that the previous one had handled, and so could have committed.
+    has_missed_commit: bool,
     /// When each letter was first seen, by its offset.
     letter_times: Vec<Instant>,
     counts: BTreeMap<&'static str, u64>,
 }
 
 impl Ledger {
+    fn on_call(&mut self, partition: u32, assignment: [u64; 3], cluster: &Cluster) {
+        // The last element counts the rewinds within an assignment.
+        let previous = self.owners.insert(partition, assignment).filter(|previous| previous[..2] != assignment[..2]);
+        if previous.is_some() {
+            let start = cluster.committed("g", "t").get(&partition).copied().unwrap_or(0);
+            self.has_missed_commit |= self.fates.get(&(partition, start)).is_some_and(|it| it.handled_in == previous);
+        }
+    }
+
     fn count(&mut self, kind: &'static str) -> &'static str {
         *self.counts.entry(kind).or_default() += 1;
         kind
@@ -154,7 +167,9 @@ impl Service {
             "unavailable" => Err(Failure::unavailable(cause)),
             _ => Err(Failure::new(cause)),
         };
-        let assignment = parts(&batch).next().map(|part| part.origin().into());
+        let part = parts(&batch).next().expect("a batch is never empty");
+        ledger.on_call(part.partition().partition, part.origin().into(), &self.cluster);
+        let assignment = Some(part.origin().into());
         for record in batch.iter() {
             let fate = ledger.fates.entry((record.partition().partition, record.offset())).or_default();
             fate.has_changed_hands |= fate.last_called_in.is_some() && fate.last_called_in != assignment;
@@ -290,8 +305,11 @@ impl Service {
         Ok(())
     }
 
-    fn check_totals(&self) -> Result<(), &'static str> {
+    fn check_totals(&self, loses_partitions: bool) -> Result<(), &'static str> {
         let ledger = self.ledger();
+        if ledger.has_missed_commit && !loses_partitions {
+            return Err("a handled record came again, although no unfinished one preceded it");
+        }
         let finished = ledger.fates.values().filter(|fate| fate.handled_in.is_some() || fate.letters > 0).count();
         if finished as u64 != self.cluster.end_offsets("t").values().sum::<u64>() {
             return Err("a record was neither handled nor dead-lettered");
@@ -368,7 +386,7 @@ pub fn run_incidents(seed: u64) -> HandlerOutcome {
         }
         sleep(Duration::from_millis(500)).await;
         service.check_letters(scene, loses_partitions).await?;
-        service.check_totals()?;
+        service.check_totals(loses_partitions)?;
         Ok(std::mem::take(&mut service.ledger().counts))
     })
 }

@@ -23,6 +23,8 @@ pub(super) struct Log {
     /// Below this everything is processed, excused or hidden.
     prefix: u64,
     committed: u64,
+    /// Whether the group has stored an offset, which may be 0.
+    has_start: bool,
     /// The history of committed offsets.
     commits: Vec<(Instant, u64)>,
     /// The highest seek target.
@@ -118,7 +120,7 @@ impl Log {
     /// Checks an offset as it is sent. With `latest`, the first commit excuses earlier records, as does a commit after
     /// truncation.
     pub(super) fn may_commit(&mut self, offset: u64, latest: bool) -> Result<(), String> {
-        if latest && (self.committed == 0 || self.skips(self.committed, offset)) {
+        if latest && (!self.has_start || self.skips(self.committed, offset)) {
             self.excuse(0, offset);
         }
         if offset > self.prefix {
@@ -136,6 +138,7 @@ impl Log {
             self.commits.push((Instant::now(), offset));
         }
         self.committed = offset;
+        self.has_start = true;
         Ok(())
     }
 

@@ -209,7 +209,7 @@ impl OracleState {
             }
             Command::BatchCommit(request) => {
                 commits = request.commits.0;
-                starts = self.latest && self.is_batch_of_starts(host, &commits);
+                starts = self.latest && self.may_be_batch_of_starts(host, &commits);
                 request.generation.map(|generation| (request.member, generation))
             }
             Command::CommitOffset(request) => {
@@ -235,8 +235,8 @@ impl OracleState {
         InFlight { id: None, whose, question, commit, joins, subscribes }
     }
 
-    /// Whether a commit has several partitions and precedes their assignment, which only a start at `latest` does.
-    fn is_batch_of_starts(&self, host: usize, commits: &[(u32, u64)]) -> bool {
+    /// Whether a commit has several partitions and precedes their assignment, as a start at `latest` does.
+    fn may_be_batch_of_starts(&self, host: usize, commits: &[(u32, u64)]) -> bool {
         let Some(consumer) = self.members.get(&host).and_then(|watched| watched.consumer.upgrade()) else {
             return false;
         };
