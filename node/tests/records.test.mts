@@ -163,7 +163,7 @@ void test('a record that was packed is committed like the one that was read', as
 void test('different records are never deeply equal', async (t) => {
   assert.ok(!isDeepStrictEqual(made(), made({ value: 'w' })))
   assert.ok(made().equals(made()))
-  assert.equal(Batch.from(new Array<Record>(200_000).fill(made())).length, 200_000)
+  assert.equal(Batch.from(new Array<Record<unknown, unknown>>(200_000).fill(made())).length, 200_000)
   const cluster = await startCluster(t)
   await produce(cluster, 2)
   const [a, b] = await consume(cluster).poll()
