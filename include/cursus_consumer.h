@@ -899,8 +899,9 @@ bool cursus_consumer_stop(cursus_consumer_t *consumer,
  * `CURSUS_ERR_CLOSED`. Pending callbacks run before the function returns. In a cooperative group,
  * the revocation callback runs first and can still commit.
  *
- * After `cursus_consumer_stop`, it first lets that stop finish, within the shorter of the two
- * timeouts.
+ * After `cursus_consumer_stop` during a run, it first lets that stop finish, within the shorter of
+ * the two timeouts, or 10 seconds if both are unlimited. Inside a handler or another callback of
+ * the run, it closes at once.
  */
 cursus_error_t *cursus_consumer_close(cursus_consumer_t *consumer,
                                       int64_t timeout_ms);

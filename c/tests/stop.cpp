@@ -90,3 +90,15 @@ TEST(stop_needs_no_further_call_and_a_later_run_ends_normally) {
   consumer.run([](auto &) { CHECK(false); });
   EQUAL(consumer.state(), CURSUS_STATE_CLOSED);
 }
+
+TEST(close_after_stop_does_not_wait_for_its_own_handler) {
+  cluster cluster(1);
+  cluster.fill(2);
+  cursus::consumer consumer(cluster.settings());
+  consumer.run([&](const cursus::record &record) {
+    if (record.offset() == 0) return;
+    consumer.stop(std::chrono::hours(1));
+    consumer.close(std::chrono::hours(1));
+  });
+  EQUAL(cluster.committed(), 1u);
+}

@@ -46,7 +46,7 @@ import {
 import { PollDriver } from './poll.js'
 import type { Health, MetricFamily } from './monitoring.js'
 import { Batch, Record } from './records.js'
-import { callbackWrappers, Runner } from './runner.js'
+import { callbackWrappers, isInsideHandler, Runner } from './runner.js'
 import type { ConsumerSettings } from './settings.js'
 import type { State } from './state.js'
 import type { PartitionStatistics, Statistics } from './statistics.js'
@@ -602,7 +602,7 @@ export class Consumer<K = Buffer, V = Buffer>
    * Begin a graceful stop: deliver no more records, finish those in progress, commit, leave the group and close.
    *
    * This returns immediately, so you can call it from a handler, a loop body or a signal listener. To wait for the
-   * stop, await `close`, `run` or the `for await` loop, which ends normally once the consumer is closed.
+   * stop, await the promise of `run` or the `for await` loop, which ends normally once the consumer is closed.
    * `timeoutMs` defaults to 10 seconds. Records that are unfinished after three quarters of the timeout are not
    * committed, and their handlers are aborted.
    */
@@ -627,7 +627,8 @@ export class Consumer<K = Buffer, V = Buffer>
    * This is idempotent: every call resolves once the consumer is closed. `timeoutMs` defaults to 10 seconds, and work
    * abandoned at the timeout is listed in `stats().givenUp`. A poll in progress rejects with `ClosedError`, and an
    * iteration ends. Handlers are aborted, unless you call {@link Consumer.stop} first: `close` then lets that stop
-   * finish, within the shorter of the two timeouts.
+   * finish, within the shorter of the two timeouts, or 10 seconds if both are unlimited. Inside a handler it closes at
+   * once.
    *
    * In a cooperative group the `revoked` listeners run first, and can commit. In other groups they run after the
    * consumer has closed. A listener that is still running at the deadline continues in the background.
@@ -639,7 +640,7 @@ export class Consumer<K = Buffer, V = Buffer>
     const deadline = deadlineAfter(timeoutMs)
     // Undo `unref`, so that the process does not exit before closing completes.
     this.#keepAlive.enabled = true
-    if (this.#native.revokeBeforeClose(timeoutMs)) {
+    if (this.#native.revokeBeforeClose(timeoutMs, !isInsideHandler())) {
       await this.#driver.revokeBeforeClose(this.#native.closing(timeoutMs), deadline)
     }
     await this.#keepAlive.wait(this.#native.close(timeoutMs))

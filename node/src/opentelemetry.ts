@@ -89,12 +89,6 @@ function firstOf(item: Item): Exclude<Item, Batch<unknown, unknown>> {
   return item instanceof Batch ? item.at(0)! : item
 }
 
-/** A subclass of `Error` inherits that name unless it sets its own. */
-function errorType(error: unknown): string {
-  if (!(error instanceof Error)) return '_OTHER'
-  return (error.name === 'Error' && error.constructor.name) || error.name
-}
-
 /** Makes a call, and waits for its work, with `span` as the active span. Then ends the span. */
 async function callInSpan(
   span: Span,
@@ -110,7 +104,7 @@ async function callInSpan(
       if (mayHoldWork(result)) await complete(result)
     })
   } catch (error) {
-    failure = errorType(error)
+    failure = error instanceof Error ? error.name : '_OTHER'
     if (error instanceof Error || typeof error === 'string') span.recordException(error)
     throw error
   } finally {

@@ -6,7 +6,6 @@
  */
 
 import { AsyncResource } from 'node:async_hooks'
-import { inspect } from 'node:util'
 
 import { type ErrorDescription, type native, toError } from './engine.js'
 import { type CursusError, InvalidStateError, TimedOutError } from './errors.js'
@@ -85,33 +84,23 @@ class AsyncScopes {
  * The context of one handler call. It creates its signal on first use, because an `AbortController` costs more than the
  * rest of a call.
  *
- * `signal` must be an own property, or `{ ...context }` would lose it. The handler therefore receives a proxy that fills
- * it in. Defining a getter on each context would cost several times as much.
+ * `signal` must be an own property, or `{ ...context }` would lose it. A proxy would be cheaper, but cannot be cloned.
  */
-class CallContext {
+class CallContext implements HandlerContext {
   #controller: AbortController | undefined
-  signal: AbortSignal | undefined = undefined
+  declare readonly signal: AbortSignal
 
-  constructor(readonly attempt: number) {}
-
-  static readonly #traps: ProxyHandler<CallContext> = {
-    get: (context, key) => CallContext.#prepare(context, key)[key as keyof CallContext],
-    getOwnPropertyDescriptor: (context, key) =>
-      Reflect.getOwnPropertyDescriptor(CallContext.#prepare(context, key), key),
+  /** All contexts share one getter, so that they keep the same hidden class. */
+  static readonly #signalProperty: PropertyDescriptor = {
+    enumerable: true,
+    configurable: true,
+    get(this: CallContext): AbortSignal {
+      return (this.#controller ??= new AbortController()).signal
+    },
   }
 
-  static #prepare(context: CallContext, key: string | symbol): CallContext {
-    if (key === 'signal') context.signal ??= (context.#controller ??= new AbortController()).signal
-    return context
-  }
-
-  static forHandler(context: CallContext): HandlerContext {
-    return new Proxy(context, CallContext.#traps) as HandlerContext
-  }
-
-  /** `console.log` bypasses the traps, but calls this method on the proxy. */
-  [inspect.custom](): object {
-    return Object.assign({}, this)
+  constructor(readonly attempt: number) {
+    Object.defineProperty(this, 'signal', CallContext.#signalProperty)
   }
 
   /** The signal's reason is an `AbortError`, because handlers recognise a cancellation by that name. */
@@ -126,6 +115,19 @@ class CallContext {
 interface CallErrors {
   readonly cause: unknown
   readonly handlerError?: unknown
+}
+
+/**
+ * Whether the caller is a handler, or a function that a handler awaits. V8's async stack trace shows that at no cost to
+ * the handler calls, whereas an `AsyncLocalStorage` would slow every promise. It does not follow timers or events.
+ */
+export function isInsideHandler(): boolean {
+  const { stackTraceLimit } = Error
+  // Unlike an assignment, this does not throw under `--frozen-intrinsics`.
+  Reflect.set(Error, 'stackTraceLimit', Infinity)
+  const trace = new Error()
+  Reflect.set(Error, 'stackTraceLimit', stackTraceLimit)
+  return String(trace.stack).includes('#makeHandlerCalls')
 }
 
 /** One call of `run` or `runBatches`. */
@@ -173,7 +175,7 @@ export class Runner<T extends Item> {
 
   readonly #onEvent = (slot: number): void => {
     if (slot < 0) this.#abort(~slot)
-    else this.#work(slot).catch(this.#onError)
+    else this.#makeHandlerCalls(slot).catch(this.#onError)
   }
 
   readonly #onError = (error: unknown): void => {
@@ -192,7 +194,7 @@ export class Runner<T extends Item> {
   }
 
   /** Makes one job's handler calls, one after another, until the engine has no more records for the job. */
-  async #work(slot: number): Promise<void> {
+  async #makeHandlerCalls(slot: number): Promise<void> {
     const { handler, onFailure } = this.callbacks
     let outcome = NOT_CALLED
     let reported: unknown
@@ -212,7 +214,7 @@ export class Runner<T extends Item> {
         continue
       }
       reported = action === REPORT ? this.#takeErrors(slot).cause : undefined
-      const context = CallContext.forHandler((this.#calls[slot] = new CallContext(attempt)))
+      const context = (this.#calls[slot] = new CallContext(attempt))
       const callback = action === REPORT ? report : handler
       try {
         // Await even a synchronous handler's result, so that concurrent jobs take turns.

@@ -1,41 +1,14 @@
-/** One handler call: its context, the classification of its error, and its recorded duration. */
+/** One handler call: the classification of its error, and its recorded duration. */
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { test } from 'node:test'
-import { inspect } from 'node:util'
 
 import { DataPointType, MeterProvider, MetricReader } from '@opentelemetry/sdk-metrics'
-import { type HandlerContext, UnavailableError } from 'cursus-consumer'
+import { UnavailableError } from 'cursus-consumer'
 import { instrument } from 'cursus-consumer/opentelemetry'
 
-import { committed, consume, failureOf, startCluster } from './support.mjs'
-
-const COPIES: Record<string, (context: HandlerContext) => unknown> = {
-  spread: (context) => ({ ...context, log: true }),
-  inheritance: (context) => Object.create(context) as unknown,
-  descriptors: (context) => Object.defineProperties({}, Object.getOwnPropertyDescriptors(context)),
-  freezing: (context) => ({ ...Object.freeze(context) }),
-}
-
-for (const [name, copyOf] of Object.entries(COPIES)) {
-  void test(`a timeout aborts the signal of a context after ${name}`, async (t) => {
-    const consumer = consume(await startCluster(t, { records: 1 }))
-    let copy: HandlerContext | undefined
-    const handler = (_: unknown, context: HandlerContext) => {
-      copy = copyOf(context) as HandlerContext
-      return once(copy.signal, 'abort')
-    }
-    await failureOf(consumer.run(handler, { handlerTimeoutMs: 50 }))
-    assert.deepEqual([copy?.attempt, copy?.signal.aborted], [1, true])
-  })
-}
-
-void test('a logged context shows its signal', async (t) => {
-  let shown = ''
-  await consume(await startCluster(t, { records: 1 }), { stopAtEnd: true }).run((_, it) => (shown = inspect(it)))
-  assert.match(shown, /attempt: 1.*signal: AbortSignal/s)
-})
+import { committed, consume, startCluster } from './support.mjs'
 
 void test('the error of a predicate names its option', async (t) => {
   const consumer = consume(await startCluster(t, { records: 1 }))
@@ -73,7 +46,7 @@ void test('a misplaced delay of an UnavailableError causes a warning', (t) => {
   )
 })
 
-void test('the duration histogram separates calls by error type', async (t) => {
+void test('the duration histogram separates calls by the name of their error', async (t) => {
   class Declined extends Error {}
   class Reader extends MetricReader {
     protected override onShutdown = () => Promise.resolve()
@@ -86,5 +59,5 @@ void test('the duration histogram separates calls by error type', async (t) => {
   const durations = metrics.find(({ descriptor }) => descriptor.name === 'messaging.process.duration')
   assert.equal(durations?.dataPointType, DataPointType.HISTOGRAM)
   const counts = durations.dataPoints.map(({ attributes, value }) => [attributes['error.type'] ?? 'none', value.count])
-  assert.deepEqual(Object.fromEntries(counts), { none: 2, Declined: 1 })
+  assert.deepEqual(Object.fromEntries(counts), { none: 2, Error: 1 })
 })

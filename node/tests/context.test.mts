@@ -1,9 +1,14 @@
-/** The async context of handler calls. `AsyncLocalStorage` differs between Node versions, so these run on several. */
+/** The context of handler calls. Async context, stack traces and cloning differ between Node versions, so these run on several. */
 
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { test } from 'node:test'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { MessageChannel, receiveMessageOnPort } from 'node:worker_threads'
 
-import { runNode, startCluster } from './support.mjs'
+import type { HandlerContext } from 'cursus-consumer'
+
+import { committed, consume, failureOf, runNode, startCluster, TIMEOUT } from './support.mjs'
 
 /** Prints the number of calls, and the stores with which they began. Each call leaves another store behind. */
 const program = (method: string, caller: string) => `import { AsyncLocalStorage } from 'node:async_hooks'
@@ -50,4 +55,45 @@ for (const method of ['run', 'runBatches']) {
       assert.deepEqual(ended, { code: 0, out: `120 Set(1) { ${store} }\n` })
     })
   }
+}
+
+void test('a timeout aborts the signal of a copied context', async (t) => {
+  const consumer = consume(await startCluster(t, { records: 1 }))
+  let copy: HandlerContext | undefined
+  const handler = (_: unknown, context: HandlerContext) => {
+    copy = { ...Object.freeze(context) }
+    return once(copy.signal, 'abort')
+  }
+  await failureOf(consumer.run(handler, { handlerTimeoutMs: 50 }))
+  assert.deepEqual([copy?.attempt, copy?.signal.aborted], [1, true])
+})
+
+void test('a context can be cloned and posted', async (t) => {
+  const { port1, port2 } = new MessageChannel()
+  const attempts: number[] = []
+  await consume(await startCluster(t, { records: 1 }), { stopAtEnd: true }).run((_, context) => {
+    context.signal.addEventListener('abort', () => {})
+    port1.postMessage(context)
+    attempts.push(structuredClone(context).attempt, (receiveMessageOnPort(port2)!.message as HandlerContext).attempt)
+  })
+  port1.close()
+  assert.deepEqual(attempts, [1, 1])
+})
+
+for (const depth of [0, 1, 20]) {
+  void test(`close after stop does not wait for its handler, ${depth} awaits deep`, { timeout: TIMEOUT }, async (t) => {
+    const cluster = await startCluster(t, { records: 1 })
+    const consumer = consume(cluster)
+    async function shutDown(levels: number): Promise<void> {
+      if (levels > 0) {
+        await nextTurn()
+        await shutDown(levels - 1)
+        return
+      }
+      consumer.stop({ timeoutMs: 3_600_000 })
+      await consumer.close({ timeoutMs: 3_600_000 })
+    }
+    await consumer.run(() => shutDown(depth))
+    assert.deepEqual([consumer.state, await committed(cluster)], ['closed', 0])
+  })
 }

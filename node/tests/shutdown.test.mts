@@ -26,28 +26,34 @@ void test('close lets the calls of a stopped run finish', async (t) => {
   await run
 })
 
-for (const commitMode of ['auto', 'manual', 'ack'] as const) {
-  void test(`close waits for the body of a stopped loop in mode ${commitMode}`, async (t) => {
-    const cluster = await startCluster(t, { records: 2 })
+const HOUR = { timeoutMs: 3_600_000 }
+
+for (const [method, commitMode] of [
+  ['records', 'auto'],
+  ['records', 'manual'],
+  ['records', 'ack'],
+  ['stream', 'ack'],
+] as const) {
+  void test(`close does not wait for a loop over ${method} in mode ${commitMode}`, { timeout: TIMEOUT }, async (t) => {
+    const cluster = await startCluster(t, { records: 1 })
     const consumer = consume(cluster, { commitMode, enableAutoCommit: undefined })
-    for await (const record of consumer) {
-      consumer.stop()
-      await Promise.race([consumer.close(), sleep(100)])
-      if (commitMode === 'manual') await consumer.commit(record)
-      if (commitMode === 'ack') consumer.ack(record)
+    for await (const record of consumer[method]()) {
+      assert.equal(record.offset, 0n)
+      consumer.stop(HOUR)
+      await consumer.close(HOUR)
     }
-    assert.equal(await committed(cluster), 1)
+    assert.deepEqual([consumer.state, await committed(cluster)], ['closed', 0])
   })
 }
 
-void test('close stops waiting for a loop that ends early', { timeout: TIMEOUT }, async (t) => {
-  const cluster = await startCluster(t, { records: 2 })
-  const consumer = consume(cluster)
-  const records = consumer.records()
-  await records.next()
-  consumer.stop({ timeoutMs: Infinity })
-  const closed = consumer.close({ timeoutMs: Infinity })
-  await records.return?.()
-  await closed
-  assert.equal(await committed(cluster), 0)
+void test('close in a handler still revokes first in a cooperative group', { timeout: TIMEOUT }, async (t) => {
+  const cluster = await startCluster(t, { records: 1, cooperativeGroups: true })
+  const consumer = consume(cluster, { groupProtocol: 'cooperative' })
+  const states: string[] = []
+  consumer.on('revoked', () => states.push(consumer.state))
+  await consumer.run(async () => {
+    consumer.stop(HOUR)
+    await consumer.close(HOUR)
+  })
+  assert.deepEqual(states, ['running'])
 })

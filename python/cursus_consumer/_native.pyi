@@ -600,7 +600,7 @@ class Consumer(BaseConsumer[_K, _V]):
         This is idempotent and thread-safe: every call returns once the consumer is closed. Work abandoned at the
         timeout is listed in `stats().given_up`. A poll in progress raises `ClosedError`, and an iteration ends.
         Running handlers are cancelled, unless you call `stop` first: `close` then lets that stop finish, within the
-        shorter of the two timeouts.
+        shorter of the two timeouts. Inside a handler, or on the thread that called `run`, it closes at once.
 
         `close` calls the `on_revoked` callback and waits for callbacks on other threads. In a cooperative group it does
         so first, and the callback can still commit. If `close` is interrupted, closing continues in the background.

@@ -1,14 +1,14 @@
-"""`close` after `stop` in loops and callbacks, and the interpreter's exit. The shared cases cover handlers."""
+"""`close` after `stop` never waits for its own caller, and the interpreter exits."""
 
 import asyncio
 import os
+import signal
 import subprocess
 import sys
-import threading
 
 import pytest
 from blocking_adapter import BlockingAdapter
-from cursus_consumer import AsyncConsumer, Consumer
+from cursus_consumer import AsyncConsumer, Consumer, handler_context
 from support import TIMEOUT
 
 MODES = ["auto", "manual", "ack"]
@@ -36,41 +36,42 @@ with Consumer(brokers=sys.argv[1], topic="orders", group_id="g", max_retries=1) 
     assert "the settings for handlers have no effect" in ended.stderr
 
 
+def test_close_does_not_wait_for_its_own_handler(cluster, consumer, group):
+    def handler(_):
+        consumer.stop(NEVER)
+        consumer.close(NEVER)
+
+    consumer.run(handler)
+    assert not cluster.committed(group, "orders").get(0)
+
+
+def test_close_does_not_wait_for_its_own_async_handler(cluster, group, run):
+    consumer = AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id=group)
+
+    async def handler(_):
+        consumer.stop(NEVER)
+        await asyncio.create_task(consumer.close(NEVER))
+
+    run(consumer.run(handler))
+    assert not cluster.committed(group, "orders").get(0)
+
+
+def test_close_in_a_signal_handler_does_not_wait_for_the_run_that_it_blocks(cluster, consumer, group):
+    def handler(_):
+        consumer.stop(NEVER)
+        signal.raise_signal(signal.SIGTERM)
+        handler_context().wait_cancelled(TIMEOUT)
+
+    previous = signal.signal(signal.SIGTERM, lambda *_: consumer.close(NEVER))
+    try:
+        consumer.run(handler)
+    finally:
+        signal.signal(signal.SIGTERM, previous)
+    assert not cluster.committed(group, "orders").get(0)
+
+
+@pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
 @pytest.mark.parametrize("mode", MODES)
-def test_close_waits_for_the_loop_of_another_thread(cluster, make_consumer, group, mode):
-    consumer = make_consumer(commit_mode=mode)
-    closing = threading.Thread(target=consumer.close)
-    for record in consumer:
-        consumer.stop()
-        closing.start()
-        closing.join(0.1)
-        if mode == "manual":
-            consumer.commit(record)
-        elif mode == "ack":
-            consumer.ack(record)
-    closing.join()
-    assert cluster.committed(group, "orders")[0] == 1
-
-
-@pytest.mark.parametrize("mode", MODES)
-def test_close_waits_for_the_loop_of_another_task(cluster, group, run, mode):
-    async def main():
-        async with AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id=group, commit_mode=mode) as consumer:
-            async for record in consumer:
-                consumer.stop()
-                closing = asyncio.create_task(consumer.close())
-                await asyncio.wait([closing], timeout=0.1)
-                if mode == "manual":
-                    await consumer.commit(record)
-                elif mode == "ack":
-                    consumer.ack(record)
-            await closing
-
-    run(main())
-    assert cluster.committed(group, "orders")[0] == 1
-
-
-@pytest.mark.parametrize("mode", ["auto", "manual"])
 def test_close_does_not_wait_for_the_loop_that_it_blocks(cluster, make_consumer, group, mode):
     consumer = make_consumer(commit_mode=mode)
     for _ in consumer:
@@ -80,7 +81,7 @@ def test_close_does_not_wait_for_the_loop_that_it_blocks(cluster, make_consumer,
 
 
 @pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
-@pytest.mark.parametrize("mode", ["auto", "manual"])
+@pytest.mark.parametrize("mode", MODES)
 def test_close_does_not_wait_for_a_loop_that_has_ended(cluster, make_consumer, group, mode):
     consumer = make_consumer(commit_mode=mode)
     for _ in consumer:

@@ -44,11 +44,6 @@ impl Caller {
         each.into_iter().any(|caller| caller.id == id)
     }
 
-    /// Whether this caller blocks the current thread while it waits, unlike a task of an event loop.
-    pub(crate) fn is_blocking(&self) -> bool {
-        self.id == Self::this_thread().id
-    }
-
     /// Returns the identity of the current thread.
     pub fn this_thread() -> Self {
         thread_local!(static THREAD: u64 = Caller::new().id);

@@ -209,13 +209,18 @@ impl Client {
 
     /// Call this before [`close`](Self::close). If it returns true, follow [`Client::next_callback`] in between.
     ///
-    /// It limits a stop in progress to `timeout`. Otherwise, in a cooperative group with rebalance callbacks, it queues
+    /// If a run is stopping and the caller `may_wait` for it, this limits the stop to `timeout`. A caller inside a run
+    /// may not, because it would wait for itself. Otherwise, in a cooperative group with rebalance callbacks, this queues
     /// the revocation of all partitions, so that the callback can still commit their offsets.
-    pub fn revoke_before_close(&self, timeout: Timeout) -> Result<bool> {
-        if self.driver()?.was_stopped() && self.open().is_ok() {
-            return self.stop(timeout).map(|()| true);
-        }
-        guard(|| Ok(self.driver()?.revoke_before_close(Some(timeout.or_forever()))))
+    pub fn revoke_before_close(&self, timeout: Timeout, may_wait: bool) -> Result<bool> {
+        guard(|| {
+            let (driver, timeout) = (self.driver()?, Some(timeout.or_forever()));
+            if may_wait && driver.is_run_stopping() {
+                driver.limit_stop(timeout);
+                return Ok(true);
+            }
+            Ok(driver.revoke_before_close(timeout))
+        })
     }
 
     /// Checks that an iteration may start. Fails like [`open`](Self::open), except after `stop`: an iteration that is

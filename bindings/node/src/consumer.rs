@@ -146,8 +146,8 @@ impl Consumer {
     /// Returns true if the `revoked` listeners must run before `close` is called, so that they can still commit. Run
     /// them with the poller that `closing` returns.
     #[napi]
-    pub fn revoke_before_close(&self, env: &Env, timeout_ms: f64) -> napi::Result<bool> {
-        enter(env, || self.client.revoke_before_close(Timeout::from_milliseconds(timeout_ms)?))
+    pub fn revoke_before_close(&self, env: &Env, timeout_ms: f64, may_wait: bool) -> napi::Result<bool> {
+        enter(env, || self.client.revoke_before_close(Timeout::from_milliseconds(timeout_ms)?, may_wait))
     }
 
     /// Starts closing the consumer and returns a promise id. Afterwards, deliver the remaining rebalance events with

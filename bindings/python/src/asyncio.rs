@@ -98,7 +98,7 @@ impl AsyncCalls {
 
     /// Return a poller for the rebalance callbacks that must run before `close`, if there are any.
     fn revoke_before_close(&self, py: Python<'_>, timeout: Seconds) -> PyResult<Option<Poller>> {
-        let is_revoking = self.0.client.revoke_before_close(timeout.0).or_raise(py)?;
+        let is_revoking = self.0.revoke_before_close(py, timeout.0)?;
         // Restart the time slice (how long a task may run without yielding), so that the closing task does not yield to
         // the event loop before `on_revoked` starts. If the task were cancelled during that yield, the callback would
         // be skipped.

@@ -230,7 +230,7 @@ impl Consumer {
     /// This is idempotent and thread-safe: every call returns once the consumer is closed. Work abandoned at the
     /// timeout is listed in `stats().given_up`. A poll in progress raises `ClosedError`, and an iteration ends.
     /// Running handlers are cancelled, unless you call `stop` first: `close` then lets that stop finish, within the
-    /// shorter of the two timeouts.
+    /// shorter of the two timeouts. Inside a handler, or on the thread that called `run`, it closes at once.
     ///
     /// `close` calls the `on_revoked` callback and waits for callbacks on other threads. In a cooperative group it does
     /// so first, and the callback can still commit. If `close` is interrupted, closing continues in the background.
@@ -238,7 +238,7 @@ impl Consumer {
     fn close(slf: &Bound<'_, Self>, timeout: Seconds) -> PyResult<()> {
         let (py, shared) = (slf.py(), shared(slf));
         let deadline = timeout.0.deadline();
-        let is_revoking = shared.client.revoke_before_close(timeout.0).or_raise(py)?;
+        let is_revoking = shared.revoke_before_close(py, timeout.0)?;
         let revoked = if is_revoking { shared.drain_callbacks(slf, deadline) } else { Ok(()) };
         // The engine enforces the timeout, and keeps closing after an interrupt.
         let closed = shared.close(deadline.remaining().map_or(Timeout::NEVER, Timeout::from_duration)).or_raise(py)?;

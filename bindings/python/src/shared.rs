@@ -57,6 +57,14 @@ impl Shared {
         }
     }
 
+    /// See [`Client::revoke_before_close`].
+    pub(crate) fn revoke_before_close(&self, py: Python<'_>, timeout: Timeout) -> PyResult<bool> {
+        let is_inside_run = || py.import("cursus_consumer._handlers")?.call_method0("is_inside_run")?.is_truthy();
+        // Import only if necessary, because imports fail while the interpreter exits.
+        let may_wait = self.client.driver().or_raise(py)?.is_run_stopping() && !call_python(is_inside_run)?;
+        self.client.revoke_before_close(timeout, may_wait).or_raise(py)
+    }
+
     /// Starts closing in a task of its own, which continues if the returned future is dropped.
     pub(crate) fn close(&self, timeout: Timeout) -> Result<impl Future<Output = Result<()>> + Send + use<>> {
         let closing = self.client.close(timeout)?;

@@ -14,7 +14,8 @@ const steps: Record<string, (context: CaseContext, step: Step) => Promise<void>>
   ...querySteps,
   begin(context, { as, step }) {
     if (context.begun.has(as)) throw new Mismatch(`there is a step ${as} already`)
-    const running = run(context, step)
+    // Leave the current call stack, so that a step that a handler begins is outside that handler.
+    const running = Promise.resolve().then(() => run(context, step))
     // The `end` step checks the result.
     running.catch(() => {})
     context.begun.set(as, running)

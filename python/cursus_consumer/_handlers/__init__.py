@@ -18,6 +18,13 @@ class CallState(Protocol):
 
 
 current_job: ContextVar[CallState] = ContextVar("cursus_consumer_job")
+is_dispatching: ContextVar[bool] = ContextVar("cursus_consumer_dispatching", default=False)
+"""True on the thread that is in `Consumer.run`. While a signal handler blocks that thread, no job can start."""
+
+
+def is_inside_run() -> bool:
+    """Return whether a run may be waiting for the caller, whose `close` must then not wait for a stop."""
+    return current_job.get(None) is not None or is_dispatching.get()
 
 
 @final

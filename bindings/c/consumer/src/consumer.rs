@@ -12,7 +12,7 @@ use crate::blocking::wait;
 use crate::errors::{cursus_error_t, ffi_result, or_on_panic};
 use crate::record::cursus_batch_t;
 use crate::settings::cursus_settings_t;
-use crate::shared::Shared;
+use crate::shared::{INSIDE_RUN, Shared};
 
 /// The timeout value that blocks indefinitely.
 pub const CURSUS_WAIT_FOREVER: i64 = -1;
@@ -218,7 +218,8 @@ pub extern "C" fn cursus_consumer_stop(consumer: Option<&cursus_consumer_t>, tim
 /// listed in the statistic "given_up". A poll in progress fails with `CURSUS_ERR_CLOSED`. Pending callbacks run before
 /// the function returns. In a cooperative group, the revocation callback runs first and can still commit.
 ///
-/// After `cursus_consumer_stop`, it first lets that stop finish, within the shorter of the two timeouts.
+/// After `cursus_consumer_stop` during a run, it first lets that stop finish, within the shorter of the two timeouts,
+/// or 10 seconds if both are unlimited. Inside a handler or another callback of the run, it closes at once.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_close(
     consumer: Option<&cursus_consumer_t>,
@@ -228,7 +229,7 @@ pub extern "C" fn cursus_consumer_close(
         let (consumer, timeout) = (consumer.required("consumer")?, timeout(timeout_ms)?);
         let (shared, deadline) = (consumer.shared(), timeout.deadline());
         shared.apply_stop()?;
-        if shared.client.revoke_before_close(timeout)? {
+        if shared.client.revoke_before_close(timeout, !INSIDE_RUN.get())? {
             shared.run_callbacks(deadline)?;
         }
         let remaining = deadline.remaining().map_or(Timeout::NEVER, Timeout::from_duration);

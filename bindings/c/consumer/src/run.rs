@@ -17,7 +17,7 @@ use crate::errors::{HandlerFailure, cursus_error_t, ffi_result, or_on_panic};
 use crate::partitions::intern_topic;
 use crate::record::{cursus_batch_t, cursus_record_t};
 use crate::run_options::cursus_run_options_t;
-use crate::shared::{Shared, returns_early};
+use crate::shared::{INSIDE_RUN, Shared, returns_early};
 
 /// A handler for one record, which is valid until the handler returns. Return true if the record was processed. To
 /// report a failure, return false or the result of `cursus_call_fail`, `cursus_call_fail_permanently`,
@@ -93,7 +93,9 @@ impl cursus_run_t {
     }
 
     fn work(&self) -> Result<()> {
-        let result = self.take_steps();
+        let was_inside = INSIDE_RUN.replace(true);
+        let result = guard(|| self.take_steps());
+        INSIDE_RUN.set(was_inside);
         if self.runner.has_ended() {
             drop(self.errors.get()?.take_all());
         }

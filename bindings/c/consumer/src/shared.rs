@@ -36,6 +36,8 @@ pub(crate) struct Shared {
 thread_local! {
     /// True if a callback on this thread has called [`cursus_return_early`].
     static RETURN_EARLY: Cell<bool> = const { Cell::new(false) };
+    /// True while this thread is in `cursus_run_work`, which calls handlers and callbacks.
+    pub(crate) static INSIDE_RUN: Cell<bool> = const { Cell::new(false) };
 }
 
 /// From inside a callback, make the enclosing poll or `cursus_iteration_next_*` call return without records as soon as

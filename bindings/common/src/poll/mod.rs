@@ -203,14 +203,14 @@ impl Client {
     /// If another caller is running a callback, this returns `Wait`, or `Done` once the deadline has passed. From
     /// inside a callback it returns `Done`, because the caller that runs that callback also runs the remaining ones.
     ///
-    /// Until the deadline, it also returns `Wait` while a graceful stop can still finish.
+    /// Until the deadline, it also returns `Wait` while a run is stopping.
     pub fn next_callback(&self, caller: &Caller, deadline: Deadline) -> Result<Step<()>> {
         let driver = self.driver()?;
         let changed = driver.changed();
         let follows_stop = driver.was_stopped() && !deadline.has_passed();
-        let awaits_stop = follows_stop && driver.can_stop_finish(caller.is_blocking());
+        let awaits_stop = follows_stop && driver.is_run_stopping();
         if follows_stop && !awaits_stop {
-            // The stop will not reach its revocation, so revoke as a close without a stop does.
+            // The run may have failed before the stop reached its revocation, so revoke as a close without a stop does.
             guard(|| Ok(driver.revoke_before_close(Some(deadline.slice(Duration::MAX)))))?;
         }
         Ok(match self.dispatcher().next(driver, caller, || ()) {

@@ -215,10 +215,15 @@ impl Driver {
         self.0.shared().delivery.end.set_acks_follow_stop(follow);
     }
 
-    /// Whether a graceful stop is in progress that a close should wait for. Check again after each
-    /// [change](Self::changed). `is_caller_blocked` means that a loop of this thread or Tokio task cannot advance meanwhile.
-    pub fn can_stop_finish(&self, is_caller_blocked: bool) -> bool {
-        self.0.shared().delivery.stop.can_finish(is_caller_blocked)
+    /// Whether a graceful stop is in progress during a run. A close from outside the run waits until this is false.
+    /// Check again after each [change](Self::changed).
+    pub fn is_run_stopping(&self) -> bool {
+        self.0.shared().delivery.stop.is_run_stopping()
+    }
+
+    /// Limits a stop in progress to the `timeout` of a close that will wait for it, or to 10 seconds if both are unlimited.
+    pub fn limit_stop(&self, timeout: Option<Duration>) {
+        super::stop::limit(&self.0, timeout);
     }
 
     /// Like [`Consumer::close`], but does not wait for a graceful stop.

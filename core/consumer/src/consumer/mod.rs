@@ -330,14 +330,14 @@ impl Consumer {
     /// means 10 seconds. Concurrent calls all wait until the consumer is closed. The statistic `given_up` lists any
     /// work that was abandoned at the timeout.
     ///
-    /// After [`stop`](Self::stop), it first lets that stop finish, within the shorter of the two timeouts. It waits for
-    /// handlers, acknowledgements, rebalance events and the loop of another task, but not for another poll.
+    /// After [`stop`](Self::stop) during a run, it first lets the handlers finish, within the shorter of the two
+    /// timeouts, or 10 seconds if both are unlimited. Inside a handler it closes at once.
     ///
     /// # Cancel safety
     ///
     /// Closing starts when the future is first polled, and continues if the future is dropped.
     pub async fn close(&self, timeout: Option<Duration>) {
-        stop::finish(self, timeout).await;
+        stop::finish_handlers(self, timeout).await;
         self.close_now(timeout).await;
     }
 

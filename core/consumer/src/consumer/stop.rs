@@ -7,6 +7,14 @@ use tokio::time::{Instant, timeout_at};
 use super::{Consumer, close_deadline};
 use crate::delivery::stop_work_at;
 
+/// A deadline that is further away than this stands for no timeout.
+const UNLIMITED: Duration = Duration::from_secs(300 * 24 * 3600);
+
+tokio::task_local! {
+    /// Set while a handler or failure callback runs.
+    pub(super) static INSIDE_HANDLER: ();
+}
+
 impl Consumer {
     /// Starts a graceful stop and returns immediately. It can be called from a handler or from the body of a loop.
     ///
@@ -30,18 +38,22 @@ impl Consumer {
     }
 }
 
-/// Limits a stop in progress to `timeout`, and waits until it begins to close the consumer or cannot finish.
-pub(super) async fn finish(consumer: &Consumer, timeout: Option<Duration>) {
-    let delivery = &consumer.shared().delivery;
-    if delivery.stop.can_finish(true) {
-        consumer.stop(timeout);
+/// Lets the handlers of a stopping run finish before a close, unless the caller is a handler. It does not wait for
+/// rebalance events, which the caller may be the one to handle.
+pub(super) async fn finish_handlers(consumer: &Consumer, timeout: Option<Duration>) {
+    let stop = &consumer.shared().delivery.stop;
+    if stop.is_run_stopping() && INSIDE_HANDLER.try_with(|()| ()).is_err() {
+        limit(consumer, timeout);
+        stop.handlers_finished().await;
     }
-    loop {
-        let changed = delivery.lifecycle.changed();
-        if !delivery.stop.can_finish(true) {
-            return;
-        }
-        changed.await;
+}
+
+/// Limits a stop in progress to the timeout of a close that will wait for it. If neither has a timeout, the default
+/// applies, because a handler may be waiting for that close through another thread or task.
+pub(super) fn limit(consumer: &Consumer, timeout: Option<Duration>) {
+    consumer.stop(timeout);
+    if consumer.shared().delivery.stop.deadline().is_some_and(|deadline| deadline > Instant::now() + UNLIMITED) {
+        consumer.stop(None);
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::{Duration, Instant, sleep_until};
 
-use super::state::{FinishRule, Grant, Holder, Inner, IteratorState, Lease, Monitor, Reader, concurrent_use};
+use super::state::{FinishRule, Grant, Holder, Inner, IteratorState, Lease, Monitor, concurrent_use};
 use crate::batch::{Batch, Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{Iteration, Rebalance, State, listed};
@@ -169,11 +169,7 @@ impl Polls {
     pub(crate) fn end_iteration(&self, iterator: &IteratorState) {
         let mut guard = self.0.lock();
         let inner = &mut *guard;
-        inner.reader = None;
-        let Some(last) = inner.loops.end(iterator.id()) else {
-            // A `close` may be waiting for this loop.
-            return self.0.notify_if(inner.stop_deadline.is_some(), guard);
-        };
+        let Some(last) = inner.loops.end(iterator.id()) else { return };
         if inner.mode_rule == FinishRule::NextPoll {
             // Nothing can finish these records any more, except a commit that names them.
             last.iter().for_each(|slice| drop(inner.buffer.undeliver(slice)));
@@ -228,7 +224,6 @@ impl Polls {
         let was_awaited = inner.polls.on_poll();
         let item = if may_deliver { dequeue(&mut inner, now) } else { None };
         inner.polls.found_nothing = item.is_none();
-        inner.reader = Some(Reader::current());
         self.0.notify_if(was_awaited || skipped_error, inner);
         Ok(item.map_or(Iteration::Wait, Iteration::Item))
     }

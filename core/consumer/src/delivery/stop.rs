@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::state::{Inner, Monitor, Reader};
+use super::state::{Inner, Monitor};
 use crate::types::{Rebalance, State};
 
 /// When a stop that begins `now` closes the consumer even if work is unfinished. The last quarter of its time is for the
@@ -49,16 +49,17 @@ impl Stop {
         }
     }
 
-    /// Whether a stop is in progress, and can finish while the caller waits. It cannot if it needs another poll, or the
-    /// next step of a loop that has ended or that the caller blocks.
-    pub(crate) fn can_finish(&self, is_caller_blocked: bool) -> bool {
+    /// Whether a stop is in progress during a run, and has not begun to close the consumer.
+    pub(crate) fn is_run_stopping(&self) -> bool {
         let inner = self.0.lock();
-        if inner.stop_deadline.is_none() || !matches!(inner.state, State::Running | State::Rebalancing) {
-            return false;
-        }
-        let needs_poll = |(name, state)| inner.run.is_none() && inner.is_busy(name, state) && !inner.awaits_acks(state);
-        let will_poll = inner.reader.is_some_and(|reader| !is_caller_blocked || reader != Reader::current());
-        will_poll || !inner.buffer.iter().any(needs_poll)
+        inner.run.is_some()
+            && inner.stop_deadline.is_some()
+            && matches!(inner.state, State::Running | State::Rebalancing)
+    }
+
+    /// Waits until the handlers have finished with every partition.
+    pub(crate) async fn handlers_finished(&self) {
+        self.until(|inner| !inner.buffer.values().any(|state| state.is_held)).await;
     }
 
     /// Whether the consumer is open, has rebalance callbacks and is in a cooperative group. Its revocation callback

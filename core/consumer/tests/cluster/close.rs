@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::common::*;
 use cursus_consumer::{Consumer, Environment, ErrorKind, State};
+use tokio::sync::mpsc::unbounded_channel;
 
 #[tokio::test]
 async fn close_ends_waiting_polls_and_concurrent_closes_all_wait() {
@@ -248,18 +249,61 @@ async fn members_that_close_one_after_another_commit_what_each_has_processed() {
     drop(holds);
 }
 
+const HOUR: Option<Duration> = Some(Duration::from_secs(3600));
+
 #[tokio::test]
-async fn close_after_stop_waits_only_for_the_loop_of_another_task() {
+async fn close_after_stop_in_a_handler_does_not_wait_for_itself() {
     let cluster = cluster_with(1, 1, 2).await;
     let consumer = consumer(&cluster);
-    let mut records = consumer.records();
-    within_timeout("a record", records.next()).await.unwrap();
-    consumer.stop(Some(Duration::MAX));
-    let other = consumer.clone();
-    let closing = tokio::spawn(async move {
-        tokio::time::timeout(Duration::from_millis(10), other.close(Some(Duration::MAX))).await.unwrap_err();
-        other.state()
+    let clone = consumer.clone();
+    let run = consumer.run(move |_| {
+        let consumer = clone.clone();
+        async move {
+            tokio::task::yield_now().await;
+            consumer.stop(HOUR);
+            consumer.close(HOUR).await;
+            Ok::<_, ()>(())
+        }
     });
-    assert_eq!(closing.await.unwrap(), State::Running);
-    within_timeout("the close that blocks the loop", consumer.close(Some(Duration::MAX))).await;
+    within_timeout("the run", run).await.unwrap();
+    assert_eq!(consumer.state(), State::Closed);
+}
+
+#[tokio::test]
+async fn close_after_stop_does_not_wait_for_a_rebalance_event() {
+    for has_run in [false, true] {
+        let cluster = cluster_with(1, 1, 0).await;
+        let consumer = consumer(&cluster);
+        started(&consumer).await;
+        consumer.driver().listen_for_changes();
+        let run = async {
+            if has_run {
+                consumer.run(|_| async { Ok::<_, ()>(()) }).await.unwrap();
+            }
+        };
+        let close = async {
+            consumer.stop(HOUR);
+            within_timeout("the close", consumer.close(HOUR)).await;
+        };
+        tokio::join!(run, close);
+        assert_eq!(consumer.state(), State::Closed);
+    }
+}
+
+#[tokio::test]
+async fn unlimited_close_after_an_unlimited_stop_has_the_default_timeout() {
+    let cluster = cluster_with(1, 1, 1).await;
+    let consumer = consumer(&cluster);
+    let (called, mut calls) = unbounded_channel();
+    let run = consumer.run(move |_| {
+        called.send(()).unwrap();
+        std::future::pending::<Result<(), ()>>()
+    });
+    let close = async {
+        within_timeout("a call", calls.recv()).await;
+        tokio::time::pause();
+        consumer.stop(Some(Duration::MAX));
+        tokio::time::timeout(Duration::from_secs(11), consumer.close(Some(Duration::MAX))).await.unwrap();
+    };
+    tokio::join!(run, close).0.unwrap();
 }

@@ -6,7 +6,7 @@ use cursus_wire::Topic;
 use tokio::time::Instant;
 
 use super::leases::{self, Grant, Holder};
-use super::{activity::Activity, finish_rule::FinishRule, partition::PartitionState, reader::Reader};
+use super::{activity::Activity, finish_rule::FinishRule, partition::PartitionState};
 use super::{batch_history, buffer, end, events, loops, poll_state, topics, wakers};
 use crate::batch::Slice;
 use crate::error::{Error, ErrorKind, Result};
@@ -40,8 +40,6 @@ pub(crate) struct Inner {
     pub(crate) batches: batch_history::BatchHistory,
     pub(crate) ends: end::Ends,
     pub(crate) loops: loops::Loops,
-    /// Who last advanced a loop, in any commit mode. `None` once a loop has ended.
-    pub(crate) reader: Option<Reader>,
     pub(crate) events: events::PendingEvents,
     pub(crate) wakers: wakers::Wakers,
     pub(crate) activity: Activity,
@@ -64,7 +62,6 @@ impl Inner {
             batches: Default::default(),
             ends: Default::default(),
             loops: Default::default(),
-            reader: None,
             events: Default::default(),
             wakers: Default::default(),
             activity: Activity::default(),
