@@ -120,7 +120,7 @@ impl Session {
             Response::Member(response) => member.on_response(response),
             Response::Metadata(response) => self.on_metadata(response)?,
             Response::Monitor(monitor::Response::ShortLog(partition, end)) => {
-                self.fetches.on_short_log(&partition, end)
+                self.fetches.on_short_log(&partition, end);
             }
             Response::Monitor(response) => self.on_monitor(response)?,
             Response::Commit(response) => self.on_commit(response),
