@@ -72,6 +72,10 @@ impl Comparison {
         self.remaining.end = self.remaining.end.min(self.index_of(end));
     }
 
+    pub(super) fn found(&self) -> &[Fingerprint] {
+        &self.found
+    }
+
     pub(super) fn end(&self) -> Option<u64> {
         self.end
     }

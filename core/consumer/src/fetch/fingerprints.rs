@@ -70,6 +70,13 @@ impl Fingerprints {
         self.0.push(fingerprint);
     }
 
+    /// Adds those of these records that precede all known ones, while only a few are known.
+    pub(super) fn add_earlier(&mut self, records: &[Fingerprint]) {
+        let Some(oldest) = self.0.first().copied().filter(|_| self.0.len() < DENSE) else { return };
+        self.0.extend(records.iter().filter(|record| record.offset < oldest.offset));
+        self.0.sort_unstable_by_key(|known| known.offset);
+    }
+
     pub(super) fn forget_from(&mut self, offset: u64) {
         self.0.truncate(self.0.partition_point(|known| known.offset < offset));
     }

@@ -132,6 +132,8 @@ impl Verifier {
         let (mut proven, lowest_end) = (comparison.proven_end(), self.lowest_end());
         // A log that was too short has only been behind if a record that was missing is back.
         if !comparison.has_diverged() && (lowest_end.is_none() || proven > lowest_end) {
+            // A new owner starts with one fingerprint, which can neither locate a loss nor show that its value repeats.
+            self.history.lock().fingerprints.add_earlier(comparison.found());
             return Ok(Verdict::Intact);
         }
         let first_lost = comparison.first_change().into_iter().chain(lowest_end).min().unwrap_or(0);

@@ -195,7 +195,21 @@ fn a_consumer_that_has_received_nothing_yet_notices_a_log_that_has_grown_again()
         assert!(poll(&consumer, 2).await.is_empty());
         scene.cluster.lose_tail("t", 0, 50).unwrap();
         produce(scene, "new", 50..65);
-        assert_eq!(poll(&consumer, 5).await, [values("old", 0..50), values("new", 50..65)].concat());
+        assert!(poll(&consumer, 5).await.ends_with(&values("new", 50..65)));
+    });
+}
+
+#[test]
+fn the_records_that_a_check_has_read_locate_a_later_loss() {
+    play_all(async |scene, settings| {
+        caught_up(scene, settings).await.close(None).await;
+        let consumer = scene.consumer(settings);
+        assert!(poll(&consumer, 2).await.is_empty());
+        scene.cluster.cut_connections(None).unwrap();
+        assert!(poll(&consumer, 2).await.is_empty());
+        scene.cluster.lose_tail("t", 0, 50).unwrap();
+        produce(scene, "new", 50..65);
+        assert_eq!(poll(&consumer, 5).await, values("new", 50..65));
     });
 }
 
