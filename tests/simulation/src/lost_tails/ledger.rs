@@ -19,7 +19,7 @@ struct Written {
     content: Content,
     /// The members that have processed the record.
     readers: BTreeSet<usize>,
-    /// The members that a broker has sent the record to.
+    /// The members that have fetched the record for delivery.
     receivers: BTreeSet<usize>,
 }
 
@@ -126,9 +126,12 @@ impl Ledger {
         !self.losses.is_empty()
     }
 
-    /// Records that a broker has sent a record to the owner of its partition.
-    pub(super) fn on_received(&mut self, member: usize, id: usize) {
+    pub(super) fn on_fetched(&mut self, member: usize, id: usize) {
         self.records[id].receivers.insert(member);
+    }
+
+    /// Records that a broker has sent a record to the owner of its partition, for delivery or for a check of the log.
+    pub(super) fn on_received(&mut self, member: usize, id: usize) {
         let record = &self.records[id];
         for loss in self.losses.iter_mut().filter(|loss| loss.partition == record.partition && loss.written <= id) {
             let lost = loss.record_at(record.offset).map(|id| &self.records[id]);
@@ -260,7 +263,7 @@ mod tests {
         let mut ledger = Ledger::default();
         for offset in 0..2 {
             let id = ledger.write(0, Content::Unique);
-            ledger.on_received(0, id);
+            ledger.on_fetched(0, id);
             ledger.on_processed(0, 0, offset, id);
         }
         ledger.lose_tail(0, 1);

@@ -88,10 +88,14 @@ impl Traffic {
         if batch.is_empty() || !self.owns(member, batch.partition()) {
             return;
         }
+        let is_check = request.command() == "CONSUME" && request.get("generation").is_none();
         let mut ledger = lock(&self.ledger);
         for (index, record) in batch.iter().enumerate() {
             let id = ledger.identify(batch.partition(), record.offset, record.value, &batch.details(index));
             ledger.on_received(member, id);
+            if !is_check {
+                ledger.on_fetched(member, id);
+            }
         }
     }
 }
