@@ -291,7 +291,7 @@ impl PartitionFetch {
                 mode.needs_one_fetch = self.cx.settings.is_streaming();
                 self.report(&format!(
                     "the leader's log of {partition} ends at {end}, before the position: the broker is recovering or \
-                     has lost records. Reading continues once the log shows which"
+                     has lost records. The consumer waits for it to catch up, and otherwise goes back"
                 ));
                 return Ok(Retry::AfterMetadata);
             }

@@ -179,7 +179,7 @@ impl LogMonitor {
         let Some(committed) = state.and_then(|state| state.unreached_commit()) else { return false };
         let (group, policy) = (&self.group, self.cx.settings.spelled("auto_offset_reset"));
         let reason = format!(
-            "group {group} has committed {partition} up to {committed}, beyond the end of its log, because the broker has lost \
+            "group {group} has committed {partition} up to {committed}, beyond the end that its log had, because the broker has lost \
              records or the topic was recreated. New records are delivered, but none can be committed before {committed}. \
              Until then, a restart applies {policy} or skips records: keep this consumer running, or use another group"
         );
