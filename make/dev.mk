@@ -8,6 +8,8 @@
 WHEEL := $(VENV)/wheel
 SHARED := $(if $(filter Darwin,$(shell uname -s)),dylib,so)
 WORKSPACE := --workspace --locked
+# No package uses these libraries, and the dependencies have the same features without them.
+TEST_LIBRARIES := cursus-c-as-rust cursus-exploration cursus-fuzzing cursus-simulation
 PYO3 := PYO3_BUILD_EXTENSION_MODULE=1 PYO3_PYTHON='$(CURDIR)/$(BIN)/python'
 
 # Compiles the C program $(1) to $(2) against the library in target/c.
@@ -25,7 +27,7 @@ dev-c: c
 else
 dev-libraries: $(VENV)/pyvenv.cfg
 	@mkdir -p target/debug/napi-types
-	$(PYO3) NAPI_TYPE_DEF_TMP_FOLDER='$(CURDIR)/target/debug/napi-types' cargo build $(WORKSPACE) --lib
+	$(PYO3) NAPI_TYPE_DEF_TMP_FOLDER='$(CURDIR)/target/debug/napi-types' cargo build $(WORKSPACE) $(TEST_LIBRARIES:%=--exclude %) --lib
 
 dev-python: dev-libraries $(VENV)/.build
 	@echo "Installing the Python package into $(VENV)"
