@@ -47,14 +47,31 @@ struct Loss {
     early_commits: BTreeSet<u64>,
     /// The highest of them that the brokers have stored.
     committed: u64,
-    /// Per member, the lowest end of the log in such a reply.
-    lowest_ends: BTreeMap<usize, u64>,
+    short_ends: Vec<ShortEnd>,
 }
 
 impl Loss {
     fn record_at(&self, offset: u64) -> Option<usize> {
         self.records.get(offset.checked_sub(self.offsets.start)? as usize).copied()
     }
+}
+
+/// A reply that told a member of too low an end of the log.
+struct ShortEnd {
+    member: usize,
+    end: u64,
+    /// How many commits had been sent for the partition by then.
+    commits: usize,
+}
+
+/// How a record was passed over.
+#[derive(Clone, Copy)]
+struct Skip {
+    member: usize,
+    /// The offset at which the member continued.
+    next: u64,
+    /// The index of its commit among those of the partition.
+    commit: usize,
 }
 
 /// A commit as it was sent.
@@ -117,7 +134,7 @@ impl Ledger {
             is_seen: false,
             early_commits: commits.map(|commit| commit.offset).collect(),
             committed: 0,
-            lowest_ends: BTreeMap::new(),
+            short_ends: Vec::new(),
         };
         self.losses.push(loss);
     }
@@ -141,12 +158,13 @@ impl Ledger {
 
     /// Records that a broker has told the owner of a partition where its log ends.
     pub(super) fn on_log_end(&mut self, member: usize, partition: u32, end: u64) {
+        let commits = self.commits.get(&partition).map_or(0, Vec::len);
         for loss in self.losses.iter_mut().filter(|loss| loss.partition == partition && end < loss.offsets.end) {
             let mut lost = loss.records.iter().map(|id| &self.records[*id]);
             // An end beyond all that was committed or received is normal, even if lost records are still in transit.
             if end < loss.committed || lost.any(|it| it.offset >= end && it.receivers.contains(&member)) {
                 loss.is_seen = true;
-                loss.lowest_ends.entry(member).and_modify(|lowest| *lowest = end.min(*lowest)).or_insert(end);
+                loss.short_ends.push(ShortEnd { member, end, commits });
             }
         }
     }
@@ -185,33 +203,35 @@ impl Ledger {
         }
     }
 
-    /// Returns the member that skipped a record, by committing a newer one, and the offset at which it continued.
-    fn skipped_by(&self, id: usize) -> Option<(usize, u64)> {
+    /// Finds the first commit that covered a newer record than this one.
+    fn skip_of(&self, id: usize) -> Option<Skip> {
         let partition = self.records[id].partition;
-        let member = self.commits.get(&partition)?.iter().find(|commit| commit.newest > Some(id))?.member;
+        let commits = self.commits.get(&partition)?;
+        let commit = commits.iter().position(|commit| commit.newest > Some(id))?;
+        let member = commits[commit].member;
         let next = self.processed[&(member, partition)].range(id..).next()?;
-        Some((member, self.records[*next].offset))
+        Some(Skip { member, next: self.records[*next].offset, commit })
     }
 
     /// Returns why no consumer should have skipped this unprocessed record, or `None` if one of the losses excuses it.
     fn blame(&self, id: usize) -> Option<String> {
-        let Some((member, next)) = self.skipped_by(id) else { return Some("no later one was committed".to_owned()) };
+        let Some(skip) = self.skip_of(id) else { return Some("no later one was committed".to_owned()) };
         let partition = self.records[id].partition;
         let losses = self.losses.iter().filter(|loss| loss.partition == partition && loss.written <= id);
-        let objections = losses.map(|loss| self.objection(loss, id, member, next)).collect::<Option<Vec<_>>>()?;
-        Some(format!("member {member} continued at {next}, which no loss excuses: {objections:?}"))
+        let objections = losses.map(|loss| self.objection(loss, id, skip)).collect::<Option<Vec<_>>>()?;
+        Some(format!("member {} continued at {}, which no loss excuses: {objections:?}", skip.member, skip.next))
     }
 
     /// Returns why a loss does not excuse that `member` skipped a record and continued at `next`. Brokers cannot lower an
     /// offset that was committed before anyone saw the loss, and a member may start there unless it knows better.
-    fn objection(&self, loss: &Loss, id: usize, member: usize, next: u64) -> Option<&'static str> {
+    fn objection(&self, loss: &Loss, id: usize, Skip { member, next, commit }: Skip) -> Option<&'static str> {
         let Written { partition, offset, .. } = self.records[id];
         let lost: Vec<_> = loss.records.iter().map(|id| &self.records[*id]).filter(|it| it.offset >= offset).collect();
         let start = next.min(loss.committed);
         if start <= offset || lost.iter().all(|it| it.readers.is_empty()) {
             return Some("its offset was not committed for a lost record before the loss was seen");
         }
-        if loss.lowest_ends.get(&member).is_some_and(|end| *end < start) {
+        if loss.short_ends.iter().any(|seen| seen.member == member && seen.end < start && seen.commits <= commit) {
             return Some("the member saw a shorter log");
         }
         // If another member has read further meanwhile, changed records do not show whether it went back for them.
@@ -274,6 +294,8 @@ mod tests {
         ledger.on_processed(next_owner, 0, 2, id);
         ledger.on_commit(next_owner, 0, 3);
         ledger.on_stored(&[(0, 3)].into());
+        // What the member sees after its commit cannot have prevented the skip.
+        ledger.on_log_end(next_owner, 0, 1);
         ledger.missing()
     }
 
