@@ -1,19 +1,18 @@
 //! The handle to one broker connection. A connection that has failed is never reused.
 
-use std::any::TypeId;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use cursus_wire::command::ProtocolInfo;
 use cursus_wire::extended::AnyRequest;
-use cursus_wire::reply::ProtocolInfo;
 use cursus_wire::{Meaning, ReplyError};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::codec::parse;
 use super::dialer::TransportContext;
+use super::erased::{ErasedReply, ErasedRequest};
 use super::error::RequestError;
 use super::in_flight::drive;
 use super::liveness::Liveness;
@@ -98,11 +97,20 @@ impl Connection {
         timeout: Duration,
         conditions: Conditions,
     ) -> Result<R::Reply, RequestError> {
+        self.call_erased(&ErasedRequest::new(request), timeout, conditions).await.map(ErasedReply::typed::<R>)
+    }
+
+    pub(super) async fn call_erased(
+        &self,
+        request: &ErasedRequest,
+        timeout: Duration,
+        conditions: Conditions,
+    ) -> Result<ErasedReply, RequestError> {
         let started = Instant::now();
         let result = self.round_trip(request, timeout, conditions).await;
         let outage = &self.context.health.outage;
         match &result {
-            Ok(_) if !DISCOVERY.contains(&R::NAME) => outage.record_progress(),
+            Ok(_) if !DISCOVERY.contains(&request.name) => outage.record_progress(),
             Err(RequestError::Withdrawn(_)) => {}
             Err(RequestError::Broker(error)) if error.meaning() == Meaning::Transient => {
                 outage.record_failure(started, format!("{}: {error}", self.address));
@@ -113,13 +121,13 @@ impl Connection {
         result
     }
 
-    async fn round_trip<R: AnyRequest>(
+    async fn round_trip(
         &self,
-        request: &R,
+        request: &ErasedRequest,
         timeout: Duration,
         conditions: Conditions,
-    ) -> Result<R::Reply, RequestError> {
-        let command = request.clone().into();
+    ) -> Result<ErasedReply, RequestError> {
+        let command = request.command.clone();
         let (responder, response) = oneshot::channel();
         let closed = || format!("the connection to {} is closed", self.address);
         let precondition = conditions.precondition.clone();
@@ -129,10 +137,10 @@ impl Connection {
         if let Some(precondition) = precondition {
             precondition.on_response();
         }
-        let reply = parse::<R::Reply>(response);
+        let reply = (request.parse)(response);
         // PROTOCOL_INFO needs no authentication, so its success does not show that the broker accepts this client's
         // credentials.
-        if reply.is_ok() && TypeId::of::<R::Reply>() != TypeId::of::<ProtocolInfo>() {
+        if reply.is_ok() && request.name != ProtocolInfo::NAME {
             self.context.handshake.served();
         }
         reply.map_err(|error| match error {

@@ -10,6 +10,7 @@ use cursus_wire::extended::{AnyRequest, MultiTopicSync};
 use cursus_wire::{BrokerError, Group, Meaning, Member, reply};
 use tokio::time::{Instant, timeout};
 
+use super::erased::{ErasedReply, ErasedRequest};
 use super::error::{RequestError, is_retryable};
 use super::hedge::first_response;
 use super::pool::{ConnectionPool, Purpose};
@@ -86,7 +87,10 @@ impl Coordinator {
 
     /// Sends a request whose error responses are expected, so they do not count as failures of the coordinator.
     async fn probe<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
-        let result = self.call_unreported(Purpose::General, request, None).await;
+        let result = self
+            .call_unreported(Purpose::General, &ErasedRequest::new(request), None)
+            .await
+            .map(ErasedReply::typed::<R>);
         if let Err(RequestError::Unsent(reason) | RequestError::Lost(reason)) = &result {
             self.health.unreachable(Operation::Coordinator(self.group.clone()), reason);
         }
@@ -118,7 +122,7 @@ impl Coordinator {
 
     /// Sends an idempotent request to the coordinator.
     pub(crate) async fn call<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
-        self.call_for(Purpose::General, request, None).await
+        self.call_for(Purpose::General, &ErasedRequest::new(request), None).await.map(ErasedReply::typed::<R>)
     }
 
     /// Like [`call`](Self::call), but checks `precondition` just before the request is written, and fails without
@@ -128,19 +132,25 @@ impl Coordinator {
         request: &R,
         precondition: Arc<Precondition>,
     ) -> Result<R::Reply, RequestError> {
-        self.call_for(Purpose::General, request, Some(precondition)).await
+        self.call_for(Purpose::General, &ErasedRequest::new(request), Some(precondition))
+            .await
+            .map(ErasedReply::typed::<R>)
     }
 
     /// Sends JOIN_GROUP on a new connection. It is never repeated on a second connection, because a second join would
     /// leave a stale member that holds partitions.
     pub(crate) async fn join<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
         self.reconnect();
-        self.call_for(Purpose::Membership, request, None).await
+        self.call_for(Purpose::Membership, &ErasedRequest::new(request), None).await.map(ErasedReply::typed::<R>)
     }
 
     /// Sends an idempotent membership request. If the response is slow, the request is repeated on a new connection,
     /// because the session could expire before a dead connection is detected.
     pub(crate) async fn call_as_member<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
+        self.call_hedged(&ErasedRequest::new(request)).await.map(ErasedReply::typed::<R>)
+    }
+
+    async fn call_hedged(&self, request: &ErasedRequest) -> Result<ErasedReply, RequestError> {
         let sent = Instant::now();
         let mut first = pin!(self.call_for(Purpose::Membership, request, None));
         let hedge_delay = *self.hedge_delay();
@@ -170,12 +180,12 @@ impl Coordinator {
         }
     }
 
-    async fn call_for<R: AnyRequest>(
+    async fn call_for(
         &self,
         purpose: Purpose,
-        request: &R,
+        request: &ErasedRequest,
         precondition: Option<Arc<Precondition>>,
-    ) -> Result<R::Reply, RequestError> {
+    ) -> Result<ErasedReply, RequestError> {
         // Only commits have a precondition.
         let is_commit = precondition.is_some();
         let result = self.call_unreported(purpose, request, precondition).await;
@@ -199,12 +209,12 @@ impl Coordinator {
         result
     }
 
-    async fn call_unreported<R: AnyRequest>(
+    async fn call_unreported(
         &self,
         purpose: Purpose,
-        request: &R,
+        request: &ErasedRequest,
         precondition: Option<Arc<Precondition>>,
-    ) -> Result<R::Reply, RequestError> {
+    ) -> Result<ErasedReply, RequestError> {
         let time = self.pool.request_timeout();
         let mut last = String::new();
         for _ in 0..MAX_REDIRECTS {
@@ -219,10 +229,10 @@ impl Coordinator {
             let result = match purpose {
                 Purpose::Membership => {
                     let connection = self.pool.control(&address, purpose);
-                    connection.call_within(request, time, Conditions::default()).await
+                    connection.call_erased(request, time, Conditions::default()).await
                 }
                 Purpose::General | Purpose::DeadLetters => {
-                    self.pool.call(&address, request, precondition.as_ref()).await
+                    self.pool.call_erased(&address, request, precondition.as_ref()).await
                 }
             };
             match result {

@@ -8,6 +8,7 @@ mod connection;
 mod coordinator;
 mod diagnosis;
 mod dialer;
+mod erased;
 mod error;
 mod framed;
 mod handshake;

@@ -19,6 +19,7 @@ use super::broker_list::BrokerList;
 use super::codec::UNSUPPORTED_COMMAND;
 use super::connection::Connection;
 use super::dialer::TransportContext;
+use super::erased::{ErasedReply, ErasedRequest};
 use super::error::RequestError;
 use super::hedge::first_response;
 use super::request::{Conditions, Precondition};
@@ -336,22 +337,36 @@ impl ConnectionPool {
         request: &R,
         precondition: Option<&Arc<Precondition>>,
     ) -> Result<R::Reply, RequestError> {
+        self.call_erased(address, &ErasedRequest::new(request), precondition).await.map(ErasedReply::typed::<R>)
+    }
+
+    pub(super) async fn call_erased(
+        &self,
+        address: &Address,
+        request: &ErasedRequest,
+        precondition: Option<&Arc<Precondition>>,
+    ) -> Result<ErasedReply, RequestError> {
         let (connection, time) = (self.control(address, Purpose::General), self.request_timeout());
         let conditions = || Conditions { precondition: precondition.cloned(), ..Conditions::default() };
-        let (sent, mut first) = (Instant::now(), pin!(connection.call_within(request, time, conditions())));
+        let (sent, mut first) = (Instant::now(), pin!(connection.call_erased(request, time, conditions())));
         tokio::select! {
             biased;
             result = &mut first => return result,
             () = connection.silence(sent, self.hedge_delay()) => {}
         }
         let other = self.control(address, Purpose::General);
-        first_response(first, pin!(other.call_within(request, time, conditions()))).await
+        first_response(first, pin!(other.call_erased(request, time, conditions()))).await
     }
 
     /// Sends a request that any broker can serve. Tries the next broker whenever one fails or is slow, and returns the
     /// first success. If all fail, returns the most informative error, so "topic not found" means that every reachable
     /// broker said so.
     pub(crate) async fn call_any<R: AnyRequest>(&self, request: &R) -> Result<(R::Reply, Address), RequestError> {
+        let (reply, address) = self.call_any_erased(&ErasedRequest::new(request)).await?;
+        Ok((reply.typed::<R>(), address))
+    }
+
+    async fn call_any_erased(&self, request: &ErasedRequest) -> Result<(ErasedReply, Address), RequestError> {
         let mut waiting = self.state().brokers.ordered().into_iter();
         let mut last = None;
         let mut open = FuturesUnordered::new();
@@ -360,7 +375,7 @@ impl ConnectionPool {
         loop {
             if launch && let Some(address) = waiting.next() {
                 last = Some(address.clone());
-                open.push(async move { (self.call(&address, request, None).await, address) });
+                open.push(async move { (self.call_erased(&address, request, None).await, address) });
             }
             if open.is_empty() {
                 if let Some(RequestError::Unsent(cause) | RequestError::Lost(cause)) = &best {
