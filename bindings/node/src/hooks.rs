@@ -3,13 +3,12 @@
 //! Each worker thread loads the addon separately and registers its own JavaScript callbacks (hooks) for these tasks.
 
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cursus_bindings_common::{Timeout, guard, guard_async, runtime};
 use cursus_consumer::{Error, Result};
-use futures_util::future::{Either, select};
+use futures_util::future::{BoxFuture, Either, select};
 use napi::bindgen_prelude::{BufferSlice, FnArgs, Function, FunctionRef, Unknown};
 use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
 use napi::{Env, Status};
@@ -88,6 +87,14 @@ where
     T: Into<OwnedValue> + Send + 'static,
     E: From<Error> + Into<OwnedValue> + Send + 'static,
 {
+    spawn_promise(env, Box::pin(async { guard_async(future).await.map(Into::into).map_err(Into::into) }))
+}
+
+/// The future is boxed so that the task's code is compiled once instead of once per operation.
+fn spawn_promise(
+    env: &Env,
+    future: BoxFuture<'static, std::result::Result<OwnedValue, OwnedValue>>,
+) -> napi::Result<f64> {
     // Promise ids stay far below 2^53, so they are exact as JavaScript numbers.
     static NEXT_ID: AtomicU64 = AtomicU64::new(0);
     let promise = NEXT_ID.fetch_add(1, Ordering::Relaxed);
@@ -98,10 +105,8 @@ where
     runtime.spawn(async move {
         // `select` polls `future` before `cancelled`, so the operation always begins. For example, `Consumer.start`
         // starts the consumer even if its signal aborts at once.
-        let future = pin!(guard_async(future));
         let Either::Left((result, _)) = select(future, cancelled).await else { return };
         running().remove(&promise);
-        let result = result.map(Into::into).map_err(Into::into);
         // The call fails harmlessly if the JavaScript environment has shut down.
         settle.call((promise as f64, result), ThreadsafeFunctionCallMode::NonBlocking);
     });

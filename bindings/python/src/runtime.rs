@@ -2,6 +2,7 @@
 //! handles signals.
 
 use std::cell::Cell;
+use std::pin::Pin;
 use std::time::Duration;
 
 use cursus_bindings_common::future::blocking;
@@ -77,9 +78,18 @@ pub(crate) fn wait<F>(py: Python<'_>, future: F, deadline: Deadline) -> PyResult
 where
     F: Future<Output: Send> + Send,
 {
+    wait_boxed(py, Box::pin(future), deadline)
+}
+
+/// The body of [`wait`], which is compiled once per output type instead of once per future.
+fn wait_boxed<T: Send>(
+    py: Python<'_>,
+    future: Pin<Box<dyn Future<Output = T> + Send + '_>>,
+    deadline: Deadline,
+) -> PyResult<Option<T>> {
     // A signal handler may fork. The child must then stop waiting and leak the future, whose sockets and timers belong
     // to the parent.
-    let mut future = ForkGuard::new(Box::pin(future));
+    let mut future = ForkGuard::new(future);
     let longest = if handles_signals(py) { blocking::SIGNAL_CHECK_INTERVAL } else { Duration::MAX };
     loop {
         let slice = deadline.slice(longest);

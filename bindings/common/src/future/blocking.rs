@@ -22,7 +22,7 @@ pub const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(if cfg!(target
 
 /// Blocks on a future for at most `time`. Returns `None` on timeout or if a signal interrupts the thread. The future is
 /// polled only during this call, and can be passed in again.
-pub fn block_for<F: Future>(mut future: Pin<&mut F>, time: Duration) -> Option<F::Output> {
+pub fn block_for<F: Future + ?Sized>(mut future: Pin<&mut F>, time: Duration) -> Option<F::Output> {
     // Enter the runtime, because the future may spawn tasks and set timers.
     let handle = runtime::handle().ok();
     let _entered = handle.as_ref().map(|handle| handle.enter());

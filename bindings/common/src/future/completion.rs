@@ -2,11 +2,11 @@
 //! event loops cannot watch pipes, through a queue that all tasks share.
 
 #[cfg(unix)]
-pub(super) use pipe::{Receiver, channel};
+pub(super) use pipe::{Receiver, Sender, channel};
 #[cfg(windows)]
 pub use queue::next_completed;
 #[cfg(windows)]
-pub(super) use queue::{Receiver, channel};
+pub(super) use queue::{Receiver, Sender, channel};
 
 #[cfg(unix)]
 mod pipe {

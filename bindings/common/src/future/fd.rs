@@ -4,9 +4,10 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cursus_consumer::{Error, ErrorKind, Result};
+use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
 
-use super::completion::{Receiver, channel};
+use super::completion::{Receiver, Sender, channel};
 use crate::fork::ForkGuard;
 use crate::panic::guard_async;
 use crate::runtime;
@@ -26,7 +27,11 @@ impl<T: Send + 'static> FdFuture<T> {
         F: Future<Output = Result<T>> + Send + 'static,
     {
         let (sender, receiver) = channel().map_err(|error| runtime::resource_exhausted("files", &error))?;
-        let future = begin()?;
+        Self::spawn_boxed(Box::pin(begin()?), sender, receiver)
+    }
+
+    /// The future is boxed so that the task's code is compiled once instead of once per operation.
+    fn spawn_boxed(future: BoxFuture<'static, Result<T>>, sender: Sender, receiver: Receiver) -> Result<Self> {
         let result = Arc::new(Mutex::new(None));
         let slot = Arc::clone(&result);
         let task = runtime::handle()?.spawn(async move {
