@@ -1,6 +1,6 @@
 //! `Consumer`: the methods that block the calling thread.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use cursus_bindings_common::{Caller, Client, PollState, Timeout};
 use cursus_consumer::Result;
@@ -14,6 +14,7 @@ use crate::batch::Batch;
 use crate::commits::CommitArg;
 use crate::consumer::BaseConsumer;
 use crate::errors::OrRaise;
+use crate::gil_lock::GilLock;
 use crate::group;
 use crate::interpreter::call_python;
 use crate::iterators::{Batches, Records};
@@ -341,7 +342,7 @@ impl Consumer {
             consumer: slf.into_any().unbind(),
             shared,
             iteration: IteratorState::default(),
-            lease: Mutex::default(),
+            lease: GilLock::default(),
             pool: RecordPool::default(),
         })
     }

@@ -1,6 +1,6 @@
 //! The blocking iterators over a consumer's records and batches.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use cursus_bindings_common::{Caller, PollState};
 use cursus_consumer::driver::IteratorState;
@@ -8,9 +8,9 @@ use pyo3::PyTraverseError;
 use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 
-use crate::async_result::lock;
 use crate::batch::Batch;
 use crate::errors::OrRaise;
+use crate::gil_lock::GilLock;
 use crate::lease::LoopLease;
 use crate::record::Record;
 use crate::record_pool::RecordPool;
@@ -23,7 +23,7 @@ pub(crate) struct Records {
     pub(crate) shared: Arc<Shared>,
     pub(crate) iteration: IteratorState,
     /// The buffered records that this iterator can take without a poll. No Python code runs under this lock.
-    pub(crate) lease: Mutex<Option<LoopLease>>,
+    pub(crate) lease: GilLock<Option<LoopLease>>,
     pub(crate) pool: RecordPool,
 }
 
@@ -33,13 +33,13 @@ impl Records {
     #[inline(never)]
     fn step<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, Record>>> {
         // Free the previous fetch response before a possibly long wait.
-        *lock(&self.lease) = None;
+        self.lease.with(py, Option::take);
         self.pool.clear(py);
         let next = PollState::record(Caller::this_thread(), &self.iteration);
         let Some(record) = self.shared.poll(self.consumer.bind(py), next)? else { return Ok(None) };
         if let Some(lease) = self.shared.client.driver().or_raise(py)?.lease(&self.iteration) {
             let lease = LoopLease::new(py, lease)?;
-            *lock(&self.lease) = Some(lease);
+            self.lease.with(py, |current| current.replace(lease));
         }
         self.shared.record(py, record).map(Some)
     }
@@ -68,7 +68,7 @@ impl Records {
         py.check_signals()?;
         // Fail in a forked child before locking `lease`, which another thread may have held during the fork.
         self.shared.client.driver().or_raise(py)?;
-        let claimed = lock(&self.lease).as_ref().and_then(|lease| lease.claim(py));
+        let claimed = self.lease.with(py, |lease| lease.as_ref()?.claim(py));
         match claimed {
             Some(source) => self.pool.wrap(py, source, &self.shared.deserializers).map(Some),
             None => self.step(py),

@@ -22,6 +22,7 @@ mod details;
 mod embedded;
 mod errors;
 mod failure;
+mod gil_lock;
 mod group;
 mod interpreter;
 mod iterators;
