@@ -4,6 +4,7 @@
  * @module
  */
 
+import './addon.js'
 import native = require('../native.cjs')
 import * as errors from './errors.js'
 import { partitions } from './partition.js'

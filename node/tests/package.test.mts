@@ -56,6 +56,15 @@ async function main() {
 }
 `
 
+void test('a missing addon is reported with the platform and a remedy', async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), 'cursus-'))
+  t.after(() => rm(folder, { recursive: true }))
+  for (const name of ['dist', 'native.cjs']) await cp(join(PACKAGE, name), join(folder, name), { recursive: true })
+  const { code, out } = await run(process.execPath, ['dist/index.js'], folder)
+  assert.equal(code, 1)
+  assert.ok(out.includes(`for ${process.platform}-${process.arch}: run \`npm ci --include=optional\``), out)
+})
+
 void test('it is installed, imported, required and compiled strictly', async (t) => {
   const folder = await install(t)
   const programs = {
