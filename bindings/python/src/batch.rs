@@ -187,7 +187,7 @@ impl Batch {
     #[getter]
     fn offsets<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let offsets = PyBytes::new_with(py, self.batch.len() * 8, |to| {
-            for (record, to) in self.batch.iter().zip(to.chunks_exact_mut(8)) {
+            for (record, to) in self.batch.iter().zip(to.as_chunks_mut::<8>().0) {
                 let offset = i64::try_from(record.offset());
                 let offset =
                     offset.map_err(|_| PyOverflowError::new_err("an offset of 2**63 or more does not fit a signed 64-bit column: read each Record.offset instead"))?;

@@ -276,6 +276,7 @@ fn heals(mode: &'static str) {
         let left = AtomicUsize::new(3);
         let (cluster, broker) = between(move |request, reply| {
             let is_meant = request.starts_with(command);
+            #[allow(deprecated, reason = "the oldest supported Rust lacks `try_update`")]
             let again =
                 is_meant && left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok();
             again.then(|| (attack.act)(reply))

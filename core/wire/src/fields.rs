@@ -132,8 +132,8 @@ fn next_word(text: &str, at: usize) -> Result<(Word<'_>, usize), FieldError> {
 /// The number of bytes before the first whitespace.
 fn word_length(text: &str) -> usize {
     // A list of offsets is one word of up to a megabyte. Without an early exit, a chunk is checked with vector instructions.
-    let is_printable = |chunk: &&[u8]| chunk.iter().fold(true, |all, byte| all & byte.is_ascii_graphic());
-    let start = text.as_bytes().chunks_exact(32).take_while(is_printable).count() * 32;
+    let is_printable = |chunk: &&[u8; 32]| chunk.iter().fold(true, |all, byte| all & byte.is_ascii_graphic());
+    let start = text.as_bytes().as_chunks().0.iter().take_while(is_printable).count() * 32;
     text[start..].find(char::is_whitespace).map_or(text.len(), |length| start + length)
 }
 

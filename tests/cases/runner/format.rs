@@ -109,7 +109,7 @@ pub(crate) struct Range(Vec<u64>);
 
 impl Range {
     pub(crate) fn offsets(&self) -> impl Iterator<Item = u64> {
-        self.0.chunks_exact(2).flat_map(|ends| ends[0]..ends[1])
+        self.0.as_chunks::<2>().0.iter().flat_map(|ends| ends[0]..ends[1])
     }
 }
 

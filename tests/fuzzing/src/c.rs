@@ -63,7 +63,7 @@ pub fn c(bytes: &[u8]) {
     // library.
     unsafe {
         let (settings, mut consumer) = (cursus_settings_new(), null_mut());
-        for pair in at.chunks_exact(2).filter(|pair| pair[1].is_null() || !names_files(pair[0])) {
+        for pair in at.as_chunks::<2>().0.iter().filter(|pair| pair[1].is_null() || !names_files(pair[0])) {
             consume_error(cursus_settings_set(settings, pair[0], pair[1]));
         }
         consume_error(cursus_consumer_new(settings, &raw mut consumer));

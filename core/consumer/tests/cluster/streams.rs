@@ -337,6 +337,7 @@ impl Network for Full {
     }
 
     fn connect(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Socket>>> {
+        #[allow(deprecated, reason = "the oldest supported Rust lacks `try_update`")]
         if self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok() {
             return Tcp.connect(address);
         }

@@ -89,7 +89,7 @@ fn a_requeued_record_is_the_iterator_s_next_item_and_not_stored() {
     let third = next();
     // A copy can be requeued too.
     for record in [third.detach(), third] {
-        delivery.polls.requeue(&Batch::new(1, None, vec![record.slice.clone()]));
+        delivery.polls.requeue(&Batch::new(1, None, vec![record.slice]));
         assert_eq!(next().offset(), 2);
         assert_eq!(stored(&delivery, 0), Some(2), "the application has not seen record 2");
     }
