@@ -38,6 +38,7 @@ jobs:
           - --cooperative
           - --multi-topic
           - --handlers
+          - --incidents
           - --lost-tails --wire-version 2
           - --lost-tails --cooperative
           - --progress
