@@ -1,4 +1,4 @@
-# The development build, shared by the demo, the tests and the linters. It writes to the same places as release.mk.
+# The development build, shared by the tests and the linters, and the demo's variant of it. It writes to the same places as release.mk.
 #
 # Cargo chooses the dependencies' features from the selected packages, and recompiles when they change. These targets therefore select
 # the whole workspace and package its libraries themselves: maturin and `napi build` can select only one package.
@@ -11,6 +11,11 @@ WORKSPACE := --workspace --locked
 # No package uses these libraries, and the dependencies have the same features without them.
 TEST_LIBRARIES := cursus-c-as-rust cursus-exploration cursus-fuzzing cursus-simulation
 PYO3 := PYO3_BUILD_EXTENSION_MODULE=1 PYO3_PYTHON='$(CURDIR)/$(BIN)/python'
+
+BUILD_FLAGS := $(WORKSPACE) $(TEST_LIBRARIES:%=--exclude %)
+BUILT := target/debug
+demo: BUILD_FLAGS := --locked --profile demo -p cursus-consumer-python -p cursus-consumer-node -p cursus-consumer-c -p cursus-embedded-c
+demo: BUILT := target/demo
 
 # Compiles the C program $(1) to $(2) against the library in target/c.
 CC_WITH_CURSUS = $(CC) -O2 -Wall -Wextra -Itarget/c/include $(1) -Ltarget/c/lib -lcursus_consumer -Wl,-rpath,'$(CURDIR)/target/c/lib' -o $(2)
@@ -26,21 +31,21 @@ dev-node: node
 dev-c: c
 else
 dev-libraries: $(VENV)/pyvenv.cfg
-	@mkdir -p target/debug/napi-types
-	$(PYO3) NAPI_TYPE_DEF_TMP_FOLDER='$(CURDIR)/target/debug/napi-types' cargo build $(WORKSPACE) $(TEST_LIBRARIES:%=--exclude %) --lib
+	@mkdir -p $(BUILT)/napi-types
+	$(PYO3) NAPI_TYPE_DEF_TMP_FOLDER='$(CURDIR)/$(BUILT)/napi-types' cargo build $(BUILD_FLAGS) --lib
 
 dev-python: dev-libraries $(VENV)/.build
 	@echo "Installing the Python package into $(VENV)"
-	@$(BIN)/python scripts/install_dev_wheel.py target/debug/lib_native.$(SHARED)
+	@$(BIN)/python scripts/install_dev_wheel.py $(BUILT)/lib_native.$(SHARED)
 
 dev-node: dev-libraries $(NODE_TOOLS)
 	@echo "Building the Node package in node/"
-	@node node/scripts/package-addon.mjs target/debug/libcursus_consumer_node.$(SHARED) target/debug/napi-types
+	@node node/scripts/package-addon.mjs $(BUILT)/libcursus_consumer_node.$(SHARED) $(BUILT)/napi-types
 	@cd node && npm run --silent build
 
 dev-c: dev-libraries
 	@echo "Installing the C libraries into target/c"
-	@$(call INSTALL_C_LOCALLY,target/debug)
+	@$(call INSTALL_C_LOCALLY,$(BUILT))
 endif
 
 generate: ## Regenerate package types, C headers and reference pages from the engine's tables

@@ -7,7 +7,7 @@ HOST = $(shell rustc --print host-tuple)
 
 python: $(VENV)/.build ## Build the optimised Python package and install it into .venv
 	@rm -rf $(WHEEL)
-	$(BIN)/maturin build --locked --release --target $(HOST) --interpreter $(BIN)/python --out $(WHEEL)
+	$(BIN)/maturin build --locked --profile release --target $(HOST) --interpreter $(BIN)/python --out $(WHEEL)
 	@$(PIP) --force-reinstall --no-deps $(WHEEL)/*.whl
 
 node: $(NODE_TOOLS) ## Build the optimised Node package in node/
