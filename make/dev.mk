@@ -16,6 +16,8 @@ BUILD_FLAGS := $(WORKSPACE) $(TEST_LIBRARIES:%=--exclude %)
 BUILT := target/debug
 demo: BUILD_FLAGS := --locked --profile demo -p cursus-consumer-python -p cursus-consumer-node -p cursus-consumer-c -p cursus-embedded-c
 demo: BUILT := target/demo
+demo: TSC_FLAGS := --noCheck
+demo: CMAKE_FLAGS := -DCURSUS_STATIC=OFF
 
 # Compiles the C program $(1) to $(2) against the library in target/c.
 CC_WITH_CURSUS = $(CC) -O2 -Wall -Wextra -Itarget/c/include $(1) -Ltarget/c/lib -lcursus_consumer -Wl,-rpath,'$(CURDIR)/target/c/lib' -o $(2)
@@ -41,7 +43,7 @@ dev-python: dev-libraries $(VENV)/.build
 dev-node: dev-libraries $(NODE_TOOLS)
 	@echo "Building the Node package in node/"
 	@node node/scripts/package-addon.mjs $(BUILT)/libcursus_consumer_node.$(SHARED) $(BUILT)/napi-types
-	@cd node && npm run --silent build
+	@cd node && npm run --silent build -- $(TSC_FLAGS)
 
 dev-c: dev-libraries
 	@echo "Installing the C libraries into target/c"
