@@ -70,6 +70,14 @@ def test_batches_of_any_topics_go_into_one_file(batch: Batch) -> None:
     assert [tuple(row.values()) for row in written.to_pylist()] == rows(batch) + rows(other)
 
 
+def test_views_hold_short_and_long_values(make_consumer: MakeConsumer, cluster: EmbeddedCluster) -> None:
+    values = [bytes(range(1, length + 1)) for length in range(20)]
+    cluster.produce("orders", values, partition=0)
+    viewed = pa.record_batch(make_consumer().poll(timeout=10.0).columns(copy=False))
+    viewed.validate(full=True)
+    assert viewed["value"].to_pylist() == values
+
+
 def test_arrow_data_outlives_its_batch(make_consumer: MakeConsumer, cluster: EmbeddedCluster) -> None:
     cluster.produce("orders", [bytes([i]) * 1000 for i in range(50)], partition=0)
     consumer = make_consumer(topic="orders", group_id="short-lived")

@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use arrow_array::builder::{StringBuilder, make_view};
+use arrow_array::builder::StringBuilder;
 use arrow_array::ffi::{FFI_ArrowArray, to_ffi};
 use arrow_array::ffi_stream::FFI_ArrowArrayStream;
 use arrow_array::{
@@ -212,6 +212,20 @@ impl AsRef<[u8]> for Memory {
     fn as_ref(&self) -> &[u8] {
         self.0.memory()
     }
+}
+
+/// Encodes one element of a view array. Arrow's own function is never inlined, and installs from source do not optimise it.
+fn make_view(bytes: &[u8], buffer: u32, offset: u32) -> u128 {
+    let mut view = [0; 16];
+    view[..4].copy_from_slice(&(bytes.len() as u32).to_le_bytes());
+    if let Some(inline) = view.get_mut(4..4 + bytes.len()) {
+        inline.copy_from_slice(bytes);
+    } else {
+        view[4..8].copy_from_slice(&bytes[..4]);
+        view[8..12].copy_from_slice(&buffer.to_le_bytes());
+        view[12..].copy_from_slice(&offset.to_le_bytes());
+    }
+    u128::from_le_bytes(view)
 }
 
 fn viewed(parts: &[FramePart], records: usize) -> Result<(Vec<i64>, ArrayRef, ArrayRef), ArrowError> {
