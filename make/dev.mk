@@ -12,12 +12,17 @@ WORKSPACE := --workspace --locked
 TEST_LIBRARIES := cursus-c-as-rust cursus-exploration cursus-fuzzing cursus-simulation
 PYO3 := PYO3_BUILD_EXTENSION_MODULE=1 PYO3_PYTHON='$(CURDIR)/$(BIN)/python'
 
+ifeq ($(MAKECMDGOALS),demo)
+BUILD_FLAGS := --locked --profile demo -p cursus-consumer-python -p cursus-consumer-node -p cursus-consumer-c -p cursus-embedded-c
+BUILT := target/demo
+TSC_FLAGS := --noCheck
+STATIC_LIBRARY := OFF
+else
 BUILD_FLAGS := $(WORKSPACE) $(TEST_LIBRARIES:%=--exclude %)
 BUILT := target/debug
-demo: BUILD_FLAGS := --locked --profile demo -p cursus-consumer-python -p cursus-consumer-node -p cursus-consumer-c -p cursus-embedded-c
-demo: BUILT := target/demo
-demo: TSC_FLAGS := --noCheck
-demo: CMAKE_FLAGS := -DCURSUS_STATIC=OFF
+TSC_FLAGS :=
+STATIC_LIBRARY := ON
+endif
 
 # Compiles the C program $(1) to $(2) against the library in target/c.
 CC_WITH_CURSUS = $(CC) -O2 -Wall -Wextra -Itarget/c/include $(1) -Ltarget/c/lib -lcursus_consumer -Wl,-rpath,'$(CURDIR)/target/c/lib' -o $(2)

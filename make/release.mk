@@ -18,7 +18,7 @@ BUILD_C = cargo build --release --locked --target $(HOST) -p cursus-consumer-c -
 
 # Installs the libraries in folder $(1) under prefix $(2), with LIBDIR $(3) and DESTDIR $(4).
 INSTALL_C = folder=$$(mktemp -d) && trap 'rm -rf "$$folder"' EXIT && \
-	{ cmake -S c -B "$$folder" $(CMAKE_FLAGS) -DCURSUS_BUILT='$(CURDIR)/$(1)' -DCMAKE_INSTALL_PREFIX='$(2)' $(if $(3),-DCMAKE_INSTALL_LIBDIR='$(3)') && \
+	{ cmake -S c -B "$$folder" -DCURSUS_STATIC=$(STATIC_LIBRARY) -DCURSUS_BUILT='$(CURDIR)/$(1)' -DCMAKE_INSTALL_PREFIX='$(2)' $(if $(3),-DCMAKE_INSTALL_LIBDIR='$(3)') && \
 		DESTDIR='$(4)' cmake --install "$$folder"; } >"$$folder/log" || { cat "$$folder/log"; exit 1; }
 INSTALL_C_LOCALLY = $(call INSTALL_C,$(1),$(CURDIR)/target/c,,)
 

@@ -5,11 +5,12 @@
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, writeFileSync } from 'node:fs'
+import { resolve } from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 
 const TERMINAL = process.platform === 'win32' ? '\\\\.\\CONOUT$' : '/dev/tty'
-const TYPES = fileURLToPath(new URL('../../target/from-source/napi-types', import.meta.url))
+const TYPES = resolve(process.env.CARGO_TARGET_DIR ?? '../target', 'from-source/napi-types')
 const PACKAGER = fileURLToPath(new URL('package-addon.mjs', import.meta.url))
 const BUILD = [
   'build',
@@ -17,12 +18,19 @@ const BUILD = [
   '--package=cursus-consumer-node',
   '--profile=from-source',
   '--message-format=json-render-diagnostics',
-  // musl targets link statically by default, which rules out a shared library.
-  `--config=target.'cfg(target_env = "musl")'.rustflags = ['-Ctarget-feature=-crt-static']`,
 ]
 
 const crates = new Set()
 let library
+
+function hostTarget() {
+  try {
+    return execFileSync('rustc', ['--print', 'host-tuple'], { encoding: 'utf8' }).trim()
+  } catch (error) {
+    console.error(`cannot run rustc (${error.message}): install Rust from https://rustup.rs, or use a prebuilt package`)
+    process.exit(1)
+  }
+}
 
 /** npm hides the output of install scripts, so this writes directly to the terminal. */
 function showProgress() {
@@ -35,15 +43,13 @@ function showProgress() {
   }
 }
 
+const target = process.env.CARGO_BUILD_TARGET ?? hostTarget()
+const env = { ...process.env, NAPI_TYPE_DEF_TMP_FOLDER: TYPES }
+// musl targets link statically by default, which rules out a shared library.
+if (target.includes('musl')) env.RUSTFLAGS = `${env.RUSTFLAGS ?? ''} -Ctarget-feature=-crt-static`
+
 mkdirSync(TYPES, { recursive: true })
-const cargo = spawn(process.env.CARGO ?? 'cargo', BUILD, {
-  env: { ...process.env, NAPI_TYPE_DEF_TMP_FOLDER: TYPES },
-  stdio: ['ignore', 'pipe', 'inherit'],
-})
-cargo.on('error', (error) => {
-  console.error(`cannot run cargo (${error.message}): install Rust from https://rustup.rs, or use a prebuilt package`)
-  process.exit(1)
-})
+const cargo = spawn('cargo', BUILD, { env, stdio: ['ignore', 'pipe', 'inherit'] })
 createInterface({ input: cargo.stdout }).on('line', (line) => {
   const message = line.startsWith('{') ? JSON.parse(line) : {}
   if (message.reason !== 'compiler-artifact') return
@@ -56,5 +62,4 @@ if (!process.stderr.isTTY && process.env.npm_config_loglevel !== 'silent') setIn
 
 const [code] = await once(cargo, 'close')
 if (code !== 0) process.exit(code ?? 1)
-const target = process.env.CARGO_BUILD_TARGET ? [process.env.CARGO_BUILD_TARGET] : []
-execFileSync(process.execPath, [PACKAGER, library, TYPES, ...target], { stdio: 'inherit' })
+execFileSync(process.execPath, [PACKAGER, library, TYPES, target], { stdio: 'inherit' })
