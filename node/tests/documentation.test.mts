@@ -116,7 +116,7 @@ for (const [text, before, after, output] of FRAGMENTS) {
   })
 }
 
-const TESTED_SEPARATELY = ['billing-redrive', 'tlsCaFile', 'in error && error.code', 'shippingUrl']
+const TESTED_SEPARATELY = ['billing-redrive', 'tlsCaFile', 'shippingUrl']
 
 void test('every fragment has a test', () => {
   const tested = [...FRAGMENTS.map(([text]) => text), ...TESTED_SEPARATELY].map(exampleWith)
@@ -166,19 +166,17 @@ void test('the TLS example connects', async (t) => {
 void test('the dead-letter example writes and commits the failed record', async (t) => {
   const cluster = await startOrders(t)
   await cluster.createTopic('orders.failed', 1)
-  const setup = `process.removeAllListeners('warning')
-    let attempts = 0
-    work = async () => {
-      if (++attempts === 4) consumer.stop({ timeoutMs: 60_000 })
-      throw new Error('failed')
-    }\n`
-  const read = `print(consumer.state)
-    const reader = new Consumer({ brokers, topic: 'orders.failed' })
+  await cluster.produce('orders', [{ key: 'customer-2', value: '' }], 0)
+  const program = programs.find((block) => block.includes('unavailableOn'))!
+  const read = `const reader = new Consumer({ brokers: process.argv[1], topic: 'orders.failed' })
     reader.assign({ 0: 0n })
-    for (const { key, value } of await reader.poll()) print(key, value)`
-  const ended = await runFragment(cluster, setup + exampleWith('in error && error.code') + read)
-  assert.deepEqual(ended, { code: 0, out: 'closed\ncustomer-1 two apples\n' })
-  assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], [1n])
+    for (const letter of await reader.poll()) console.log('letter', String(letter.key), letter.deadLetter().attempts)
+    await reader.close()`
+  const source = program.replace("['127.0.0.1:9000']", 'process.argv[1], stopAtEnd: true') + read
+  const { code, out } = await runNode(source, cluster.brokers[0]!)
+  assert.equal(code, 0, out)
+  assert.deepEqual(out.match(/^letter .*/gm), ['letter customer-2 1'])
+  assert.equal((await cluster.committed('billing', 'orders')).get(0), 11n)
 })
 
 void test("the redrive example handles one group's letters", async (t) => {

@@ -1,6 +1,5 @@
 """Runs the Python examples of the manual and the package's docstrings."""
 
-import json
 import re
 import sqlite3
 import textwrap
@@ -230,15 +229,17 @@ def test_handler_example_commits(cluster, make_consumer, text):
     assert cluster.committed("billing", "orders") == {0: 1}
 
 
-def test_dead_letter_example_does_not_retry_a_malformed_order(
-    cluster: EmbeddedCluster, make_consumer: MakeConsumer
-) -> None:
+def test_dead_letter_example_does_not_retry_an_empty_order(cluster: EmbeddedCluster) -> None:
     cluster.create_topic("orders.failed", 1)
-    cluster.produce("orders", ["two apples", "{}"], partition=0)
-    consumer = make_consumer(group_id="billing")
-    run_example(example_with("is not JSON"), consumer=consumer, json=json, process=lambda _: consumer.stop())
+    cluster.produce("orders", ["", "two apples"], partition=0)
+    source = PROGRAMS["failures-0"].replace(f'["{ADDRESS}"]', f"{cluster.brokers}, stop_at_end=True")
+    program = start_python(source + "print(consumer.stats().handler_retries)")
+    try:
+        retries, errors = program.communicate(timeout=TIMEOUT)
+    finally:
+        program.kill()
+    assert (program.returncode, retries) == (0, "0\n"), errors
     assert (cluster.committed("billing", "orders"), cluster.end_offsets("orders.failed")) == ({0: 2}, {0: 1})
-    assert consumer.stats().handler_retries == 0
 
 
 def test_skip_example_passes_only_the_failed_record(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
