@@ -70,10 +70,11 @@ def test_batches_of_any_topics_go_into_one_file(batch: Batch) -> None:
     assert [tuple(row.values()) for row in written.to_pylist()] == rows(batch) + rows(other)
 
 
-def test_views_hold_short_and_long_values(make_consumer: MakeConsumer, cluster: EmbeddedCluster) -> None:
+def test_views_hold_short_and_long_values(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     values = [bytes(range(1, length + 1)) for length in range(20)]
     cluster.produce("orders", values, partition=0)
-    viewed = pa.record_batch(make_consumer().poll(timeout=10.0).columns(copy=False))
+    fetched(cluster, consumer, "orders")
+    viewed = pa.record_batch(consumer.poll(timeout=10.0).columns(copy=False))
     viewed.validate(full=True)
     assert viewed["value"].to_pylist() == values
 
