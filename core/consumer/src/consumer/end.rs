@@ -17,6 +17,14 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// How long fetching must stand still before the leaders are asked whether any record is left.
 const PROBE_DELAY: Duration = Duration::from_millis(100);
 
+impl Consumer {
+    /// Whether `stop_at_end` has stopped the consumer because its partitions are finished. It stays false if a
+    /// [`stop`](Self::stop), a close or an error came first. It can be called after the close, to choose a job's exit status.
+    pub fn reached_end(&self) -> bool {
+        self.shared().delivery.end.is_reached()
+    }
+}
+
 /// Returns the task. Between checks it does not keep a dropped consumer alive.
 pub(super) fn stop_at_end(consumer: &Consumer) -> impl Future<Output = ()> + use<> {
     let (shared, weak) = (Arc::clone(consumer.shared()), consumer.downgrade());

@@ -47,6 +47,10 @@ impl End {
         self.0.lock_keeping_leases().ends.acks_follow_stop = follow;
     }
 
+    pub(crate) fn is_reached(&self) -> bool {
+        self.0.lock_keeping_leases().ends.are_reached
+    }
+
     pub(crate) fn status(&self, has_group: bool) -> EndStatus {
         status(&mut self.0.lock_keeping_leases(), has_group)
     }
@@ -63,6 +67,7 @@ impl End {
             let may_stop = inner.stop_deadline.is_none() && status(inner, has_group) == *expected;
             if may_stop {
                 inner.stop_deadline = Some(deadline);
+                inner.ends.are_reached = true;
             }
             may_stop
         })

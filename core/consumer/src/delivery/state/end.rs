@@ -13,6 +13,8 @@ pub(crate) struct Ends {
     pub(crate) offsets: OffsetMap,
     /// The application acknowledges its last records only after it has seen the stop begin.
     pub(crate) acks_follow_stop: bool,
+    /// The consumer began to stop because every partition was finished.
+    pub(crate) are_reached: bool,
 }
 
 /// The end of one assigned partition.
