@@ -17,7 +17,6 @@ same arguments.
 Use one transactional id per process, because processes that share one fence each other. See docs/transactions.md.
 """
 
-import re
 import sys
 from contextlib import suppress
 
@@ -28,6 +27,17 @@ from cursus_consumer.testing import TransactionalWriter
 def process(record: Record) -> str:
     """Compute a record's result. The writer requires text values, and keys without whitespace."""
     return f"{record.partition}/{record.offset} {record.value.decode(errors='replace').upper()}"
+
+
+def is_stale_generation(error: BrokerResponseError, generation: int) -> bool:
+    """Whether the group has a newer generation than the batch. Only then is it safe to skip the batch.
+
+    A broker that just restarted may briefly report an older one or an unknown member. Continuing then would commit past
+    the rejected batch.
+    """
+    if error.broker is None or error.broker.code != "GEN_MISMATCH":
+        return False
+    return int((error.broker.fields or {}).get("current", 0)) > generation
 
 
 def transact(writer: TransactionalWriter, batch: Batch, output: str) -> None:
@@ -41,10 +51,7 @@ def transact(writer: TransactionalWriter, batch: Batch, output: str) -> None:
             for record in batch:
                 transaction.publish(output, process(record), key=record.key)
     except BrokerResponseError as error:
-        # Skip the batch only if the group has a newer generation. A broker that just restarted may briefly report an
-        # older one or an unknown member. Continuing then would commit past the rejected batch.
-        current = re.search(r"\bGEN_MISMATCH .*?\bcurrent=(\d+)", str(error))
-        if current is None or int(current[1]) <= member.generation:
+        if not is_stale_generation(error, member.generation):
             raise
     else:
         print(f"{len(batch)} records of generation {member.generation}", flush=True)

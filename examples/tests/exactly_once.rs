@@ -416,3 +416,34 @@ async fn a_failing_record_ends_the_program_and_is_not_committed() {
     assert!(received(&cluster, "SEND_OFFSETS_TO_TXN") > 0);
     assert!(cluster.committed("g", "in").is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_continues_if_another_broker_refuses_its_generation_at_the_commit() {
+    let reply = r#"ERROR: transaction_offset_prepare_failed retryable=true reason="ERROR: GEN_MISMATCH current=2""#;
+    for is_wrapped_twice in [false, true] {
+        let cluster = cluster(3, 0).await;
+        cluster.move_coordinator("g", 0).unwrap();
+        cluster.move_coordinator("txn:worker", 1).unwrap();
+        cluster.produce("in", 0, [("k", "v")]).unwrap();
+        let held = cluster.hold("TXN_PUBLISH");
+        let (mut running, _) = joined(&cluster, "worker").await;
+        with_timeout("the record", held.reached()).await;
+        let settings =
+            [("brokers", cluster.brokers().join(",").into()), ("topic", "in".into()), ("group_id", "g".into())];
+        let other = Consumer::new(Settings::from_values(settings).unwrap(), Environment::current());
+        other.start(Some(TIMEOUT)).await.unwrap();
+        if is_wrapped_twice {
+            let error = format!("transaction_offset_prepare_failed state=open reason={reply:?}");
+            cluster.fail_next("END_TXN", 1, &error).unwrap();
+        }
+        cluster.clear_requests();
+        held.release();
+        wait_for(&cluster, "the commit and its sequel", |cluster| received(cluster, "END_TXN") >= 2).await;
+        let sequel = cluster.requests().into_iter().filter(|request| request.command == "END_TXN").nth(1).unwrap();
+        assert!(sequel.text.contains("result=abort"), "{}", sequel.text);
+        other.close(None).await;
+        wait_for(&cluster, "the record's commit", |cluster| cluster.committed("g", "in").get(&0) == Some(&1)).await;
+        assert!(!running.has_ended());
+        assert_exactly_once(&cluster).await;
+    }
+}

@@ -5,7 +5,7 @@
 // A `read_committed` consumer of the output sees each result once, even if this program is killed and restarted with
 // the same arguments. docs/transactions.md explains the design.
 
-import { Consumer, BrokerResponseError, MaxPollIntervalError, RebalancingError } from 'cursus-consumer'
+import { Consumer, MaxPollIntervalError, RebalancingError } from 'cursus-consumer'
 import { TransactionalWriter } from 'cursus-consumer/testing'
 
 const [addresses, topic, output, groupId, transactionalId] = process.argv.slice(2)
@@ -46,7 +46,7 @@ for (;;) {
   } catch (error) {
     // If the group has a newer generation, the batch is redelivered from the committed offsets. Any other error ends
     // the program, including an unknown commit outcome. Restart it to recover.
-    const current = /\bGEN_MISMATCH .*?\bcurrent=(\d+)/.exec(error.message)
-    if (!(error instanceof BrokerResponseError) || !(Number(current?.[1]) > member.generation)) throw error
+    const isStale = error.broker?.code === 'GEN_MISMATCH' && Number(error.broker.fields?.current) > member.generation
+    if (!isStale) throw error
   }
 }

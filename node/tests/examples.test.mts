@@ -213,3 +213,28 @@ void test('the exactly-once example survives a rebalance, and commits nothing of
   assert.match(String(await end(program)), /InvalidArgumentError/)
   assert.deepEqual(await cluster.committed('g', 't'), new Map([[0, 5n]]))
 })
+
+for (const form of ['quoted', 'wrapped twice']) {
+  void test(`the exactly-once example continues after a ${form} fencing error at the commit`, async (t) => {
+    const cluster = await startCluster(t, { records: 5 })
+    await cluster.createTopic('out', 1)
+    await cluster.moveCoordinator('g', 0)
+    await cluster.moveCoordinator('txn:transactions', 1)
+    const hold = await cluster.hold('TXN_PUBLISH')
+    const program = start(t, 'exactly_once.mjs', cluster, 't', 'out', 'g', 'transactions')
+    await hold.reached({ timeoutMs: TIMEOUT })
+    const other = consume(cluster)
+    await other.start()
+    await other.close()
+    if (form === 'wrapped twice') {
+      const code = 'transaction_offset_prepare_failed'
+      const reply = `ERROR: ${code} retryable=true reason="ERROR: GEN_MISMATCH current=3"`
+      await cluster.failNext('END_TXN', 1, `${code} state=open reason=${JSON.stringify(reply)}`)
+    }
+    await hold.release()
+    await cluster.waitFor(() => program.lines.length > 0 || program.process.exitCode !== null, { timeoutMs: TIMEOUT })
+    assert.equal(program.process.exitCode, null, program.errorOutput.join('\n'))
+    const commits = (await cluster.requests()).filter(({ text }) => text.includes('result=commit'))
+    assert.deepEqual([commits.length, await committed(cluster)], [2, 5])
+  })
+}

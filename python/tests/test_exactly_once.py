@@ -226,3 +226,27 @@ def test_broker_and_process_crashes_write_each_result_once(processing: EmbeddedC
     start("worker")
     processing.wait_for(lambda: all_is_processed(processing), timeout=TIMEOUT)
     assert_exactly_once(processing)
+
+
+@pytest.mark.parametrize("form", ["quoted", "wrapped twice"])
+def test_it_continues_if_another_broker_refuses_its_generation_at_the_commit(
+    processing: EmbeddedCluster, start: Start, form: str
+) -> None:
+    processing.move_coordinator("g", 0)
+    processing.move_coordinator("txn:worker", 1)
+    processing.fill("in", 8, 20)
+    with processing.hold("TXN_PUBLISH") as held:
+        program = start("worker")
+        processing.wait_for(held.is_reached, timeout=TIMEOUT)
+        with Consumer(brokers=processing.brokers, topic="in", group_id="g") as other:
+            other.start(timeout=TIMEOUT)
+        if form == "wrapped twice":
+            code = "transaction_offset_prepare_failed"
+            reply = rf"ERROR: {code} retryable=true reason=\"ERROR: GEN_MISMATCH current=3\""
+            processing.fail_next("END_TXN", 1, f'{code} state=open reason="{reply}"')
+        processing.clear_requests()
+    until(lambda: all_is_processed(processing) or program.poll() is not None, "everything is processed")
+    assert program.poll() is None
+    ends = [request.text for request in processing.requests() if request.command == "END_TXN"]
+    assert "result=abort" in ends[1], "the refused commit must not be retried"
+    assert_exactly_once(processing)

@@ -87,7 +87,8 @@ impl From<WriterError> for ClusterError {
                     Meaning::OffsetRegression => ErrorKind::OffsetRegression,
                     _ => ErrorKind::Broker,
                 };
-                return Self::Broker(Error::new(kind, message), error);
+                // A refusal has the same code and fields, whichever brokers passed it on. The message has every layer.
+                return Self::Broker(Error::new(kind, message), error.root_cause().unwrap_or(error));
             }
             WriterError::InvalidArgument(_) => ErrorKind::InvalidArgument,
             WriterError::InvalidState(_) => ErrorKind::InvalidState,

@@ -331,16 +331,24 @@ impl BrokerError {
         if reason.starts_with("producer fenced") || reason.starts_with("producer epoch not initialized") {
             return Self::fenced(reason);
         }
-        // A transaction coordinator puts errors from other brokers in its `reason`. Classify that inner error, unless
-        // the transaction is already committing or aborting: a retry then completes the transaction, whatever the inner
-        // error.
-        if self.code.starts_with("transaction_")
-            && !matches!(self.field("state"), Some("committing" | "prepare_commit" | "prepare_abort"))
-            && let Some(Ok(inner)) = Self::parse(reason)
-        {
-            return inner.leaf_meaning();
+        self.root_cause().as_ref().unwrap_or(self).leaf_meaning()
+    }
+
+    /// Returns the innermost error that a transaction error wraps. Each broker on the way puts the previous one's error
+    /// in its `reason`.
+    ///
+    /// It is `None` if the transaction is already committing or aborting: a retry then completes the transaction,
+    /// whatever the inner error.
+    pub fn root_cause(&self) -> Option<Self> {
+        std::iter::successors(self.wrapped(), Self::wrapped).last()
+    }
+
+    fn wrapped(&self) -> Option<Self> {
+        let is_decided = matches!(self.field("state"), Some("committing" | "prepare_commit" | "prepare_abort"));
+        if is_decided || !self.code.starts_with("transaction_") {
+            return None;
         }
-        self.leaf_meaning()
+        Self::parse(self.reason())?.ok()
     }
 
     /// Classifies a producer epoch mismatch. The producer is fenced, unless the broker's epoch is lower than the

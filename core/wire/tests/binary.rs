@@ -240,6 +240,16 @@ fn detailed_metadata_has_the_optional_lifecycle_epoch() {
 }
 
 #[test]
+fn detailed_metadata_tells_whether_the_topic_is_event_sourced() {
+    for (field, expected) in [("", false), (" event_sourcing=false", false), (" event_sourcing=true", true)] {
+        let parsed =
+            reply::DetailedMetadata::from_text(&format!("OK topic=t partitions=1 leaders=h:1{field}")).unwrap();
+        assert_eq!(parsed.is_event_sourced, expected);
+        assert_eq!(reply::DetailedMetadata::from_text(&parsed.to_text()), Ok(parsed));
+    }
+}
+
+#[test]
 fn detailed_metadata_tells_whether_the_topic_is_compacted() {
     for (policy, is_compacted) in [("delete", false), ("compact", true), ("delete,compact", true)] {
         let text = format!("OK topic=t partitions=1 leaders=h:1 cleanup_policy={policy}");

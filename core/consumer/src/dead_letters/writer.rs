@@ -20,14 +20,14 @@ use crate::{address::Address, context::Context, health::Operation};
 const REJECTIONS: [&str; 5] =
     [UNSUPPORTED_COMMAND, "encode_failed", "batch_decode_failed", "internal_topic_write_forbidden", "invalid_acks"];
 
-/// The code with which the writer itself refuses a compacted topic. No broker sends it.
-const COMPACTED: &str = "compacted_topic";
+/// The code with which the writer itself refuses a topic, for the `reason` that it gives. No broker sends it.
+const UNSUITABLE: &str = "unsuitable_topic";
 
 /// Serves one request for a dead-letter topic.
 pub(crate) struct DeadLetterWriter {
     cx: Arc<Context>,
     topic: Topic,
-    /// `None` only checks that the topic exists, is not compacted and may be written to.
+    /// `None` only checks that the topic exists, is suitable and may be written to.
     letters: Option<Letters>,
 }
 
@@ -74,9 +74,8 @@ impl DeadLetterWriter {
                     let problem = "it does not accept the records, so choose another topic or seek past them";
                     return Err(self.error(ErrorKind::Broker, problem, cause));
                 }
-                RequestError::Broker(cause) if cause.code == COMPACTED => {
-                    let problem = "it is compacted, so only the last letter of each key would be kept: choose a topic \
-                                   with cleanup_policy=delete";
+                RequestError::Broker(cause) if cause.code == UNSUITABLE => {
+                    let problem = cause.field("reason").unwrap_or_default();
                     return Err(Error::new(ErrorKind::InvalidArgument, self.message(problem)));
                 }
                 error => health.failed(self.operation(), &error.to_string()),
@@ -115,10 +114,16 @@ impl DeadLetterWriter {
     /// Returns the topic's metadata, and the broker that sent it.
     async fn describe_topic(&self) -> Result<(Metadata, Address), RequestError> {
         let (reply, source) = self.cx.pool.call_any(&DetailedMetadata { topic: self.topic.clone() }).await?;
-        if reply.is_compacted {
-            return Err(RequestError::Broker(BrokerError::new(COMPACTED)));
-        }
-        Ok((reply.metadata, source))
+        let problem = if reply.is_compacted {
+            "it is compacted, so only the last letter of each key would be kept: choose a topic with \
+             cleanup_policy=delete"
+        } else if reply.is_event_sourced {
+            "it has event_sourcing=true, so letters would break its index of aggregate versions: choose a topic \
+             without that flag"
+        } else {
+            return Ok((reply.metadata, source));
+        };
+        Err(RequestError::Broker(BrokerError::new(UNSUITABLE).with("reason", problem)))
     }
 
     async fn leaders(&self) -> Result<Leaders, RequestError> {

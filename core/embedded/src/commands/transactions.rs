@@ -60,8 +60,13 @@ fn because(code: &str, reason: &str) -> String {
 pub(super) fn init(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let id = transactional_id(state, at, arguments, "INIT_PRODUCER_ID")?;
     check_quorum(state, REPLICATION_FAILED)?;
+    let started = if state.options.is_v2() {
+        state.transactions.init_with_shared_counter(id)
+    } else {
+        state.transactions.init(id)
+    };
     let Transaction { producer, epoch, .. } =
-        state.transactions.init(id).map_err(|reason| Refused::from(reason).because("init_producer_failed"))?;
+        started.map_err(|reason| Refused::from(reason).because("init_producer_failed"))?;
     Ok(format!("OK transactional_id={id} producerId={producer} epoch={epoch}"))
 }
 

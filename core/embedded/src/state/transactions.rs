@@ -185,15 +185,25 @@ impl Transactions {
         self.0.get(id).ok_or_else(|| format!("transaction {id} not found"))
     }
 
+    /// Wire v2: like [`init`](Self::init), but one epoch counter serves all transactional ids.
+    pub(crate) fn init_with_shared_counter(&mut self, id: &str) -> Result<&Transaction, String> {
+        if self.get(id).is_ok_and(|found| found.state == TransactionState::PrepareCommit && found.offset_count() > 0) {
+            return Err(format!("transaction {id} offset reservations must be resolved"));
+        }
+        let epoch = self.0.values().map(|found| found.epoch + 1).max().unwrap_or(0);
+        self.start_epoch(id, epoch)
+    }
+
     /// Starts a new epoch and discards the previous epoch's staged records and offsets.
     pub(crate) fn init(&mut self, id: &str) -> Result<&Transaction, String> {
-        let next = match self.0.get(id) {
-            Some(found) if found.state == TransactionState::Committing || found.is_prepared() => {
-                return Err(format!("transaction {id} is committing; retry END_TXN before reinitializing producer"));
-            }
-            Some(found) => Transaction::new(found.producer.clone(), found.epoch + 1),
-            None => Transaction::new(producer_id(id), 0),
-        };
+        self.start_epoch(id, self.get(id).map_or(0, |found| found.epoch + 1))
+    }
+
+    fn start_epoch(&mut self, id: &str, epoch: i64) -> Result<&Transaction, String> {
+        if self.get(id).is_ok_and(|found| found.state == TransactionState::Committing || found.is_prepared()) {
+            return Err(format!("transaction {id} is committing; retry END_TXN before reinitializing producer"));
+        }
+        let next = Transaction::new(producer_id(id), epoch);
         Ok(self.0.entry(id.to_owned()).insert_entry(next).into_mut())
     }
 

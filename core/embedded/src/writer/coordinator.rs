@@ -60,6 +60,11 @@ impl TransactionCoordinator {
         self.is_standalone && error.code == "insufficient_in_sync_replicas"
     }
 
+    /// Whether one epoch counter may serve all transactional ids, so that an id's epoch grows by any amount.
+    pub(super) fn shares_epochs(&self) -> bool {
+        self.version != WireVersion::V1
+    }
+
     async fn open(
         &mut self,
         address: &Address,
@@ -181,7 +186,9 @@ fn is_retryable(error: &BrokerError, begun: Instant, lost: bool) -> bool {
         (_, "transaction_aborted") => lost && begun.elapsed() < CATCHING_UP,
         // The coordinator is still committing an earlier transaction with this transactional id, possibly from this
         // program's previous run. INIT_PRODUCER_ID can succeed once that is complete.
-        (_, "init_producer_failed") => reason.contains("is committing"),
+        (_, "init_producer_failed") => {
+            reason.contains("is committing") || reason.contains("offset reservations must be resolved")
+        }
         _ => {
             let denied = reason.ends_with(" not found") || reason.contains("is not initialized");
             reason.starts_with("transaction ") && denied && begun.elapsed() < CATCHING_UP

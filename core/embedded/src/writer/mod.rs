@@ -17,11 +17,11 @@ use std::time::Duration;
 use cursus_net::{Network, Tcp};
 use cursus_wire::binary::MAX_COMMIT_PARTITIONS;
 use cursus_wire::command::{
-    BeginTxn, Commits, EndTxn, InitProducerId, Message, Metadata, Outcome, SendOffsetsToTxn, TxnPublish,
+    BeginTxn, Commits, EndTxn, InitProducerId, Message, Metadata, Outcome, SendOffsetsToTxn, TxnPublish, TxnStatus,
 };
 use cursus_wire::cooperative::{self, Token};
 use cursus_wire::extended::{self, Fenced};
-use cursus_wire::reply::{ProducerEpoch, TransactionEnded};
+use cursus_wire::reply::{ProducerEpoch, TransactionEnded, TransactionState};
 use cursus_wire::{
     BrokerError, Group, GroupMetadata, InvalidName, Meaning, Member, Request, Text, Topic, partition_of,
 };
@@ -440,16 +440,26 @@ impl TransactionalWriter {
                 // The broker's newer epoch may come from this writer's own unanswered INIT_PRODUCER_ID, in which case
                 // no other writer has taken over.
                 let own = self.unanswered_from.is_some() && current.is_some_and(|epoch| self.may_be_own(epoch));
-                if own { Ok(()) } else { Err(self.fence()) }
+                if own && !self.is_epoch_used(deadline).await? { Ok(()) } else { Err(self.fence()) }
             }
             Err(failure @ CallError::TimedOut { .. }) => Err(self.failed(EndTxn::NAME, failure)),
             _ => Ok(()),
         }
     }
 
+    /// Whether the broker's current epoch has an open or committed transaction. This writer cannot have begun one in an
+    /// epoch that it never learned of.
+    async fn is_epoch_used(&mut self, deadline: Instant) -> Result<bool, WriterError> {
+        let request = TxnStatus { transactional_id: self.coordinator.id.clone() };
+        Ok(self.call(&request, deadline).await?.state != TransactionState::Aborted)
+    }
+
     /// Whether one of this writer's own INIT_PRODUCER_ID requests may have started `epoch`, rather than another
     /// writer's. Also true for an epoch below this writer's last one, since a broker that lost its state restarts at 0.
     fn may_be_own(&self, epoch: i64) -> bool {
+        if self.coordinator.shares_epochs() {
+            return true;
+        }
         let own = self.unanswered_from.map_or(0, |from| self.coordinator.sent - from);
         let before = self.identity.as_ref().map(|identity| identity.epoch);
         before.is_none_or(|before| epoch <= before.saturating_add_unsigned(own))

@@ -86,6 +86,8 @@ pub struct DetailedMetadata {
     pub lifecycle_epoch: Option<u64>,
     /// Whether the cleanup policy includes compaction, which keeps only the last record of each key.
     pub is_compacted: bool,
+    /// Whether the broker indexes the records as events, whose versions must have no gaps. Only Wire v2 reports it.
+    pub is_event_sourced: bool,
 }
 
 impl TextReply for DetailedMetadata {
@@ -93,12 +95,19 @@ impl TextReply for DetailedMetadata {
     fn from_text(text: &str) -> Result<Self, FieldError> {
         let fields = ok(text)?;
         let is_compacted = fields.get("cleanup_policy").is_some_and(|policy| policy.contains("compact"));
+        let is_event_sourced = fields.get("event_sourcing").is_some_and(|flag| flag == "true");
         let epoch = fields.get("lifecycle_epoch").map(|epoch| number("lifecycle_epoch", &epoch));
-        Ok(Self { metadata: Metadata::from_text(text)?, lifecycle_epoch: epoch.transpose()?, is_compacted })
+        Ok(Self {
+            metadata: Metadata::from_text(text)?,
+            lifecycle_epoch: epoch.transpose()?,
+            is_compacted,
+            is_event_sourced,
+        })
     }
     fn to_text(&self) -> String {
         let epoch = self.lifecycle_epoch.map(|epoch| format!(" lifecycle_epoch={epoch}"));
-        let text = self.metadata.to_text() + &epoch.unwrap_or_default();
+        let event_sourcing = if self.is_event_sourced { " event_sourcing=true" } else { "" };
+        let text = self.metadata.to_text() + event_sourcing + &epoch.unwrap_or_default();
         if self.is_compacted { text.replace("cleanup_policy=delete", "cleanup_policy=compact") } else { text }
     }
 }

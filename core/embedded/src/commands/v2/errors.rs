@@ -3,6 +3,7 @@
 use cursus_wire::{BrokerError, ErrorClass};
 
 use crate::commands::classes;
+use crate::quote::quote;
 
 /// The error in a reply, with its class and retryable flag; `None` if the reply is not an error.
 pub(crate) fn structured_error(reply: &str) -> Option<BrokerError> {
@@ -15,6 +16,13 @@ pub(crate) fn structured_error(reply: &str) -> Option<BrokerError> {
     error.class.get_or_insert(class);
     error.retryable.get_or_insert(matches!(class, ErrorClass::Routing | ErrorClass::Availability));
     Some(error)
+}
+
+/// Turns another broker's error back into text, with its class, its retryable flag and every value in quotes.
+pub(super) fn forwarded(reply: &str) -> String {
+    let Some(mut error) = structured_error(reply) else { return reply.to_owned() };
+    let fields = std::mem::take(&mut error.fields);
+    fields.iter().fold(error.to_string(), |text, (key, value)| format!("{text} {key}={}", quote(value)))
 }
 
 fn class_of(code: &str) -> ErrorClass {

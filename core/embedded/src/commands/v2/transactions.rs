@@ -4,6 +4,7 @@ use cursus_wire::batch::Record;
 use cursus_wire::command::Outcome;
 
 use super::cooperative;
+use super::errors::forwarded;
 use super::offsets::pairs;
 use crate::commands::arguments::Arguments;
 use crate::commands::context::{Refused, TextResult};
@@ -67,13 +68,22 @@ pub(super) fn end(state: &mut State, at: At, arguments: &Arguments) -> TextResul
     transactions::end(state, at, arguments)
 }
 
+/// Validates the transaction, and then the reservation of its offsets. The group's coordinator answers for the offsets.
 fn check_commit(state: &mut State, at: At, transaction: &Transaction) -> Result<(), Refused> {
-    transactions::check(state, at, transaction)
-        .map_err(|refused| refused.because("transaction_commit_failed state=open"))?;
+    const PREPARE_FAILED: &str = "transaction_offset_prepare_failed";
+    let is_remote = transaction.staged.iter().any(|staged| state.coordinator(&staged.scope.group) != at.broker);
+    transactions::check(state, at, transaction).map_err(|refused| {
+        let refused = if is_remote { refused.within(forwarded) } else { refused };
+        refused.because("transaction_commit_failed state=open")
+    })?;
     let unreserved = |StagedOffsets { scope, offsets, .. }: &StagedOffsets| {
         offsets.keys().try_for_each(|number| state.transactions.check_unreserved(&scope.group, &scope.topic, *number))
     };
     transaction.staged.iter().try_for_each(unreserved).map_err(|error| {
-        Refused::from(format!("ERROR: {error}")).because("transaction_offset_prepare_failed state=open")
+        let mut refused = Refused::from(format!("ERROR: {error}"));
+        if is_remote {
+            refused = refused.because(&format!("ERROR: {PREPARE_FAILED}")).within(forwarded);
+        }
+        refused.because(&format!("{PREPARE_FAILED} state=open"))
     })
 }
