@@ -1,11 +1,11 @@
 // Handles partitions concurrently. On SIGTERM the service finishes its current records and commits them, so nothing is
-// reprocessed. It has no dead-letter topic, so it backs off and repeats a failed call until that succeeds.
+// reprocessed. It has no dead-letter topic, so it retries a failed record until that succeeds.
 //
 //     node examples/service.mjs BROKERS TOPIC GROUP
 
 import { setTimeout as sleep } from 'node:timers/promises'
 
-import { Consumer } from 'cursus-consumer'
+import { Consumer, isNetworkError } from 'cursus-consumer'
 
 const [brokers, topic, groupId] = process.argv.slice(2)
 const stop = new AbortController()
@@ -17,13 +17,14 @@ async function work(record, { signal }) {
   console.log(`${record.partition}@${record.offset}`)
 }
 
-// Add the codes with which your database or HTTP client reports an outage. `fetch` has them in `cause`.
-const OUTAGES = new Set(['ECONNREFUSED', 'ECONNRESET', 'ETIMEDOUT', 'EHOSTUNREACH', 'ENOTFOUND', 'EAI_AGAIN'])
-const unavailableOn = (error) => OUTAGES.has(error?.code) || OUTAGES.has(error?.cause?.code)
-
 const consumer = new Consumer({ brokers, topic, groupId })
 try {
-  await consumer.run(work, { handlerTimeoutMs: 30_000, maxFailuresPerMinute: 10, unavailableOn, signal: stop.signal })
+  await consumer.run(work, {
+    handlerTimeoutMs: 30_000,
+    maxFailuresPerMinute: 10,
+    unavailableOn: isNetworkError,
+    signal: stop.signal,
+  })
 } finally {
   // Commits the finished records, even if a record has failed.
   await consumer.close()

@@ -9,7 +9,7 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 
-import { Consumer, loadSettings, PermanentError } from 'cursus-consumer'
+import { Consumer, isNetworkError, loadSettings, PermanentError } from 'cursus-consumer'
 import { registerMetrics } from 'cursus-consumer/prometheus'
 import { register } from 'prom-client'
 
@@ -37,10 +37,6 @@ function work({ partition, offset, value }) {
   console.log(`${partition}@${offset}`)
 }
 
-// Add the codes with which your database or HTTP client reports an outage. `fetch` has them in `cause`.
-const OUTAGES = new Set(['ECONNREFUSED', 'ECONNRESET', 'ETIMEDOUT', 'EHOSTUNREACH', 'ENOTFOUND', 'EAI_AGAIN'])
-const unavailableOn = (error) => OUTAGES.has(error?.code) || OUTAGES.has(error?.cause?.code)
-
 try {
   await consumer.run(work, {
     ordering: 'key',
@@ -48,7 +44,7 @@ try {
     handlerTimeoutMs: 30_000,
     deadLetterTopic,
     maxFailuresPerMinute: 10,
-    unavailableOn,
+    unavailableOn: isNetworkError,
   })
 } finally {
   // Only now is it safe to close what the handler uses, such as a database pool.

@@ -204,6 +204,14 @@ export class Consumer<K = Buffer, V = Buffer>
     return description && toError(description)
   }
 
+  /**
+   * Whether a consumer with `stopAtEnd` has reached the end. It is false if `stop`, `close` or an error ended the job
+   * before that, so use it for the exit status. Also available after close.
+   */
+  get reachedEnd(): boolean {
+    return this.#native.reachedEnd
+  }
+
   /** On first use, starts emitting `state` events and keeping the process alive. */
   #begin(): void {
     if (this.#watched !== undefined || this.#isEnded()) return

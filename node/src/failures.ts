@@ -9,12 +9,25 @@ import { types } from 'node:util'
 import { CursusError, type CursusErrorOptions, type Traits } from './base-errors.js'
 import { describeError, orElse } from './causes.js'
 import { type native, registerError } from './engine.js'
-import { checkDuration, warnOfUnknownFields, warnOnce } from './options.js'
+import { warnOfUnknownFields, warnOnce } from './options.js'
+import { typeName } from './partition.js'
 import type { Batch, Record } from './records.js'
 
 /** The method by which an error classifies itself. Every copy of this package uses the same symbol. */
 const RETRY = Symbol.for('cursus-consumer.retry')
 type Retry = Pick<native.FailureArg, 'permanent' | 'unavailable' | 'retryAfterMs'>
+
+/**
+ * Returns a delay if it is usable. It often comes from a `Retry-After` header, which may be missing or in the past.
+ * Throwing would replace the handler's error with an unclassified one.
+ */
+function usableDelay(delayMs: unknown): number | undefined {
+  if (typeof delayMs === 'number') return Number.isFinite(delayMs) && delayMs >= 0 ? delayMs : undefined
+  if (delayMs !== undefined && delayMs !== null) {
+    warnOnce(`delayMs is ignored, because it is ${typeName(delayMs)}; pass a number of milliseconds`)
+  }
+  return undefined
+}
 
 /** Throw this from a handler for a failure that no retry can fix. The remaining retries are skipped. */
 export class PermanentError extends Error {
@@ -29,37 +42,38 @@ export class PermanentError extends Error {
 /** Throw this from a handler to choose the delay before the next attempt. The retry counts towards `maxRetries`. */
 export class RetryAfterError extends Error {
   override name = this.constructor.name
-  /** The delay in milliseconds, which replaces the backoff. */
+  /** The delay in milliseconds, which replaces the backoff. It is NaN, and the backoff applies, for a negative or missing one. */
   readonly delayMs: number
 
-  constructor(delayMs: number, message?: string, options?: { readonly cause?: unknown }) {
+  constructor(delayMs: number | null | undefined, message?: string, options?: { readonly cause?: unknown }) {
     super(message, options)
-    checkDuration('delayMs', delayMs ?? null)
-    this.delayMs = delayMs
+    this.delayMs = usableDelay(delayMs) ?? NaN
   }
 
   /** @internal */
   [RETRY](): Retry {
-    return { retryAfterMs: this.delayMs }
+    return Number.isNaN(this.delayMs) ? {} : { retryAfterMs: this.delayMs }
   }
 }
 
 /**
- * Throw this from a handler or `onFailure` if a dependency is down and the record is fine. The whole run backs off, and
- * repeats one failed call at a time until one succeeds. No attempt is spent and no record is given up.
+ * Throw this from a handler or `onFailure` if a dependency is down and the record is fine. The record waits, and is
+ * retried with backoff. It spends no attempt and is not given up. If many records wait, the whole run backs off.
  */
 export class UnavailableError extends Error {
   override name = this.constructor.name
-  /** The milliseconds until the next call. Without it, the backoff applies. */
+  /** How many milliseconds every call of the run waits. For a delay that is missing, negative or not finite, the backoff applies. */
   readonly delayMs: number | undefined
 
-  constructor(message?: string, options: { readonly delayMs?: number | undefined; readonly cause?: unknown } = {}) {
+  constructor(
+    message?: string,
+    options: { readonly delayMs?: number | null | undefined; readonly cause?: unknown } = {},
+  ) {
     super(message, options)
     // Throwing would turn the outage into an unclassified failure.
     if (typeof options !== 'object') warnOnce('UnavailableError ignores its second argument; pass { delayMs }')
     warnOfUnknownFields('UnavailableError', options, 'delayMs', 'cause')
-    checkDuration('delayMs', options.delayMs)
-    this.delayMs = options.delayMs
+    this.delayMs = usableDelay(options?.delayMs)
   }
 
   /** @internal */
@@ -74,7 +88,7 @@ export class UnavailableError extends Error {
  * `cause` is that error, and the record is delivered again.
  */
 export interface ErrorPredicates {
-  /** Returns true for an error to treat like {@link UnavailableError}. It is asked first. */
+  /** Returns true for an error to treat like {@link UnavailableError}. It is asked first. See {@link isNetworkError}. */
   readonly unavailableOn?: ((error: unknown) => boolean) | undefined
   /** Returns true for an error to treat like {@link PermanentError}. */
   readonly permanentOn?: ((error: unknown) => boolean) | undefined

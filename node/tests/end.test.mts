@@ -6,7 +6,7 @@ import { test } from 'node:test'
 
 import type { Record } from 'cursus-consumer'
 
-import { committed, consume, startCluster, TIMEOUT } from './support.mjs'
+import { committed, consume, killBrokers, startCluster, TIMEOUT } from './support.mjs'
 
 void test('a record loop commits and ends', { timeout: TIMEOUT }, async (t) => {
   const cluster = await startCluster(t, { records: 3 })
@@ -14,7 +14,23 @@ void test('a record loop commits and ends', { timeout: TIMEOUT }, async (t) => {
   const offsets = []
   for await (const record of consumer) offsets.push(record.offset)
   assert.deepEqual([offsets, consumer.state, await committed(cluster)], [[0n, 1n, 2n], 'closed', 3])
+  assert.equal(consumer.reachedEnd, true)
 })
+
+void test(
+  'a job that is stopped while the brokers are down has not reached its end',
+  { timeout: TIMEOUT },
+  async (t) => {
+    const cluster = await startCluster(t, { records: 3 })
+    await killBrokers(cluster)
+    const consumer = consume(cluster, { stopAtEnd: true })
+    const run = consumer.run(() => {})
+    await cluster.waitFor(() => consumer.stats().lastError !== undefined)
+    consumer.stop({ timeoutMs: 100 })
+    await run
+    assert.equal(consumer.reachedEnd, false)
+  },
+)
 
 void test('the last batch does not wait to fill', { timeout: TIMEOUT }, async (t) => {
   const cluster = await startCluster(t, { records: 10 })

@@ -53,7 +53,7 @@ void test('whatever a handler throws is described in the statistics', async (t) 
   }
 })
 
-void test('a subclass classifies a failure too, and an invalid delay is rejected', async (t) => {
+void test('a subclass classifies a failure too', async (t) => {
   const consumer = consume(await startCluster(t, { records: 1 }), AUTO)
   class BadOrder extends cursus.PermanentError {}
   class Throttled extends cursus.RetryAfterError {}
@@ -63,9 +63,27 @@ void test('a subclass classifies a failure too, and an invalid delay is rejected
   )
   assert.equal((await failureOf(run)).attempts, 3)
   assert.match(consumer.health().reason!, /BadOrder: no amount/)
-  assert.throws(() => new Throttled(-1), /InvalidArgumentError: delayMs=-1/)
-  assert.throws(() => new Throttled(NaN), /InvalidArgumentError: delayMs=NaN/)
-  for (const delay of ['5', undefined]) assert.throws(() => new Throttled(delay as never), /TypeError: delayMs/)
+})
+
+void test('an unusable delay keeps the kind of failure, with the normal backoff', async (t) => {
+  const delays = [-1, Infinity, NaN, null, undefined, '120' as never]
+  const cluster = await startCluster(t, { records: delays.length })
+  const [consumer, warnings] = [consume(cluster, { ...AUTO, stopAtEnd: true }), captureWarnings(t)]
+  const attempts = delays.map((): number[] => [])
+  await consumer.run(
+    ({ offset }, { attempt }) => {
+      const [delayMs, call] = [delays[Number(offset)], attempts[Number(offset)]!.push(attempt)]
+      if (call === 1) throw new cursus.UnavailableError('busy', { delayMs })
+      if (call === 2) throw new cursus.RetryAfterError(delayMs, 'early')
+    },
+    { maxRetries: 1, retryBackoffMs: 1, permanentOn: () => true },
+  )
+  assert.deepEqual(
+    attempts,
+    delays.map(() => [1, 1, 2]),
+  )
+  assert.equal(warnings.filter((line) => line.includes('delayMs is ignored')).length, 1)
+  assert.equal(new cursus.UnavailableError('busy', null as never).delayMs, undefined)
 })
 
 void test('if onFailure fails too, the error has both causes', async (t) => {
@@ -152,7 +170,7 @@ void test('a record that waits for its turn to be given up keeps its error', asy
   assert.deepEqual(reported, range(0, 50))
 })
 
-void test('each probe gets an unmodified record, and earlier errors are freed', async (t) => {
+void test('each retry in an outage gets an unmodified record, and earlier errors are freed', async (t) => {
   const cluster = await startCluster(t, { records: 1 })
   const program = `import { Consumer, UnavailableError } from 'cursus-consumer'
     const consumer = new Consumer({ brokers: process.argv[1], topic: 't', groupId: 'g' })
@@ -168,7 +186,6 @@ void test('each probe gets an unmodified record, and earlier errors are freed', 
       consumer.stop()
     })`
   assert.match((await runNode(program, '--expose-gc', String(cluster.brokers))).out, /result 0 1 0/)
-  assert.throws(() => new cursus.UnavailableError('down', { delayMs: -1 }), /InvalidArgumentError: delayMs=-1/)
   assert.equal(new cursus.UnavailableError('down', { cause: 7 }).cause, 7)
 })
 

@@ -137,6 +137,11 @@ impl Consumer {
         enter(env, || Ok(self.client.consumer()?.settings().stop_at_end()))
     }
 
+    #[napi(getter)]
+    pub fn reached_end(&self, env: &Env) -> napi::Result<bool> {
+        enter(env, || Ok(self.client.consumer()?.reached_end()))
+    }
+
     /// Tells `stopAtEnd` whether to stop without waiting for acknowledgements first.
     #[napi]
     pub fn set_acks_follow_stop(&self, env: &Env, follow: bool) -> napi::Result<()> {

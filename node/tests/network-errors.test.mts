@@ -1,0 +1,158 @@
+/** `isNetworkError`, with the errors that real clients raise against local servers. */
+
+import assert from 'node:assert/strict'
+import { mkdtemp, readFile, rm } from 'node:fs/promises'
+import { createServer as createHttpServer } from 'node:http'
+import { createServer, type Socket } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { test, type TestContext } from 'node:test'
+import { inspect } from 'node:util'
+
+import axios from 'axios'
+import { isNetworkError, TimedOutError } from 'cursus-consumer'
+import pg from 'pg'
+
+import { answerQuery, fakePostgres, listen, refusingPort } from './servers.mjs'
+import { committed, consume, failureOf, PACKAGE, startCluster, TIMEOUT } from './support.mjs'
+
+type Client = (port: number, timeout: number) => Promise<unknown>
+type Fault = (socket: Socket) => void
+
+const http = axios.create({ proxy: false })
+const url = (port: number) => `http://127.0.0.1:${port}/`
+const database = (port: number, timeout: number) => ({
+  host: '127.0.0.1',
+  port,
+  user: 'test',
+  connectionTimeoutMillis: timeout,
+  query_timeout: timeout,
+})
+
+const HTTP_CLIENTS: Record<string, Client> = {
+  fetch: async (port, timeout) => (await fetch(url(port), { signal: AbortSignal.timeout(timeout) })).text(),
+  axios: (port, timeout) => http.get(url(port), { timeout }),
+  'axios with a signal': (port, timeout) => http.get(url(port), { signal: AbortSignal.timeout(timeout) }),
+}
+
+const PG_CLIENTS = {
+  'pg.Pool': (port, timeout) => new pg.Pool(database(port, timeout)).query('SELECT 1'),
+  async 'pg.Client'(port, timeout) {
+    const client = new pg.Client(database(port, timeout)).on('error', () => {})
+    await client.connect()
+    await client.query('SELECT 1')
+  },
+} satisfies Record<string, Client>
+
+const FAULTS: Record<string, Fault> = {
+  resets: (socket) => socket.resetAndDestroy(),
+  closes: (socket) => socket.end(),
+  hangs: () => {},
+}
+
+function serve(t: TestContext, onRequest: Fault): Promise<number> {
+  return listen(
+    t,
+    createServer((socket) => socket.once('data', () => onRequest(socket))),
+  )
+}
+
+async function assertClassified(expected: boolean, request: Promise<unknown>): Promise<void> {
+  await assert.rejects(request, (error) => {
+    assert.equal(isNetworkError(error), expected, inspect(error, { depth: 1 }))
+    assert.equal(isNetworkError(new Error('cannot ship the order', { cause: error })), expected)
+    return true
+  })
+}
+
+for (const [name, request] of Object.entries({ ...HTTP_CLIENTS, ...PG_CLIENTS })) {
+  void test(`${name} has a network error if its server refuses`, async (t) => {
+    await assertClassified(true, request(await refusingPort(t), TIMEOUT))
+  })
+
+  for (const [verb, fault] of Object.entries(FAULTS)) {
+    void test(`${name} has a network error if its server ${verb}, at once or later`, async (t) => {
+      const inBody = (header: string) =>
+        serve(t, (socket) => socket.write(`HTTP/1.1 200 OK\r\n${header}\r\n\r\n5\r\nab`, () => fault(socket)))
+      const headers = ['Content-Length: 99', 'Content-Length: 99\r\nConnection: close', 'Transfer-Encoding: chunked']
+      const servers = [serve(t, fault), ...(name in PG_CLIENTS ? [fakePostgres(t, fault)] : headers.map(inBody))]
+      const timeout = verb === 'hangs' ? 200 : TIMEOUT
+      await Promise.all(servers.map(async (port) => assertClassified(true, request(await port, timeout))))
+    })
+  }
+}
+
+void test('an invalid server certificate is a network error', async (t) => {
+  const [cluster, folder] = [await startCluster(t), await mkdtemp(join(tmpdir(), 'cursus-'))]
+  t.after(() => rm(folder, { recursive: true }))
+  for (const certificate of [undefined, 'expired', 'self_signed']) {
+    await cluster.useTls(folder, certificate)
+    await assertClassified(true, fetch(`https://${cluster.brokers[0]}`))
+    await assertClassified(true, http.get(`https://${cluster.brokers[0]}`))
+  }
+})
+
+void test('pg has a network error for a dead client, an exhausted pool and a missing socket file', async (t) => {
+  const settings = database(await fakePostgres(t, (socket) => socket.end()), TIMEOUT)
+  const pool = new pg.Pool({ ...settings, max: 1 })
+  const client = (await pool.connect()).on('error', () => {})
+  await assert.rejects(client.query('SELECT 1'))
+  await assertClassified(true, client.query('SELECT 1'))
+  pool.options.connectionTimeoutMillis = 1
+  await assertClassified(true, pool.query('SELECT 1'))
+  await assertClassified(true, new pg.Client({ ...settings, host: join(PACKAGE, 'build') }).connect())
+})
+
+void test("PostgreSQL's errors count only if they concern the connection", async (t) => {
+  const outages = ['08006', '53300', '57P01', '57P02', '57P03']
+  for (const code of [...outages, '08P01', '22P02', '23505', '25006', '40P01', '54000', '57014']) {
+    const port = await fakePostgres(t, (socket) => answerQuery(socket, code))
+    await assertClassified(outages.includes(code), PG_CLIENTS['pg.Pool'](port, TIMEOUT))
+  }
+})
+
+void test('errors that a record can cause are not network errors', async (t) => {
+  const server = createHttpServer((request, response) => {
+    response.writeHead(Number(request.url!.slice(1)), { location: request.url }).end('ECONNRESET')
+  })
+  const base = url(await listen(t, server))
+  for (const target of ['no URL', 'http://', base.replace('http', 'gopher'), `${base}302`]) {
+    await assertClassified(false, fetch(target))
+    await assertClassified(false, http.get(target))
+  }
+  for (const status of [400, 404, 408, 429, 500, 503]) await assertClassified(false, http.get(`${base}${status}`))
+  await assertClassified(false, http.get(`${base}200`, { maxContentLength: 1 }))
+  await assertClassified(false, fetch(`${base}200`, { headers: { name: 'two\nlines' } }))
+  await assertClassified(false, (await fetch(`${base}200`)).json())
+  await assertClassified(false, readFile(join(PACKAGE, 'no such file')))
+  assert.equal(isNetworkError(new Error('bad status: timeout expired')), false)
+})
+
+void test('any thrown value can be classified', () => {
+  const cyclic = new Error('again')
+  cyclic.cause = cyclic
+  const endless = (): object => Object.defineProperty({}, 'cause', { get: endless })
+  const hostile = new Proxy({}, { get: () => assert.fail() })
+  const others = [undefined, null, 'ECONNRESET', Symbol(), cyclic, endless(), hostile, new AggregateError([])]
+  for (const value of others) assert.equal(isNetworkError(value), false)
+  assert.equal(isNetworkError(new AggregateError([...others, { cause: { code: 'EAI_AGAIN' } }])), true)
+})
+
+void test('a run waits out closed connections, and spends no attempt', async (t) => {
+  let requests = 0
+  const server = createHttpServer(({ socket }, response) => (++requests <= 3 ? socket.destroy() : response.end()))
+  const [port, cluster] = [await listen(t, server), await startCluster(t, { records: 5 })]
+  const consumer = consume(cluster, { enableAutoCommit: true, stopAtEnd: true })
+  await consumer.run(() => fetch(url(port)), { unavailableOn: isNetworkError, retryBackoffMs: 1 })
+  assert.deepEqual([requests, await committed(cluster)], [8, 5])
+})
+
+void test('a request that the handler timeout cancels is not an outage', { timeout: TIMEOUT }, async (t) => {
+  const target = url(await serve(t, () => {}))
+  const consumer = consume(await startCluster(t, { records: 1 }))
+  for (const get of [fetch, (to: string, options: { signal: AbortSignal }) => http.get(to, options)]) {
+    const options = { unavailableOn: isNetworkError, handlerTimeoutMs: 100 }
+    const { cause } = await failureOf(consumer.run((_, { signal }) => get(target, { signal }), options))
+    assert.ok(cause instanceof TimedOutError, String(cause))
+  }
+})
