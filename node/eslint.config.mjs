@@ -47,7 +47,7 @@ export default defineConfig(
   },
   {
     // These files belong to no TypeScript project.
-    files: ['**/*.{js,mjs,cjs}', '*.d.mts'],
+    files: ['**/*.{js,mjs,cjs}', '*.d.mts', 'examples/*.mts'],
     extends: [tseslint.configs.disableTypeChecked],
   },
   {

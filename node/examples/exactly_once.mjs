@@ -5,7 +5,7 @@
 // A `read_committed` consumer of the output sees each result once, even if this program is killed and restarted with
 // the same arguments. docs/transactions.md explains the design.
 
-import { Consumer, MaxPollIntervalError, RebalancingError } from 'cursus-consumer'
+import { ClosedError, Consumer, MaxPollIntervalError, RebalancingError } from 'cursus-consumer'
 import { TransactionalWriter } from 'cursus-consumer/testing'
 
 const [addresses, topic, output, groupId, transactionalId] = process.argv.slice(2)
@@ -27,12 +27,15 @@ const consumer = new Consumer({
   maxPollRecords: 50, // Each batch becomes one transaction.
   heartbeatIntervalMs: 500, // Detect rebalances quickly, because transactions fail until then.
 })
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => consumer.stop())
+
 for (;;) {
   let batch
   try {
     batch = await consumer.poll()
   } catch (error) {
     if (error instanceof RebalancingError || error instanceof MaxPollIntervalError) continue
+    if (error instanceof ClosedError) break
     throw error
   }
   const member = batch.groupMetadata()

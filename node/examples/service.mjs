@@ -1,4 +1,4 @@
-// Handles partitions concurrently. On SIGTERM the service finishes its current records and commits them, so nothing is
+// Handles partitions concurrently. On a signal the service finishes its current records and commits them, so nothing is
 // reprocessed. It has no dead-letter topic, so it retries a failed record until that succeeds.
 //
 //     node examples/service.mjs BROKERS TOPIC GROUP
@@ -9,7 +9,8 @@ import { Consumer, isNetworkError } from 'cursus-consumer'
 
 const [brokers, topic, groupId] = process.argv.slice(2)
 const stop = new AbortController()
-process.once('SIGTERM', () => stop.abort())
+// Not `once`: under `npm start`, one Ctrl-C can arrive twice.
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => stop.abort())
 
 // This signal aborts if the call times out or its partition is lost.
 async function work(record, { signal }) {

@@ -15,7 +15,7 @@ consumer.on('assigned', (partitions) => console.error(`assigned: ${partitions.jo
 consumer.on('revoked', (partitions) => console.error(`revoked: ${partitions.join(', ')}`))
 
 // Stopping ends the stream, and the stages finish the records that they hold.
-process.once('SIGTERM', () => consumer.stop())
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => consumer.stop())
 
 const stream = consumer.stream()
 try {

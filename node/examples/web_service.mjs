@@ -16,7 +16,8 @@ import { register } from 'prom-client'
 const [brokers, topic, groupId, port = 8000, deadLetterTopic] = process.argv.slice(2)
 const consumer = new Consumer(loadSettings({ brokers, topic, groupId }))
 registerMetrics(consumer)
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => consumer.stop())
+// Not `once`: under `npm start`, one Ctrl-C can arrive twice.
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => consumer.stop())
 
 const server = createServer(async ({ url }, response) => {
   if (url === '/metrics') {

@@ -11,7 +11,7 @@ const [brokers, topic, groupId] = process.argv.slice(2)
 const consumer = new Consumer({ brokers, topic, groupId, commitMode: 'auto' })
 
 // Stopping lets the current record finish, commits it and ends the loop.
-process.once('SIGINT', () => consumer.stop())
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => consumer.stop())
 
 try {
   for await (const record of consumer) {

@@ -4,8 +4,7 @@
  * @module
  */
 
-import { basename, sep } from 'node:path'
-
+import { framesOf, locationOf } from './frames.js'
 import { typeName } from './partition.js'
 
 const MAX_DEPTH = 3
@@ -13,15 +12,11 @@ const MAX_INNER_ERRORS = 5
 const MAX_TRACEBACK_BYTES = 4_000
 /** The properties that say what went wrong. Others are left out, because they may hold secrets. */
 const DETAILS = ['status', 'statusCode', 'code']
-/** The frames that call a handler. */
-const CALLERS = [__dirname + sep, 'node:async_hooks', 'node:internal/process/task_queues']
-/** The frames beyond this file only started the run. */
-const RUNNER = `${__dirname}${sep}runner.js`
 
 export function describeError(error: unknown): { cause: string; location: string; traceback: string } {
-  const frames = orElse(() => framesOf(error), [])
+  const lines = tracebackOf(error, MAX_DEPTH, new Set())
   const cause = orElse(() => describe(error, MAX_DEPTH), 'a value that cannot be described')
-  return { cause, location: locationOf(frames), traceback: frames.join('\n') }
+  return { cause, location: locationOf(lines), traceback: truncate(lines).join('\n') }
 }
 
 /** Any property of a thrown value may be a getter that throws. */
@@ -63,31 +58,25 @@ function detailsOf(error: Record<string, unknown>, known: string): string {
   return details.length === 0 ? '' : ` (${details.join(', ')})`
 }
 
-/** Returns as many frames of an error's stack as the engine logs, innermost first. */
-function framesOf(error: unknown): string[] {
-  const { stack, message = '' } = Object(error) as Partial<Error>
-  if (typeof stack !== 'string') return []
-  // The stack starts with the message, whose further lines may look like frames.
-  const text = message.includes('\n') ? stack.replace(message, '') : stack
-  const frames: string[] = []
-  let size = 0
-  for (const [frame] of text.matchAll(/(?<=\n {4})at .*/g)) {
-    if (frame.includes(RUNNER)) break
-    if (CALLERS.some((caller) => frame.includes(caller))) continue
-    size += Buffer.byteLength(frame) + 1
-    if (size > MAX_TRACEBACK_BYTES) break
-    frames.push(frame)
+/** Returns the frames of an error, and then those of its causes. */
+function tracebackOf(error: unknown, depth: number, seen: Set<unknown>): string[] {
+  if (seen.has(error)) return []
+  seen.add(error)
+  const lines = orElse(() => framesOf(error), [])
+  for (const cause of depth === 0 ? [] : orElse(() => causesOf(error), [])) {
+    const inner = tracebackOf(cause, depth - 1, seen)
+    if (inner.length > 0) lines.push('caused by:', ...inner)
   }
-  return frames
+  return lines
 }
 
-/** Describes the innermost frame that has a file, preferring the application's to those of libraries. */
-function locationOf(frames: string[]): string {
-  const places = frames.flatMap((frame) => {
-    const [, name, file, line] = /^at (?:async )?(?:([^(]+) \()?(.+):(\d+):\d+\)?$/.exec(frame) ?? []
-    return file === undefined ? [] : [{ name, file, line }]
-  })
-  const place = places.find(({ file }) => !/^node:|node_modules/.test(file)) ?? places[0]
-  if (place === undefined) return ''
-  return `${basename(place.file)}:${place.line}${place.name === undefined ? '' : ` in ${place.name}`}`
+function causesOf(error: unknown): unknown[] {
+  const { cause, errors } = Object(error) as { cause?: unknown; errors?: unknown[] }
+  return [...(Array.isArray(errors) ? errors.slice(0, MAX_INNER_ERRORS) : []), cause]
+}
+
+/** Keeps as many lines as the engine logs. */
+function truncate(lines: string[]): string[] {
+  let size = 0
+  return lines.filter((line) => (size += Buffer.byteLength(line) + 1) <= MAX_TRACEBACK_BYTES)
 }

@@ -46,7 +46,7 @@ import {
 import { PollDriver } from './poll.js'
 import type { Health, MetricFamily } from './monitoring.js'
 import { Batch, Record } from './records.js'
-import { callbackWrappers, isInsideHandler, Runner } from './runner.js'
+import { callbackWrappers, Runner } from './runner.js'
 import type { ConsumerSettings } from './settings.js'
 import type { State } from './state.js'
 import type { PartitionStatistics, Statistics } from './statistics.js'
@@ -138,6 +138,7 @@ export class Consumer<K = Buffer, V = Buffer>
   readonly #stopping = new AbortController()
   /** Resolves after the `closed` state has been emitted. */
   #watched: Promise<void> | undefined
+  #latestRun: { readonly isCalling: boolean } | undefined
 
   /** @throws {InvalidSettingError} for an unknown or invalid setting. The message lists the valid choices. */
   constructor(settings: ConsumerSettings & Deserializers<K, V>) {
@@ -635,8 +636,9 @@ export class Consumer<K = Buffer, V = Buffer>
    * This is idempotent: every call resolves once the consumer is closed. `timeoutMs` defaults to 10 seconds, and work
    * abandoned at the timeout is listed in `stats().givenUp`. A poll in progress rejects with `ClosedError`, and an
    * iteration ends. Handlers are aborted, unless you call {@link Consumer.stop} first: `close` then lets that stop
-   * finish, within the shorter of the two timeouts, or 10 seconds if both are unlimited. Inside a handler it closes at
-   * once.
+   * finish, within the shorter of the two timeouts, or 10 seconds if both are unlimited. In a handler, call either `stop`
+   * or `close`, not both. After its first `await`, a handler that awaits `close` during a stop waits for itself, until
+   * it is cancelled after three quarters of that timeout.
    *
    * In a cooperative group the `revoked` listeners run first, and can commit. In other groups they run after the
    * consumer has closed. A listener that is still running at the deadline continues in the background.
@@ -648,7 +650,7 @@ export class Consumer<K = Buffer, V = Buffer>
     const deadline = deadlineAfter(timeoutMs)
     // Undo `unref`, so that the process does not exit before closing completes.
     this.#keepAlive.enabled = true
-    if (this.#native.revokeBeforeClose(timeoutMs, !isInsideHandler())) {
+    if (this.#native.revokeBeforeClose(timeoutMs, !this.#latestRun?.isCalling)) {
       await this.#driver.revokeBeforeClose(this.#native.closing(timeoutMs), deadline)
     }
     await this.#keepAlive.wait(this.#native.close(timeoutMs))
@@ -779,9 +781,9 @@ export class Consumer<K = Buffer, V = Buffer>
     const runner = this.#native.run(options, onFailure !== undefined, batching)
     const removeListener = this.#stopOnAbort(options)
     const callbacks = callbackWrappers.get(this)?.({ handler, onFailure }) ?? { handler, onFailure }
-    return new Runner(this.#driver, runner, kind, callbacks, { unavailableOn, permanentOn })
-      .run()
-      .finally(removeListener)
+    const started = new Runner(this.#driver, runner, kind, callbacks, { unavailableOn, permanentOn })
+    this.#latestRun = started
+    return started.run().finally(removeListener)
   }
 
   /** Closes the consumer at the end of `await using`. */

@@ -9,7 +9,7 @@
 
 import { performance } from 'node:perf_hooks'
 import { scheduler } from 'node:timers/promises'
-import { MessageChannel, type MessagePort } from 'node:worker_threads'
+import { MessageChannel } from 'node:worker_threads'
 
 import { awaitNative, native } from './engine.js'
 import { TimedOutError } from './errors.js'
@@ -19,28 +19,31 @@ const now = performance.now.bind(performance)
 
 /** A reference count that keeps the process alive while it is above zero. */
 export class KeepAlive {
-  #port: MessagePort | undefined
+  /** Holds both ports, because Bun closes the channel if one is garbage collected. */
+  #channel: MessageChannel | undefined
   #count = 0
   #enabled = true
 
   acquire(): void {
     if (this.#count++ > 0) return
-    this.#port = new MessageChannel().port1
-    if (this.#enabled) this.#port.ref()
+    this.#channel = new MessageChannel()
+    // In Deno, only a port with a listener keeps the process alive.
+    this.#channel.port1.on('message', noop)
+    this.enabled = this.#enabled
   }
 
   release(): void {
     if (--this.#count > 0) return
-    this.#port?.unref()
-    this.#port?.close()
-    this.#port = undefined
+    this.#channel?.port1.unref()
+    this.#channel?.port1.close()
+    this.#channel = undefined
   }
 
   /** If set to false, this object does not keep the process alive, whatever its reference count. */
   set enabled(enabled: boolean) {
     this.#enabled = enabled
-    if (enabled) this.#port?.ref()
-    else this.#port?.unref()
+    if (enabled) this.#channel?.port1.ref()
+    else this.#channel?.port1.unref()
   }
 
   /** Like {@link awaitNative}, but keeps the process alive during the wait. */

@@ -82,6 +82,11 @@ export class UnavailableError extends Error {
   }
 }
 
+// Logs and dead letters show these names, which a minifier would change.
+for (const [value, errorClass] of Object.entries({ PermanentError, RetryAfterError, UnavailableError })) {
+  Object.defineProperty(errorClass, 'name', { value })
+}
+
 /**
  * The options that classify what a handler or `onFailure` throws. They are not asked about an {@link UnavailableError},
  * a {@link PermanentError} or a {@link RetryAfterError}. If one throws, the run rejects with a `TypeError` whose

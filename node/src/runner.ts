@@ -11,6 +11,7 @@ import { type ErrorDescription, type native, toError } from './engine.js'
 import { type CursusError, InvalidStateError, TimedOutError } from './errors.js'
 import { shouldYield, yieldToEventLoop } from './eventloop.js'
 import { type ErrorPredicates, HandlerFailedError, type HandlerFailedErrorOptions, toFailure } from './failures.js'
+import { runnerBounds } from './frames.js'
 import type { Handler, HandlerContext, RunOptions } from './handlers.js'
 import type { PollDriver } from './poll.js'
 import { type Batch, type Chunk, Record } from './records.js'
@@ -117,18 +118,7 @@ interface CallErrors {
   readonly handlerError?: unknown
 }
 
-/**
- * Whether the caller is a handler, or a function that a handler awaits. V8's async stack trace shows that at no cost to
- * the handler calls, whereas an `AsyncLocalStorage` would slow every promise. It does not follow timers or events.
- */
-export function isInsideHandler(): boolean {
-  const { stackTraceLimit } = Error
-  // Unlike an assignment, this does not throw under `--frozen-intrinsics`.
-  Reflect.set(Error, 'stackTraceLimit', Infinity)
-  const trace = new Error()
-  Reflect.set(Error, 'stackTraceLimit', stackTraceLimit)
-  return String(trace.stack).includes('#makeHandlerCalls')
-}
+runnerBounds.push(new Error())
 
 /** One call of `run` or `runBatches`. */
 export class Runner<T extends Item> {
@@ -146,6 +136,7 @@ export class Runner<T extends Item> {
   /** The error that ended the run early: from a rebalance listener, a predicate or the addon, or a `DeferredWorkError`. */
   #interruption: { error: unknown } | undefined
   #ended = false
+  #isCalling = false
 
   constructor(
     private readonly driver: PollDriver,
@@ -155,6 +146,14 @@ export class Runner<T extends Item> {
     private readonly predicates: ErrorPredicates,
   ) {
     this.#advance = runner.advanceFunction()
+  }
+
+  /**
+   * Whether the caller is a handler that has not awaited anything yet. To follow it further would take an
+   * `AsyncLocalStorage`, which before Node 24 slows every promise in the process.
+   */
+  get isCalling(): boolean {
+    return this.#isCalling
   }
 
   async run(): Promise<void> {
@@ -217,11 +216,15 @@ export class Runner<T extends Item> {
       const context = (this.#calls[slot] = new CallContext(attempt))
       const callback = action === REPORT ? report : handler
       try {
+        this.#isCalling = true
+        const returned = this.#scopes.take().runInAsyncScope(callback, undefined, item, context)
+        this.#isCalling = false
         // Await even a synchronous handler's result, so that concurrent jobs take turns.
-        const result = await this.#scopes.take().runInAsyncScope(callback, undefined, item, context)
+        const result = await returned
         if (mayHoldWork(result)) await complete(result)
         outcome = SUCCEEDED
       } catch (error) {
+        this.#isCalling = false
         if (error instanceof DeferredWorkError && !context.signal.aborted) this.#onError(error)
         this.#fail(slot, { cause: error, handlerError: reported })
         outcome = NOT_CALLED
@@ -280,3 +283,5 @@ export class Runner<T extends Item> {
     return (this.kind === 'batch' ? this.driver.batch(buffers) : new Record(this.driver.chunk(buffers), 0)) as T
   }
 }
+
+runnerBounds.push(new Error())

@@ -1,14 +1,13 @@
-/** The context of handler calls. Async context, stack traces and cloning differ between Node versions, so these run on several. */
+/** The context of handler calls. Async context and cloning differ between Node versions, so these run on several. */
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { test } from 'node:test'
-import { setImmediate as nextTurn } from 'node:timers/promises'
 import { MessageChannel, receiveMessageOnPort } from 'node:worker_threads'
 
 import type { HandlerContext } from 'cursus-consumer'
 
-import { committed, consume, failureOf, runNode, startCluster, TIMEOUT } from './support.mjs'
+import { consume, failureOf, runNode, startCluster } from './support.mjs'
 
 /** Prints the number of calls, and the stores with which they began. Each call leaves another store behind. */
 const program = (method: string, caller: string) => `import { AsyncLocalStorage } from 'node:async_hooks'
@@ -79,21 +78,3 @@ void test('a context can be cloned and posted', async (t) => {
   port1.close()
   assert.deepEqual(attempts, [1, 1])
 })
-
-for (const depth of [0, 1, 20]) {
-  void test(`close after stop does not wait for its handler, ${depth} awaits deep`, { timeout: TIMEOUT }, async (t) => {
-    const cluster = await startCluster(t, { records: 1 })
-    const consumer = consume(cluster)
-    async function shutDown(levels: number): Promise<void> {
-      if (levels > 0) {
-        await nextTurn()
-        await shutDown(levels - 1)
-        return
-      }
-      consumer.stop({ timeoutMs: 3_600_000 })
-      await consumer.close({ timeoutMs: 3_600_000 })
-    }
-    await consumer.run(() => shutDown(depth))
-    assert.deepEqual([consumer.state, await committed(cluster)], ['closed', 0])
-  })
-}

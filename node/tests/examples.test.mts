@@ -178,6 +178,30 @@ for (const name of ['worker.mjs', 'service.mjs', 'streams.mjs']) {
   })
 }
 
+const ARGUMENTS = {
+  'exactly_once.mjs': ['out', 'g', 'transactions'],
+  'service.mjs': ['g'],
+  'streams.mjs': ['g'],
+  'web_service.mjs': ['g', '0'],
+  'worker.mjs': ['g'],
+}
+
+for (const [name, given] of Object.entries(ARGUMENTS)) {
+  void test(`${name} stops gracefully if Ctrl-C arrives twice`, async (t) => {
+    const cluster = await startCluster(t, { records: 1 })
+    await cluster.createTopic('out', 1)
+    const leaving = await cluster.hold('LEAVE_GROUP')
+    const program = start(t, name, cluster, 't', ...given)
+    await cluster.waitFor(() => program.lines.some((line) => !line.startsWith('listening')), { timeoutMs: TIMEOUT })
+    program.process.kill('SIGINT')
+    await leaving.reached({ timeoutMs: TIMEOUT })
+    program.process.kill('SIGINT')
+    await leaving.release()
+    const outcome = String(await end(program))
+    assert.deepEqual([program.process.exitCode, await committed(cluster)], [0, 1], outcome)
+  })
+}
+
 void test('the service waits for a dependency that refuses connections', async (t) => {
   const cluster = await startCluster(t, { records: 5 })
   const fault = "throw new TypeError('fetch failed', { cause: { code: 'ECONNREFUSED' } })"

@@ -230,6 +230,20 @@ void test('each kind of failure is logged with its stack, and a letter has its l
   assert.match(String(letter.details().metadata), /"location":"failures\.test\.mjs:\d+ in work"/)
 })
 
+void test('a traceback has the frames of the causes, without the value', async (t) => {
+  const cluster = await startCluster(t)
+  await cluster.produce('t', ['card 4111'])
+  const [consumer, warnings] = [consume(cluster, { ...AUTO, stopAtEnd: true }), captureWarnings(t)]
+  const charge = (value: Buffer) => new Error(`declined ${value}`)
+  function bill({ value }: cursus.Record) {
+    throw new cursus.PermanentError('not billed', { cause: new AggregateError([charge(value)]) })
+  }
+  await consumer.run(bill, { onFailure() {} })
+  await cluster.waitFor(() => warnings.some((line) => line.includes('at bill')))
+  assert.match(warnings.join('\n'), /\n +at bill .*\n +caused by:\n +at bill .*\n +caused by:\n +at charge /)
+  assert.doesNotMatch(warnings.join('\n'), /card 4111/)
+})
+
 void test('an error that quotes a large batch is cut and redacted', async (t) => {
   const cluster = await startCluster(t)
   await cluster.produce(

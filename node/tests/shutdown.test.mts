@@ -57,3 +57,33 @@ void test('close in a handler still revokes first in a cooperative group', { tim
   })
   assert.deepEqual(states, ['running'])
 })
+
+void test('a handler that stops and closes after an await is cancelled in time', { timeout: TIMEOUT }, async (t) => {
+  const cluster = await startCluster(t, { records: 3 })
+  const consumer = consume(cluster)
+  await consumer.run(async ({ offset }) => {
+    if (offset < 2n) return
+    await sleep(1)
+    consumer.stop(HOUR)
+    await consumer.close({ timeoutMs: 3000 })
+  })
+  assert.deepEqual([consumer.state, await committed(cluster)], ['closed', 2])
+})
+
+void test('a handler that stops and closes another consumer lets its calls finish', { timeout: TIMEOUT }, async (t) => {
+  const cluster = await startCluster(t, { records: 1 })
+  const [other, started, closing] = [consume(cluster), deferred(), deferred()]
+  const run = other.run(async (_, { signal }) => {
+    started.resolve()
+    await closing.promise
+    await sleep(100, undefined, { signal })
+  })
+  await started.promise
+  await consume(cluster, { groupId: 'control', stopAtEnd: true }).run(async () => {
+    other.stop()
+    closing.resolve()
+    await other.close()
+  })
+  await run
+  assert.equal(await committed(cluster), 1)
+})

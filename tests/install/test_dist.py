@@ -141,6 +141,17 @@ def test_esbuild_bundles_the_addon(source, monkeypatch):
     assert_consumes("node", "out/app.cjs")
 
 
+@pytest.mark.parametrize(("runtime", "version", "flags"), [("bun", "1.5.0", []), ("deno", "2.9.6", ["--allow-all"])])
+def test_other_javascript_runtimes(runtime, version, flags, monkeypatch):
+    monkeypatch.setenv("DENO_NO_UPDATE_CHECK", "1")
+    Path("tools").mkdir()
+    Path("tools/package.json").write_text('{"private": true, "allowScripts": {"bun": true, "deno": true}}')
+    run("npm", "install", "--no-audit", "--prefix=tools", f"{runtime}@{version}")
+    npm_install(artifact(f"*-linux-{NODE_ARCHITECTURES[MACHINE]}-gnu.tgz"))
+    for program in ("consume.mjs", "consume.handler.mjs"):
+        assert_consumes(f"tools/node_modules/.bin/{runtime}", "run", *flags, program)
+
+
 def test_cmake_finds_the_c_archive():
     check_cmake(f"-DCMAKE_PREFIX_PATH={unpack_c(MACHINE, 'gnu')}")
 

@@ -44,6 +44,14 @@ def test_npm_from_git():
     assert_consumes("node", "consume.mjs")
 
 
+def test_pnpm_from_git():
+    run("npm", "install", "--no-audit", "--prefix=tools", "pnpm@10.34.10")
+    Path("package.json").write_text('{"private": true}')
+    Path("pnpm-workspace.yaml").write_text(f"onlyBuiltDependencies: ['cursus-consumer@git+{URL}#{COMMIT}']\n")
+    run("tools/node_modules/.bin/pnpm", "add", "--store-dir=store", f"git+{URL}#{COMMIT}")
+    assert_consumes("node", "consume.mjs")
+
+
 def test_cmake_fetch_content():
     check_cmake(f"-DURL={URL}", f"-DTAG={COMMIT}", f"-DCURSUS_CARGO_TARGET_DIR={os.environ['CARGO_TARGET_DIR']}")
 

@@ -1,0 +1,72 @@
+/**
+ * Reads an error's stack for the log and for dead letters. Nothing but their text depends on it.
+ *
+ * A bundler may rename this package's functions and put them in the application's file, so their frames are recognised
+ * by position.
+ *
+ * @module
+ */
+
+import { basename } from 'node:path'
+
+interface Place {
+  readonly name: string | undefined
+  readonly file: string
+  readonly line: number
+  readonly column: number
+}
+
+/** Node's own frames between the runner and a handler. */
+const NODE_CALLERS = ['node:async_hooks', 'node:internal/process/task_queues']
+
+const thisFile = new Error()
+
+/** Errors that were created before and after the code that calls handlers. Their stacks are read only on a failure. */
+export const runnerBounds: Error[] = []
+
+let ownCode: ReturnType<typeof findOwnCode> | undefined
+
+function findOwnCode() {
+  const [here, start, end] = [thisFile, ...runnerBounds].map((error) => placeOf(allFrames(error)[0] ?? ''))
+  const folder = here?.file.replace(/frames\.js$/, '') ?? ''
+  return { start, end, folder: folder !== '' && start?.file === `${folder}runner.js` ? folder : undefined }
+}
+
+/** Returns the frames of an error's stack up to the handler, innermost first. */
+export function framesOf(error: unknown): string[] {
+  const { start, end, folder } = (ownCode ??= findOwnCode())
+  const frames: string[] = []
+  for (const frame of allFrames(error)) {
+    const place = placeOf(frame)
+    // The frames beyond the runner only started the run.
+    if (place && start && end && precedes(start, place) && precedes(place, end)) break
+    const file = place?.file ?? ''
+    if (!NODE_CALLERS.includes(file) && !(folder !== undefined && file.startsWith(folder))) frames.push(frame)
+  }
+  return frames
+}
+
+/** Describes the innermost frame that has a file, preferring the application's to those of libraries. */
+export function locationOf(frames: string[]): string {
+  const places = frames.flatMap((frame) => placeOf(frame) ?? [])
+  const place = places.find(({ file }) => !/^node:|node_modules/.test(file)) ?? places[0]
+  if (place === undefined) return ''
+  return `${basename(place.file)}:${place.line}${place.name === undefined ? '' : ` in ${place.name}`}`
+}
+
+function allFrames(error: unknown): string[] {
+  const { stack, message = '' } = Object(error) as Partial<Error>
+  if (typeof stack !== 'string') return []
+  // The stack starts with the message, whose further lines may look like frames.
+  const text = message.includes('\n') ? stack.replace(message, '') : stack
+  return text.match(/(?<=\n {4})at .*/g) ?? []
+}
+
+function placeOf(frame: string): Place | undefined {
+  const [, name, file, line, column] = /^at (?:async )?(?:([^(]+) \()?(.+):(\d+):(\d+)\)?$/.exec(frame) ?? []
+  return file === undefined ? undefined : { name, file, line: Number(line), column: Number(column) }
+}
+
+function precedes(first: Place, second: Place): boolean {
+  return first.file === second.file && (first.line - second.line || first.column - second.column) < 0
+}

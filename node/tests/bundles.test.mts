@@ -1,0 +1,116 @@
+/** Production builds: bundles that run outside the checkout, and the TypeScript service. */
+
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtemp, readFile, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { createInterface } from 'node:readline'
+import { test, type TestContext } from 'node:test'
+
+import type { EmbeddedCluster } from 'cursus-consumer/testing'
+import { build, type BuildOptions, transform } from 'esbuild'
+
+import { committed, consume, PACKAGE, run, startCluster, TIMEOUT } from './support.mjs'
+
+const SERVICE = 'examples/web_service.mts'
+const read = (path: string) => readFile(join(PACKAGE, path), 'utf8')
+
+async function temporaryFolder(t: TestContext): Promise<string> {
+  const folder = await mkdtemp(join(tmpdir(), 'cursus-'))
+  t.after(() => rm(folder, { recursive: true }))
+  return folder
+}
+
+/** Starts a cluster with three records, of which the second is empty, and the topic `dead`. */
+async function startOrders(t: TestContext): Promise<EmbeddedCluster> {
+  const cluster = await startCluster(t)
+  await cluster.createTopic('dead', 1)
+  await cluster.produce(
+    't',
+    ['one', '', 'three'].map((value) => ({ key: 'k', value })),
+  )
+  return cluster
+}
+
+async function firstLetter(cluster: EmbeddedCluster) {
+  const letter = (await consume(cluster, { topic: 'dead', groupId: 'reader' }).poll({ timeoutMs: TIMEOUT })).at(0)!
+  return JSON.parse(String(letter.details().metadata)) as { cause: string; location: string }
+}
+
+void test('the TypeScript service compiles strictly, and has the code of the JavaScript one', async () => {
+  const flags = ['--noEmit', '--strict', '--skipLibCheck', '--module', 'nodenext', '--types', 'node']
+  assert.deepEqual(await run('node_modules/.bin/tsc', [...flags, SERVICE], PACKAGE), { code: 0, out: '' })
+  const code = async (path: string) =>
+    (await transform(await read(path), { loader: 'ts', minifyWhitespace: true })).code
+  assert.equal(await code(SERVICE), await code('examples/web_service.mjs'))
+})
+
+void test("the service runs from the README's minified bundle", { timeout: 4 * TIMEOUT }, async (t) => {
+  const [folder, cluster] = [await temporaryFolder(t), await startOrders(t)]
+  const [, bundle, start] = /```sh\n(esbuild [^]*?)\nnode (.*)\n```/.exec(await read('README.md'))!
+  const command = bundle!.replace('app.mjs', SERVICE).replace('=out/', `='${folder}'/out/`)
+  const built = await run('sh', ['-c', `node_modules/.bin/${command}`], PACKAGE)
+  assert.equal(built.code, 0, built.out)
+
+  const given = [...start!.split(' '), String(cluster.brokers), 't', 'g', '0', 'dead']
+  const service = spawn(process.execPath, given, { cwd: folder })
+  t.after(() => service.kill('SIGKILL'))
+  const [closed, errorOutput] = [once(service, 'close'), service.stderr.toArray()]
+  let address = ''
+  for await (const line of createInterface(service.stdout)) {
+    address ||= line.replace('listening on ', '')
+    if (line !== '0@2') continue
+    assert.match(await (await fetch(`${address}/metrics`)).text(), /^cursus_consumer_dead_letters_total\{.*\} 1$/m)
+    service.kill('SIGTERM')
+  }
+  const log = (await errorOutput).join('')
+  assert.deepEqual([await closed, await committed(cluster)], [[0, null], 3], log)
+  assert.match(log, /the order is empty.*\n +at work \(.*web_service\.mts:\d+:\d+\)\n(?! +at )/)
+  const line = (await read(SERVICE)).split('\n').findIndex((text) => text.includes('throw new')) + 1
+  const { cause, location } = await firstLetter(cluster)
+  assert.deepEqual([cause, location], ['PermanentError: the order is empty', `web_service.mts:${line} in work`])
+})
+
+const PROGRAM = `import { Consumer, PermanentError, RetryAfterError, UnavailableError } from 'cursus-consumer'
+  console.log(new RetryAfterError(1).name, new UnavailableError().name)
+  const consumer = new Consumer({ brokers: process.argv[2], topic: 't', groupId: 'g' })
+  async function work({ offset }, { attempt }) {
+    if (offset === 0n && attempt === 1) throw new RangeError('before an await')
+    if (offset === 2n) {
+      consumer.stop({ timeoutMs: 3_600_000 })
+      await consumer.close({ timeoutMs: 3_600_000 })
+    }
+    await null
+    if (offset === 1n) throw new PermanentError('after an await')
+  }
+  consumer.run(work, { deadLetterTopic: 'dead', maxRetries: 1, retryBackoffMs: 1 })`
+
+const BANNER = "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);"
+const BUNDLES: Record<string, BuildOptions> = {
+  'plain.cjs': {},
+  'minified.cjs': { minify: true },
+  'es2020.cjs': { minify: true, target: 'es2020' },
+  'module.mjs': { minify: true, format: 'esm', banner: { js: BANNER } },
+}
+
+for (const [name, options] of Object.entries(BUNDLES)) {
+  void test(`in the bundle ${name}, failures have names and frames, and a handler can close`, async (t) => {
+    const [folder, cluster] = [await temporaryFolder(t), await startOrders(t)]
+    const [stdin, outfile] = [{ contents: PROGRAM, resolveDir: PACKAGE }, join(folder, name)]
+    await build({ stdin, outfile, bundle: true, platform: 'node', loader: { '.node': 'copy' }, ...options })
+    const { code, out } = await run(process.execPath, [name, String(cluster.brokers)], folder)
+    assert.deepEqual(
+      [code, out.split('\n')[0], await committed(cluster)],
+      [0, 'RetryAfterError UnavailableError', 2],
+      out,
+    )
+    for (const when of ['before', 'after']) {
+      assert.match(out, new RegExp(`Error: ${when} an await.*\n +at .*${name}:\\d+:\\d+\\)\n(?! +at )`))
+    }
+    const { cause, location } = await firstLetter(cluster)
+    assert.equal(cause, 'PermanentError: after an await')
+    assert.match(location, new RegExp(`^${name}:\\d+ in ${options.minify ? '.+' : 'work'}$`))
+  })
+}
