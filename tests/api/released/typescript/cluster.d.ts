@@ -1,6 +1,7 @@
 export declare abstract class ClusterCommands {
     isRunning(broker: number): Promise<boolean>;
     isPaused(broker: number): Promise<boolean>;
+    remoteOffsetLookups(): Promise<number>;
     connections(broker: number): Promise<number>;
     stopBroker(broker: number): Promise<void>;
     killBroker(broker: number): Promise<void>;
@@ -27,6 +28,7 @@ export declare abstract class ClusterCommands {
     appendMarker(topic: string, partition: number): Promise<bigint>;
     fill(topic: string, count: number | bigint, valueSize: number): Promise<void>;
     deleteRecords(topic: string, partition: number, earliest: number | bigint): Promise<void>;
+    compact(topic: string, partition: number): Promise<void>;
     loseTail(topic: string, partition: number, end: number | bigint): Promise<void>;
     endOffsets(topic: string): Promise<Map<number, bigint>>;
     moveLeader(topic: string, partition: number, broker: number): Promise<void>;

@@ -10,6 +10,18 @@ export declare class RetryAfterError extends Error {
         readonly cause?: unknown;
     });
 }
+export declare class UnavailableError extends Error {
+    name: string;
+    readonly delayMs: number | undefined;
+    constructor(message?: string, options?: {
+        readonly delayMs?: number | undefined;
+        readonly cause?: unknown;
+    });
+}
+export interface ErrorPredicates {
+    readonly unavailableOn?: ((error: unknown) => boolean) | undefined;
+    readonly permanentOn?: ((error: unknown) => boolean) | undefined;
+}
 export interface HandlerFailedErrorOptions extends CursusErrorOptions {
     readonly record?: Record<unknown, unknown> | undefined;
     readonly batch?: Batch<unknown, unknown> | undefined;

@@ -8,6 +8,20 @@ export interface RecordFields<K = Buffer, V = Buffer> extends Deserializers<K, V
     readonly offset: Offset;
     readonly value: Uint8Array | string;
     readonly key?: Uint8Array | string;
+    readonly details?: RecordDetails | undefined;
+}
+export interface DeadLetter<K = Buffer, V = Buffer> {
+    readonly topic: string;
+    readonly partition: number;
+    readonly offset: bigint;
+    readonly group?: string;
+    readonly attempts: number;
+    readonly cause: string;
+    readonly location?: string;
+    readonly time?: Date;
+    readonly metadata?: Buffer;
+    readonly detailsOmitted: boolean;
+    readonly original: Record<K, V>;
 }
 export declare class Record<K = Buffer, V = Buffer> {
     constructor(fields: RecordFields<K, V>);
@@ -21,6 +35,7 @@ export declare class Record<K = Buffer, V = Buffer> {
     get valueBytes(): Buffer;
     get isControl(): boolean;
     details(): RecordDetails;
+    deadLetter(): DeadLetter<K, V> | undefined;
     detach(): Record<K, V>;
     pack(): Buffer;
     static unpack(packed: Uint8Array): Record;

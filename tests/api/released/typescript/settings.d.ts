@@ -44,4 +44,17 @@ export interface ConsumerSettings {
     readonly requireExistingGroup?: boolean | null | undefined;
     readonly revocationTimeoutMs?: number | null | undefined;
     readonly addressMap?: readonly string[] | string | null | undefined;
+    readonly stopAtEnd?: boolean | null | undefined;
+    readonly concurrency?: number | null | undefined;
+    readonly ordering?: "partition" | "key" | "none" | null | undefined;
+    readonly maxRetries?: number | null | undefined;
+    readonly handlerRetryBackoffMs?: number | null | undefined;
+    readonly handlerMaxRetryBackoffMs?: number | null | undefined;
+    readonly handlerTimeoutMs?: number | null | undefined;
+    readonly maxPending?: number | null | undefined;
+    readonly deadLetterTopic?: string | null | undefined;
+    readonly maxConsecutiveFailures?: number | null | undefined;
+    readonly splitOnFailure?: boolean | null | undefined;
+    readonly maxFailuresPerMinute?: number | null | undefined;
+    readonly maxCallsPerSecond?: number | null | undefined;
 }

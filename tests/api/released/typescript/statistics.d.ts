@@ -50,4 +50,5 @@ export interface Statistics {
     readonly deadLetters: number;
     readonly handlersInFlight: number;
     readonly logTruncations: number;
+    readonly handlerBackoffSeconds: number | undefined;
 }

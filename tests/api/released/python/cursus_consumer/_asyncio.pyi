@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, final, overload
 from cursus_consumer._callbacks import finish
 from cursus_consumer._completion import await_result
 from cursus_consumer._group import GroupDescription
-from cursus_consumer._handlers import RunOptions
 from cursus_consumer._handlers.tasks import TaskRun
 from cursus_consumer._native import AsyncResult, BaseConsumer, Batch, Job, Poller, RebalanceEvent, Record, Runner, TopicPartition
-from cursus_consumer._typing import K, Partitions, Timeout, V
+from cursus_consumer._run_options import RunOptions
+from cursus_consumer._typing import ErrorTypes, K, Partitions, Timeout, V
 from cursus_consumer.errors import ForkedError
 from typing_extensions import Unpack
 _T = TypeVar('_T')
@@ -70,9 +70,9 @@ class AsyncConsumer(BaseConsumer[K, V]):
         ...
     async def close(self, timeout: Timeout=10.0) -> None:
         ...
-    async def run(self, handler: Callable[[Record[K, V]], object], *, on_failure: Callable[[Record[K, V], Exception], object] | None=None, **options: 'Unpack[RunOptions]') -> None:
+    async def run(self, handler: Callable[[Record[K, V]], object], *, on_failure: Callable[[Record[K, V], Exception], object] | None=None, unavailable_on: ErrorTypes | None=None, permanent_on: ErrorTypes | None=None, **options: 'Unpack[RunOptions]') -> None:
         ...
-    async def run_batches(self, handler: Callable[[Batch[K, V]], object], *, max_records: int | None=None, max_wait: Timeout=0.0, on_failure: Callable[[Batch[K, V], Exception], object] | None=None, **options: 'Unpack[RunOptions]') -> None:
+    async def run_batches(self, handler: Callable[[Batch[K, V]], object], *, max_records: int | None=None, max_wait: Timeout=0.0, on_failure: Callable[[Batch[K, V], Exception], object] | None=None, unavailable_on: ErrorTypes | None=None, permanent_on: ErrorTypes | None=None, **options: 'Unpack[RunOptions]') -> None:
         ...
     def batches(self, max_records: int | None=None, max_wait: Timeout=0.0) -> 'AsyncIterator[Batch[K, V]]':
         ...

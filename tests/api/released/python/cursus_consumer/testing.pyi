@@ -2,9 +2,10 @@
 from dataclasses import dataclass
 from typing import final
 from cursus_consumer._cluster import ClusterCommands
+from cursus_consumer._handler_call import HandlerCall
 from cursus_consumer._native import Hold, Transaction, TransactionalWriter
 from cursus_consumer.errors import CursusError
-__all__ = ['EmbeddedCluster', 'FencedError', 'Group', 'Hold', 'Request', 'SubscriptionGroup', 'SubscriptionMember', 'Transaction', 'TransactionalWriter']
+__all__ = ['EmbeddedCluster', 'FencedError', 'Group', 'HandlerCall', 'Hold', 'Request', 'SubscriptionGroup', 'SubscriptionMember', 'Transaction', 'TransactionalWriter']
 class FencedError(CursusError):
     ...
 @dataclass(frozen=True)

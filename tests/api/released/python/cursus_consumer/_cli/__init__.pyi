@@ -4,7 +4,7 @@ import signal
 import sys
 from io import TextIOWrapper
 from cursus_consumer import CursusError, TimedOutError
-from cursus_consumer._cli import check, console, consume, lag, listing, replay
+from cursus_consumer._cli import check, console, consume, dead_letters, lag, listing, replay, skip
 from cursus_consumer._cli.arguments import Arguments, parse
 from cursus_consumer._cli.output import CommandError, report
 SIGPIPE = 13

@@ -4,12 +4,11 @@ from collections.abc import Collection
 from cursus_consumer import Consumer, TopicPartition
 from cursus_consumer._cli.arguments import Arguments
 from cursus_consumer._cli.output import CommandError
+from cursus_consumer._cli.reading import read_to_end
 Offsets = dict[TopicPartition, int]
 def select(partitions: Collection[TopicPartition], ranges: list[range]) -> list[TopicPartition]:
     ...
 def start_offsets(consumer: Consumer, args: Arguments, position: str) -> Offsets:
     ...
-def tail_offsets(consumer: Consumer, begins: Offsets, ends: Offsets, count: int, timeout: float) -> Offsets:
-    ...
-def remaining_offsets(consumer: Consumer, ends: Offsets) -> int:
+def tail_offsets(args: Arguments, begins: Offsets, ends: Offsets, count: int) -> Offsets:
     ...

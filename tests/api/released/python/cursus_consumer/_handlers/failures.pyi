@@ -1,19 +1,53 @@
 ...
 import builtins
 from collections import OrderedDict
+from collections.abc import Iterable, Iterator
+from enum import IntEnum
 from threading import Lock
-from typing import Any, Generic, TypeVar
-from cursus_consumer._native import Batch, Job
-from cursus_consumer.errors import PermanentError, RetryAfterError
+from typing import Any, Generic, NamedTuple, TypeVar
+from cursus_consumer._handlers.tracebacks import format_location, format_traceback, frames_of
+from cursus_consumer._native import Batch
+from cursus_consumer._typing import ErrorTypes
+from cursus_consumer.errors import PermanentError, RetryAfterError, UnavailableError
 _T = TypeVar('_T')
 _GROUP: Any = getattr(builtins, 'ExceptionGroup', ())
-_MIN_HIDDEN = 4
+_MAX_DESCRIBED = 5
 _MAX_NOTES = 10000
-def report_failure(job: Job, error: Exception) -> None:
+class _Kind(IntEnum):
     ...
-def _describe(error: BaseException) -> str:
+    PERMANENT = 0
+    RETRYABLE = 1
+    UNAVAILABLE = 2
+class Failure(NamedTuple):
     ...
-def _hide_escaped_values(text: str, item: Any) -> str:
+    cause: str
+    kind: str
+    delay: float | None
+    location: str
+    traceback: str
+class CallErrors(NamedTuple):
+    ...
+    cause: Exception
+    handler_error: Exception | None = None
+class Classifier:
+    ...
+    def __init__(self, unavailable_on: ErrorTypes | None, permanent_on: ErrorTypes | None) -> None:
+        ...
+    def failure(self, error: Exception) -> Failure:
+        ...
+    def _kind(self, path: tuple[Exception, ...]) -> _Kind:
+        ...
+    def _is_excepted(self, error: Exception) -> bool:
+        ...
+def _error_types(name: str, given: object) -> tuple[type, ...]:
+    ...
+def _paths(error: Any) -> Iterator[tuple[Exception, ...]]:
+    ...
+def _delay(error: Exception) -> float | None:
+    ...
+def _describe(error: Any) -> str:
+    ...
+def _headline(error: BaseException) -> str:
     ...
 class CallNotes(Generic[_T]):
     ...

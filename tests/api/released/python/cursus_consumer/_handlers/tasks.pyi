@@ -7,8 +7,9 @@ from types import CoroutineType, coroutine
 from typing import Any
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallScope
 from cursus_consumer._handlers.coroutines import NEW_CONTEXT, Work, waiting_place, with_contexts
-from cursus_consumer._handlers.failures import CallNotes, report_failure
+from cursus_consumer._handlers.failures import CallNotes
 from cursus_consumer._handlers.results import reject_deferred
+from cursus_consumer._handlers.turns import Turns
 from cursus_consumer._native import Job
 _all_tasks: set['asyncio.Task[None]'] = set()
 class TaskRun(BaseRun):
@@ -21,14 +22,14 @@ class TaskRun(BaseRun):
     @staticmethod
     async def call_in_scope(scope: CallScope, width: int, function: Callable[..., Any], item: Any, *cause: Exception) -> None:
         ...
-    def cause_of(self, job: Job, error: Exception | None) -> Exception:
+    def timeout_error(self, job: Job) -> Exception | None:
         ...
     def _note_waiting_place(self, job: Job, work: Work) -> None:
         ...
     async def _work_or_interrupt(self, job: Job, work: Work) -> None:
         ...
     @coroutine
-    def _work(self, job: Job) -> Work:
+    def _work(self, job: Job, turns: Turns) -> Work:
         ...
     async def _report(self, job: Job, cause: Exception) -> None:
         ...
