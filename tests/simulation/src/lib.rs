@@ -6,6 +6,7 @@
 
 mod application;
 mod draw;
+pub mod failure_costs;
 mod handlers;
 mod incidents;
 mod lost_tails;

@@ -1,0 +1,60 @@
+//! Prints what each incident costs a simulated service, for each ordering and for batches.
+#![allow(clippy::print_stdout)]
+
+use clap::Parser;
+use cursus_consumer::Ordering;
+use cursus_simulation::failure_costs::{Incident, Setup, measure};
+
+const INCIDENTS: [Incident; 13] = [
+    Incident::Resets(1),
+    Incident::Resets(10),
+    Incident::RecordDown,
+    Incident::KeysDown(1),
+    Incident::KeysDown(100),
+    Incident::KeysDown(200),
+    Incident::KeysTimingOut(100),
+    Incident::BriefOutage,
+    Incident::BriefOutageAndKeyDown,
+    Incident::Outage,
+    Incident::MostlyIgnoredOutage,
+    Incident::BadRecords,
+    Incident::BadDeploy,
+];
+
+/// Prints what each incident costs a simulated service.
+#[derive(Parser)]
+struct Arguments {
+    /// The simulated time of each measurement.
+    #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u32).range(6..=3_000))]
+    seconds: u32,
+    /// A second member joins after a third of the time, and the first stops after two thirds.
+    #[arg(long)]
+    handover: bool,
+}
+
+fn main() {
+    let Arguments { seconds, handover } = Arguments::parse();
+    for (ordering, batch_size) in
+        [(Ordering::Key, None), (Ordering::Partition, None), (Ordering::None, None), (Ordering::Key, Some(10))]
+    {
+        let setup = Setup { ordering, batch_size, seconds, has_handover: handover };
+        let healthy = measure(Incident::Healthy, setup);
+        println!("\n{setup:?}: {} records when healthy, {} duplicates\n", healthy.handled, healthy.duplicates);
+        println!(
+            "| Incident | Throughput / healthy | Failed calls | Per second at the end | Letters | Duplicates | Not ready |"
+        );
+        println!("| --- | --- | --- | --- | --- | --- | --- |");
+        for incident in INCIDENTS {
+            let costs = measure(incident, setup);
+            println!(
+                "| {incident:?} | {:.2} | {} | {:.1} | {} | {} | {:.1} s |",
+                costs.handled as f64 / healthy.handled as f64,
+                costs.failed_calls,
+                costs.late_failed_calls_per_second,
+                costs.letters,
+                costs.duplicates,
+                costs.unready.as_secs_f64()
+            );
+        }
+    }
+}
