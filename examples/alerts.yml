@@ -55,14 +55,14 @@ groups:
         annotations:
           summary: "More than 5% of the handler calls of group {{ $labels.group }} fail."
 
-      # The range bridges the moments in which a run at its failure limit resumes.
+      # The range bridges the moments in which a run at its failure limit gives up on its oldest records.
       - alert: CursusConsumerBackingOff
-        expr: max by (job, group) (max_over_time(cursus_consumer_handler_backoff_seconds[2m])) > 0
+        expr: max by (job, group) (max_over_time(cursus_consumer_handler_backoff_seconds[2m])) > 10
         for: 3m
         labels:
           severity: critical
         annotations:
-          summary: "Group {{ $labels.group }} is backing off: a dependency is down, or its handler is broken."
+          summary: "Group {{ $labels.group }} has records that keep waiting: a dependency is down, or its handler is broken."
 
       # Lag is not refreshed during an outage, so the rules above cannot detect one.
       - alert: CursusConsumerNotReady

@@ -147,10 +147,10 @@ tests:
       - series: cursus_consumer_handler_backoff_seconds{group="broken"}
         values: 0 20 50 0 40 10 0 30 55 0 20
       - series: cursus_consumer_handler_backoff_seconds{group="brief"}
-        values: 0 5 0+0x8
+        values: 0 5 0 4 0 0 6 0 3 0 5
     alert_rule_test:
       - eval_time: 5m
         alertname: CursusConsumerBackingOff
         exp_alerts:
           - exp_labels: { severity: critical, group: broken }
-            exp_annotations: { summary: "Group broken is backing off: a dependency is down, or its handler is broken." }
+            exp_annotations: { summary: "Group broken has records that keep waiting: a dependency is down, or its handler is broken." }

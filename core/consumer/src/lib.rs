@@ -53,7 +53,8 @@ pub use batch::{Batch, Batching, Record, RecordView};
 #[doc(hidden)]
 pub use consumer::aliases::RecordRef;
 pub use consumer::{
-    Batches, Cause, Commit, Consumer, Handler, HandlerError, HealthReport, Records, RunError, Worker, driver,
+    Batches, Cause, Commit, Consumer, Handler, HandlerContext, HandlerError, HealthReport, Records, RunError, Worker,
+    driver,
 };
 pub use dead_letters::DeadLetter;
 pub use environment::Environment;

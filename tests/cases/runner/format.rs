@@ -201,7 +201,7 @@ steps! {
         #[serde(default)] fail: BTreeMap<u64, u32>, #[serde(default)] hang: Vec<u64>, stop_after: Option<usize>, stop_timeout_ms: Option<u64>,
         #[serde(default)] during: BTreeMap<String, Vec<Step>>,
         #[serde(default)] poison: Vec<u64>, #[serde(default)] permanent: bool, retry_after_ms: Option<u64>, #[serde(default)] callback_fails: bool,
-        #[serde(default)] unavailable: BTreeMap<u64, u32>, unavailable_delay_ms: Option<u64>,
+        #[serde(default)] unavailable: BTreeMap<u64, u32>, unavailable_delay_ms: Option<u64>, give_up_after_ms: Option<u64>,
         #[serde(default)] unavailable_on: bool, #[serde(default)] permanent_on: bool, #[serde(default)] min_duration_ms: u64,
         #[serde(default)] handled: Ranges, reported: Option<Vec<u64>>, sizes: Option<Vec<usize>>, failed: Option<[u64; 2]>, error: Option<Failure>,
     }

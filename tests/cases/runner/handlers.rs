@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cursus_consumer::settings::{OptionKind, OptionValue, RUN_OPTIONS};
-use cursus_consumer::{Batch, Batching, Error, ErrorKind, Failure, Handler, HandlerError, Record, RunOptions};
+use cursus_consumer::{
+    Batch, Batching, Error, ErrorKind, Failure, Handler, HandlerContext, HandlerError, Record, RunOptions,
+};
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
@@ -50,6 +52,10 @@ impl Script {
             std::future::pending::<()>().await;
         }
         if self.step.unavailable.get(&offset).is_some_and(|times| call <= *times) {
+            let waited = HandlerContext::current().expect("this is a handler").waited;
+            if self.step.give_up_after_ms.is_some_and(|limit| waited >= Duration::from_millis(limit)) {
+                return Err(Failure::permanent("scripted failure"));
+            }
             return Err(match self.step.unavailable_delay_ms {
                 Some(delay) => Failure::unavailable_for(Duration::from_millis(delay), "scripted outage"),
                 None => Failure::unavailable("scripted outage"),

@@ -151,7 +151,7 @@ impl Service {
             .max_retries(3)
             .handler_timeout(30 * SECOND)
             .dead_letter_topic("dead")
-            .max_failures_per_minute(10);
+            .max_failure_ratio(0.02);
         let consumer = scene.consumer(&[("group_protocol", "cooperative".into())]);
         let (service, own) = (self.clone(), consumer.clone());
         let task = tokio::spawn(async move {

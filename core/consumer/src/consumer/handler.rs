@@ -1,6 +1,6 @@
 //! Adapts async Rust functions for use as record or batch handlers.
 
-use std::fmt;
+use std::{cell::Cell, fmt, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 
@@ -10,6 +10,28 @@ use crate::handler::{Action, Failure, Job, KeptErrors};
 
 /// A handler that never suspends yields to its executor after this many calls.
 const CALLS_PER_YIELD: u64 = 256;
+
+tokio::task_local! {
+    /// Set while a handler or failure callback runs.
+    pub(super) static CONTEXT: Cell<HandlerContext>;
+}
+
+/// The state of a call of the handler or the failure callback, as of its start.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HandlerContext {
+    /// The number of the attempt, starting at 1.
+    pub attempt: u32,
+    /// The time since the record or batch first had to wait for an unavailable dependency or the failure budget, or zero.
+    pub waited: Duration,
+}
+
+impl HandlerContext {
+    /// Returns the context of the running call, or `None` outside its task.
+    pub fn current() -> Option<Self> {
+        CONTEXT.try_with(Cell::get).ok()
+    }
+}
 
 type FailureCallback<T, E> = Box<dyn Fn(T, Cause<E>) -> BoxFuture<'static, Result<(), E>> + Send + Sync>;
 type Classifier<E> = Box<dyn Fn(&E) -> Failure + Send + Sync>;
@@ -74,6 +96,10 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
         };
         let mut action = job.begin();
         loop {
+            // Leased records follow a first call, and have the same context.
+            if job.leased().is_none() {
+                CONTEXT.with(|context| context.set(HandlerContext { attempt: job.attempt(), waited: job.waited() }));
+            }
             let error = match (action, &self.on_failure) {
                 (Action::Exit, _) => {
                     drop(errors.take_unused());

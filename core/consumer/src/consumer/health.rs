@@ -18,7 +18,8 @@ pub struct HealthReport {
     pub live: bool,
     /// True if the consumer is live, has had its first assignment, is not stopping, can use its brokers, and has no
     /// record that has waited for its handler or acknowledgement for longer than `max_poll_interval_ms`. After a
-    /// run has failed, it is false until the application consumes again. It is also false while a run backs off.
+    /// run has failed, it is false until the application consumes again. It is also false once a run's records have
+    /// waited for 3 s in which no call succeeded.
     pub ready: bool,
     /// Why the consumer is not ready; `None` if it is.
     pub reason: Option<String>,
@@ -64,7 +65,7 @@ impl Consumer {
             return Some(format!("no broker is reachable: {cause}"));
         }
         let activity = delivery.statistics.activity();
-        if let Some((_, reason)) = activity.backoff {
+        if let Some((_, reason)) = activity.backoff.filter(|_| activity.is_failing) {
             return Some(reason);
         }
         if let Some(stall) = delivery.statistics.stall(self.settings().max_poll_interval()) {

@@ -33,7 +33,7 @@ mod subscription;
 pub(crate) mod weak;
 
 pub use commit::Commit;
-pub use handler::{Cause, Handler, HandlerError};
+pub use handler::{Cause, Handler, HandlerContext, HandlerError};
 pub use health::HealthReport;
 pub use poll::{Batches, Records};
 pub use run::{RunError, Worker};

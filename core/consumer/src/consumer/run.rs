@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio_util::task::TaskTracker;
 
-use super::stop::INSIDE_HANDLER;
+use super::handler::CONTEXT;
 use super::{Cause, Consumer, Handler, HandlerError};
 use crate::batch::{Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
@@ -269,7 +269,7 @@ where
                         drop(report.send(failed));
                     }
                 };
-                spawn(source, Box::pin(INSIDE_HANDLER.scope((), task)));
+                spawn(source, Box::pin(CONTEXT.scope(Default::default(), task)));
                 continue;
             }
             Ok(Some(RunEvent::Cancel(_))) => continue,

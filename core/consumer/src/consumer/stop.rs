@@ -10,11 +10,6 @@ use crate::delivery::stop_work_at;
 /// A deadline that is further away than this stands for no timeout.
 const UNLIMITED: Duration = Duration::from_secs(300 * 24 * 3600);
 
-tokio::task_local! {
-    /// Set while a handler or failure callback runs.
-    pub(super) static INSIDE_HANDLER: ();
-}
-
 impl Consumer {
     /// Starts a graceful stop and returns immediately. It can be called from a handler or from the body of a loop.
     ///
@@ -42,7 +37,7 @@ impl Consumer {
 /// rebalance events, which the caller may be the one to handle.
 pub(super) async fn finish_handlers(consumer: &Consumer, timeout: Option<Duration>) {
     let stop = &consumer.shared().delivery.stop;
-    if stop.is_run_stopping() && INSIDE_HANDLER.try_with(|()| ()).is_err() {
+    if stop.is_run_stopping() && super::HandlerContext::current().is_none() {
         limit(consumer, timeout);
         stop.handlers_finished().await;
     }

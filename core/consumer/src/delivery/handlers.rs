@@ -307,6 +307,7 @@ impl HandlerView<'_> {
         self.inner.polls.failed_run = failure;
         self.inner.activity.have_handlers_stalled = false;
         self.inner.activity.backoff = None;
+        self.inner.activity.is_failing = false;
         self.notify();
     }
 }

@@ -83,10 +83,10 @@ impl Statistics {
         (age > limit).then(|| self.describe_stall(&partition, offset, limit))
     }
 
-    /// Logs one warning for each record that has blocked its partition's commits for longer than `limit`. A run that backs
-    /// off has already said why.
+    /// Logs one warning for each record that has blocked its partition's commits for longer than `limit`. A run in which
+    /// no call succeeds has already said why.
     pub(crate) fn warn_of_stalls(&self, limit: Duration) {
-        if self.0.lock_keeping_leases().activity.backoff.is_some() {
+        if self.0.lock_keeping_leases().activity.is_failing {
             return;
         }
         for (partition, (offset, _)) in self.unfinished().into_iter().filter(|(_, (_, age))| *age > limit) {
@@ -101,7 +101,11 @@ impl Statistics {
 
     fn describe_stall(&self, partition: &TopicPartition, offset: u64, limit: Duration) -> String {
         let (setting, limit) = (self.0.config.spelling.spell("max_poll_interval_ms"), limit.as_millis());
-        let (condition, remedy) = match self.0.lock().run {
+        let inner = self.0.lock();
+        let (condition, remedy) = match inner.run {
+            Some(_) if inner.activity.backoff.is_some() => {
+                ("in its handler or waiting", "repair what it waits for, or let the handler give up on it")
+            }
             Some(_) => ("in its handler or its retries", "set a handler timeout, or allow fewer retries"),
             None => ("unacknowledged", "ack or nack every record"),
         };

@@ -2,18 +2,22 @@
 
 use tokio::time::{Duration, Instant};
 
-use super::{breaker::Breaker, limits::RateLimit};
+use super::limits::RateLimit;
 
 /// A lease is sized to last about this long, so that the partitions take turns.
 const LEASE_TIME: Duration = Duration::from_millis(1);
 const MAX_LEASE: usize = 256;
 
+/// The run backs off while this many items wait for each slot.
+const WAITING_PER_SLOT: usize = 4;
+
+/// The time between the failed calls of a run that backs off.
+const FAILURE_INTERVAL: Duration = Duration::from_millis(100);
+
 /// When a partition's queue has a record or batch for a call.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Readiness {
     Ready,
-    /// The queue is ready, and one of its records has made the run back off.
-    Probe,
     /// The call is not one of the handler: it runs the failure callback, or fails the run.
     Report,
     /// A retry's backoff or an incomplete batch's wait ends at this time.
@@ -57,7 +61,11 @@ pub(super) struct Gate {
     grants_leases: bool,
     awaits_topic_check: bool,
     is_closed: bool,
-    pub(super) breaker: Breaker,
+    /// While the run backs off, the time from which a further call may fail. Only failures are paced, so that any number
+    /// of waiting records cannot stop the others.
+    next_failure: Option<Instant>,
+    /// The end of the delay that a dependency has asked for.
+    pub(super) held_until: Option<Instant>,
     rate: Option<RateLimit>,
     /// The number of jobs that wait to begin a handler call.
     suspended: usize,
@@ -77,7 +85,8 @@ impl Gate {
             grants_leases,
             awaits_topic_check,
             is_closed: false,
-            breaker: Breaker::default(),
+            next_failure: None,
+            held_until: None,
             rate,
             suspended: 0,
         }
@@ -95,26 +104,52 @@ impl Gate {
     /// Decides on a queue's next call. `running` counts the other jobs.
     #[inline]
     pub(super) fn admit(&self, queue: Readiness, running: usize, job: Applicant, now: Instant) -> Admission {
-        let probe_at = self.breaker.probe_at();
         match queue {
             _ if self.is_closed || self.awaits_topic_check => return Admission::No,
             Readiness::NotReady => return Admission::No,
             Readiness::At(time) => return Admission::At(time),
-            Readiness::Ready if self.breaker.is_open() => return Admission::No,
             _ if running >= self.concurrency => return Admission::WhenSlotIsFree,
             Readiness::Report => return Admission::Now { lease: 0 },
-            Readiness::Probe if self.breaker.is_open() && probe_at.is_none() => return Admission::WhenSlotIsFree,
-            Readiness::Ready | Readiness::Probe => {}
+            Readiness::Ready => {}
         }
         let (ahead, last_turn) = match job {
             Applicant::NewJob => (self.suspended, Turn::default()),
             Applicant::After(turn) => (0, turn),
         };
-        match self.rate.as_ref().map(|rate| rate.start_at(ahead, now)).max(probe_at) {
+        // Each running call may fail too.
+        let paced = self.next_failure.map(|time| time + FAILURE_INTERVAL * running as u32);
+        match self.rate.as_ref().map(|rate| rate.start_at(ahead, now)).max(paced).max(self.held_until) {
             Some(time) if now < time => Admission::Held(time),
             None if self.grants_leases => Admission::Now { lease: lease_after(last_turn) },
             _ => Admission::Now { lease: 0 },
         }
+    }
+
+    pub(super) fn set_waiting(&mut self, items: usize, now: Instant) {
+        self.next_failure = (items / WAITING_PER_SLOT >= self.concurrency).then(|| self.next_failure.unwrap_or(now));
+    }
+
+    pub(super) fn is_backing_off(&self) -> bool {
+        self.next_failure.is_some()
+    }
+
+    pub(super) fn on_failure(&mut self, now: Instant) {
+        if let Some(next) = &mut self.next_failure {
+            // A run saves up enough failures to keep all its slots busy.
+            let saved = (now - *next).min(FAILURE_INTERVAL * 2 * self.concurrency as u32);
+            *next = now - saved + FAILURE_INTERVAL;
+        }
+    }
+
+    /// Allows a few more failures, because a waiting item has succeeded.
+    pub(super) fn on_recovery(&mut self) {
+        self.next_failure = self.next_failure.map(|next| next.checked_sub(4 * FAILURE_INTERVAL).unwrap_or(next));
+    }
+
+    /// The time from one waiting item's retry to the next. Retries thus get half of the slots, the rate and the failures.
+    pub(super) fn retry_interval(&self, call_time: Duration) -> Duration {
+        let limits = [self.rate.as_ref().map(|rate| rate.interval), self.next_failure.and(Some(FAILURE_INTERVAL))];
+        2 * limits.into_iter().flatten().fold(call_time.div_f64(self.concurrency as f64), Duration::max)
     }
 
     /// Counts an admitted handler call.
@@ -153,7 +188,6 @@ fn lease_after(Turn { calls, took }: Turn) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::handler::breaker::BackoffReason;
 
     const FAST: Applicant = Applicant::After(Turn { calls: 100, took: Duration::from_micros(100) });
 
@@ -183,18 +217,6 @@ mod tests {
         gate.close();
         gate.on_topic_checked();
         assert_eq!(gate.admit(Readiness::Ready, 0, FAST, Instant::now()), Admission::No);
-    }
-
-    #[test]
-    fn an_open_breaker_admits_one_probe_at_a_time() {
-        let (mut gate, now) = (Gate::new(8, true, false, None), Instant::now());
-        let due = now + Duration::from_secs(1);
-        gate.breaker.trip(BackoffReason::Unavailable, false, now, |_| due - now);
-        assert_eq!(gate.admit(Readiness::Probe, 0, FAST, now), Admission::Held(due));
-        assert_eq!(gate.admit(Readiness::Ready, 0, FAST, due), Admission::No);
-        assert_eq!(gate.admit(Readiness::Probe, 0, FAST, due), Admission::Now { lease: 0 });
-        gate.breaker.set_probing(true);
-        assert_eq!(gate.admit(Readiness::Probe, 1, FAST, due), Admission::WhenSlotIsFree);
     }
 
     #[test]

@@ -15,12 +15,14 @@ pub(super) struct LoopWatch {
     pinged_at: Option<Instant>,
     /// The total delay of the answers since the last prompt one.
     blocked: Duration,
+    /// A call has returned since the last answer.
+    pub(super) has_progress: bool,
 }
 
 impl LoopWatch {
     pub(super) fn new(handler_timeout: Duration) -> Self {
         let interval = (handler_timeout / 100).clamp(Duration::from_millis(5), Duration::from_millis(100));
-        Self { handler_timeout, interval, pinged_at: None, blocked: Duration::ZERO }
+        Self { handler_timeout, interval, pinged_at: None, blocked: Duration::ZERO, has_progress: false }
     }
 
     pub(super) fn next_ping(&self, now: Instant) -> Instant {
@@ -45,6 +47,12 @@ impl LoopWatch {
         }
         self.blocked += delay;
         Some(delay)
+    }
+
+    /// The longest time for a call, if the loop is working through calls rather than stuck. It leaves time for a
+    /// cancellation to arrive within twice the timeout.
+    pub(super) fn take_limit(&mut self) -> Option<Duration> {
+        (std::mem::take(&mut self.has_progress) && !self.blocked.is_zero()).then_some(self.handler_timeout * 3 / 2)
     }
 
     /// How long the loop has been blocked with hardly a break, if that deserves a warning.

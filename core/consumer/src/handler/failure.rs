@@ -11,7 +11,7 @@ pub(super) enum Retry {
     WithBackoff,
     After(Duration),
     Never,
-    /// The whole run backs off, for this time if it is given.
+    /// The record waits. A given delay holds every call of the run.
     WhenAvailable(Option<Duration>),
 }
 
@@ -50,8 +50,8 @@ impl Failure {
         Self::unlocated(cause).with_location(format!("{}:{}", caller.file(), caller.line()))
     }
 
-    /// A failure that no retry can fix, so the remaining retries are skipped. It does not count towards
-    /// `max_failures_per_minute`.
+    /// A failure that no retry can fix, so the remaining retries are skipped. It counts towards the failure budget only
+    /// with `max_failure_ratio`.
     #[track_caller]
     pub fn permanent(cause: impl fmt::Display) -> Self {
         Self { retry: Retry::Never, ..Self::new(cause) }
@@ -63,17 +63,18 @@ impl Failure {
         Self { retry: Retry::After(delay), ..Self::new(cause) }
     }
 
-    /// A dependency is down, and the record is fine. The whole run backs off, and repeats one failed call at a time until
-    /// one succeeds. No attempt is spent and no record is given up, however long that takes.
+    /// A dependency is down, and the record is fine. The record is retried with backoff, and holds up only its key or
+    /// partition. It spends no attempt and is not given up, however long that takes.
     #[track_caller]
     pub fn unavailable(cause: impl fmt::Display) -> Self {
         Self { retry: Retry::WhenAvailable(None), ..Self::new(cause) }
     }
 
-    /// Like [`unavailable`](Self::unavailable), with the time until the next call.
+    /// Like [`unavailable`](Self::unavailable), and no call of the run starts for this time. Zero means the usual
+    /// backoff.
     #[track_caller]
     pub fn unavailable_for(delay: Duration, cause: impl fmt::Display) -> Self {
-        Self { retry: Retry::WhenAvailable(Some(delay)), ..Self::new(cause) }
+        Self { retry: Retry::WhenAvailable((!delay.is_zero()).then_some(delay)), ..Self::new(cause) }
     }
 
     /// Says where the handler failed, for the log and the dead letter. The default is the line that created this value.

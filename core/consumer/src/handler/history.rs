@@ -1,11 +1,11 @@
 //! The failures of a partition's unfinished records. They are kept by offset, so that they outlast a rebalance that
 //! returns the partition.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use tokio::time::{Duration, Instant};
 
-use super::item::Item;
+use super::{item::Item, waiting::Wait};
 use crate::types::TopicPartition;
 
 /// How long the history of a lost partition is kept.
@@ -21,8 +21,10 @@ struct ScheduledRetry {
 pub(super) struct FailureHistory {
     /// Each failed item's latest retry, by the item's first offset.
     retries: BTreeMap<u64, ScheduledRetry>,
-    /// The first offsets of the items that made the run back off, in the order in which probes repeat them.
-    probes: VecDeque<u64>,
+    /// The items among them that wait.
+    pub(super) waits: BTreeMap<u64, Arc<Wait>>,
+    /// Since when a record's key has been waiting, if the record before it was given up while it waited.
+    pub(super) inherited: BTreeMap<u64, Instant>,
     /// The offset after the record that was last given up, and the count of consecutive failures there.
     pub(super) consecutive: Option<(u64, u32)>,
 }
@@ -30,48 +32,45 @@ pub(super) struct FailureHistory {
 impl FailureHistory {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
-        self.retries.is_empty() && self.probes.is_empty() && self.consecutive.is_none()
+        self.retries.is_empty() && self.inherited.is_empty() && self.consecutive.is_none()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.retries.len()
     }
 
     pub(super) fn add_retry(&mut self, item: &Item, due: Instant) {
+        self.forget(item);
         self.retries.insert(item.offset(), ScheduledRetry { attempt: item.attempt, due, records: item.len() });
+        self.waits.extend(item.wait.clone().filter(|_| item.is_waiting).map(|wait| (item.offset(), wait)));
     }
 
-    /// The attempt number and the time for an item whose records failed under an earlier assignment. A batch that has
-    /// formed differently keeps only the time, because some of its records may have had no attempt.
-    pub(super) fn retry_of(&self, item: &Item) -> Option<(u32, Instant)> {
+    /// Makes an item a retry and returns its time, if its records failed under an earlier assignment. A batch that has
+    /// formed differently starts at attempt 1, because some of its records may have had no attempt.
+    pub(super) fn restore(&self, item: &mut Item) -> Option<Instant> {
         let retries = item.slices.iter().flat_map(|slice| self.retries.range(slice.offsets()));
-        let due = retries.map(|(_, retry)| retry.due).max()?;
+        let (offset, last) = retries.max_by_key(|(_, retry)| retry.due)?;
         let same = self.retries.get(&item.offset()).filter(|retry| retry.records >= item.len());
-        Some((same.map_or(1, |retry| retry.attempt), due))
-    }
-
-    /// Makes the item the last one to probe with.
-    pub(super) fn add_probe(&mut self, item: &Item) {
-        self.probes.retain(|offset| !item.contains(*offset));
-        self.probes.push_back(item.offset());
-    }
-
-    #[inline]
-    pub(super) fn probes(&self) -> &VecDeque<u64> {
-        &self.probes
-    }
-
-    pub(super) fn clear_probes(&mut self) {
-        self.probes.clear();
+        item.attempt = same.map_or(1, |retry| retry.attempt);
+        item.is_retry = true;
+        item.wait = self.waits.get(offset).cloned();
+        item.is_waiting = item.wait.is_some();
+        Some(last.due)
     }
 
     pub(super) fn forget(&mut self, item: &Item) {
-        self.retries.remove(&item.offset());
-        self.probes.retain(|offset| !item.contains(*offset));
+        item.slices.iter().for_each(|slice| self.remove(slice.offsets()));
     }
 
     pub(super) fn forget_below(&mut self, offset: u64) {
-        while let Some(entry) = self.retries.first_entry().filter(|entry| *entry.key() < offset) {
-            entry.remove();
-        }
-        self.probes.retain(|probe| *probe >= offset);
+        self.remove(0..offset);
         self.consecutive.take_if(|(next, _)| *next < offset);
+    }
+
+    fn remove(&mut self, offsets: Range<u64>) {
+        self.retries.extract_if(offsets.clone(), |_, _| true).for_each(drop);
+        self.waits.extract_if(offsets.clone(), |_, _| true).for_each(drop);
+        self.inherited.extract_if(offsets, |_, _| true).for_each(drop);
     }
 }
 
@@ -92,9 +91,5 @@ impl LostHistories {
 
     pub(super) fn take(&mut self, partition: &TopicPartition) -> FailureHistory {
         self.0.remove(partition).map(|(_, history)| history).unwrap_or_default()
-    }
-
-    pub(super) fn clear_probes(&mut self) {
-        self.0.values_mut().for_each(|(_, history)| history.clear_probes());
     }
 }

@@ -3,14 +3,11 @@
 use std::sync::{Arc, mpsc::Sender};
 
 use cursus_wire::Record;
+use tokio::time::Duration;
 
-use super::{Failure, breaker::BackoffReason, failure::Retry, redaction};
+use super::{Failure, failure::Retry, redaction, waiting::Wait};
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::{delivery::HandlerView, types::TopicPartition};
-
-/// How many of an item's unclassified failures may be blamed on an outage that other calls have reported. Without a limit,
-/// frequent short outages would keep a slow, bad record from ever being given up.
-const MAX_EXCUSES: u8 = 3;
 
 /// The next action for the thread or task that executes a [`Job`](super::Job).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,12 +89,13 @@ pub(super) struct Item {
     pub(super) attempt: u32,
     /// The handler has failed on this item before, even if that spent no attempt.
     pub(super) is_retry: bool,
-    /// The current call started while the run was backing off.
-    pub(super) is_probe: bool,
+    /// The item's last failure made it wait.
+    pub(super) is_waiting: bool,
+    /// The item's last wait, even if that is over.
+    pub(super) wait: Option<Arc<Wait>>,
     /// The limits have counted the item. If the failure callback reports an outage, the handler is called again, which
     /// gives the callback a new error.
     pub(super) is_given_up: bool,
-    excuses: u8,
     /// This is the retry of a call that timed out. It may hang again, so a stop or revocation does not start it.
     pub(super) follows_timeout: bool,
     /// The last handler call started after a stop.
@@ -115,9 +113,9 @@ impl Item {
             action: Action::Handle,
             attempt: 1,
             is_retry: false,
-            is_probe: false,
+            is_waiting: false,
+            wait: None,
             is_given_up: false,
-            excuses: 0,
             follows_timeout: false,
             follows_stop: false,
             failed: None,
@@ -143,22 +141,17 @@ impl Item {
         self.failed.as_ref().is_some_and(|failed| failed.is_timeout)
     }
 
-    /// Returns true, and counts that, if the item's failure may be blamed on the cause of a backoff.
-    pub(super) fn excuse(&mut self, reason: BackoffReason) -> bool {
-        if reason == BackoffReason::OverBudget {
-            return !self.is_permanent();
-        }
-        self.excuses = self.excuses.saturating_add(1);
-        !self.is_permanent() && self.excuses <= MAX_EXCUSES
+    pub(super) fn is_unavailable(&self) -> bool {
+        matches!(self.retry(), Retry::WhenAvailable(_))
+    }
+
+    pub(super) fn waited(&self) -> Duration {
+        self.wait.as_ref().map_or(Duration::ZERO, |wait| wait.since.elapsed())
     }
 
     /// Prepares a failed item for another call of the handler.
     pub(super) fn again(self) -> Self {
         Self { action: Action::Handle, is_retry: true, follows_timeout: self.has_timed_out(), failed: None, ..self }
-    }
-
-    pub(super) fn contains(&self, offset: u64) -> bool {
-        self.slices.iter().any(|slice| slice.offsets().contains(&offset))
     }
 
     /// Whether the item is a part of a failed batch that was split.
@@ -188,13 +181,13 @@ impl Item {
         let mut split = self.split.unwrap_or_default();
         split.later_parts.push(nonempty(second));
         let part = Self::new(self.lane, nonempty(first));
-        Self { split: Some(split), follows_timeout, ..part }
+        Self { split: Some(split), follows_timeout, wait: self.wait, ..part }
     }
 
     /// Removes and returns the part of a split batch that follows this one, if there is one.
     pub(super) fn next_part(&mut self) -> Option<Self> {
         let slices = self.split.as_mut()?.later_parts.pop()?;
-        Some(Self { split: self.split.take(), ..Self::new(self.lane, slices) })
+        Some(Self { split: self.split.take(), wait: self.wait.clone(), ..Self::new(self.lane, slices) })
     }
 
     pub(super) fn offset(&self) -> u64 {

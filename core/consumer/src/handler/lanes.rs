@@ -74,6 +74,8 @@ pub(super) struct Lanes {
     filling: BTreeSet<(Instant, u64)>,
     /// The failed records or batches that wait for a retry, by retry time and offset.
     retries: BTreeMap<(Instant, u64), Item>,
+    /// Like `retries`, for the waiting items. The scheduler paces these over all partitions.
+    waiting: BTreeMap<(Instant, u64), Item>,
 }
 
 impl Lanes {
@@ -88,6 +90,7 @@ impl Lanes {
             ready: BTreeMap::new(),
             filling: BTreeSet::new(),
             retries: BTreeMap::new(),
+            waiting: BTreeMap::new(),
         }
     }
 
@@ -196,12 +199,15 @@ impl Lanes {
         }
     }
 
-    /// Takes the ready item that was requeued with this first offset, even if earlier ones are ready too.
-    pub(super) fn take_requeued(&mut self, offset: u64) -> Option<Item> {
-        match self.ready.extract_if(offset..=offset, |_, ready| matches!(ready, Ready::Again(_))).next()? {
-            (_, Ready::Again(item)) => Some(*item),
-            (_, Ready::Lane(_)) => None,
-        }
+    /// When the first waiting item is due.
+    pub(super) fn next_waiting(&self) -> Option<Instant> {
+        self.waiting.keys().next().map(|(due, _)| *due)
+    }
+
+    /// Lets the first waiting item start when it is due. Returns how long its last call took.
+    pub(super) fn release_waiting(&mut self) -> Option<Duration> {
+        let (key, item) = self.waiting.pop_first()?;
+        self.retries.entry(key).or_insert(item).wait.as_ref().map(|wait| wait.call_time)
     }
 
     /// Up to `max` of the records that follow `item` in its lane, without removing them.
@@ -227,6 +233,7 @@ impl Lanes {
     /// waiting.
     pub(super) fn put_back(&mut self, item: Item, at: Option<Instant>) {
         match at {
+            Some(at) if item.is_waiting => drop(self.waiting.insert((at, item.offset()), item)),
             Some(at) => drop(self.retries.insert((at, item.offset()), item)),
             None => drop(self.ready.insert(item.offset(), Ready::Again(Box::new(item)))),
         }
@@ -238,6 +245,7 @@ impl Lanes {
         self.unsorted.clear();
         let mut idle: Vec<_> = std::mem::take(&mut self.filling).into_iter().map(|(_, id)| id).collect();
         idle.extend(self.retries.extract_if(.., |_, item| !keep(item)).map(|(_, item)| item.lane));
+        idle.extend(self.waiting.extract_if(.., |_, item| !keep(item)).map(|(_, item)| item.lane));
         for (offset, mut ready) in std::mem::take(&mut self.ready) {
             match &mut ready {
                 Ready::Lane(id) => idle.push(*id),
@@ -258,7 +266,7 @@ impl Lanes {
 
     /// The records and batches that wait for a retry, each with the time of that retry.
     pub(super) fn retries(&self) -> impl Iterator<Item = (Instant, &Item)> {
-        self.retries.iter().map(|((due, _), item)| (*due, item))
+        self.retries.iter().chain(&self.waiting).map(|((due, _), item)| (*due, item))
     }
 
     /// Marks the retries whose backoff has ended, and the incomplete batches whose wait has ended, as ready to start.

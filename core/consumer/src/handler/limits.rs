@@ -12,9 +12,12 @@ const TOLERANCE: Duration = Duration::from_millis(10);
 
 pub(super) const MINUTE: Duration = Duration::from_secs(60);
 
+/// The most handled records that `max_failure_ratio` saves up.
+const MAX_SAVINGS: f64 = 1_000.0;
+
 /// `max_calls_per_second`. It spaces the calls evenly, so that no second has more, even after an idle time.
 pub(super) struct RateLimit {
-    interval: Duration,
+    pub(super) interval: Duration,
     next: Instant,
 }
 
@@ -41,34 +44,36 @@ impl RateLimit {
     }
 }
 
-/// `max_failures_per_minute`, over a sliding window.
+/// `max_failure_ratio`, and then `max_failures_per_minute` over a sliding window.
 pub(super) struct FailureBudget {
-    left: usize,
-    /// When records were given up, and how many. Oldest first.
-    spent: VecDeque<(Instant, usize)>,
+    per_minute: usize,
+    /// When each record was given up that the savings did not cover. Oldest first.
+    spent: VecDeque<Instant>,
+    /// How many handled records pay for giving up on one. It is infinite without a ratio.
+    price: f64,
+    savings: f64,
 }
 
 impl FailureBudget {
-    pub(super) fn new(limit: u32) -> Self {
-        Self { left: limit as usize, spent: VecDeque::new() }
+    pub(super) fn new(per_minute: u32, ratio: f64) -> Self {
+        Self { per_minute: per_minute as usize, spent: VecDeque::new(), price: 1.0 / ratio.abs(), savings: 0.0 }
     }
 
-    pub(super) fn allows(&mut self, records: usize, now: Instant) -> bool {
-        while let Some(&(_, expired)) = self.spent.front().filter(|(at, _)| *at + MINUTE <= now) {
-            self.left += expired;
-            self.spent.pop_front();
-        }
-        records <= self.left
+    pub(super) fn earn(&mut self, handled: u64) {
+        self.savings = (self.savings + handled as f64).min(MAX_SAVINGS.max(self.price));
     }
 
     /// Counts the records and returns true, if they may be given up.
     pub(super) fn spend(&mut self, records: usize, now: Instant) -> bool {
-        let is_allowed = self.allows(records, now);
-        if is_allowed {
-            self.left -= records;
-            self.spent.push_back((now, records));
+        self.spent.drain(..self.spent.partition_point(|time| *time + MINUTE <= now));
+        if self.price * records as f64 <= self.savings {
+            self.savings -= self.price * records as f64;
+        } else if self.spent.len() + records <= self.per_minute {
+            self.spent.extend(std::iter::repeat_n(now, records));
+        } else {
+            return false;
         }
-        is_allowed
+        true
     }
 }
 
@@ -143,10 +148,10 @@ mod tests {
 
     #[test]
     fn records_count_against_the_budget_for_a_minute() {
-        let (mut budget, start) = (FailureBudget::new(3), Instant::now());
+        let (mut budget, start) = (FailureBudget::new(3, 0.0), Instant::now());
         assert!(budget.spend(2, start) && !budget.spend(2, start) && budget.spend(1, start + MINUTE / 2));
-        assert!(!budget.allows(1, start + MINUTE / 2));
-        assert!(budget.allows(2, start + MINUTE) && !budget.allows(3, start + MINUTE));
+        assert!(!budget.spend(1, start + MINUTE / 2));
+        assert!(!budget.spend(3, start + MINUTE) && budget.spend(2, start + MINUTE));
     }
 
     #[test]

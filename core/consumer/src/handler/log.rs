@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::time::{Duration, Instant};
 
 use super::item::Item;
-use super::{limits::MINUTE, redaction, reports};
+use super::{limits::MINUTE, redaction, reports, waiting::BRIEF};
 use crate::{health::Health, settings::Settings, types::TopicPartition};
 
 /// The time that a summary covers. Other repeated messages are at least this far apart too.
@@ -54,8 +54,9 @@ pub(super) struct FailureLog {
     kinds_period: Period,
     unbudgeted: usize,
     unbudgeted_period: Period,
-    has_logged_backoff: bool,
-    backoff_period: Period,
+    has_logged_waiting: bool,
+    waiting_period: Period,
+    hold_period: Period,
     blocked_loop_period: Period,
     has_explained_cut: bool,
 }
@@ -78,7 +79,8 @@ impl FailureLog {
             self.kinds.clear();
         }
         self.summary.due.get_or_insert(now + INTERVAL);
-        if self.summary.new_kinds < MAX_NEW_KINDS && self.kinds.insert(kind_of(item)) {
+        let is_brief = item.is_unavailable() && item.waited() < BRIEF;
+        if !is_brief && self.summary.new_kinds < MAX_NEW_KINDS && self.kinds.insert(kind_of(item)) {
             self.summary.new_kinds += 1;
             report.lines.push((message, Some(item.clone())));
         } else {
@@ -131,17 +133,21 @@ impl FailureLog {
         }
     }
 
-    /// Logs that the run backs off, once for each backoff. One that soon follows another is logged only if it lasts.
-    pub(super) fn backing_off(&mut self, reason: &str, now: Instant) {
-        if !self.has_logged_backoff && self.backoff_period.restart_if_over(INTERVAL, now) {
-            self.has_logged_backoff = true;
-            self.warn(reason.to_owned());
+    /// Logs once a minute why records keep waiting, and then that they no longer do.
+    pub(super) fn waiting(&mut self, message: Option<&String>, now: Instant) {
+        if let Some(message) = message.filter(|_| self.waiting_period.restart_if_over(MINUTE, now)) {
+            self.has_logged_waiting = true;
+            self.warn(message.clone());
+        } else if message.is_none() && std::mem::take(&mut self.has_logged_waiting) {
+            self.warn("records are no longer waiting".to_owned());
         }
     }
 
-    pub(super) fn resumed(&mut self, after: Duration, why: &str) {
-        if std::mem::take(&mut self.has_logged_backoff) {
-            self.warn(format!("the run resumes after backing off for {after:.1?}, because {why}"));
+    pub(super) fn held(&mut self, delay: Duration, failure: &str, now: Instant) {
+        if delay >= INTERVAL && self.hold_period.restart_if_over(INTERVAL, now) {
+            self.warn(format!(
+                "no handler call starts for {delay:.0?}, because an error asks for that delay: {failure}"
+            ));
         }
     }
 
@@ -258,15 +264,11 @@ mod tests {
     }
 
     #[test]
-    fn a_backoff_soon_after_another_is_logged_only_if_it_lasts() {
+    fn waiting_records_are_logged_once_a_minute_and_at_their_end() {
         let (mut log, now) = (FailureLog::default(), Instant::now());
-        for expected in [2, 0] {
-            log.backing_off("down", now);
-            log.resumed(Duration::ZERO, "up");
-            assert_eq!(lines(&mut log).len(), expected);
-        }
-        (0..3).for_each(|probe| log.backing_off("down", now + INTERVAL * probe));
-        assert_eq!(lines(&mut log), ["down"]);
+        (0..7).for_each(|review| log.waiting(Some(&"down".to_owned()), now + INTERVAL * review));
+        (0..2).for_each(|_| log.waiting(None, now + MINUTE));
+        assert_eq!(lines(&mut log), ["down", "down", "records are no longer waiting"]);
     }
 
     #[test]

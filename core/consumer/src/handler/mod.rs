@@ -7,7 +7,6 @@
 //! it to the failure callback and the dead-letter topic, only once the records before it are finished or given up.
 
 mod admission;
-mod breaker;
 mod event_loop;
 mod failure;
 mod history;
@@ -25,6 +24,7 @@ mod run;
 mod scheduler;
 mod slots;
 mod timers;
+mod waiting;
 mod window;
 
 pub use crate::settings::run_options::{Ordering, RunOptions};

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use tokio::time::{Duration, Instant};
 
-use super::{Ordering, breaker::BackoffReason, history::FailureHistory, limits::ConsecutiveFailures};
+use super::waiting::{BRIEF, Wait, WaitReason};
+use super::{Ordering, history::FailureHistory, limits::ConsecutiveFailures};
 use super::{
     Policy, admission::Readiness, item::Item, lanes::Lanes, letters::LetterQueue, policy::Profile, window::Window,
 };
@@ -30,7 +31,8 @@ struct Drain {
 
 impl Drain {
     fn allows_retry(&self, item: &Item, due: Instant) -> bool {
-        due < self.until && !item.follows_timeout
+        let keeps_waiting = item.is_waiting && item.wait.as_ref().is_some_and(|wait| wait.since + BRIEF <= due);
+        due < self.until && !item.follows_timeout && !keeps_waiting
     }
 }
 
@@ -38,8 +40,8 @@ pub(super) struct PartitionQueue {
     pub(super) name: TopicPartition,
     /// The seek epoch of the queued records.
     seek_epoch: u64,
-    lanes: Lanes,
-    window: Window,
+    pub(super) lanes: Lanes,
+    pub(super) window: Window,
     /// The items that have failed their last attempt and wait for the earlier records, by offset. Each occupies its lane.
     exhausted: BTreeMap<u64, Item>,
     consecutive_failures: ConsecutiveFailures,
@@ -52,7 +54,7 @@ pub(super) struct PartitionQueue {
     /// all partitions, until a job can start it.
     has_oversized: bool,
     is_throttled: bool,
-    is_paused: bool,
+    pub(super) is_paused: bool,
     is_suspended: bool,
     /// No handler call may start, because one from before the last seek or assignment is still running.
     is_blocked: bool,
@@ -115,6 +117,7 @@ impl PartitionQueue {
             self.letters.retain_valid(view);
             self.history = FailureHistory::default();
             self.window.release_below(u64::MAX);
+            self.window.pass(u64::MAX);
         }
     }
 
@@ -163,7 +166,7 @@ impl PartitionQueue {
     #[inline]
     pub(super) fn readiness(&self) -> Readiness {
         if self.has_ready() {
-            return if self.history.probes().is_empty() { Readiness::Ready } else { Readiness::Probe };
+            return Readiness::Ready;
         }
         self.lanes.next_deadline().map_or(Readiness::NotReady, Readiness::At)
     }
@@ -186,34 +189,31 @@ impl PartitionQueue {
             view.notify();
         }
         self.lanes.expire(now, is_oversized);
-        let probe = self.history.probes().iter().find_map(|offset| self.lanes.take_requeued(*offset));
-        let mut item = probe.or_else(|| self.lanes.take(self.limit(), now))?;
+        let mut item = self.lanes.take(self.limit(), now)?;
         let progress = view.progress(&self.name);
         item.slices.iter().for_each(|slice| progress.deliver(slice.offsets(), now));
         self.running += 1;
         if !self.history.is_empty()
             && item.is_first_call()
-            && let Some((attempt, due)) = self.history.retry_of(&item)
+            && let Some(due) = self.history.restore(&mut item)
         {
-            item.attempt = attempt;
-            item.is_retry = true;
-            if now < due {
-                self.put_back(item, Some(due), progress);
-                return None;
-            }
+            self.put_back(item, Some(due), progress);
+            return None;
         }
         Some(item)
     }
 
-    /// Whether a run that backs off can count on this queue for a probe, now or later.
-    pub(super) fn expects_probe(&self) -> bool {
-        !self.history.probes().is_empty() && !self.is_paused
+    /// The wait of the first waiting item, and the number of such items. Behind one that is over the budget, no other
+    /// failed item can be given up either.
+    pub(super) fn waiting(&self) -> Option<(&Wait, usize)> {
+        let first = self.history.waits.values().next().filter(|_| !self.is_paused)?;
+        let failed = self.history.len().max(self.exhausted.len());
+        Some((first, if first.reason == WaitReason::OverBudget { failed } else { self.history.waits.len() }))
     }
 
-    /// Gives the exhausted items another call, because the cause of the backoff may have made them fail too.
-    pub(super) fn end_backoff(&mut self, reason: BackoffReason) {
-        self.history.clear_probes();
-        for (_, item) in self.exhausted.extract_if(.., |_, item| item.excuse(reason)) {
+    /// Gives the selected exhausted items from this offset on another call.
+    pub(super) fn retry_exhausted(&mut self, offset: u64, which: impl Fn(&Item) -> bool) {
+        for (_, item) in self.exhausted.extract_if(offset.., |_, item| which(item)) {
             self.lanes.put_back(item.again(), None);
         }
     }
@@ -242,6 +242,7 @@ impl PartitionQueue {
     }
 
     pub(super) fn count_failure(&mut self, item: &Item) {
+        self.window.pass(item.slices[0].next_offset());
         let records: Vec<_> = item.slices.iter().filter_map(|slice| self.window.sequence_of(slice)).collect();
         self.consecutive_failures.add(&records);
         self.history.consecutive =

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cursus_net::Randomness;
 use cursus_wire::Topic;
 
-use super::{breaker::MIN_PROBE_DELAY, failure::Retry, item::Item, limits::MINUTE, reports::timeout_name};
+use super::{failure::Retry, item::Item, reports::timeout_name};
 use crate::backoff;
 use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};
@@ -16,6 +16,12 @@ const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The default of `max_consecutive_failures` with a dead-letter topic and no failure budget.
 const DEFAULT_MAX_FAILURES: u32 = 10;
+
+/// The default of `max_failures_per_minute` with `max_failure_ratio`.
+const DEFAULT_FAILURES_PER_MINUTE: u32 = 10;
+
+/// The shortest backoff of a waiting record, whose retries have no limit.
+const MIN_WAIT: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Profile {
@@ -46,7 +52,7 @@ impl Policy {
         batching: Option<Batching>,
         has_failure_callback: bool,
     ) -> Result<Self> {
-        let options = &options.resolve(settings)?;
+        let mut options = options.resolve(settings)?;
         let size = batching.map_or(1, |batching| batching.max_records);
         let (least, lanes) =
             if options.ordering == Ordering::Partition { (1_000, 1) } else { (10_000, options.concurrency) };
@@ -61,7 +67,13 @@ impl Policy {
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         let dead_letter_topic = options.dead_letter_topic.as_ref().map(|name| topic(name, settings)).transpose()?;
-        let budget = options.max_failures_per_minute;
+        let mut budget =
+            options.max_failures_per_minute.or(options.max_failure_ratio.and(Some(DEFAULT_FAILURES_PER_MINUTE)));
+        if !has_failure_callback && dead_letter_topic.is_none() {
+            budget = budget.and(Some(0));
+            options.max_failure_ratio = None;
+        }
+        options.max_failures_per_minute = budget;
         let default_limit = (dead_letter_topic.is_some() && budget.is_none()).then_some(DEFAULT_MAX_FAILURES);
         Ok(Self {
             options: options.clone(),
@@ -92,9 +104,9 @@ impl Policy {
         self.has_failure_callback || self.dead_letter_topic.is_some()
     }
 
-    /// The most records that may be given up in a minute, apart from permanent failures.
-    pub(super) fn failure_budget(&self) -> Option<u32> {
-        self.options.max_failures_per_minute.map(|limit| if self.can_give_up() { limit } else { 0 })
+    /// Whether giving up on this item counts towards the failure budget.
+    pub(super) fn is_budgeted(&self, item: &Item) -> bool {
+        !item.is_permanent() || self.options.max_failure_ratio.is_some()
     }
 
     /// Returns the delay before the retry of a failed handler call, or `None` if it is not retried.
@@ -108,14 +120,10 @@ impl Policy {
         }
     }
 
-    /// Returns the delay before the next probe of a run that backs off.
-    pub(super) fn probe_delay(&self, retry: Retry, failed_probes: u32, random: &dyn Randomness) -> Duration {
-        let first = self.options.retry_backoff.max(MIN_PROBE_DELAY);
-        match retry {
-            // One record's delay must not hold back the whole run once the failure budget has renewed.
-            Retry::After(delay) => delay.min(MINUTE),
-            _ => retry.delay().unwrap_or_else(|| self.backoff(first, failed_probes, random)),
-        }
+    /// Returns the delay before the next call of a waiting item.
+    pub(super) fn wait_delay(&self, item: &Item, failed_retries: u32, random: &dyn Randomness) -> Duration {
+        let first = self.options.retry_backoff.max(MIN_WAIT);
+        item.retry().delay().unwrap_or_else(|| self.backoff(first, failed_retries, random)).max(MIN_WAIT)
     }
 
     fn backoff(&self, first: Duration, doublings: u32, random: &dyn Randomness) -> Duration {
@@ -124,10 +132,13 @@ impl Policy {
     }
 
     /// Whether to halve an item after its last attempt. A batch that exceeds the whole failure budget could never be given
-    /// up otherwise.
+    /// up otherwise, and the good records of any batch would spend what `max_failure_ratio` allows for bad ones.
     pub(super) fn splits(&self, item: &Item) -> bool {
-        let exceeds_budget = self.failure_budget().is_some_and(|limit| limit > 0 && item.len() > limit as usize);
-        item.len() > 1 && (self.options.split_on_failure || exceeds_budget && !item.is_permanent())
+        let options = &self.options;
+        let exceeds_budget =
+            options.max_failures_per_minute.is_some_and(|limit| limit > 0 && item.len() > limit as usize);
+        let always = options.split_on_failure || options.max_failure_ratio.is_some();
+        item.len() > 1 && (always || item.is_part() || exceeds_budget && !item.is_permanent())
     }
 
     /// Whether a job may take consecutive records without locking the scheduler for each one. A timeout rules that out,

@@ -3,7 +3,7 @@
 use tokio::time::Duration;
 
 use super::item::{Action, Ending, Item};
-use super::{Policy, breaker::BackoffReason};
+use super::{Policy, waiting::Wait, waiting::WaitReason};
 use crate::error::{Error, ErrorKind};
 use crate::settings::{Settings, Spelling};
 
@@ -12,28 +12,35 @@ pub(super) fn failure_message(item: &Item) -> String {
     format!("{caller} failed {}: {}", place(item), item.cause())
 }
 
-/// Says why a run backs off, for the log and for health checks.
-pub(super) fn backoff_message(reason: BackoffReason, item: &Item, policy: &Policy, settings: &Settings) -> String {
-    let explanation = match reason {
-        BackoffReason::Unavailable => {
-            "a dependency is unavailable. It repeats one failed call at a time, and resumes by itself".to_owned()
-        }
-        BackoffReason::OverBudget if !policy.can_give_up() => format!(
-            "it has no {} or failure callback for a failed record. It keeps repeating the failed call: fix the handler or \
-             its dependency",
-            settings.spelled("dead_letter_topic")
-        ),
-        BackoffReason::OverBudget => format!(
-            "it has reached {}={}. It keeps repeating the failed call: fix the handler or its dependency, or raise that limit",
-            settings.spelled("max_failures_per_minute"),
-            policy.failure_budget().unwrap_or_default()
-        ),
+/// Says why records wait, for the log and for health checks.
+pub(super) fn waiting_message(
+    oldest: &Wait,
+    count: usize,
+    is_backing_off: bool,
+    policy: &Policy,
+    settings: &Settings,
+) -> String {
+    let [topic, ratio, limit] =
+        ["dead_letter_topic", "max_failure_ratio", "max_failures_per_minute"].map(|it| settings.spelled(it));
+    let explanation = if oldest.reason != WaitReason::OverBudget {
+        "a dependency is unavailable. They are retried until they succeed".to_owned()
+    } else if policy.can_give_up() {
+        let ratio = policy.options.max_failure_ratio.map(|value| format!("{ratio}={value} and ")).unwrap_or_default();
+        let value = policy.options.max_failures_per_minute.unwrap_or_default();
+        format!("the run has reached {ratio}{limit}={value}: fix the handler or its dependency, or raise {limit}")
+    } else {
+        format!("the run has no {topic} or failure callback for a failed record: fix the handler or its dependency")
     };
-    format!("the run is backing off, because {explanation}. Most recently, {}", failure_message(item))
+    let state = if is_backing_off { " and the run is backing off" } else { "" };
+    format!("records are waiting ({count}){state}, because {explanation}. For the oldest, {}", oldest.message)
 }
 
 fn place(item: &Item) -> String {
-    format!("at offset {} of {}, on attempt {}", item.offset(), item.partition(), item.attempt)
+    let place = format!("at offset {} of {}", item.offset(), item.partition());
+    if item.is_waiting && item.action != Action::Fail {
+        return format!("{place}, after waiting {:.1} s", item.waited().as_secs_f64());
+    }
+    format!("{place}, on attempt {}", item.attempt)
 }
 
 /// The error of a run that ends because of this item.

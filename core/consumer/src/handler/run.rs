@@ -342,6 +342,13 @@ impl Job {
         self.work.item.attempt
     }
 
+    /// Returns the time since the current record or batch first had to wait for an unavailable dependency or the failure
+    /// budget, or zero.
+    #[inline]
+    pub fn waited(&self) -> Duration {
+        self.work.item.waited()
+    }
+
     /// Returns true if the handler has failed on the current record or batch before, even if that spent no attempt.
     #[inline]
     pub fn is_retry(&self) -> bool {

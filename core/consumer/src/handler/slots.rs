@@ -15,6 +15,9 @@ use crate::delivery::{Activity, Lease};
 /// continues without waiting for it.
 pub(super) const CANCEL_GRACE: Duration = Duration::from_secs(1);
 
+/// The turns of a busy event loop that a call gets before it can time out, however long they take.
+const MIN_TURNS: u32 = 3;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CancelReason {
     TimedOut,
@@ -54,6 +57,8 @@ pub(super) struct Slot {
     pub(super) cancellation: Cancellation,
     /// The job has not begun its call, and must be admitted again before it does.
     pub(super) is_suspended: bool,
+    /// How often other calls have returned while the event loop was blocked.
+    pub(super) busy_turns: u32,
 }
 
 impl Slot {
@@ -101,10 +106,17 @@ impl Slots {
         self.slots.iter().map(|(_, slot)| slot)
     }
 
-    /// Postpones the timeouts of the running calls, which could make no progress in the last `time`.
-    pub(super) fn postpone_timeouts(&mut self, time: Duration, now: Instant) {
+    /// Postpones the timeouts of the running calls, which could make no progress in the last `time`. `longest` limits a
+    /// call's whole time, and is given if other calls have returned meanwhile.
+    pub(super) fn postpone_timeouts(&mut self, time: Duration, longest: Option<Duration>, now: Instant) {
         for (_, slot) in self.slots.iter_mut().filter(|(_, slot)| !slot.is_cancelled()) {
-            slot.deadline = slot.deadline.map(|deadline| deadline + time.min(now - slot.since));
+            let Some(deadline) = &mut slot.deadline else { continue };
+            let postponed = *deadline + time.min(now - slot.since);
+            slot.busy_turns += u32::from(longest.is_some());
+            *deadline = match longest {
+                Some(longest) if slot.busy_turns > MIN_TURNS => postponed.min(slot.since + longest).max(*deadline),
+                _ => postponed,
+            };
         }
     }
 
@@ -173,7 +185,8 @@ impl Slots {
         let overdue: Vec<_> = indexes.into_iter().map(|index| self.slots.remove(index)).collect();
         for slot in &overdue {
             if self.abandoned.is_empty() {
-                let (partition, offset) = (slot.item.partition(), slot.item.offset());
+                let leased = slot.lease.as_ref().and_then(|lease| Some(lease.record(lease.claimed().checked_sub(1)?)));
+                let (partition, offset) = (slot.item.partition(), leased.map_or(slot.item.offset(), |it| it.offset()));
                 tracing::warn!(
                     target: "cursus_consumer::stalled",
                     "a cancelled handler of {partition} (from offset {offset}) did not return and was abandoned. It may overlap \

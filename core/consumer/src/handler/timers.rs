@@ -8,8 +8,10 @@ pub(super) enum TimerKind {
     Calls,
     /// A partition's next call may start, its window has stalled, or its drain ends.
     Queues,
-    /// The rate limit or the circuit breaker admits the next call.
+    /// The gate admits the next call.
     Gate,
+    /// The waiting records must be reviewed.
+    Waiting,
     /// The event loop must be pinged.
     EventLoop,
     /// The log's summary is due.
@@ -19,7 +21,7 @@ pub(super) enum TimerKind {
 /// Keeps only the earliest time of each timer, so that a call costs no insertion or removal. A timer may therefore
 /// expire for nothing. Whoever handles it must set it again for the later times.
 #[derive(Default)]
-pub(super) struct TimerTable([Option<Instant>; 5]);
+pub(super) struct TimerTable([Option<Instant>; 6]);
 
 impl TimerTable {
     /// Makes the timer expire by `time`. Returns true if that is now the earliest time of all.

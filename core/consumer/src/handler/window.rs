@@ -22,12 +22,15 @@ struct Step {
     frame_bytes: usize,
 }
 
+#[derive(Default)]
 pub(super) struct Window {
     /// Oldest first.
     steps: VecDeque<Step>,
     /// The frame that the newest step keeps in memory, if its records were not copied.
     frame: Weak<Frame>,
     taken: u64,
+    /// The number of records that [`pass`](Self::pass) has counted.
+    passed: u64,
     records: usize,
     bytes: usize,
     max_records: usize,
@@ -41,19 +44,7 @@ pub(super) struct Window {
 
 impl Window {
     pub(super) fn new(max_records: usize, overhead: usize) -> Self {
-        let (steps, frame) = Default::default();
-        Self {
-            steps,
-            frame,
-            taken: 0,
-            records: 0,
-            bytes: 0,
-            max_records,
-            max_bytes: 0,
-            step_records: 1,
-            overhead,
-            next_size: 0,
-        }
+        Self { max_records, step_records: 1, overhead, ..Self::default() }
     }
 
     pub(super) fn set_max_bytes(&mut self, max_bytes: usize) {
@@ -125,6 +116,17 @@ impl Window {
         let step = self.steps.get(index).filter(|step| step.slice.shares_frame(slice))?;
         let first = step.sequence + slice.records.start.checked_sub(step.slice.records.start)? as u64;
         Some(first..first + slice.records.len() as u64)
+    }
+
+    /// Returns how many records below `offset` no earlier call has counted.
+    pub(super) fn pass(&mut self, offset: u64) -> u64 {
+        let step = self.steps.iter().find(|step| offset < step.next_offset);
+        let below = step.map_or(self.taken, |Step { slice, sequence, .. }| {
+            sequence + slice.frame.batch.position_of(offset).saturating_sub(slice.records.start) as u64
+        });
+        let count = below.saturating_sub(self.passed);
+        self.passed += count;
+        count
     }
 
     /// Stops counting the records that were taken together and all lie below `offset`.

@@ -77,7 +77,7 @@ pub struct RunOption {
     pub kind: OptionKind,
     /// Whether zero is rejected.
     pub is_positive: bool,
-    /// The largest size or count, if that is less than its type allows.
+    /// The largest size, count or number, if that is less than its type allows.
     pub max: Option<u64>,
     /// Whether only batch handlers use the option.
     pub is_for_batches: bool,
@@ -169,6 +169,9 @@ impl RunOption {
         match (value, self.max) {
             (OptionValue::Integer(number), Some(max)) if !(min..=max).contains(number) => {
                 Some(format!("between {min} and {max}"))
+            }
+            (OptionValue::Number(number), Some(max)) if !(0.0..=max as f64).contains(number) => {
+                Some(format!("between 0 and {max}"))
             }
             (OptionValue::Integer(number), _) if *number < min => Some(format!("{min} or more")),
             (OptionValue::Duration(Duration::ZERO), _) if self.is_positive => Some(POSITIVE.to_owned()),

@@ -93,7 +93,8 @@ run_options! {
         { setting_name: "handler_max_retry_backoff_ms" };
     /// The time after which a handler call is cancelled and counts as failed. It must be shorter than
     /// `max_poll_interval_ms`. A thread or a promise is not interrupted, so the handler must check for cancellation. In
-    /// asyncio and Node, time in which the event loop is blocked does not count.
+    /// asyncio and Node, time in which the event loop is blocked does not count, up to twice the timeout while other calls
+    /// finish.
     handler_timeout(Duration): Option<Duration> = None, "no timeout", { is_positive: true };
     /// How many records handlers may run ahead in a partition, counted from its first unfinished record. Later records
     /// that have finished count too. If that record is stuck, the partition's delivery stops at this limit.
@@ -107,17 +108,21 @@ run_options! {
     /// How many adjacent records or batches of a partition may go to the dead-letter topic or the failure callback. The
     /// next one ends the run. 0 means no limit.
     max_consecutive_failures(u32): Option<u32> = None,
-        "10 with a dead-letter topic and no limit per minute, and otherwise 0";
+        "10 with a dead-letter topic and no failure budget, and otherwise 0";
     /// Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are
     /// alone. The handler then receives good records more than once. It has no effect on a handler for single records.
     split_on_failure(bool): bool = false, "false", { is_for_batches: true };
-    /// How many records the run may give up within any minute. Permanent failures do not count. Beyond this limit, the
-    /// run backs off and keeps retrying. With 0, or without a dead-letter topic and a failure callback, it does so from
-    /// the first record. A failed batch with more records than the limit is halved.
-    max_failures_per_minute(u32): Option<u32> = None, "no limit";
+    /// How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Permanent
+    /// failures count only with that option. Beyond this limit, a failed record waits and is retried. Without a
+    /// dead-letter topic and a failure callback, the limit is 0. A failed batch with more records than the limit is split.
+    max_failures_per_minute(u32): Option<u32> = None, "10 with a failure ratio, and otherwise no limit";
     /// How many handler calls the whole run may start per second, retries included. The calls are evenly spaced. A batch
     /// counts as one call.
     max_calls_per_second(f64): Option<f64> = None, "no limit", { is_positive: true };
+    /// How many records the run may give up for each one that it handles, such as 0.02. It saves up at most 1,000
+    /// records' worth, and spends that before `max_failures_per_minute`. With this option, permanent failures count too,
+    /// and failed batches are split.
+    max_failure_ratio(f64): Option<f64> = None, "none", { max: Some(1) };
 }
 
 /// The upper limit of `max_pending`: four of the largest batches.

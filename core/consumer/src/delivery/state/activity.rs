@@ -12,8 +12,10 @@ pub(crate) struct Activity {
     pub(crate) handler_timeouts: u64,
     pub(crate) dead_letters: u64,
     pub(crate) handlers_in_flight: u64,
-    /// Since when the run has been backing off, and why.
+    /// Since when the oldest record has been waiting, and why, unless that is brief.
     pub(crate) backoff: Option<(Instant, String)>,
+    /// Records keep waiting, and no call succeeds.
+    pub(crate) is_failing: bool,
     /// The handlers exceeded `max_poll_interval_ms`, and no call has finished since.
     pub(crate) have_handlers_stalled: bool,
     pub(crate) rebalance_seconds: Histogram,

@@ -1,26 +1,30 @@
-//! Decides what follows a failed call: a backoff of the whole run, a retry, a split, giving up, or the end of the run.
+//! Decides what follows a failed call: a wait, a retry, a split, giving up, or the end of the run.
 
 use std::sync::Arc;
+
+use tokio::time::Duration;
 
 use super::Scheduler;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
 use crate::error::Result;
 use crate::handler::item::{Action, Ending, Failed, Item};
-use crate::handler::{Failure, breaker::BackoffReason, failure::Retry, letters::Write};
+use crate::handler::waiting::{BRIEF, Wait, WaitReason};
+use crate::handler::{Failure, Ordering, failure::Retry, letters::Write, limits::MINUTE};
 use crate::handler::{partition::PartitionQueue, policy::Profile, reports, timers::TimerKind};
 
+/// How often the log, the gauge and readiness are updated while records wait.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+
 impl Scheduler {
-    pub(super) fn on_timeout(&mut self, item: Item, view: &mut HandlerView<'_>) {
+    pub(super) fn on_timeout(&mut self, item: Item, took: Duration, view: &mut HandlerView<'_>) {
         let timeout = self.policy.options.handler_timeout.unwrap_or_default();
         let failure = Failure::unlocated(reports::timeout_message(timeout, &self.shared.settings));
         let failed = Failed { is_timeout: true, ..Failed::new(&failure, std::iter::empty()) };
         view.activity().handler_timeouts += 1;
         // The call's job is cancelled, so another one must take the item.
-        if let Some(mut item) = self.on_failure(item, Arc::new(failed), view) {
-            item.is_probe = false;
-            self.reports.push_back(item);
-        }
+        let report = self.on_failure(item, Arc::new(failed), took, view);
+        self.reports.extend(report);
     }
 
     /// Handles a failed call. Returns the item if its job must run the failure callback or fail the run.
@@ -28,10 +32,15 @@ impl Scheduler {
         &mut self,
         mut item: Item,
         failed: Arc<Failed>,
+        took: Duration,
         view: &mut HandlerView<'_>,
     ) -> Option<Item> {
         let is_callback = item.action == Action::Report;
         let previous = item.failed.replace(failed);
+        let reason = self.waiting.reason_for(&item);
+        let is_over_budget = item.wait.as_ref().is_some_and(|wait| wait.reason == WaitReason::OverBudget);
+        item.is_waiting = reason.is_some() || item.is_waiting && is_over_budget;
+        self.gate.on_failure(self.now);
         self.log.failed(&item, self.now);
         self.set_timer(TimerKind::Log, self.log.summary_at(), view);
         view.activity().handler_failures += u64::from(!is_callback);
@@ -41,8 +50,8 @@ impl Scheduler {
             self.put_back(item, None, view);
             return None;
         }
-        if let Some(reason) = self.backoff_reason(&item) {
-            self.back_off(item, reason, view);
+        if let Some(reason) = reason {
+            self.wait(item, reason, took, view);
             return None;
         }
         if is_callback {
@@ -53,12 +62,8 @@ impl Scheduler {
             item.action = Action::Report;
             return Some(item);
         }
-        if std::mem::take(&mut item.is_probe) {
-            let why = match self.gate.breaker.reason() {
-                Some(BackoffReason::OverBudget) => "it may give up on a record again. The handler still fails",
-                _ => "the repeated call has failed for another reason",
-            };
-            self.resume(why, view);
+        if let Some(queue) = self.queues.get_mut(&item.epoch()) {
+            queue.history.waits.remove(&item.offset());
         }
         let item = self.try_again(item, view)?;
         if !self.policy.can_give_up() && (self.budget.is_none() || item.is_permanent()) {
@@ -68,78 +73,104 @@ impl Scheduler {
         None
     }
 
-    /// Why this item's failure makes the run back off or continue to, if it does.
-    fn backoff_reason(&mut self, item: &Item) -> Option<BackoffReason> {
-        if matches!(item.retry(), Retry::WhenAvailable(_)) {
-            return Some(BackoffReason::Unavailable);
+    /// Requeues a failed item without spending an attempt.
+    fn wait(&mut self, mut item: Item, reason: WaitReason, call_time: Duration, view: &mut HandlerView<'_>) {
+        let Some(queue) = self.queues.get_mut(&item.epoch()) else { return };
+        let (since, failed_retries) = match &item.wait {
+            Some(wait) => (wait.since, wait.failed_retries.saturating_add(1)),
+            None => (queue.history.inherited.remove(&item.offset()).unwrap_or(self.now), 0),
+        };
+        let mut delay = self.policy.wait_delay(&item, failed_retries, &*self.shared.environment.randomness);
+        if reason == WaitReason::OverBudget {
+            // The budget has renewed by then.
+            delay = delay.min(MINUTE);
         }
-        self.gate.breaker.reason().filter(|reason| match reason {
-            _ if !item.is_probe || item.is_permanent() || item.is_given_up && !item.has_timed_out() => false,
-            BackoffReason::Unavailable => item.has_timed_out(),
-            BackoffReason::OverBudget if self.policy.splits(item) => false,
-            BackoffReason::OverBudget => {
-                self.budget.as_mut().is_some_and(|budget| !budget.allows(item.len(), self.now))
-            }
-        })
-    }
-
-    /// Holds back all calls until a probe with this item, or another such one, shows that they can succeed.
-    fn back_off(&mut self, item: Item, reason: BackoffReason, view: &mut HandlerView<'_>) {
-        if !self.gate.breaker.is_open() {
+        let (due, message) = (self.now + delay, reports::failure_message(&item));
+        if let Retry::WhenAvailable(Some(_)) = item.retry() {
+            self.gate.held_until = self.gate.held_until.max(Some(due));
+            self.log.held(delay, &message, self.now);
             view.revoke_leases(None);
             self.version = None;
         }
-        let random = &*self.shared.environment.randomness;
-        let delay = |failed_probes| self.policy.probe_delay(item.retry(), failed_probes, random);
-        self.gate.breaker.trip(reason, item.is_probe, self.now, delay);
-
-        let message = reports::backoff_message(reason, &item, &self.policy, &self.shared.settings);
-        self.log.backing_off(&message, self.now);
-        let backoff = &mut view.activity().backoff;
-        *backoff = Some((backoff.as_ref().map_or(self.now, |(since, _)| *since), message));
-        if let Some(queue) = self.queues.get_mut(&item.epoch()) {
-            queue.history.add_probe(&item);
-        }
-        self.put_back(item.again(), None, view);
+        self.waiting.reports += usize::from(reason == WaitReason::Unavailable);
+        self.waiting.needs_review = true;
+        item.is_waiting = true;
+        item.wait = Some(Arc::new(Wait { reason, since, due, failed_retries, call_time, message }));
+        self.put_back(item.again(), Some(delay), view);
     }
 
-    /// Ends a backoff if the item is one that caused it. After a rebalance, other records may have to go first.
+    /// Notes a successful call while records wait.
     #[cold]
-    pub(super) fn on_probe_succeeded(&mut self, item: &Item, view: &mut HandlerView<'_>) {
-        let queue = self.queues.get(&item.epoch());
-        if queue.is_some_and(|queue| queue.history.probes().iter().any(|offset| item.contains(*offset))) {
-            self.resume("a repeated call has succeeded", view);
+    pub(super) fn on_success(&mut self, item: &Item, view: &mut HandlerView<'_>) {
+        // With that many waiting records, the other successes may be those of records that the handler ignores.
+        if item.is_waiting || !self.gate.is_backing_off() {
+            self.waiting.reports = 0;
+            self.waiting.last_success = self.now;
+            view.activity().is_failing = false;
+        }
+        let Some(wait) = item.wait.as_ref().filter(|_| item.is_waiting) else { return };
+        // Two further retries may start at once, so a recovery gathers speed.
+        let sooner = self.waiting.next_retry.checked_sub(2 * self.gate.retry_interval(wait.call_time));
+        self.waiting.next_retry = sooner.unwrap_or(self.now);
+        self.gate.on_recovery();
+
+        // The items that have failed their last attempt meanwhile may have had the same cause.
+        if wait.reason == WaitReason::OverBudget {
+            self.queues.values_mut().for_each(|queue| queue.retry_exhausted(0, |it| self.policy.is_budgeted(it)));
+            self.version = None;
+        } else if let Some(queue) = self.queues.get_mut(&item.epoch()) {
+            queue.retry_exhausted(item.offset(), |it| !it.is_permanent());
         }
     }
 
-    /// Ends a backoff whose probe is due, if no failed call is left to repeat.
+    /// Counts the waiting items, releases those whose turn has come, and publishes a lasting wait.
     #[cold]
-    pub(super) fn check_backoff(&mut self, view: &mut HandlerView<'_>) {
-        let Some(probe_at) = self.gate.breaker.probe_at().filter(|_| self.result.is_none()) else { return };
-        if self.now < probe_at {
-            self.set_timer(TimerKind::Gate, Some(probe_at), view);
-        } else if view.is_settled() && !self.queues.values().any(PartitionQueue::expects_probe) {
-            self.resume("the failed records were reassigned, paused or skipped", view);
+    pub(super) fn review_waiting(&mut self, view: &mut HandlerView<'_>) {
+        let now = self.now;
+        self.waiting.needs_review = false;
+        let waits = || self.queues.values().filter_map(PartitionQueue::waiting);
+        let count = waits().map(|(_, count)| count).sum();
+        // A rebalance may return the partitions with their waiting items.
+        if count > 0 || view.is_settled() {
+            self.waiting.count = count;
+            self.waiting.reports = if count > 0 { self.waiting.reports } else { 0 };
+            self.gate.set_waiting(count, now);
+            self.gate.held_until.take_if(|until| count == 0 || *until <= now);
+
+            let oldest =
+                waits().map(|(wait, _)| wait).filter(|wait| wait.is_lasting(now)).min_by_key(|wait| wait.since);
+            let (is_backing_off, settings) = (self.gate.is_backing_off(), &self.shared.settings);
+            let message =
+                oldest.map(|wait| reports::waiting_message(wait, count, is_backing_off, &self.policy, settings));
+            if message.is_some() || !is_backing_off {
+                self.log.waiting(message.as_ref(), now);
+            }
+            view.activity().is_failing = oldest.is_some() && self.waiting.last_success + BRIEF <= now;
+            view.activity().backoff = oldest.map(|wait| wait.since).zip(message);
         }
+        self.set_timer(TimerKind::Waiting, (self.waiting.count > 0).then(|| now + REVIEW_INTERVAL), view);
+        self.release_waiting(view);
     }
 
-    fn resume(&mut self, why: &str, view: &mut HandlerView<'_>) {
-        let Some(reason) = self.gate.breaker.close() else { return };
-        self.queues.values_mut().for_each(|queue| queue.end_backoff(reason));
-        self.lost_histories.clear_probes();
-        self.version = None;
-        if let Some((since, _)) = view.activity().backoff.take() {
-            self.log.resumed(self.now - since, why);
+    /// Lets waiting items start, in the order in which they are due.
+    fn release_waiting(&mut self, view: &mut HandlerView<'_>) {
+        loop {
+            let queues = self.queues.iter_mut().filter(|(_, queue)| !queue.is_paused);
+            let waiting = queues.filter_map(|(epoch, queue)| Some((queue.lanes.next_waiting()?, *epoch, queue)));
+            let Some((due, epoch, queue)) = waiting.min_by_key(|(due, ..)| *due) else { return };
+            let start = due.max(self.waiting.next_retry);
+            if self.now < start {
+                return self.set_timer(TimerKind::Waiting, Some(start), view);
+            }
+            self.waiting.next_retry =
+                start + self.gate.retry_interval(queue.lanes.release_waiting().unwrap_or_default());
+            self.advance(epoch, view);
         }
     }
 
     /// Requeues an item whose handler has failed. Returns it instead if that was its last attempt.
     fn try_again(&mut self, mut item: Item, view: &mut HandlerView<'_>) -> Option<Item> {
-        if self.gate.breaker.reason().is_some_and(|reason| item.excuse(reason)) {
-            // The call was running when the backoff began, and probably has the same cause. It spends no attempt.
-            let delay = item.retry().delay();
-            self.put_back(item.again(), delay, view);
-        } else if let Some(delay) = self.policy.retry_delay(&item, &*self.shared.environment.randomness) {
+        if let Some(delay) = self.policy.retry_delay(&item, &*self.shared.environment.randomness) {
             item.attempt = item.attempt.saturating_add(1);
             self.put_back(item.again(), Some(delay), view);
         } else if item.follows_stop {
@@ -161,7 +192,6 @@ impl Scheduler {
         while let Some(queue) = self.queues.get_mut(&epoch) {
             let first_unfinished = queue.letters.advance(view.progress(&queue.name));
             if self.result.is_none()
-                && !self.gate.breaker.is_open()
                 && let Some(item) = queue.take_exhausted(first_unfinished, self.now)
             {
                 self.give_up(item, view);
@@ -183,13 +213,21 @@ impl Scheduler {
             let last = self.end_run(item, Ending::Limit(limit), view);
             return self.reports.extend(last);
         }
-        if !item.is_permanent() {
-            match self.budget.as_mut().map(|budget| budget.spend(item.len(), self.now)) {
-                Some(true) => {}
-                Some(false) if queue.is_draining() => return queue.leave_unfinished(item),
-                Some(false) => return self.back_off(item, BackoffReason::OverBudget, view),
-                None => self.log.unbudgeted(item.len(), &self.shared.settings, self.now),
+        if let Some(budget) = self.budget.as_mut().filter(|_| self.policy.is_budgeted(&item)) {
+            budget.earn(queue.window.pass(item.offset()));
+            match budget.spend(item.len(), self.now) {
+                true => {}
+                false if queue.is_draining() => return queue.leave_unfinished(item),
+                false => return self.wait(item, WaitReason::OverBudget, Duration::ZERO, view),
             }
+        } else if !item.is_permanent() {
+            self.log.unbudgeted(item.len(), &self.shared.settings, self.now);
+        }
+        // A handler that gives up after some time would otherwise wait that long for each record of a key that is down.
+        if let Some((wait, next)) = item.wait.as_ref().zip(queue.lanes.peek(&item, 1))
+            && self.policy.options.ordering != Ordering::None
+        {
+            queue.history.inherited.insert(next.first_offset(), wait.since);
         }
         queue.count_failure(&item);
         item.is_given_up = true;

@@ -15,6 +15,7 @@ use super::log::{FailureLog, FailureReport};
 use super::policy::Profile;
 use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots};
 use super::timers::{TimerKind, TimerTable};
+use super::waiting::{BRIEF, WaitingRecords};
 use super::{Policy, event_loop::LoopWatch, failure::Retry, history::LostHistories, partition::PartitionQueue};
 use crate::batch::{AssignmentEpoch, MemberInfo};
 use crate::dead_letters::loop_error;
@@ -96,6 +97,7 @@ pub(super) struct Scheduler {
     /// The requests for the dead-letter topic that the background task has yet to send.
     writes: Vec<Write>,
     budget: Option<FailureBudget>,
+    waiting: WaitingRecords,
     lost_histories: LostHistories,
     /// Only for calls that have a timeout and share an event loop.
     event_loop: Option<LoopWatch>,
@@ -106,6 +108,7 @@ impl Scheduler {
     pub(super) fn new(shared: Arc<Shared>, policy: Policy) -> Self {
         let now = Instant::now();
         let rate = policy.options.max_calls_per_second.map(|rate| RateLimit::new(rate, now));
+        let ratio = policy.options.max_failure_ratio.unwrap_or(0.0);
         Self {
             shared,
             gate: Gate::new(
@@ -114,7 +117,8 @@ impl Scheduler {
                 policy.dead_letter_topic.is_some(),
                 rate,
             ),
-            budget: policy.failure_budget().map(FailureBudget::new),
+            budget: policy.options.max_failures_per_minute.map(|limit| FailureBudget::new(limit, ratio)),
+            waiting: WaitingRecords::new(now),
             policy,
             now,
             version: None,
@@ -147,8 +151,8 @@ impl Scheduler {
         self.now = Instant::now();
         self.reconcile(view);
         let result = operation(self, view);
-        if self.gate.breaker.is_open() {
-            self.check_backoff(view);
+        if self.waiting.needs_review {
+            self.review_waiting(view);
         }
         self.reconcile(view);
         view.set_running(self.slots.len(), false, self.now);
@@ -177,7 +181,7 @@ impl Scheduler {
             return false;
         }
         // Assume the best of the queues. `take` removes those that are not admitted.
-        let readiness = if self.reports.is_empty() { Readiness::Probe } else { Readiness::Report };
+        let readiness = if self.reports.is_empty() { Readiness::Ready } else { Readiness::Report };
         let admission = self.gate.admit(readiness, self.slots.len(), Applicant::NewJob, self.now);
         if let Admission::Held(time) = admission {
             self.set_timer(TimerKind::Gate, Some(time), view);
@@ -249,6 +253,7 @@ impl Scheduler {
             }
             self.advance(*epoch, view);
         }
+        self.review_waiting(view);
     }
 
     #[cold]
@@ -286,7 +291,7 @@ impl Scheduler {
         let release = partition.is_revoking.then(|| partition.release_at.unwrap_or(default_release));
         let close = view.stop_deadline().map(|deadline| stop_work_at(deadline, self.now));
         let end = release.into_iter().chain(close).min()?;
-        if self.gate.breaker.is_open() {
+        if self.gate.is_backing_off() || self.gate.held_until > Some(self.now + BRIEF) {
             return Some(self.now);
         }
         Some(self.now + end.duration_since(self.now).mul_f64(DRAIN_SHARE))
@@ -302,6 +307,9 @@ impl Scheduler {
             queue = self.queues.get_mut(&epoch);
         }
         let Some(queue) = queue else { return };
+        if let Some(budget) = self.budget.as_mut().filter(|_| self.policy.options.max_failure_ratio.is_some()) {
+            budget.earn(queue.window.pass(view.progress(&queue.name).first_unfinished()));
+        }
         let deadline = queue.advance(view, self.now);
         if queue.is_drained(view) {
             view.release(&queue.name);
@@ -361,6 +369,9 @@ impl Scheduler {
         for epoch in changed {
             self.advance(epoch, view);
         }
+        if self.timers.take_expired(TimerKind::Waiting, self.now) {
+            self.review_waiting(view);
+        }
         ControlFlow::Continue(self.timers.next())
     }
 
@@ -382,7 +393,7 @@ impl Scheduler {
         let Some(watch) = &mut self.event_loop else { return };
         let Some(blocked) = watch.answer(self.now) else { return };
         let next_ping = watch.next_ping(self.now);
-        self.slots.postpone_timeouts(blocked, self.now);
+        self.slots.postpone_timeouts(blocked, watch.take_limit(), self.now);
         if let Some(total) = watch.long_block() {
             self.log.loop_blocked(total, &self.shared.settings, self.now);
         }
@@ -402,7 +413,7 @@ impl Scheduler {
             slot.record_calls(Turn { calls, took: now - slot.since }, view.activity());
             view.set_running(self.slots.len(), true, now);
             let outcome = slot.cancellation.reason().map_or(Outcome::Cancelled, Outcome::cancelled);
-            self.settle(slot.item, outcome, view);
+            self.settle(slot.item, outcome, now - slot.since, view);
             self.advance(epoch, view);
         }
         let count = self.slots.abandoned_count();
@@ -517,6 +528,8 @@ impl Scheduler {
             if taken.is_some() {
                 return taken;
             }
+            // The item may have been waiting under an earlier assignment.
+            self.waiting.needs_review |= self.waiting.count > 0;
         }
     }
 
@@ -531,12 +544,8 @@ impl Scheduler {
         item.follows_stop = view.stop_deadline().is_some();
         if item.action == Action::Handle {
             self.gate.on_call(self.now);
-            item.is_probe = self.gate.breaker.is_open();
         } else if item.action == Action::Fail {
             self.fail_at(&item, view);
-        }
-        if item.is_probe {
-            self.gate.breaker.set_probing(true);
         }
         let timeout = self.policy.options.handler_timeout.filter(|_| item.action == Action::Handle);
         let deadline = timeout.map(|timeout| self.now + timeout);
@@ -553,6 +562,7 @@ impl Scheduler {
             lease: lease.clone(),
             cancellation,
             is_suspended: false,
+            busy_turns: 0,
         };
         Work { slot: self.slots.insert(slot), item, member, lease, claimed: 0, suspended_at: OnceLock::new() }
     }
@@ -569,6 +579,9 @@ impl Scheduler {
         let turn = Turn { calls, took: end - slot.since };
         slot.record_calls(turn, view.activity());
         view.set_running(self.slots.len() + 1, was_called, self.now);
+        if let Some(watch) = &mut self.event_loop {
+            watch.has_progress |= was_called;
+        }
 
         let cancelled = slot.cancellation.reason();
         let outcome = match (cancelled, outcome) {
@@ -582,7 +595,7 @@ impl Scheduler {
             (Some(reason), _) if was_called => Outcome::cancelled(reason),
             (_, outcome) => outcome,
         };
-        if let Some(failed) = self.settle(slot.item, outcome, view) {
+        if let Some(failed) = self.settle(slot.item, outcome, turn.took, view) {
             return Some(self.start(slot.job, slot.cancellation, failed, 0, view));
         }
         self.advance(epoch, view);
@@ -620,21 +633,19 @@ impl Scheduler {
     }
 
     /// Applies the outcome of a call to its record or batch. Returns the item if its job must report the failure at once.
-    fn settle(&mut self, mut item: Item, outcome: Outcome, view: &mut HandlerView<'_>) -> Option<Item> {
+    fn settle(&mut self, mut item: Item, outcome: Outcome, took: Duration, view: &mut HandlerView<'_>) -> Option<Item> {
         if !self.is_current(&item) {
             // The partition's queue may be waiting for this call to end, so force a `reconcile`, which unblocks it.
             self.version = None;
         }
-        if item.is_probe {
-            self.gate.breaker.set_probing(false);
-            if matches!(outcome, Outcome::Succeeded) && item.action != Action::Fail {
-                self.on_probe_succeeded(&item, view);
-            }
-        }
+        self.waiting.needs_review |= item.wait.is_some();
         match outcome {
             _ if item.action == Action::Fail => self.put_back(item, None, view),
             Outcome::Succeeded if item.action == Action::Report => self.dead_letter(item, view),
             Outcome::Succeeded => {
+                if self.waiting.count > 0 {
+                    self.on_success(&item, view);
+                }
                 if let Some(queue) = self.queues.get_mut(&item.epoch()) {
                     queue.complete(item, view, self.now);
                 }
@@ -644,14 +655,14 @@ impl Scheduler {
                     queue.put_back_unstarted(item, view.progress(&queue.name));
                 }
             }
-            Outcome::TimedOut => self.on_timeout(item, view),
+            Outcome::TimedOut => self.on_timeout(item, took, view),
             Outcome::Cancelled => self.put_back(item, None, view),
             Outcome::Dropped => {
                 let message = "a handler's worker was dropped before its end: its executor may have shut down";
                 self.fail(Error::new(ErrorKind::InvalidState, message), view);
                 self.put_back(item, None, view);
             }
-            Outcome::Failed(failed) => return self.on_failure(item, failed, view),
+            Outcome::Failed(failed) => return self.on_failure(item, failed, took, view),
         }
         None
     }

@@ -67,6 +67,8 @@ mod tests {
             (options().concurrency(0), "concurrency=0 is not accepted: it must be 1 or more"),
             (options().handler_timeout(Duration::ZERO), "handler_timeout=0 is not accepted: it must be positive"),
             (options().max_pending(4_000_001), "max_pending=4000001 is not accepted: it must be between 1 and 4000000"),
+            (options().max_failure_ratio(2.0), "max_failure_ratio=2 is not accepted: it must be between 0 and 1"),
+            (options().max_failure_ratio(f64::NAN), "max_failure_ratio=NaN is not accepted"),
         ] {
             let error = options.resolve(&settings()).unwrap_err();
             assert!(error.message().starts_with(expected), "{error}");

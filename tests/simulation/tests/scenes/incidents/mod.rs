@@ -1,5 +1,8 @@
 //! The application's own incidents, with the options of the example services.
 
+mod costs;
+mod waiting;
+
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -96,10 +99,16 @@ fn an_outage_is_waited_out_through_a_rebalance() {
                 let calls = first.calls.lock().unwrap().clone();
                 let has_failed =
                     |partition| calls.iter().any(|it| *it.partition() == partition && it.offset() % 3 != 0);
-                let failed: BTreeSet<_> = first.take_calls().into_iter().filter(|offset| offset % 3 != 0).collect();
+                first.take_calls();
                 sleep(60 * SECOND).await;
-                let probes = first.take_calls();
-                assert!((6..=12).contains(&probes.len()) && probes.iter().all(|it| failed.contains(it)), "{probes:?}");
+                let failed = first.take_calls().iter().filter(|offset| *offset % 3 != 0).count();
+                // Fewer than 256 records wait unless ordering is off, and each is retried every 5 to 10 s.
+                let expected = match ordering {
+                    Ordering::Partition => 12..=24,
+                    Ordering::Key => 1_200..=2_400,
+                    Ordering::None => 290..=600,
+                };
+                assert!(expected.contains(&failed), "{ordering:?}: {failed}");
                 assert_eq!(first.consumer.assignment().len(), 2);
 
                 let second = start();
@@ -254,7 +263,7 @@ fn one_records_delay_does_not_outlast_the_budgets_minute() {
 }
 
 #[test]
-fn probes_that_time_out_continue_the_outage() {
+fn retries_that_time_out_continue_the_outage() {
     with_records(1, 5, async |scene| {
         let (consumer, began) = (scene.consumer(&[]), Instant::now());
         let handler = Handler::records(move |_| async move {
@@ -286,15 +295,15 @@ fn an_outage_in_the_failure_callback_is_waited_out_and_spends_the_budget_once() 
 }
 
 #[test]
-fn a_batch_that_exceeds_the_budget_is_halved_until_it_fits() {
-    with_records(1, 64, async |scene| {
-        let handler = Handler::batches(Batching::new(64, SECOND).unwrap(), |batch: Batch| async move {
-            if batch.iter().any(|record| record.offset() == 20) { Err(Failure::new("bad")) } else { Ok(()) }
+fn a_batch_that_exceeds_the_budget_is_split_into_single_records() {
+    with_records(1, 2_000, async |scene| {
+        let handler = Handler::batches(Batching::new(500, SECOND).unwrap(), |batch: Batch| async move {
+            if batch.iter().any(|record| record.offset() % 1_000 == 20) { Err(Failure::new("bad")) } else { Ok(()) }
         });
         let consumer = scene.consumer(&[]);
         tokio::spawn(async move { consumer.run_with(options().ordering(Ordering::Partition), handler).await });
         sleep(20 * SECOND).await;
-        assert_eq!(letters_and_committed(scene), (8, 64));
+        assert_eq!(letters_and_committed(scene), (2, 2_000));
     });
 }
 
@@ -335,5 +344,9 @@ fn seeded_incidents_leave_each_record_handled_or_with_one_letter() {
     for seed in 0..40 {
         kinds.extend(run_incidents(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")).into_keys());
     }
-    assert!(["unavailable", "broken", "bad key", "malformed", "dead letter"].iter().all(|kind| kinds.contains(kind)));
+    assert!(
+        ["unavailable", "unavailable key", "unavailable once", "broken", "bad key", "malformed", "dead letter"]
+            .iter()
+            .all(|kind| kinds.contains(kind))
+    );
 }

@@ -1,9 +1,12 @@
-//! Seeded incidents of the application: its database goes down, a broken version is deployed, some keys are bad, and
-//! members restart. Brokers do not fail, so each record must be handled or have exactly one dead letter.
+//! Seeded incidents of the application: its database goes down for all keys or some, connections are reset, a broken
+//! version is deployed, some keys are bad, and members restart. Brokers do not fail, so each record must be handled or
+//! have exactly one dead letter.
 //!
 //! There are two exceptions, which are counted. A classic group of several members loses its partitions in each rebalance,
 //! so a letter may precede further calls. And a record that was handled, but lay behind an unfinished one when its member
 //! stopped, is delivered again: the next owner cannot know that, and may fail on it.
+
+mod progress;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,6 +18,7 @@ use cursus_embedded::{Cluster, ClusterConfig, WireVersion};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
+use self::progress::{Backlog, Pending};
 use crate::draw::Draw;
 use crate::handlers::HandlerOutcome;
 use crate::scene::{Scene, play};
@@ -25,6 +29,9 @@ const MALFORMED_KEY: u8 = 8;
 
 /// The budget's minute, less the time that a failure callback or a letter may take to be seen.
 const BUDGET_WINDOW: Duration = Duration::from_millis(59_500);
+
+/// A check of progress that allows more time than this is cut short, and counted.
+const LONGEST_CHECK: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Release {
@@ -44,6 +51,8 @@ struct Fate {
     /// The run of the last call that failed, unless that was for the outage.
     failed_in_run: Option<usize>,
     failures: u64,
+    /// The keys of the last call, if that failed.
+    failed_with: Arc<[u8]>,
     letters_at_last_call: u64,
     letters: u32,
 }
@@ -51,6 +60,7 @@ struct Fate {
 #[derive(Default)]
 struct RunLog {
     calls: Vec<Instant>,
+    handled: usize,
     /// One entry for each record that counts towards the budget.
     given_up: Vec<Instant>,
 }
@@ -58,6 +68,11 @@ struct RunLog {
 #[derive(Default)]
 struct Ledger {
     is_database_down: bool,
+    /// The keys below this one are unavailable.
+    keys_down: u8,
+    has_resets: bool,
+    /// The key of each record, by partition and offset.
+    keys: BTreeMap<u32, Vec<u8>>,
     fates: BTreeMap<(u32, u64), Fate>,
     runs: Vec<RunLog>,
     /// The assignment of each partition's last call.
@@ -79,6 +94,16 @@ impl Ledger {
         }
     }
 
+    fn change_database(&mut self, event: &str, draw: &Draw) {
+        self.is_database_down = event == "outage";
+        match event {
+            "partial outage" => self.keys_down = draw.pick(&[1, 1, 3, 20]),
+            "resets" => self.has_resets = true,
+            "recovery" => (self.keys_down, self.has_resets) = (0, false),
+            _ => {}
+        }
+    }
+
     fn count(&mut self, kind: &'static str) -> &'static str {
         *self.counts.entry(kind).or_default() += 1;
         kind
@@ -90,7 +115,9 @@ struct Service {
     draw: Draw,
     protocol: &'static str,
     options: RunOptions,
+    ordering: Ordering,
     budget: Option<u32>,
+    ratio: Option<f64>,
     rate: Option<u32>,
     batch_size: Option<usize>,
     has_callback: bool,
@@ -107,14 +134,21 @@ impl Service {
         let rate = draw.pick(&[None, None, Some(if has_bursts { 3_000 } else { 20 })]);
         let batch_size = draw.pick(&[None, None, None, Some(5), Some(50)]);
         let splits = draw.one_in(2);
+        let ordering = draw.pick(&[Ordering::Partition, Ordering::Key, Ordering::Key, Ordering::None]);
         let mut options = RunOptions::default()
             .dead_letter_topic(DEAD_LETTERS)
-            .ordering(draw.pick(&[Ordering::Partition, Ordering::Key, Ordering::Key, Ordering::None]))
+            .ordering(ordering)
             .concurrency(draw.pick(&[1, 4, 64]))
             .max_retries(draw.pick(&[0, 3]))
             .split_on_failure(splits);
         if let Some(budget) = budget {
             options = options.max_failures_per_minute(budget);
+        }
+        // Malformed records count with a ratio, so they need a budget that lets the service finish.
+        let ratio =
+            draw.pick(&[None, Some(0.02), Some(0.1)]).filter(|_| budget >= Some(if has_bursts { 200 } else { 10 }));
+        if let Some(ratio) = ratio {
+            options = options.max_failure_ratio(ratio);
         }
         if let Some(rate) = rate {
             options = options.max_calls_per_second(rate.into());
@@ -127,7 +161,9 @@ impl Service {
             draw,
             protocol,
             options,
+            ordering,
             budget,
+            ratio,
             rate,
             batch_size,
             has_callback,
@@ -155,6 +191,8 @@ impl Service {
             _ if batch.iter().all(|record| record.offset() % 3 == 0) => "ignored",
             _ if has_key(MALFORMED_KEY) => "malformed",
             _ if ledger.is_database_down => "unavailable",
+            _ if (0..ledger.keys_down).any(has_key) => "unavailable key",
+            _ if ledger.has_resets && self.draw.one_in(10 + self.slow_calls / 5) => "unavailable once",
             Release::Broken => "broken",
             Release::Usual if has_key(BAD_KEY) => "bad key",
             _ => "handled",
@@ -164,18 +202,21 @@ impl Service {
             "ignored" | "handled" => Ok(()),
             "malformed" => Err(Failure::permanent(cause)),
             "unavailable" if self.draw.one_in(10) => Err(Failure::unavailable_for(Duration::from_secs(1), cause)),
-            "unavailable" => Err(Failure::unavailable(cause)),
+            "unavailable" | "unavailable key" | "unavailable once" => Err(Failure::unavailable(cause)),
             _ => Err(Failure::new(cause)),
         };
+        ledger.runs[run].handled += if result.is_ok() { batch.len() } else { 0 };
         let part = parts(&batch).next().expect("a batch is never empty");
         ledger.on_call(part.partition().partition, part.origin().into(), &self.cluster);
         let assignment = Some(part.origin().into());
+        let failed_with: Arc<[u8]> = batch.iter().filter(|_| result.is_err()).map(|record| record.key()[0]).collect();
         for record in batch.iter() {
             let fate = ledger.fates.entry((record.partition().partition, record.offset())).or_default();
             fate.has_changed_hands |= fate.last_called_in.is_some() && fate.last_called_in != assignment;
             fate.last_called_in = assignment;
             fate.letters_at_last_call = letters;
-            fate.failed_in_run = (result.is_err() && kind != "unavailable").then_some(run);
+            fate.failed_with = failed_with.clone();
+            fate.failed_in_run = (result.is_err() && !kind.starts_with("unavailable")).then_some(run);
             fate.failures += u64::from(fate.failed_in_run.is_some());
             if result.is_ok() {
                 fate.handled_in = assignment;
@@ -194,7 +235,7 @@ impl Service {
         if self.has_callback {
             let service = self.clone();
             handler = handler.on_failure(move |item, cause: Cause<Failure>| {
-                if !cause.to_string().ends_with("malformed") {
+                if service.ratio.is_some() || !cause.to_string().ends_with("malformed") {
                     service.ledger().runs[run].given_up.extend(std::iter::repeat_n(Instant::now(), size(&item)));
                 }
                 std::future::ready(Ok(()))
@@ -251,6 +292,45 @@ impl Service {
         Ok(())
     }
 
+    fn backlog(&self) -> Backlog {
+        let (ledger, committed, mut backlog) = (self.ledger(), self.cluster.committed("g", "t"), Backlog::default());
+        let is_failing = |key: &u8| *key < ledger.keys_down || [BAD_KEY, MALFORMED_KEY].contains(key);
+        // A batch holds up a group of keys, which only the engine knows.
+        let is_grouped = self.ordering == Ordering::Key && self.batch_size.is_some();
+        let ordering = if is_grouped { Ordering::Partition } else { self.ordering };
+        for (partition, keys) in &ledger.keys {
+            let records = (committed.get(partition).copied().unwrap_or(0)..keys.len() as u64).map(|offset| {
+                let (key, fate) = (keys[offset as usize], ledger.fates.get(&(*partition, offset)));
+                let has_failing_batch = fate.is_some_and(|fate| fate.failed_with.iter().any(is_failing));
+                let is_handled = fate.is_some_and(|fate| fate.handled_in.is_some());
+                Pending { offset, key, is_handled, fails: offset % 3 != 0 && is_failing(&key) || has_failing_batch }
+            });
+            backlog.add(*partition, ordering, records);
+        }
+        backlog
+    }
+
+    /// Waits until the records that can run now are handled.
+    async fn check_progress(&self) -> Result<(), String> {
+        let (began, backlog) = (Instant::now(), self.backlog());
+        let spacing = self.rate.map_or(Duration::ZERO, |rate| Duration::from_secs(1) / rate);
+        let limit = backlog.time_limit(spacing + Duration::from_millis(40) / self.slow_calls as u32);
+        let mut left = backlog.runnable;
+        *self.ledger().counts.entry("record checked for progress").or_default() += left.len() as u64;
+        while let Some(record) = left.first() {
+            if began.elapsed() > limit {
+                return Err(format!("no progress: record {record:?} could have run for {limit:?}"));
+            }
+            if began.elapsed() > LONGEST_CHECK {
+                self.ledger().count("check of progress cut short");
+                break;
+            }
+            sleep(Duration::from_secs(2)).await;
+            left = &left & &self.backlog().runnable;
+        }
+        Ok(())
+    }
+
     async fn watch_letters(self: Arc<Self>) {
         loop {
             sleep(Duration::from_millis(250)).await;
@@ -283,13 +363,13 @@ impl Service {
         let number = |key| metadata[key].as_u64().unwrap_or(u64::MAX);
         let (run, kind) = metadata["cause"].as_str().and_then(|cause| cause.split_once(": ")).ok_or("no cause")?;
         let (run, ledger) = (run.parse::<usize>().map_err(|_| "no run")?, &mut *self.ledger());
-        if !self.has_callback && kind != "malformed" {
+        if !self.has_callback && (self.ratio.is_some() || kind != "malformed") {
             ledger.runs[run].given_up.push(ledger.letter_times[offset as usize]);
         }
         ledger.count("dead letter");
         let fate = ledger.fates.get_mut(&(number("partition") as u32, number("offset"))).ok_or("never called")?;
         fate.letters += 1;
-        if kind == "unavailable" || number("attempts") > fate.failures {
+        if kind.starts_with("unavailable") || number("attempts") > fate.failures {
             return Err("an outage spent an attempt or led to a letter");
         }
         if fate.letters > 1 || fate.letters_at_last_call > offset || fate.failed_in_run != Some(run) {
@@ -317,8 +397,13 @@ impl Service {
         if ledger.runs.iter().any(|run| exceeds(&run.calls, self.rate, Duration::from_secs(1))) {
             return Err("max_calls_per_second was exceeded");
         }
-        if ledger.runs.iter().any(|run| exceeds(&run.given_up, self.budget, BUDGET_WINDOW)) {
-            return Err("max_failures_per_minute was exceeded");
+        let earned = |run: &RunLog| (run.handled as f64 * self.ratio.unwrap_or(0.0)) as u32;
+        if ledger
+            .runs
+            .iter()
+            .any(|run| exceeds(&run.given_up, self.budget.map(|limit| limit + earned(run)), BUDGET_WINDOW))
+        {
+            return Err("the failure budget was exceeded");
         }
         Ok(())
     }
@@ -352,16 +437,24 @@ pub fn run_incidents(seed: u64) -> HandlerOutcome {
         tokio::spawn(service.clone().watch_letters());
         let mut members: Vec<_> = (0..draw.between(1, 2)).map(|_| service.member(scene, Release::Usual)).collect();
         let (loses_partitions, keys) = (protocol == "classic" && members.len() > 1, draw.pick(&[5, 30, 200]));
+        let mut release = Release::Usual;
         for _ in 0..6 {
             let count = draw.between(1, if has_bursts { 3_000 } else { 100 });
-            let records = (0..count).map(|_| (vec![draw.below(keys) as u8], "v"));
-            cluster.produce("t", draw.below(partitions) as u32, records).expect("the topic exists");
+            let (partition, drawn) =
+                (draw.below(partitions) as u32, Vec::from_iter((0..count).map(|_| draw.below(keys) as u8)));
+            cluster.produce("t", partition, drawn.iter().map(|key| (vec![*key], "v"))).expect("the topic exists");
+            service.ledger().keys.entry(partition).or_default().extend(drawn);
             sleep(Duration::from_millis(draw.pick(&[0, 30, 500]))).await;
-            let event = service.ledger().count(draw.pick(&["outage", "recovery", "bad deploy", "restart"]));
-            match event {
-                "bad deploy" => service.deploy(scene, &mut members, Release::Broken).await?,
-                "restart" => service.deploy(scene, &mut members, Release::Usual).await?,
-                _ => service.ledger().is_database_down = event == "outage",
+            let event = draw.pick(&["outage", "partial outage", "resets", "recovery", "bad deploy", "restart"]);
+            service.ledger().count(event);
+            if ["bad deploy", "restart"].contains(&event) {
+                release = if event == "restart" { Release::Usual } else { Release::Broken };
+                service.deploy(scene, &mut members, release).await?;
+            } else {
+                service.ledger().change_database(event, &draw);
+            }
+            if release == Release::Usual && !service.ledger().is_database_down && !draw.one_in(3) {
+                service.check_progress().await?;
             }
             sleep(Duration::from_millis(draw.pick(&[50, 50, 2_000, 2_000, 2_000, 20_000, 75_000]))).await;
             if let Some((consumer, _)) = members.iter().find(|(consumer, _)| !consumer.health().live) {
@@ -370,7 +463,7 @@ pub fn run_incidents(seed: u64) -> HandlerOutcome {
         }
         service.deploy(scene, &mut members, Release::Fixed).await?;
         sleep(Duration::from_secs(2)).await;
-        service.ledger().is_database_down = false;
+        service.ledger().change_database("recovery", &draw);
         let deadline = Instant::now() + Duration::from_secs(600);
         let total = |offsets: BTreeMap<u32, u64>| offsets.values().sum::<u64>();
         while total(cluster.committed("g", "t")) < total(cluster.end_offsets("t"))

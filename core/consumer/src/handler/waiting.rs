@@ -1,0 +1,66 @@
+//! Records that *wait* for a dependency or for the failure budget. Each is retried with its own backoff, and spends no
+//! attempt. This file has what the whole run knows about them, and the pace of their retries.
+
+use tokio::time::{Duration, Instant};
+
+use super::item::Item;
+
+/// Shorter waits do not show in the gauge or in health checks, and a stop or revocation completes them.
+pub(super) const BRIEF: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum WaitReason {
+    Unavailable,
+    /// The failure is not classified, but other calls report an outage.
+    Suspected,
+    OverBudget,
+}
+
+/// Why an item waits, as of its last call.
+#[derive(Debug)]
+pub(super) struct Wait {
+    pub(super) reason: WaitReason,
+    pub(super) since: Instant,
+    pub(super) due: Instant,
+    pub(super) failed_retries: u32,
+    pub(super) call_time: Duration,
+    pub(super) message: String,
+}
+
+impl Wait {
+    /// A first retry that merely takes long says nothing about the dependency.
+    pub(super) fn is_lasting(&self, now: Instant) -> bool {
+        self.since + BRIEF <= if self.failed_retries > 0 { now } else { now.min(self.due) }
+    }
+}
+
+pub(super) struct WaitingRecords {
+    /// The number of items that waited at the scheduler's last review.
+    pub(super) count: usize,
+    pub(super) needs_review: bool,
+    /// How many calls have reported an unavailable dependency since `last_success`.
+    pub(super) reports: usize,
+    /// It is updated only while records wait.
+    pub(super) last_success: Instant,
+    /// No waiting item is retried before this time.
+    pub(super) next_retry: Instant,
+}
+
+impl WaitingRecords {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { count: 0, needs_review: false, reports: 0, last_success: now, next_retry: now }
+    }
+
+    /// Why the item must wait after its failed call, if it must.
+    pub(super) fn reason_for(&self, item: &Item) -> Option<WaitReason> {
+        if item.is_unavailable() {
+            return Some(WaitReason::Unavailable);
+        }
+        // A dependency that is down may hang for any length of time. Other errors get the benefit of the doubt only once.
+        let hangs = item.has_timed_out() && self.reports > 1;
+        let do_others_wait = self.reports > 0 && self.count > usize::from(item.is_waiting);
+        let is_first =
+            !item.is_given_up && item.wait.as_ref().is_none_or(|wait| wait.reason == WaitReason::Unavailable);
+        (hangs || do_others_wait && is_first && !item.is_permanent()).then_some(WaitReason::Suspected)
+    }
+}

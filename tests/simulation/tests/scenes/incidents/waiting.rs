@@ -1,0 +1,173 @@
+//! Waiting records together with timeouts, delays, full buffers and other failures.
+
+use std::future::pending;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+use cursus_consumer::HandlerContext;
+
+use super::*;
+
+fn spawn<F>(scene: &Scene, options: RunOptions, handle: impl Fn(u64) -> F + Send + Sync + 'static) -> Consumer
+where
+    F: Future<Output = Result<(), Failure>> + Send + 'static,
+{
+    let consumer = scene.consumer(&[]);
+    let own = consumer.clone();
+    tokio::spawn(async move { own.run_with(options, Handler::records(move |it: Record| handle(it.offset()))).await });
+    consumer
+}
+
+fn waited() -> Duration {
+    HandlerContext::current().unwrap().waited
+}
+
+#[test]
+fn a_run_with_a_full_buffer_and_a_slow_leader_resumes_after_a_rebalance() {
+    with_records(200, 0, async |scene| {
+        let produce = |partition| scene.cluster.produce("t", partition, vec![("k", vec![0_u8; 200_000]); 4]).unwrap();
+        let settings = [("group_protocol", "classic".into())];
+        let end = Instant::now() + 60 * SECOND;
+        let database = move |_| (Instant::now() < end).then(|| Failure::unavailable("down"));
+        let service = Service::start(scene.consumer(&settings), options(), database);
+        produce(0);
+        sleep(10 * SECOND).await;
+        assert!(!service.take_calls().is_empty());
+        scene.cluster.delay(Some(0), 2 * SECOND).unwrap();
+        (1..200).for_each(|partition| _ = produce(partition));
+        let visitor = scene.consumer(&settings);
+        visitor.start(None).await.unwrap();
+        visitor.close(None).await;
+        tokio::time::sleep_until(end + 120 * SECOND).await;
+        assert!(service.consumer.statistics().rebalances > 0);
+        assert_eq!(letters_and_committed(scene), (0, 800));
+    });
+}
+
+#[test]
+fn a_call_that_hangs_during_an_outage_holds_only_its_key() {
+    with_records(1, 1_000, async |scene| {
+        let (began, handled) = (Instant::now(), Arc::new(AtomicU32::new(0)));
+        let count = handled.clone();
+        spawn(scene, options().concurrency(2), move |offset| {
+            let count = count.clone();
+            async move {
+                if offset == 0 && !waited().is_zero() {
+                    pending::<()>().await;
+                }
+                if began.elapsed() < 5 * SECOND {
+                    return Err(Failure::unavailable("down"));
+                }
+                count.fetch_add(1, Relaxed);
+                Ok(())
+            }
+        });
+        sleep(15 * SECOND).await;
+        assert_eq!(handled.load(Relaxed), 990);
+    });
+}
+
+#[test]
+fn timeouts_after_one_unavailable_failure_spend_attempts() {
+    for ordering in [Ordering::Partition, Ordering::Key, Ordering::None] {
+        with_records(1, 300, async |scene| {
+            let consumer = spawn(scene, options().ordering(ordering).handler_timeout(SECOND), |offset| async move {
+                match offset {
+                    5 if waited().is_zero() => Err(Failure::unavailable("reset")),
+                    5 => pending().await,
+                    _ => Ok(()),
+                }
+            });
+            sleep(15 * SECOND).await;
+            assert_eq!((letters_and_committed(scene), consumer.statistics().handler_timeouts), ((1, 300), 4));
+        });
+    }
+}
+
+#[test]
+fn stray_unclassified_errors_of_an_outage_cause_no_letter() {
+    for ordering in [Ordering::Partition, Ordering::Key, Ordering::None] {
+        with_records(3, 300, async |scene| {
+            let (began, calls) = (Instant::now(), AtomicU32::new(1));
+            Service::start(scene.consumer(&[]), options().ordering(ordering), move |_| {
+                let is_stray = calls.fetch_add(1, Relaxed).is_multiple_of(10);
+                let failure = if is_stray { Failure::new("pool timeout") } else { Failure::unavailable("down") };
+                (began.elapsed() < 600 * SECOND).then_some(failure)
+            });
+            sleep(620 * SECOND).await;
+            assert_eq!(letters_and_committed(scene), (0, 900), "{ordering:?}");
+        });
+    }
+}
+
+#[test]
+fn a_handler_gives_up_on_all_queued_records_of_a_key_after_one_wait() {
+    with_records(1, 30_000, async |scene| {
+        let consumer = spawn(scene, options().max_failure_ratio(0.02), |offset| async move {
+            match offset % 100 {
+                5 if waited() > 60 * SECOND => Err(Failure::permanent("still down")),
+                5 => Err(Failure::unavailable("down")),
+                _ => Ok(()),
+            }
+        });
+        sleep(59 * SECOND).await;
+        assert_eq!(letters_and_committed(scene), (0, 5));
+        assert!(consumer.statistics().last_error.unwrap().contains("offset 5 of t-0, after waiting 5"));
+        sleep(60 * SECOND).await;
+        assert_eq!((letters_and_committed(scene), consumer.health().ready), ((300, 30_000), true));
+    });
+}
+
+#[test]
+fn an_explicit_delay_holds_every_call_unless_it_is_zero() {
+    for (delay, early_calls) in [(20 * SECOND, 1..2), (Duration::ZERO, 100..110)] {
+        with_records(1, 100, async |scene| {
+            let end = Instant::now() + 19 * SECOND;
+            let service = Service::start(scene.consumer(&[]), options().concurrency(1), move |offset| {
+                (offset == 0 && Instant::now() < end).then(|| Failure::unavailable_for(delay, "too many requests"))
+            });
+            sleep(19 * SECOND).await;
+            assert!(early_calls.contains(&service.take_calls().len()));
+            sleep(20 * SECOND).await;
+            assert_eq!(letters_and_committed(scene), (0, 100));
+        });
+    }
+}
+
+#[test]
+fn one_reset_does_not_end_the_readiness_of_a_slow_handler() {
+    with_records(1, 1, async |scene| {
+        let consumer = spawn(scene, options(), |_| async {
+            if waited().is_zero() {
+                return Err(Failure::unavailable("reset"));
+            }
+            sleep(20 * SECOND).await;
+            Ok(())
+        });
+        sleep(15 * SECOND).await;
+        let statistics = consumer.statistics();
+        assert_eq!((statistics.handler_failures, statistics.handler_backoff_seconds), (1, None));
+        assert!(consumer.health().ready);
+    });
+}
+
+#[test]
+fn waiting_records_leave_half_of_a_rate_limit_to_the_others() {
+    with_records(1, 1_000, async |scene| {
+        let service = Service::start(scene.consumer(&[]), options().max_calls_per_second(2.0), |offset| {
+            (offset < 30).then(|| Failure::unavailable("down"))
+        });
+        sleep(130 * SECOND).await;
+        assert!(service.take_calls().iter().filter(|offset| **offset >= 30).count() > 90);
+        assert!(service.consumer.health().ready && service.consumer.statistics().handler_backoff_seconds > Some(120.0));
+    });
+}
+
+#[test]
+fn permanent_failures_beyond_the_budget_get_another_call_after_a_repair() {
+    with_records(2, 300, async |scene| {
+        let options = unbudgeted().max_failure_ratio(0.02);
+        Service::start(scene.consumer(&[]), options, down_for(30 * SECOND, Failure::permanent("no schema")));
+        sleep(50 * SECOND).await;
+        assert_eq!(letters_and_committed(scene), (10, 600));
+    });
+}
