@@ -203,6 +203,9 @@ pub struct ClusterConfig {
     /// Wire v2: how many brokers must be running to accept a publish with `acks=all`, like the broker setting of this
     /// name. Default: 1. Real brokers default to 2, so a standalone one refuses every such publish.
     pub min_in_sync_replicas: usize,
+    /// In a cluster: for how long after its `recovery` a restarted broker still names the leaders from before it went
+    /// down, and serves its outdated copies of the logs that it led. Default: 0; about 1 s on real brokers.
+    pub stale_leadership: Duration,
 }
 
 impl From<Options> for ClusterConfig {
@@ -217,6 +220,7 @@ impl From<Options> for ClusterConfig {
             transaction_timeout,
             cooperative_groups: false,
             min_in_sync_replicas: 1,
+            stale_leadership: Duration::ZERO,
         }
     }
 }

@@ -302,8 +302,24 @@ impl Cluster {
             log.lose_tail(end);
             *producers = Producers::default();
         });
+        self.control(|state| {
+            let copies = lookup::partition(state, topic, partition)?.copies.values();
+            copies.for_each(|copy| copy.write(|log, _| log.lose_tail(end)));
+            Ok(())
+        })?;
         // A client may have reconnected since the first cut, and seen the whole log.
         self.cut_connections(None)
+    }
+
+    /// Keeps a partition's high watermark from passing `offset`, as on a broker that has restarted from an old
+    /// checkpoint. `read_committed` reads end there. `None` releases it.
+    ///
+    /// # Errors
+    ///
+    /// No such topic or partition, or the cluster was stopped.
+    pub fn hold_watermark(&self, topic: &str, partition: u32, offset: Option<u64>) -> Result<(), ControlError> {
+        self.log_handle(topic, partition)?.write(|log, _| log.held_watermark = offset);
+        Ok(())
     }
 
     /// Returns the end offset of each partition. The map is empty if the topic does not exist.

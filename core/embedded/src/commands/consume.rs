@@ -11,7 +11,7 @@ use crate::quote::quote;
 use crate::state::layout::Slices;
 use crate::state::patterns;
 use crate::state::topics::PartitionLog;
-use crate::state::{DEFAULT_GROUP, State};
+use crate::state::{At, DEFAULT_GROUP, State};
 
 /// The maximum number of records per reply if the request has no `batch`.
 const DEFAULT_BATCH: u32 = 8_192;
@@ -62,9 +62,19 @@ impl<'a> FetchArguments<'a> {
         Ok(Self { topic, partition, group, offset, batch: batch_size(arguments), isolation })
     }
 
+    /// Returns the outdated log that this broker serves, if it is a former leader that has just restarted.
+    pub(super) fn find_stale(&self, state: &State, at: At) -> Option<(String, u32, Arc<PartitionLog>)> {
+        let number = u32::try_from(self.partition).ok()?;
+        let copy = state.stale_copy(state.topic(self.topic, at)?.partition(number)?, at)?;
+        Some((self.topic.to_owned(), number, copy))
+    }
+
     /// Resolves the topic or pattern to the partition logs that this broker serves.
     fn find(&self, context: &Context<'_>) -> Result<Vec<(String, u32, Arc<PartitionLog>)>, String> {
         context.shared.read(|state| {
+            if let Some(stale) = self.find_stale(state, context.at()) {
+                return Ok(vec![stale]);
+            }
             let number = u32::try_from(self.partition).ok();
             if state.is_cluster() {
                 // For an unknown topic, an invalid partition or a topic pattern, the broker replies NOT_LEADER and
@@ -112,7 +122,10 @@ impl<'a> FetchArguments<'a> {
         context: &Context<'_>,
         found: Vec<(String, u32, Arc<PartitionLog>)>,
     ) -> Result<Vec<(String, u32, Arc<PartitionLog>)>, String> {
-        context.shared.read(|state| found.into_iter().map(|(name, ..)| self.find_in(state, name)).collect())
+        context.shared.read(|state| match self.find_stale(state, context.at()) {
+            Some(stale) => Ok(vec![stale]),
+            None => found.into_iter().map(|(name, ..)| self.find_in(state, name)).collect(),
+        })
     }
 
     fn read_from(&self, log_handle: &PartitionLog, start: u64, batch: u32) -> Result<Slices, String> {

@@ -7,6 +7,7 @@ use super::arguments::{Arguments, signed};
 use super::context::TextResult;
 use super::forwarding::check_raft_leader;
 use crate::quote::quote;
+use crate::state::log::Log;
 use crate::state::topics::{MAX_PARTITIONS, Partition, Policy, Topic, check_name};
 use crate::state::{At, DEFAULT_GROUP, INTERNAL_TOPIC, State};
 
@@ -138,6 +139,9 @@ pub(super) fn list_offsets(state: &State, at: At, arguments: &Arguments) -> Text
     let name = arguments.require("topic", "LIST_OFFSETS")?;
     let topic = state.topic(name, at).ok_or_else(|| format!("topic_not_found topic={name}"))?;
     format_offsets(name, topic, arguments, |found| {
+        if let Some(copy) = state.stale_copy(found, at) {
+            return copy.read(|log| (log.earliest(), log.end()));
+        }
         let (earliest, end) = found.log_handle.read(|log| (log.earliest(), log.end()));
         let lags = found.leader != at.broker && !state.options.follower_lag.is_zero();
         (earliest, if lags { found.follower_end.max(earliest) } else { end })
@@ -162,8 +166,10 @@ pub(super) fn format_offsets(
     };
     let entries: Vec<String> = wanted
         .filter_map(|number| {
-            let (earliest, end) = bounds(topic.partition(number)?);
-            Some(format!("P{number}:earliest={earliest}:latest={end}:leo={end}:hwm={end}"))
+            let partition = topic.partition(number)?;
+            let (earliest, end) = bounds(partition);
+            let watermark = end.min(partition.log_handle.read(Log::high_watermark));
+            Some(format!("P{number}:earliest={earliest}:latest={watermark}:leo={end}:hwm={watermark}"))
         })
         .collect();
     Ok(format!("OK topic={name} partitions={} offsets={}", entries.len(), entries.join(",")))

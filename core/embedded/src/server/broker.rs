@@ -88,6 +88,9 @@ pub(crate) fn take_down(shared: &Shared, broker: usize) -> Option<Running> {
         found.paused = None;
         found.acceptor = None;
         let running = found.running.take();
+        if running.is_some() {
+            state.copy_led_logs(broker);
+        }
         state.elect_raft_leader(shared.clock.now());
         running
     })

@@ -18,7 +18,7 @@ use super::layout::{Layout, Slices, to_entry};
 const CHUNK: usize = 1 << 20;
 
 /// The positions of the records in one chunk.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 struct Index {
     /// The offset of the first record.
     base: u64,
@@ -44,13 +44,15 @@ impl Index {
 /// Identifies a transaction by transactional id and epoch.
 pub(crate) type TransactionKey = (String, i64);
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct Log {
     layout: Layout,
     /// The topic name, kept here because every encoded Wire v2 record contains its topic and partition.
     topic: String,
     partition: u32,
     earliest: u64,
+    /// The offset that the high watermark does not pass, if a test holds it back.
+    pub(crate) held_watermark: Option<u64>,
     /// The offsets that `read_committed` skips: control records, aborted records and those in `compacted`.
     hidden: BTreeSet<u64>,
     /// The offsets that compaction has removed, which every read skips.
@@ -72,9 +74,13 @@ impl Log {
         self.layout
     }
 
-    /// Returns the first offset of the oldest open transaction, or the end offset if there is none.
+    /// Returns the first offset of the oldest open transaction, or the high watermark if that is lower.
     pub(crate) fn last_stable_offset(&self) -> u64 {
-        self.undecided.values().filter_map(|offsets| offsets.first().copied()).min().unwrap_or(self.end())
+        self.undecided.values().filter_map(|offsets| offsets.first().copied()).fold(self.high_watermark(), u64::min)
+    }
+
+    pub(crate) fn high_watermark(&self) -> u64 {
+        self.end().min(self.held_watermark.unwrap_or(u64::MAX))
     }
 
     /// Fails with the earliest and end offsets if `start` is out of range. A `read_committed` read may start past the

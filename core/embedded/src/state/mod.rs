@@ -16,6 +16,7 @@ pub(crate) mod patterns;
 pub(crate) mod producers;
 mod raft;
 pub(crate) mod registration;
+mod stale;
 mod sticky;
 pub(crate) mod subscriptions;
 mod timers;
@@ -182,9 +183,10 @@ impl State {
     }
 
     /// Returns a topic with each partition's leader (a broker index) and leader epoch, as this broker sees them. In the
-    /// second half of its recovery after a restart, a broker reports the leaders from before it went down.
+    /// second half of its recovery after a restart, and for `stale_leadership` after that, a broker reports the leaders
+    /// from before it went down.
     pub(crate) fn led_topic(&self, name: &str, at: At) -> Option<(&Topic, Vec<(usize, u64)>)> {
-        if self.is_recovering(at) && !self.is_starting(at) {
+        if self.is_recovering(at) && !self.is_starting(at) || self.has_stale_leaders(at) {
             return Some((self.topics.get(name)?, self.brokers.get(at.broker)?.leaders_at_shutdown.get(name)?.clone()));
         }
         self.topic(name, at).map(|topic| (topic, topic.leaders()))

@@ -30,6 +30,10 @@ impl PartitionLog {
         Self { log: Mutex::new((log, Producers::default())), end: watch::Sender::new(0) }
     }
 
+    pub(crate) fn copy(&self) -> Self {
+        Self::new(self.read(Log::clone))
+    }
+
     fn lock(&self) -> MutexGuard<'_, (Log, Producers)> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -67,6 +71,8 @@ pub(crate) struct Partition {
     pub(crate) epoch: u64,
     /// The end offset that lagging followers report.
     pub(crate) follower_end: u64,
+    /// With `stale_leadership`, the log as it was when a broker last went down as its leader, by broker index.
+    pub(crate) copies: BTreeMap<usize, Arc<PartitionLog>>,
 }
 
 /// A topic's policy. The cleanup and retention settings are reported but not enforced.
@@ -177,6 +183,7 @@ impl Topics {
         for (number, partition) in (0..).zip(&mut topic.partitions) {
             partition.log_handle = Arc::new(PartitionLog::new(Log::new(self.layout, name, number)));
             partition.follower_end = 0;
+            partition.copies.clear();
         }
     }
 
@@ -234,6 +241,7 @@ impl Topics {
                 leader,
                 epoch: u64::from(brokers > 1),
                 follower_end: 0,
+                copies: BTreeMap::new(),
             });
         }
         Arc::make_mut(&mut self.image).insert(topic.id, name, topic.count());

@@ -77,6 +77,9 @@ impl<'a> Fetch<'a> {
         bounded(arguments, "batch", MAX_BATCH, "fetch_batch_too_large")?;
         let wait = bounded(arguments, "wait_ms", MAX_WAIT_MS, "fetch_wait_too_large")?.unwrap_or(0);
         let (_, partition, log_handle) = context.shared.read(|state| {
+            if let Some(stale) = wanted.find_stale(state, context.at()) {
+                return Ok(stale);
+            }
             check_leader(state, context.at(), topic, wanted.partition)?;
             wanted.find_in(state, topic.to_owned())
         })?;
