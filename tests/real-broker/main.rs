@@ -21,6 +21,7 @@ mod reading;
 mod rebalancing;
 mod redrive;
 mod restarting;
+mod rolling;
 mod starting;
 mod streams;
 mod subscribing;
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
         rebalancing::tests(),
         redrive::tests(),
         restarting::tests(),
+        rolling::tests(),
         starting::tests(),
         subscribing::tests(),
         truncation::tests(),

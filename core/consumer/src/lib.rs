@@ -42,6 +42,7 @@ pub mod metrics;
 mod offsets;
 mod outage;
 mod protocol;
+mod replay_command;
 mod series;
 pub mod settings;
 mod shared;

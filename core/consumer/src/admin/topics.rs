@@ -44,7 +44,7 @@ impl Admin {
     /// Returns a topic's partitions in order, and the reason if some offsets are missing.
     pub async fn partitions(&self, topic: &str) -> Result<(Vec<PartitionSummary>, Option<String>)> {
         let client = self.queries(None, &name(topic)?);
-        let lookup = client.retry("the partitions", || async { Ok(client.logs.metadata().await?) });
+        let lookup = client.retry("the partitions", || client.logs.confirmed_metadata());
         let metadata = self.within(&format!("describe topic {topic}"), Box::pin(lookup)).await?;
         let (logs, problem) = client.logs.verified(&metadata, &(0..metadata.leaders.len() as u32).collect()).await;
         let partitions = metadata.leaders.iter().zip(0..).map(|(leader, number)| PartitionSummary {

@@ -2,24 +2,32 @@
 //!
 //! It checks on a timer, because records are finished through leases, which notify nobody.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::time::{Duration, Instant, sleep};
 
+use super::peer_wait::{PeerWait, log_unfinished};
 use super::{CLOSE_TIMEOUT, Commit, Consumer, close_deadline, stop::close_when_settled};
 use crate::delivery::EndStatus;
 use crate::engine::{Message, Query};
 use crate::error::{ErrorKind, Result};
-use crate::{backoff::Backoff, health::Operation, offsets::Position, types::OffsetMap};
+use crate::offsets::{Exhausted, Holder, Peers};
+use crate::types::{OffsetMap, TopicPartition};
+use crate::{backoff::Backoff, health::Operation};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long fetching must stand still before the leaders are asked whether any record is left.
 const PROBE_DELAY: Duration = Duration::from_millis(100);
 
+/// How long a high watermark may stay below the end offset. A hung follower can hold it back for this long.
+const WATERMARK_TIMEOUT: Duration = Duration::from_secs(30);
+
 impl Consumer {
-    /// Whether `stop_at_end` has stopped the consumer because its partitions are finished. It stays false if a
-    /// [`stop`](Self::stop), a close or an error came first. It can be called after the close, to choose a job's exit status.
+    /// Whether `stop_at_end` has stopped the consumer because its partitions are finished. It is false if a
+    /// [`stop`](Self::stop), a close or an error came first, or if records had to be left unread or uncommitted. Call it
+    /// after the close, to choose a job's exit status.
     pub fn reached_end(&self) -> bool {
         self.shared().delivery.end.is_reached()
     }
@@ -54,37 +62,44 @@ pub(super) fn stop_at_end(consumer: &Consumer) -> impl Future<Output = ()> + use
 /// The current status, and the pacing of the requests that it needs.
 struct EndWatch {
     status: EndStatus,
-    since: Instant,
     next_request: Instant,
     backoff: Backoff,
-    has_logged_wait: bool,
+    /// Since when the last records of these partitions have been out of reach.
+    exhausted_since: BTreeMap<TopicPartition, Instant>,
+    peer_wait: Option<PeerWait>,
 }
 
 impl EndWatch {
     fn new(consumer: &Consumer, status: EndStatus) -> Self {
-        let since = Instant::now();
-        let next_request = if matches!(status, EndStatus::Fetching(_)) { since + PROBE_DELAY } else { since };
-        Self { status, since, next_request, backoff: consumer.shared().backoff(), has_logged_wait: false }
+        let now = Instant::now();
+        let next_request = if matches!(status, EndStatus::Fetching(_)) { now + PROBE_DELAY } else { now };
+        Self {
+            status,
+            next_request,
+            backoff: consumer.shared().backoff(),
+            exhausted_since: BTreeMap::new(),
+            peer_wait: None,
+        }
     }
 
     async fn check(&mut self, consumer: &Consumer) -> Result<()> {
         let status = consumer.shared().delivery.end.status(consumer.settings().group_id().is_some());
         if status != self.status {
-            *self = Self::new(consumer, status);
+            *self = Self { peer_wait: self.peer_wait.take(), ..Self::new(consumer, status.clone()) };
         }
         if Instant::now() < self.next_request {
             return Ok(());
         }
-        let result = match &self.status {
-            EndStatus::Fetching(positions) if !positions.is_empty() => probe(consumer, positions).await,
+        let result = match status {
+            EndStatus::Fetching(positions) if !positions.is_empty() => self.probe(consumer, &positions).await,
             EndStatus::Fetching(_) | EndStatus::Busy => return Ok(()),
-            EndStatus::Finished { .. } => self.commit_and_stop(consumer).await,
+            EndStatus::Finished { version } => self.commit_and_stop(consumer, version).await,
         };
         self.next_request = Instant::now() + self.backoff.next();
         result
     }
 
-    async fn commit_and_stop(&mut self, consumer: &Consumer) -> Result<()> {
+    async fn commit_and_stop(&mut self, consumer: &Consumer, version: u64) -> Result<()> {
         let (end, settings) = (&consumer.shared().delivery.end, consumer.settings());
         let has_group = settings.group_id().is_some();
         if has_group {
@@ -93,57 +108,74 @@ impl EndWatch {
             if !offsets.is_empty() {
                 consumer.commit(Commit::Offsets(&offsets), Some(settings.request_timeout())).await?;
             }
-            if !self.has_full_share(consumer).await? {
-                return Ok(());
-            }
+        }
+        let Some(peers) = self.settled_peers(consumer, version).await? else { return Ok(()) };
+        if peers.values().any(|holder| *holder == Holder::Nobody) {
+            end.set_incomplete();
         }
         let deadline = close_deadline(end.acks_follow_stop().then(|| settings.max_poll_interval().max(CLOSE_TIMEOUT)));
         if end.begin_stop(&self.status, has_group, deadline) {
+            log_unfinished(&peers);
             tracing::info!(target: "cursus_consumer::reading", "stopping, because every partition has reached its end");
             close_when_settled(consumer, deadline, true);
         }
         Ok(())
     }
 
-    /// Returns false while other members of a cooperative group may still release partitions to this one.
-    async fn has_full_share(&mut self, consumer: &Consumer) -> Result<bool> {
-        let settings = consumer.settings();
-        let timeout = Some(settings.request_timeout());
-        let is_full = match consumer.query(Query::FullShare, timeout, "the coordinator did not list the members").await
+    /// Returns the unfinished partitions of other members, or `None` while this member may still receive some.
+    async fn settled_peers(&mut self, consumer: &Consumer, version: u64) -> Result<Option<Peers>> {
+        // After a failed query the wait starts again, because no member expires while the coordinator is down.
+        let wait = self.peer_wait.take().filter(|wait| wait.version == version);
+        let peers = consumer
+            .query(Query::Peers, Some(query_timeout(consumer)), "the coordinator did not list the members")
+            .await?;
+        let wait = self.peer_wait.insert(wait.unwrap_or_else(|| PeerWait::new(version)));
+        Ok(wait.is_over(consumer.shared(), &peers).then_some(peers))
+    }
+
+    /// Finishes the partitions that have nothing left to fetch from these positions.
+    async fn probe(&mut self, consumer: &Consumer, positions: &OffsetMap) -> Result<()> {
+        let (shared, earlier) = (consumer.shared(), std::mem::take(&mut self.exhausted_since));
+        let query = |responder| Query::Exhausted(positions.clone(), responder);
+        for (partition, cause) in
+            consumer.query(query, Some(query_timeout(consumer)), "the leaders did not return their end offsets").await?
         {
-            // The consumer may not describe the group. Allow for a heartbeat of the owner, its revocation, and a
-            // heartbeat of this member.
-            Err(error) if error.kind() == ErrorKind::Broker => {
-                let heartbeat = Duration::from_millis(settings.heartbeat_interval_ms());
-                self.since.elapsed() >= settings.revocation_timeout() + 2 * heartbeat
+            let position = positions[&partition];
+            // If records are out of reach, their leader gets some time to recover.
+            let obstacle = match cause {
+                Exhausted::Finished => None,
+                Exhausted::Unreadable => Some((WATERMARK_TIMEOUT, "its high watermark stays below the last records")),
+                Exhausted::Missing => Some((
+                    Duration::from_millis(shared.settings.topic_missing_timeout_ms()),
+                    "its log has become shorter",
+                )),
+                Exhausted::Short { leader, end } => {
+                    consumer.send(Message::ShortLog(partition, leader, end))?;
+                    continue;
+                }
+            };
+            if let Some((patience, problem)) = obstacle {
+                let since = earlier.get(&partition).copied().unwrap_or_else(Instant::now);
+                if since.elapsed() < patience {
+                    self.exhausted_since.insert(partition, since);
+                    continue;
+                }
+                let end = shared.delivery.end.offset(&partition).unwrap_or(position);
+                tracing::warn!(
+                    target: "cursus_consumer::stalled",
+                    "the job ends {partition} at offset {position} instead of {end}, because {problem}. Check the \
+                     brokers, and run it again"
+                );
+                shared.delivery.end.set_incomplete();
             }
-            result => result?,
-        };
-        if !is_full && !std::mem::replace(&mut self.has_logged_wait, true) {
-            let group = settings.group_id().unwrap_or_default();
-            tracing::info!(target: "cursus_consumer::end", "waiting for other members of group {group} to release partitions");
+            shared.delivery.end.set_exhausted(&partition, position);
+            shared.health.cancelled(&Operation::Partition(partition));
         }
-        Ok(is_full)
+        Ok(())
     }
 }
 
-/// Finds the partitions whose logs have no record after these fetch positions, as when they end in a control record. If
-/// a log has a record beyond its end offset, the fetcher finds that instead.
-async fn probe(consumer: &Consumer, positions: &OffsetMap) -> Result<()> {
-    let (shared, timeout) = (consumer.shared(), Some(consumer.settings().request_timeout()));
-    let current = consumer.end_offsets(&Vec::from_iter(positions.keys().cloned()), timeout).await?;
-    if current.iter().any(|(partition, offset)| Some(*offset) < shared.delivery.end.offset(partition)) {
-        // A log has become shorter. Its leader may be recovering, so do not yet conclude that the records are lost.
-        sleep(Duration::from_millis(shared.settings.topic_missing_timeout_ms())).await;
-    }
-    let from =
-        positions.iter().map(|(name, offset)| (name.clone(), Position { offset: *offset, more: false })).collect();
-    let query = |responder| Query::Lag(from, responder);
-    for (partition, lag) in consumer.query(query, timeout, "the leaders did not return their end offsets").await? {
-        if lag == 0 {
-            shared.delivery.end.set_exhausted(&partition, positions[&partition]);
-            shared.health.cancelled(&Operation::Partition(partition));
-        }
-    }
-    Ok(())
+/// Allows for the confirmation of the leaders, which may wait for brokers that are down, and for the requests after it.
+fn query_timeout(consumer: &Consumer) -> Duration {
+    consumer.settings().request_timeout() + 2 * consumer.settings().hedge_delay()
 }

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::state::{FinishRule, Inner, Monitor, PartitionState};
+use super::state::{FinishRule, Inner, Monitor, PartitionEnd, PartitionState};
+use crate::batch::AssignmentEpoch;
 use crate::types::{OffsetMap, State, TopicPartition};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum EndStatus {
-    /// The application has work left, or the assignment is changing.
+    /// The application has work left, a log must be checked, or the assignment is changing.
     Busy,
     /// The application needs more records of these partitions, whose fetch positions have not reached their ends.
     Fetching(OffsetMap),
@@ -27,6 +28,23 @@ impl End {
     /// Sets a partition's end offset, unless it has one. It applies from the partition's next assignment.
     pub(crate) fn set_offset(&self, partition: TopicPartition, offset: u64) {
         self.0.lock_keeping_leases().ends.offsets.entry(partition).or_insert(offset);
+    }
+
+    /// Moves an end offset below `position` to `log_end`, because it came from a leader that was still catching up.
+    pub(crate) fn replace_stale(&self, partition: &TopicPartition, position: u64, log_end: u64) {
+        let inner = &mut *self.0.lock_keeping_leases();
+        let Some(offset) = inner.ends.offsets.get_mut(partition).filter(|offset| **offset < position) else { return };
+        *offset = log_end.max(position);
+        if let Some(state) = inner.buffer.get_mut(partition) {
+            state.end = Some(PartitionEnd::new(*offset));
+        }
+    }
+
+    pub(crate) fn set_verified(&self, partition: &TopicPartition, epoch: AssignmentEpoch, is_verified: bool) {
+        let mut inner = self.0.lock_keeping_leases();
+        if let Some(end) = inner.buffer.current(partition, epoch).and_then(|state| state.end.as_mut()) {
+            end.is_verified = is_verified;
+        }
     }
 
     /// Records that a partition has no record between this fetch position and its end.
@@ -48,7 +66,20 @@ impl End {
     }
 
     pub(crate) fn is_reached(&self) -> bool {
-        self.0.lock_keeping_leases().ends.are_reached
+        let inner = self.0.lock_keeping_leases();
+        inner.ends.are_reached && !inner.ends.is_incomplete && inner.fatal.is_none()
+    }
+
+    pub(crate) fn set_incomplete(&self) {
+        self.0.lock_keeping_leases().ends.is_incomplete = true;
+    }
+
+    /// Notes, as a group member begins to close, whether acknowledgements that were to follow the stop are missing.
+    pub(crate) fn on_close(&self) {
+        let mut inner = self.0.lock();
+        if inner.ends.are_reached && !inner.is_closing() {
+            inner.ends.is_incomplete |= inner.buffer.values().any(|state| inner.awaits_acks(state));
+        }
     }
 
     pub(crate) fn status(&self, has_group: bool) -> EndStatus {
@@ -89,6 +120,11 @@ fn status(inner: &mut Inner, has_group: bool) -> EndStatus {
     // Outside a run, only the request for more records shows that the application is done with those it has.
     let wants_more = inner.run.is_some() || inner.polls.found_nothing && inner.polls.failed_run.is_none();
     if !wants_more || inner.buffer.values().any(|state| state.revoking || !state.queue.is_empty()) {
+        return EndStatus::Busy;
+    }
+    let is_verified =
+        |state: &PartitionState| state.commits.limit.is_none() && state.end.is_some_and(|end| end.is_verified);
+    if !inner.buffer.values().all(is_verified) {
         return EndStatus::Busy;
     }
     inner.revoke_all_leases();

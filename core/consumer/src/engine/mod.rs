@@ -256,6 +256,11 @@ impl Engine {
                 self.with_group(|group, members| group.protocol.assign(&partitions, members));
             }
             Message::Moved(partition, epoch) => self.each_session(|session| session.fetches.restart(&partition, epoch)),
+            Message::ShortLog(partition, broker, end) => self.each_session(|session| {
+                if session.member.topic == partition.topic {
+                    session.fetches.on_short_log(&partition, broker.clone(), end);
+                }
+            }),
             Message::Fail(error) => self.check(Err(error)),
             Message::Rejoin => self.with_group(|group, members| group.protocol.rejoin(members)),
         }

@@ -11,9 +11,9 @@ use super::session::Session;
 use crate::batch::{AssignmentEpoch, FencedOffsets};
 use crate::dead_letters::{DeadLetterWriter, Letters};
 use crate::error::{Error, ErrorKind, Result};
-use crate::offsets::{Position, QueryClient};
+use crate::offsets::{Exhausted, Peers, Position, QueryClient};
 use crate::types::{GroupDescription, LogBounds, OffsetMap, TopicPartition, take_topic};
-use crate::{context::Context, group::member::Identity, health::Operation};
+use crate::{address::Address, context::Context, group::member::Identity, health::Operation};
 
 pub(crate) type Responder<T> = oneshot::Sender<Result<T>>;
 
@@ -33,6 +33,8 @@ pub(crate) enum Message {
     Assign(BTreeMap<TopicPartition, Option<u64>>),
     /// A partition's position has changed, so its fetcher must restart.
     Moved(TopicPartition, AssignmentEpoch),
+    /// A broker has reported that a log ends at this offset, before the position.
+    ShortLog(TopicPartition, Address, u64),
     /// The application has changed the subscription. The engine reads the new one from the delivery state.
     Subscribed,
     /// The application polls again after a poll timeout.
@@ -56,8 +58,10 @@ pub(crate) enum Query {
     Lag(BTreeMap<TopicPartition, Position>, Responder<OffsetMap>),
     Partitions(Topic, Responder<Vec<TopicPartition>>),
     Group(Responder<GroupDescription>),
-    /// Whether the consumer has all partitions that its cooperative groups will grant it.
-    FullShare(Responder<bool>),
+    /// The partitions that have no record after these fetch positions.
+    Exhausted(OffsetMap, Responder<BTreeMap<TopicPartition, Exhausted>>),
+    /// The unfinished partitions of the consumer's groups that it does not have.
+    Peers(Responder<Peers>),
     /// Writes to a dead-letter topic or, without letters, checks that this is possible.
     DeadLetters(Topic, Option<Letters>, Responder<()>),
 }
@@ -153,9 +157,17 @@ impl Query {
             Self::DeadLetters(topic, letters, responder) => {
                 respond(cx, responder, DeadLetterWriter::new(cx.clone(), topic, letters).run())
             }
-            Self::FullShare(responder) => {
-                let queries = try_join_all(sessions.values().filter_map(Session::check_share));
-                respond(cx, responder, async { Ok(!queries.await?.contains(&false)) })
+            Self::Exhausted(mut positions, responder) => {
+                let queries = try_join_all(members.iter().filter_map(|(topic, member)| {
+                    let positions = take_topic(&mut positions, topic);
+                    let client = (!positions.is_empty()).then(|| member.queries())?;
+                    Some(async move { client.retry("the watermarks", || client.exhausted(&positions)).await })
+                }));
+                respond(cx, responder, async { Ok(queries.await?.into_iter().flatten().collect()) })
+            }
+            Self::Peers(responder) => {
+                let queries = try_join_all(sessions.values().filter_map(Session::check_peers));
+                respond(cx, responder, async { Ok(queries.await?.into_iter().flatten().collect()) })
             }
             Self::Group(responder) => {
                 let clients: Vec<_> = sessions.values().map(|session| session.member.queries()).collect();

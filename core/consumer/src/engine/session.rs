@@ -13,7 +13,7 @@ use crate::group::revocation::{self, Revocations};
 use crate::group::{Input, MembershipFailure, TopicMember, member};
 use crate::health::Operation;
 use crate::metadata::{self, MetadataError, MetadataSnapshot, TopicMetadata, monitor, monitor::LogMonitor};
-use crate::offsets::{committer, committer::Committer, observe_commits};
+use crate::offsets::{Peers, committer, committer::Committer, observe_commits};
 use crate::protocol::Fencing;
 use crate::types::{OffsetMap, State};
 
@@ -119,8 +119,8 @@ impl Session {
         match response {
             Response::Member(response) => member.on_response(response),
             Response::Metadata(response) => self.on_metadata(response)?,
-            Response::Monitor(monitor::Response::ShortLog(partition, end)) => {
-                self.fetches.on_short_log(&partition, end);
+            Response::Monitor(monitor::Response::ShortLog(partition, broker, end)) => {
+                self.fetches.on_short_log(&partition, broker, end);
             }
             Response::Monitor(response) => self.on_monitor(response)?,
             Response::Commit(response) => self.on_commit(response),
@@ -318,6 +318,7 @@ impl Session {
     fn report_abandoned(&self, offsets: OffsetMap, reason: &str) {
         if self.cx.delivery.lifecycle.state() == State::Closing {
             let offsets = offsets.into_iter().filter(|(partition, _)| !self.committer.is_pending(partition));
+            let offsets = offsets.inspect(|_| self.cx.delivery.end.set_incomplete());
             self.cx.health.abandon(offsets.map(|(name, offset)| format!("committing {name} at {offset}: {reason}")));
         }
     }
@@ -364,16 +365,18 @@ impl Session {
             && self.group_size() > 1
     }
 
-    /// Returns a query for whether the member has its full share of the partitions, if that is in doubt. Only in a
-    /// cooperative group does an assignment not tell.
-    pub(super) fn check_share(&self) -> Option<impl Future<Output = Result<bool>> + use<>> {
+    /// Returns a query for the state of the topic's other partitions, if the member does not have all of them.
+    pub(super) fn check_peers(&self) -> Option<impl Future<Output = Result<Peers>> + use<>> {
         let partitions = self.cx.delivery.assignment.of_topic(&self.member.topic);
         let assigned: BTreeSet<_> = partitions.keys().map(|name| name.partition).collect();
-        if !matches!(self.member.fencing(), Fencing::Tokens(_)) || assigned.len() >= self.metadata.leaders.count() {
+        let others =
+            Vec::from_iter((0..self.metadata.leaders.count() as u32).filter(|number| !assigned.contains(number)));
+        if others.is_empty() || self.member.state().is_manual() || self.metadata.is_skipped() {
             return None;
         }
         let (client, member) = (self.member.queries(), self.member.state().identity()?.0.clone());
-        Some(async move { client.retry("the group's members", || client.has_full_share(&member, &assigned)).await })
+        let share = matches!(self.member.fencing(), Fencing::Tokens(_)).then_some(assigned.len());
+        Some(async move { client.retry("the group's members", || client.peers(&member, &others, share)).await })
     }
 
     /// Estimates the number of consumers in the group from this consumer's share of the topic's partitions.

@@ -101,6 +101,17 @@ impl Comparison {
         candidates.rfind(is_proof).map(|known| known.offset + 1)
     }
 
+    /// The offset after the last record that looks unchanged, whether or not it is proof.
+    pub(super) fn matching_end(&self) -> Option<u64> {
+        let is_found =
+            |known: &&Fingerprint| self.found.iter().any(|it| (it.offset, it.hash) == (known.offset, known.hash));
+        self.known
+            .iter()
+            .filter(|known| self.precedes_changes(known.offset))
+            .rfind(is_found)
+            .map(|known| known.offset + 1)
+    }
+
     fn precedes_changes(&self, offset: u64) -> bool {
         self.first_change.is_none_or(|first| offset < first)
     }

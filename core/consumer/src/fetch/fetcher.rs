@@ -5,13 +5,15 @@ use std::sync::Arc;
 use cursus_wire::{
     BrokerError, Group, Member, RecordBatch, command::Isolation, cooperative::Token, reply::StreamClose,
 };
-use tokio::time::{Duration, Instant};
+use futures_util::FutureExt;
+use tokio::time::{Duration, Instant, sleep_until};
 
-use super::verifier::{Truncation, Verdict, Verifier};
-use super::{idle::IdleWatch, sizing::FetchSizer};
+use super::verifier::{Verdict, Verifier};
+use super::{idle::IdleWatch, sizing::FetchSizer, truncation::Truncation};
 use crate::delivery::{Delivery, Reservation, Stale};
-use crate::transport::{ConnectionLease, RequestError};
-use crate::{batch::AssignmentEpoch, health::Health, types::TopicPartition};
+use crate::health::{Health, Operation};
+use crate::transport::{Connection, ConnectionLease, Purpose, RequestError};
+use crate::{batch::AssignmentEpoch, types::TopicPartition};
 
 /// Why a fetcher stopped.
 #[derive(Debug)]
@@ -102,6 +104,23 @@ impl Fetcher {
         self.group.as_ref().unwrap_or(&self.scratch_group).clone()
     }
 
+    /// Verifies the position once the fetcher has its connection.
+    pub(super) async fn on_connected(&mut self) -> Result<(), End> {
+        self.verify().await?;
+        self.delivery.end.set_verified(&self.partition, self.epoch, true);
+        // No fetch may follow for a long time, so the check has to show that the partition works again.
+        let state = self.delivery.assignment.get(&self.partition);
+        if state.is_some_and(|state| state.is_parked || state.is_fetched_to_end || state.buffered > 0) {
+            self.health.recovered(&Operation::Partition(self.partition.clone()));
+        }
+        Ok(())
+    }
+
+    /// Returns a connection to the leader that backpressure never pauses, so that it shows a crash at once.
+    pub(super) fn control_connection(&self) -> Connection {
+        self.verifier.cx.pool.control(&self.verifier.leader, Purpose::General)
+    }
+
     /// Verifies the position, unless that was done for the current connection.
     pub(super) async fn verify(&mut self) -> Result<(), End> {
         if self.is_verified {
@@ -148,7 +167,22 @@ impl Fetcher {
         Ok(())
     }
 
-    pub(super) fn reserve(&self, bytes: u64) -> impl Future<Output = Result<Reservation, Stale>> {
-        self.delivery.intake.reserve(&self.partition, self.epoch, self.fetch_epoch, bytes)
+    /// Waits until the partition may buffer `bytes` more. If the connection is `lost` first, the fetcher must restart to
+    /// check the log, because the application goes on committing the records that it has.
+    pub(super) fn reserve(
+        &self,
+        bytes: u64,
+        lost: impl Future<Output = ()>,
+    ) -> impl Future<Output = Result<Reservation, End>> {
+        let reserved = self.delivery.intake.reserve(&self.partition, self.epoch, self.fetch_epoch, bytes);
+        let earliest_restart = Instant::now() + Duration::from_millis(self.verifier.cx.settings.retry_backoff_ms());
+        async move {
+            tokio::select! {
+                biased;
+                result = reserved => result.map_err(|Stale| End::Stale),
+                // The delay prevents a busy loop if the broker closes every connection.
+                () = lost.then(|()| sleep_until(earliest_restart)) => Err(End::Restart),
+            }
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::{Duration, Instant};
 
 use super::fingerprints::{Fingerprint, Fingerprints};
-use crate::{batch::AssignmentEpoch, delivery::PartitionSnapshot};
+use crate::{address::Address, batch::AssignmentEpoch, delivery::PartitionSnapshot};
 
 /// How long a log that ends before the position may stay as it is before it counts as truncated.
 const IDLE_TIME: Duration = Duration::from_secs(10);
@@ -27,9 +27,19 @@ impl SharedHistory {
 #[derive(Default)]
 pub(super) struct LogHistory {
     pub(super) fingerprints: Fingerprints,
+    /// A report of a short log whose broker has not been confirmed as the leader yet.
+    claim: Option<Claim>,
     shortfall: Option<Shortfall>,
     /// The offsets of lost records that the group may have committed, and the assignment that last went back for them.
     lost_commit: Option<(Range<u64>, AssignmentEpoch)>,
+}
+
+/// A broker's report that the log ends before the position.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Claim {
+    pub(super) broker: Address,
+    pub(super) position: u64,
+    pub(super) end: u64,
 }
 
 /// The log has been seen without records that it once had, and nothing shows yet whether it is truncated or only behind.
@@ -62,24 +72,43 @@ impl LogHistory {
         self.shortfall.as_ref().map(|shortfall| shortfall.lowest_end)
     }
 
-    /// Records that the log ends at `end`, which is too early. Returns true if it has not been seen that short yet.
-    pub(super) fn on_short(&mut self, position: u64, end: u64) -> bool {
-        let (is_new, now) = (self.lowest_end().is_none_or(|lowest| end < lowest), Instant::now());
-        let first = Shortfall { position, lowest_end: end, proven: None, proven_at: now, end, end_at: now };
-        let shortfall = self.shortfall.get_or_insert(first);
-        shortfall.position = shortfall.position.max(position);
-        shortfall.lowest_end = shortfall.lowest_end.min(end);
+    /// Records a report of a short log. Returns true if the log has not been reported that short yet, so that the claim
+    /// must be [settled](Self::settle).
+    pub(super) fn on_short(&mut self, claim: Claim) -> bool {
+        if let Some(shortfall) = &mut self.shortfall {
+            shortfall.position = shortfall.position.max(claim.position);
+        }
+        let mut earlier = self.lowest_end().into_iter().chain(self.claim.as_ref().map(|claim| claim.end));
+        let is_new = earlier.all(|end| claim.end < end);
+        if is_new {
+            self.claim = Some(claim);
+        }
         is_new
     }
 
+    pub(super) fn claim(&self) -> Option<Claim> {
+        self.claim.clone()
+    }
+
+    /// Accepts a claim if it came from the confirmed `leader`, and otherwise discards it.
+    pub(super) fn settle(&mut self, claim: &Claim, leader: &Address) {
+        if self.claim.take_if(|open| open == claim).is_none() || claim.broker != *leader {
+            return;
+        }
+        let (position, end, now) = (claim.position, claim.end, Instant::now());
+        let first = Shortfall { position, lowest_end: end, proven: None, proven_at: now, end, end_at: now };
+        self.shortfall.get_or_insert(first).lowest_end = end;
+    }
+
     /// Whether to keep waiting for a short log that ends at `end`, and is unchanged below `proven`.
-    pub(super) fn may_catch_up(&mut self, proven: Option<u64>, end: u64) -> bool {
+    pub(super) fn may_catch_up(&mut self, proven: Option<u64>, end: u64, is_job: bool) -> bool {
         let Some(shortfall) = &mut self.shortfall else { return false };
-        // Waiting for an empty log delays no record, so that time does not count.
-        if shortfall.proven != proven || end == 0 {
+        // Waiting for an empty log delays no record, so that time does not count unless the consumer has to end.
+        let is_free = end == 0 && !is_job;
+        if shortfall.proven != proven || is_free {
             (shortfall.proven, shortfall.proven_at) = (proven, Instant::now());
         }
-        if shortfall.end != end || end == 0 {
+        if shortfall.end != end || is_free {
             (shortfall.end, shortfall.end_at) = (end, Instant::now());
         }
         shortfall.end_at.elapsed() < IDLE_TIME && shortfall.proven_at.elapsed() < GROWING_TIME

@@ -7,8 +7,9 @@ use cursus_wire::{Member, Topic};
 use futures_util::{FutureExt, future::BoxFuture, future::join_all};
 use tokio::time::{Duration, sleep, timeout};
 
+use super::history::{Claim, SharedHistory};
 use super::partition::{Exit, FetchIdentity, PartitionFetch, Retry};
-use super::{history::SharedHistory, idle::IdleWatch, sizing::FetchSizer, verifier::Truncation};
+use super::{idle::IdleWatch, sizing::FetchSizer, truncation::Truncation};
 use crate::context::{Context, Spawner};
 use crate::delivery::{PartitionSnapshot, Start};
 use crate::error::{Error, ErrorKind, Result};
@@ -130,13 +131,14 @@ impl FetchManager {
         }
     }
 
-    /// Holds a partition's commits until a new fetcher has checked its log, which the leader reports to end at `end`,
+    /// Holds a partition's commits until a new fetcher has checked its log, which `broker` reports to end at `end`,
     /// before the position.
-    pub(crate) fn on_short_log(&mut self, partition: &TopicPartition, end: u64) {
+    pub(crate) fn on_short_log(&mut self, partition: &TopicPartition, broker: Address, end: u64) {
         let Some(state) = self.cx.delivery.assignment.get(partition) else { return };
         let mut history = self.histories.entry(partition.partition).or_default().lock();
         let was_fetched = history.fingerprints.reach(state.fetched);
-        if end < state.fetched && (was_fetched || state.is_within_committed()) && history.on_short(state.fetched, end) {
+        let claim = Claim { broker, position: state.fetched, end };
+        if end < state.fetched && (was_fetched || state.is_within_committed()) && history.on_short(claim) {
             drop(history);
             self.cx.delivery.offsets.limit_commits(partition, state.epoch, Some(0));
             self.restart(partition, state.epoch);
@@ -233,11 +235,14 @@ impl FetchManager {
                     continue;
                 }
                 entry.is_restart_scheduled = false;
-                if state.is_fetched_to_end && state.commit_limit.is_none() {
+                // A partition at its end needs a fetcher only to watch over the records that were read.
+                let is_unread = entry.fetch.history.lock().fingerprints.all().is_empty();
+                if state.is_fetched_to_end && state.commit_limit.is_none() && is_unread {
+                    self.cx.delivery.end.set_verified(&partition, epoch, true);
                     self.cx.health.cancelled(&Operation::Partition(partition));
                     continue;
                 }
-                let exit = entry.fetch.start(&state, leader.clone(), sender);
+                let exit = entry.fetch.start(&state, leader.clone(), resolver().logs, sender);
                 self.spawner.spawn(async move { Response(partition, epoch, Step::Exited(exit.await.ok())) });
             } else if !std::mem::replace(&mut entry.is_resolving, true) {
                 let (resolver, cx) = (resolver(), self.cx.clone());
@@ -263,6 +268,7 @@ impl FetchManager {
         let Some((entry, state)) = self.entry(&partition, epoch).zip(state) else { return Ok(None) };
         let retry = match step {
             Step::Exited(Some(exit)) if entry.fetch.is_current(&exit) => {
+                delivery.end.set_verified(&partition, epoch, false);
                 entry.fetch.on_exit(exit, &mut metadata.backoff)?
             }
             Step::Exited(_) => return Ok(None),
@@ -299,7 +305,7 @@ impl FetchManager {
                 {
                     history.lock().on_truncated(truncation.offset, &rewound);
                     if truncation.offset < state.fetched {
-                        report_truncation(&self.cx, &partition, state.fetched, truncation)?;
+                        truncation.report(&self.cx, &partition, state.fetched)?;
                     }
                     event = Some(Event::Reset(partition.clone()));
                 }
@@ -375,31 +381,6 @@ async fn is_sought_by_callback(cx: &Context, partition: &TopicPartition, fetch_e
     }
     cx.delivery.notifications.callbacks_returned().await;
     cx.delivery.assignment.get(partition).is_none_or(|state| state.fetch_epoch != fetch_epoch)
-}
-
-/// Counts and logs a truncated log, or fails with `auto_offset_reset=error`.
-fn report_truncation(cx: &Context, partition: &TopicPartition, position: u64, truncation: Truncation) -> Result<()> {
-    let (Truncation { offset, is_located, log_end }, policy) = (truncation, cx.settings.spelled("auto_offset_reset"));
-    let extent = match is_located {
-        true => format!("it is unchanged below offset {offset}"),
-        false => "none of its records is known to be unchanged".to_owned(),
-    };
-    let problem = format!(
-        "the log of {partition} was truncated below position {position}: it was found to end at {log_end}, and {extent}. The \
-         broker has lost records, or the topic was recreated"
-    );
-    cx.health.status().log_truncations += 1;
-    if cx.settings.reset() == Reset::Error {
-        let message = format!(
-            "{problem}, and {policy} is set to error. To read the records that have replaced them, seek back when the \
-             partition is assigned, or set {policy} to earliest"
-        );
-        return Err(Error::new(ErrorKind::OffsetGap, message));
-    }
-    let message = format!("{problem}. Reading continues at offset {offset}");
-    tracing::warn!(target: "cursus_consumer::stalled", "{message}");
-    cx.health.status().last_error = Some(message);
-    Ok(())
 }
 
 fn lookup_failed(resolver: OffsetResolver, fetch_epoch: u64, error: ResetError) -> Step {

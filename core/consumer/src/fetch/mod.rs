@@ -17,6 +17,7 @@ mod partition;
 mod polling;
 mod sizing;
 mod streaming;
+mod truncation;
 mod verifier;
 
 pub(crate) use manager::{Event, FetchManager, Response};

@@ -11,12 +11,12 @@ use tracing::Instrument;
 
 use super::fetcher::{End, Fallback, Fetcher};
 use super::locality::stream_while_local;
-use super::verifier::{Truncation, Verifier};
 use super::{history::SharedHistory, idle::IdleWatch, mode::Mode, polling, sizing::FetchSizer, streaming};
+use super::{truncation::Truncation, verifier::Verifier};
 use crate::error::{Error, ErrorKind, Result};
 use crate::protocol::{Fencing, StreamEnd, scratch_group};
 use crate::{address::Address, backoff::Backoff, context::Context, delivery::PartitionSnapshot};
-use crate::{health::Operation, types::TopicPartition};
+use crate::{health::Operation, metadata::LogClient, types::TopicPartition};
 
 /// How many consecutive failures are retried without a backoff.
 const IMMEDIATE_RETRIES: u32 = 3;
@@ -155,12 +155,13 @@ impl PartitionFetch {
         &mut self,
         state: &PartitionSnapshot,
         leader: Address,
+        logs: LogClient,
         FetchIdentity { group, member, generation, fencing }: FetchIdentity<'_>,
     ) -> oneshot::Receiver<Exit> {
         let (cx, mode, now) = (&self.cx, &mut self.mode, Instant::now());
         let (settings, protocol) = (&cx.settings, cx.negotiator.protocol());
-        let permit =
-            (settings.is_streaming() && mode.may_stream(now)).then(|| cx.pool.stream_permit(&leader)).flatten();
+        let may_stream = settings.is_streaming() && mode.may_stream(now) && !state.is_fetched_to_end;
+        let permit = may_stream.then(|| cx.pool.stream_permit(&leader)).flatten();
         let mut fallback = mode.fallback.take().filter(|Fallback { lease, fetch_epoch }| {
             *fetch_epoch == state.fetch_epoch && lease.is_usable() && *lease.connection.address() == leader
         });
@@ -200,6 +201,7 @@ impl PartitionFetch {
             scratch_group: scratch_group(group, member),
             verifier: Verifier {
                 cx: Arc::clone(cx),
+                logs,
                 history: self.history.clone(),
                 partition: partition.clone(),
                 leader: leader.clone(),
@@ -234,8 +236,6 @@ impl PartitionFetch {
                 fetcher.scratch_group = cx.scratch_groups.get(&cx.pool, leader, &group, member).await;
             }
             let end = match source {
-                // With `stop_at_end`, nothing is left to fetch, but the commits wait for a check of the log.
-                _ if fetcher.verifier.state.is_fetched_to_end => fetcher.verify().await.err().unwrap_or(End::Stale),
                 Either::Left(permit) if needs_local_coordinator => stream_while_local(&mut fetcher, &permit).await,
                 Either::Left(permit) => streaming::run(&mut fetcher, &permit).await,
                 Either::Right(lease) => polling::run(&mut fetcher, lease).await,

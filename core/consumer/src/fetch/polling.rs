@@ -28,18 +28,23 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> En
     // position if the broker has not seen the last commit. A response that advances `cursor` is therefore progress and
     // needs no backoff, even if all its records are discarded.
     let mut cursor = 0;
-    if lease.connection.is_ready().await
-        && let Err(end) = fetcher.verify().await
-    {
+    if !lease.connection.is_ready().await {
+        return no_connection(&lease);
+    }
+    if let Err(end) = fetcher.on_connected().await {
         return end;
     }
     loop {
         fetcher.sizer.sync_with_topic();
-        let Ok(reservation) = fetcher.reserve(fetcher.sizer.estimate()).await else { return End::Stale };
+        let control = fetcher.control_connection();
+        let reservation = match fetcher.reserve(fetcher.sizer.estimate(), lost(&lease.connection, &control)).await {
+            Ok(reservation) => reservation,
+            Err(end) => return end,
+        };
         // A closed connection is a failure only if this fetcher has had no response yet (`on_success` is still set).
         // Later, the broker may just have closed an idle connection while the buffer was full.
         if lease.connection.is_dead() && fetcher.on_success.is_some() {
-            return End::Lost(format!("{}: no connection to fetch from", lease.connection.address()));
+            return no_connection(&lease);
         }
         if !lease.is_usable() {
             return End::Restart;
@@ -62,7 +67,7 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> En
             wait_ms: (!wait.is_zero()).then_some(wait.as_millis() as u64),
         };
         let sent = Instant::now();
-        let batch = match hedged_fetch(fetcher, &mut lease, request, wait, &reservation).await {
+        let batch = match hedged_fetch(fetcher, &mut lease, &control, request, wait, &reservation).await {
             Ok(reply) => reply.0,
             Err(error) if error.means(&Meaning::ReplyTooLarge) => {
                 fetcher.sizer.too_large(records);
@@ -121,11 +126,33 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> En
     }
 }
 
+fn no_connection(lease: &ConnectionLease) -> End {
+    End::Lost(format!("{}: no connection to fetch from", lease.connection.address()))
+}
+
+/// Waits until a connection has ended, or may have ended unnoticed.
+async fn lost(connection: &Connection, control: &Connection) {
+    tokio::select! {
+        biased;
+        () = connection.lost() => {}
+        () = lost_while_paused(connection, control) => {}
+    }
+}
+
+/// Completes if the broker's `control` connection ends while `connection` is not being read.
+async fn lost_while_paused(connection: &Connection, control: &Connection) {
+    control.lost().await;
+    if !connection.is_paused() {
+        std::future::pending().await
+    }
+}
+
 /// Sends a fetch, and a duplicate on a second connection if the first stays silent. `lease`, the fetcher's share of a
 /// connection, moves to the connection that responds first.
 async fn hedged_fetch(
     fetcher: &mut Fetcher,
     lease: &mut ConnectionLease,
+    control: &Connection,
     request: Consume,
     wait: Duration,
     reservation: &Reservation,
@@ -143,6 +170,10 @@ async fn hedged_fetch(
                 fetcher.sizer.on_transfer(reply.0.frame().len() as u64, admitted.elapsed());
             }
             return result;
+        }
+        () = lost_while_paused(&connection, control) => {
+            connection.mark_suspect();
+            return Err(RequestError::Withdrawn(format!("{} may have restarted", connection.address())));
         }
         // Before duplicating the fetch, also wait for the long-poll time, because an earlier request on this connection
         // may be a long poll.

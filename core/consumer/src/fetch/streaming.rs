@@ -49,7 +49,8 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
     // kept (`fallback`), wait only briefly for the stream before going back to it.
     let time = if fetcher.fallback.is_some() { fetcher.hedge_delay } else { Duration::MAX };
     let request = Fenced(request, fetcher.tokens.clone());
-    let open = async { Ok::<_, RequestError>((permit.open(&request).await?, fetcher.verify().await)) };
+    let control = fetcher.control_connection();
+    let open = async { Ok::<_, RequestError>((permit.open(&request).await?, fetcher.on_connected().await)) };
     let mut stream = match timeout(time, open).await {
         Ok(opened) => match opened? {
             (stream, Ok(())) => stream,
@@ -72,7 +73,10 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
             break End::Restart;
         }
         // The payload stays in the socket until memory is available, which applies backpressure.
-        let Ok(reservation) = fetcher.reserve(head.memory() as u64).await else { break End::Stale };
+        let reservation = match fetcher.reserve(head.memory() as u64, control.lost()).await {
+            Ok(reservation) => reservation,
+            Err(end) => break end,
+        };
         match stream.next().await? {
             StreamFrame::KeepAlive => {
                 fetcher.on_response();

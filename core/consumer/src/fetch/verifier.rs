@@ -9,8 +9,10 @@ use cursus_wire::command::{Consume, Isolation, ListOffsets};
 use cursus_wire::{Group, Meaning, Member, reply::Bounds};
 use tokio::time::Duration;
 
-use super::{comparison::Comparison, fingerprints::Fingerprint, history::SharedHistory, mismatch::wrong_partition};
-use crate::{address::Address, context::Context, delivery::PartitionSnapshot};
+use super::history::{Claim, SharedHistory};
+use super::truncation::{Evidence, MAX_REPEATS, Truncation};
+use super::{comparison::Comparison, fingerprints::Fingerprint, mismatch::wrong_partition};
+use crate::{address::Address, context::Context, delivery::PartitionSnapshot, metadata::LogClient};
 use crate::{settings::Reset, transport::RequestError, types::TopicPartition};
 
 #[derive(Debug)]
@@ -19,16 +21,6 @@ pub(super) enum Verdict {
     /// The log ends at this offset, before the position. The broker may be recovering or lagging, so check again later.
     Behind(u64),
     Truncated(Truncation),
-}
-
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Truncation {
-    /// The first offset that may have been lost. If the position has not passed it, no record needs repeating.
-    pub(super) offset: u64,
-    /// Whether the record before `offset` is known to be unchanged. If not, the logs may diverge anywhere.
-    pub(super) is_located: bool,
-    /// The end of the log when the loss was noticed.
-    pub(super) log_end: u64,
 }
 
 /// The result of a read of the leader's log.
@@ -44,6 +36,7 @@ enum Found {
 
 pub(super) struct Verifier {
     pub(super) cx: Arc<Context>,
+    pub(super) logs: LogClient,
     pub(super) history: SharedHistory,
     pub(super) partition: TopicPartition,
     pub(super) leader: Address,
@@ -55,6 +48,7 @@ pub(super) struct Verifier {
 impl Verifier {
     /// Checks the log. From the first sign of a loss until it is cleared up, this also limits the partition's commits.
     pub(super) async fn verify(&self, position: u64, group: &Group) -> Result<Verdict, RequestError> {
+        self.settle_claim().await?;
         let known = self.history.lock().begin_check(position);
         let verdict = if position == 0 && self.lowest_end().is_none() {
             Verdict::Intact
@@ -62,7 +56,7 @@ impl Verifier {
             self.verify_start(position, group).await?
         } else {
             let comparison = self.compare(known, position, group).await?;
-            self.judge(position, comparison).await?
+            self.judge(position, comparison, group).await?
         };
         if matches!(verdict, Verdict::Intact) {
             self.history.lock().on_intact();
@@ -77,8 +71,8 @@ impl Verifier {
         let mut comparison = Comparison::new(Vec::new());
         match self.probe(position - 1, 1, group).await? {
             // An empty response alone proves nothing, because a broker does not read what it has not flushed.
-            Found::End(end) if must_exist && (end + 1 < position || self.bounds().await?.log_end < position) => {
-                self.on_short(position, end);
+            Found::End(end) if must_exist && (end + 1 < position || self.log_end(group).await? < position) => {
+                self.on_short(position, end).await?;
                 comparison.on_end(end);
             }
             // A log that was too short may have grown by other records.
@@ -89,7 +83,7 @@ impl Verifier {
             }
             _ => return Ok(Verdict::Intact),
         }
-        self.judge(position, comparison).await
+        self.judge(position, comparison, group).await
     }
 
     async fn compare(&self, known: Vec<Fingerprint>, position: u64, group: &Group) -> Result<Comparison, RequestError> {
@@ -108,7 +102,7 @@ impl Verifier {
                     }
                     Found::End(end) => {
                         comparison.on_end(end);
-                        self.on_short(position, end);
+                        self.on_short(position, end).await?;
                         break;
                     }
                     Found::TooLarge if count > 1 => max_records = 1,
@@ -122,12 +116,12 @@ impl Verifier {
         Ok(comparison)
     }
 
-    async fn judge(&self, position: u64, mut comparison: Comparison) -> Result<Verdict, RequestError> {
+    async fn judge(&self, position: u64, mut comparison: Comparison, group: &Group) -> Result<Verdict, RequestError> {
         if let Some(end) = comparison.end().filter(|_| comparison.proven_end().is_none()) {
             // An empty response does not say where the log ends.
-            let end = end.min(self.bounds().await?.log_end);
+            let end = end.min(self.log_end(group).await?);
             comparison.on_end(end);
-            self.on_short(position, end);
+            self.on_short(position, end).await?;
         }
         let (mut proven, lowest_end) = (comparison.proven_end(), self.lowest_end());
         // A log that was too short has only been behind if a record that was missing is back.
@@ -144,18 +138,38 @@ impl Verifier {
         if let Some(end) = comparison.end()
             && comparison.first_change().is_none()
             && proven < Some(position)
-            && self.history.lock().may_catch_up(proven, end)
+            && self.history.lock().may_catch_up(proven, end, self.cx.settings.stop_at_end())
         {
             return Ok(Verdict::Behind(end));
         }
+        // A former leader's copy can also have records that were never replicated.
+        self.expect_leader(&self.confirmed_leader().await?)?;
         let Bounds { earliest, log_end, .. } = self.bounds().await?;
-        let oldest = self.history.lock().fingerprints.all().first().map_or(position, |oldest| oldest.offset);
-        let offset = proven.unwrap_or_else(|| match self.cx.settings.reset() {
-            Reset::Earliest => earliest,
-            Reset::Latest | Reset::Error => oldest.min(first_lost).max(earliest),
-        });
+        let (offset, evidence) = match proven {
+            Some(proven) => match comparison.matching_end().unwrap_or(0).min(first_lost).checked_sub(MAX_REPEATS) {
+                Some(bound) if bound > proven => (bound, Evidence::Unlocated),
+                _ => (proven, Evidence::Located),
+            },
+            None if comparison.has_diverged() => {
+                (self.guess_divergence(position, first_lost).max(earliest), Evidence::Unlocated)
+            }
+            None => (first_lost.max(earliest), Evidence::CaughtUp),
+        };
+        if evidence == Evidence::CaughtUp {
+            self.cx.delivery.end.replace_stale(&self.partition, position, log_end);
+        }
         let log_end = comparison.end().or(lowest_end).unwrap_or(log_end);
-        Ok(Verdict::Truncated(Truncation { offset, is_located: proven.is_some(), log_end }))
+        Ok(Verdict::Truncated(Truncation { offset, evidence, earliest, log_end }))
+    }
+
+    /// Chooses where to continue if the loss begins at `first_lost` or anywhere before it.
+    fn guess_divergence(&self, position: u64, first_lost: u64) -> u64 {
+        let bound = first_lost.saturating_sub(MAX_REPEATS);
+        let oldest = self.history.lock().fingerprints.all().first().map_or(position, |oldest| oldest.offset);
+        match self.cx.settings.reset() {
+            Reset::Earliest => bound,
+            Reset::Latest | Reset::Error => oldest.clamp(bound, first_lost),
+        }
     }
 
     /// Whether the application has chosen this position, and so expects no record before it.
@@ -167,11 +181,32 @@ impl Verifier {
         self.history.lock().lowest_end()
     }
 
-    fn on_short(&self, position: u64, end: u64) {
-        if self.history.lock().on_short(position, end) {
-            // The log may have been shorter still, and have grown since.
-            self.limit_commits(Some(0));
+    async fn on_short(&self, position: u64, end: u64) -> Result<(), RequestError> {
+        self.history.lock().on_short(Claim { broker: self.leader.clone(), position, end });
+        self.settle_claim().await
+    }
+
+    /// Finds out whether the broker that has reported a short log, if one has, is the leader.
+    async fn settle_claim(&self) -> Result<(), RequestError> {
+        let Some(claim) = self.history.lock().claim() else { return Ok(()) };
+        // The log may have been shorter still, and have grown since.
+        self.limit_commits(Some(0));
+        let leader = self.confirmed_leader().await?;
+        self.history.lock().settle(&claim, &leader);
+        self.expect_leader(&leader)
+    }
+
+    async fn confirmed_leader(&self) -> Result<Address, RequestError> {
+        let leaders = self.logs.confirmed_metadata().await?.leaders;
+        let leader = leaders.into_iter().nth(self.partition.partition as usize).flatten();
+        leader.ok_or_else(|| RequestError::Unsent(format!("no broker leads {}", self.partition)))
+    }
+
+    fn expect_leader(&self, leader: &Address) -> Result<(), RequestError> {
+        if *leader == self.leader {
+            return Ok(());
         }
+        Err(RequestError::Unsent(format!("{} no longer leads {}: {leader} does", self.leader, self.partition)))
     }
 
     fn limit_commits(&self, limit: Option<u64>) {
@@ -208,6 +243,15 @@ impl Verifier {
             },
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns where the log ends. A recovering partition reports 0, but still serves its records.
+    async fn log_end(&self, group: &Group) -> Result<u64, RequestError> {
+        let end = self.bounds().await?.log_end;
+        if end == 0 && !matches!(self.probe(0, 1, group).await?, Found::End(_)) {
+            return Err(RequestError::Unsent(format!("{} is recovering {}", self.leader, self.partition)));
+        }
+        Ok(end)
     }
 
     async fn bounds(&self) -> Result<Bounds, RequestError> {

@@ -7,6 +7,7 @@ use cursus_wire::{BrokerError, Group, Topic};
 use tokio::time::{Duration, sleep};
 
 use crate::error::{Error, ErrorKind};
+use crate::replay_command::{new_group, replay_command};
 use crate::{offsets::QueryClient, settings::Settings};
 
 /// How long membership requests must fail before the partition counts are compared. Routine failures end sooner.
@@ -30,13 +31,8 @@ pub(super) async fn check(client: QueryClient, is_cooperative: bool) -> Option<E
 }
 
 pub(super) fn error(settings: &Settings, group: &Group, topic: &Topic) -> Error {
-    let (old, setting) = (settings.group_id().unwrap_or_default(), settings.spelled("group_id"));
-    let (new, brokers) = (format!("{old}-2"), settings.brokers().join(","));
-    let mut words = vec!["cursus-consumer", topic.as_str(), "--brokers", &brokers, "--group", old, "--replay", &new];
-    let template = settings.group_template().map(|template| format!("group_template={template}"));
-    words.extend(template.iter().flat_map(|template| ["--set", template]));
-    let command = Vec::from_iter(words.into_iter().map(shell_word)).join(" ");
-    let repeat = if template.is_some() { " and likewise for each other topic" } else { "" };
+    let (command, new, setting) = (replay_command(settings, topic), new_group(settings), settings.spelled("group_id"));
+    let repeat = if settings.group_template().is_some() { " and likewise for each other topic" } else { "" };
     let message = format!(
         "the broker has permanently disabled cooperative group {:?}, because partitions were added to topic {:?}. Move \
          to a new group: stop all members, copy the offsets with `{command}`{repeat}, and set {setting} to {new:?}",
@@ -44,10 +40,4 @@ pub(super) fn error(settings: &Settings, group: &Group, topic: &Topic) -> Error 
         topic.as_str()
     );
     Error::new(ErrorKind::GroupTopicMismatch, message)
-}
-
-/// Quotes a word for a POSIX shell, if it needs that.
-fn shell_word(word: &str) -> String {
-    let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "._-=:,/@".contains(c));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

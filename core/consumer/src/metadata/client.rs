@@ -71,12 +71,16 @@ impl From<MetadataError> for RequestError {
 impl LogClient {
     pub(crate) async fn metadata(&self) -> Result<MetadataSnapshot, MetadataError> {
         let requested = Instant::now();
-        let response = self.pool.call_any(&DetailedMetadata { topic: self.topic.clone() }).await;
-        let (metadata, source) = response.map_err(|error| MetadataError { requested, error })?;
-        let leaders = self.pool.locate_leaders(&metadata.metadata, &source).await;
-        let metadata = MetadataSnapshot::new(&metadata, leaders.map_err(|error| MetadataError { requested, error })?);
+        let (metadata, _) = self.first_metadata().await.map_err(|error| MetadataError { requested, error })?;
         self.pool.add_brokers(metadata.leaders.iter().flatten());
         Ok(metadata)
+    }
+
+    /// Returns the metadata of the first broker that responds, and that broker.
+    pub(super) async fn first_metadata(&self) -> Result<(MetadataSnapshot, Address), RequestError> {
+        let (reply, source) = self.pool.call_any(&DetailedMetadata { topic: self.topic.clone() }).await?;
+        let leaders = self.pool.locate_leaders(&reply.metadata, &source).await?;
+        Ok((MetadataSnapshot::new(&reply, leaders), source))
     }
 
     /// Returns the partitions' watermarks, checked so that they are safe to start from or to commit. Partitions that do
@@ -85,7 +89,7 @@ impl LogClient {
         &self,
         partitions: &BTreeSet<u32>,
     ) -> Result<BTreeMap<u32, Watermarks>, RequestError> {
-        let metadata = self.metadata().await?;
+        let metadata = self.confirmed_metadata().await?;
         let (logs, problem) = self.verified(&metadata, partitions).await;
         problem.map_or(Ok(logs), Err)
     }
@@ -123,7 +127,7 @@ impl LogClient {
         metadata: &MetadataSnapshot,
         partitions: &BTreeSet<u32>,
     ) -> (BTreeMap<u32, Watermarks>, Option<RequestError>) {
-        self.unverified_with(metadata, partitions, &|_| ()).await
+        self.unverified_with(metadata, partitions, &|_, _| ()).await
     }
 
     /// Like [`unverified`](Self::unverified), and also passes each partition's bounds to `on_bounds` as soon as its leader
@@ -132,7 +136,7 @@ impl LogClient {
         &self,
         metadata: &MetadataSnapshot,
         partitions: &BTreeSet<u32>,
-        on_bounds: &(dyn Fn(&Bounds) + Sync),
+        on_bounds: &(dyn Fn(&Address, &Bounds) + Sync),
     ) -> (BTreeMap<u32, Watermarks>, Option<RequestError>) {
         let mut problem = None;
         let mut by_leader: BTreeMap<&Address, BTreeSet<u32>> = BTreeMap::new();
@@ -150,7 +154,7 @@ impl LogClient {
             let request = ListOffsets { topic: self.topic.clone(), partition };
             let mut reported = self.pool.call(leader, &request, None).await?.partitions;
             reported.retain(|bounds| wanted.contains(&bounds.partition));
-            reported.iter().for_each(on_bounds);
+            reported.iter().for_each(|bounds| on_bounds(leader, bounds));
             Ok((leader, reported))
         }))
         .await;

@@ -2,6 +2,7 @@
 //! logs.
 
 mod client;
+mod confirmation;
 mod leaders;
 mod lifecycle;
 pub(crate) mod monitor;

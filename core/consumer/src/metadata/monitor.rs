@@ -9,7 +9,7 @@ use tokio::time::{Duration, Instant, sleep};
 use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
 use crate::context::{Context, Spawner};
 use crate::types::{OffsetMap, TopicPartition};
-use crate::{batch::AssignmentEpoch, delivery::Refetch, health::Operation, transport::Coordinator};
+use crate::{address::Address, batch::AssignmentEpoch, delivery::Refetch, health::Operation, transport::Coordinator};
 
 const PROBES_PER_REFRESH: u32 = 3;
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(100);
@@ -19,9 +19,9 @@ pub(crate) enum Response {
     /// arrived, so that no request was sent.
     Probe(Option<Result<MetadataSnapshot, MetadataError>>),
     Check(Result<Report, MetadataError>),
-    /// A check has found that a log ends at this offset, before the position. This does not wait for the other leaders,
+    /// This broker reports that a log ends at this offset, before the position. This does not wait for the other leaders,
     /// because no commit may follow it.
-    ShortLog(TopicPartition, u64),
+    ShortLog(TopicPartition, Address, u64),
 }
 
 pub(crate) struct Report {
@@ -72,17 +72,17 @@ impl LogMonitor {
             return;
         }
         let (client, positions) = (self.client.clone(), self.positions());
-        let short_logs = self.spawner.child(|(partition, end)| Response::ShortLog(partition, end));
+        let short_logs = self.spawner.child(|(partition, broker, end)| Response::ShortLog(partition, broker, end));
         let report = async move {
             let metadata = client.metadata().await?;
             let partitions = positions.keys().map(|partition| partition.partition).collect();
             before_watermarks.await;
             let requested = Instant::now();
-            let on_bounds = |bounds: &Bounds| {
+            let on_bounds = |broker: &Address, bounds: &Bounds| {
                 let partition = TopicPartition::new(client.topic.clone(), bounds.partition);
                 // A recovering partition reports 0.
                 if (1..positions[&partition]).contains(&bounds.log_end) {
-                    short_logs.spawn(std::future::ready((partition, bounds.log_end)));
+                    short_logs.spawn(std::future::ready((partition, broker.clone(), bounds.log_end)));
                 }
             };
             let (watermarks, _) = client.unverified_with(&metadata, &partitions, &on_bounds).await;

@@ -1,6 +1,23 @@
-//! Looks up the end offsets for `stop_at_end`.
+//! Looks up the end offsets for `stop_at_end`, and what is left to fetch before them.
 
-use crate::{delivery::Delivery, metadata::LogClient, transport::RequestError, types::TopicPartition};
+use std::collections::BTreeMap;
+
+use super::query::{Position, QueryClient};
+use crate::types::{OffsetMap, TopicPartition};
+use crate::{address::Address, delivery::Delivery, metadata::LogClient, metadata::Watermarks, transport::RequestError};
+
+/// Why a partition has no record to fetch, although its position is not at its end offset.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Exhausted {
+    /// The remaining offsets hold nothing to deliver, as when the log ends in a control record.
+    Finished,
+    /// The leader has the records, but its high watermark is below them.
+    Unreadable,
+    /// The log has become shorter.
+    Missing,
+    /// The log even ends before the position, which the fetcher must check.
+    Short { leader: Address, end: u64 },
+}
 
 /// Ensures that the `assigned` partitions have end offsets. The topic's other partitions get theirs now too, if their
 /// leaders respond, because a later rebalance may assign them.
@@ -10,16 +27,49 @@ pub(super) async fn look_up_ends(delivery: &Delivery, logs: &LogClient, assigned
     if !assigned.iter().any(is_unknown) {
         return Ok(());
     }
-    let metadata = logs.metadata().await?;
+    let metadata = logs.confirmed_metadata().await?;
     let count = metadata.leaders.len() as u32;
     let (found, problem) = logs.verified(&metadata, &(0..count).filter(is_unknown).collect()).await;
     for (number, log) in found {
-        delivery.end.set_offset(name(number), logs.end(&log.bounds));
+        // A restarted broker begins with an old high watermark, so the records above it may have been readable before.
+        let is_behind = log.bounds.high_watermark < log.bounds.log_end;
+        delivery.end.set_offset(name(number), if is_behind { log.bounds.log_end } else { logs.end(&log.bounds) });
     }
     match assigned.iter().copied().find(is_unknown) {
         None => Ok(()),
         Some(number) => Err(problem.unwrap_or_else(|| {
             RequestError::Unsent(format!("{} has no end offset: the topic has {count} partitions", name(number)))
         })),
+    }
+}
+
+impl QueryClient {
+    /// Returns the partitions whose logs have no record after these fetch positions. If a log has a record beyond its
+    /// end offset, the fetcher finds that instead.
+    pub(crate) async fn exhausted(
+        &self,
+        positions: &OffsetMap,
+    ) -> Result<BTreeMap<TopicPartition, Exhausted>, RequestError> {
+        let logs = self.raw_watermarks(positions.keys().map(|name| name.partition).collect()).await?;
+        let from =
+            positions.iter().map(|(name, offset)| (name.clone(), Position { offset: *offset, more: false })).collect();
+        let lags = self.lag_in(&logs, &from).await?;
+        let exhausted = lags.into_iter().filter_map(|(name, lag)| {
+            let (Watermarks { leader, bounds }, end) =
+                (logs.get(&name.partition)?, self.cx.delivery.end.offset(&name)?);
+            let cause = if (1..positions[&name]).contains(&bounds.log_end) {
+                Exhausted::Short { leader: leader.clone(), end: bounds.log_end }
+            } else if lag > 0 {
+                return None;
+            } else if bounds.log_end < end {
+                Exhausted::Missing
+            } else if positions[&name] < end && self.logs.end(bounds) < end {
+                Exhausted::Unreadable
+            } else {
+                Exhausted::Finished
+            };
+            Some((name, cause))
+        });
+        Ok(exhausted.collect())
     }
 }

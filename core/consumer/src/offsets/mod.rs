@@ -5,11 +5,14 @@ mod commit_queue;
 pub(crate) mod committer;
 mod end;
 mod handover;
+mod peers;
 mod query;
 mod reset;
 mod start;
 
 pub(crate) use client::{GroupOffsets, is_fencing, observe_commits};
+pub(crate) use end::Exhausted;
 pub(crate) use handover::Handover;
+pub(crate) use peers::{Holder, Peers};
 pub(crate) use query::{Position, QueryClient};
 pub(crate) use reset::{OffsetResolver, ResetError, Starts};

@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use cursus_wire::command::{FetchOffset, GroupStatus, Isolation};
-use cursus_wire::{BrokerError, Group, Meaning, Member, Topic, reply as wire};
+use cursus_wire::{BrokerError, Group, Meaning, Topic, reply as wire};
 use futures_util::future::try_join_all;
 use tokio::time::{Duration, Instant, sleep};
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::metadata::LogClient;
+use crate::metadata::{LogClient, Watermarks};
 use crate::transport::{Coordinator, RequestError, is_retryable};
 use crate::types::{GroupDescription, GroupMember, LogBounds, PartitionDescription, TopicPartition};
 use crate::{address::Address, context::Context, health::Operation};
@@ -110,10 +110,23 @@ impl QueryClient {
         &self,
         positions: &BTreeMap<TopicPartition, Position>,
     ) -> Result<BTreeMap<TopicPartition, u64>, RequestError> {
-        // Request the offsets as `read_uncommitted`, which saves one request per partition for its last stable offset.
-        // The lag therefore counts up to the high watermark.
-        let raw = LogClient { isolation: Isolation::ReadUncommitted, ..self.logs.clone() };
-        let logs = raw.watermarks(&positions.keys().map(|partition| partition.partition).collect()).await?;
+        self.lag_in(&self.raw_watermarks(positions.keys().map(|name| name.partition).collect()).await?, positions).await
+    }
+
+    /// Requests the offsets as `read_uncommitted`, which saves one request per partition for its last stable offset. A
+    /// lag therefore counts up to the high watermark.
+    pub(super) async fn raw_watermarks(
+        &self,
+        partitions: BTreeSet<u32>,
+    ) -> Result<BTreeMap<u32, Watermarks>, RequestError> {
+        LogClient { isolation: Isolation::ReadUncommitted, ..self.logs.clone() }.watermarks(&partitions).await
+    }
+
+    pub(super) async fn lag_in(
+        &self,
+        logs: &BTreeMap<u32, Watermarks>,
+        positions: &BTreeMap<TopicPartition, Position>,
+    ) -> Result<BTreeMap<TopicPartition, u64>, RequestError> {
         let mut lags = BTreeMap::new();
         let mut to_probe: BTreeMap<&Address, BTreeMap<u32, Range<u64>>> = BTreeMap::new();
         for (name, position) in positions {
@@ -169,17 +182,6 @@ impl QueryClient {
         })
     }
 
-    /// Whether a member of a cooperative group, which reads the `assigned` partitions, will be granted no others. That is
-    /// so once every partition has an owner, and no member has two more than this one.
-    pub(crate) async fn has_full_share(&self, member: &Member, assigned: &BTreeSet<u32>) -> Result<bool, RequestError> {
-        let status = self.coordinator.status().await?;
-        let own = status.members.iter().find(|listed| listed.member_id == member.as_str());
-        let is_current = own.is_some_and(|own| BTreeSet::from_iter(own.assignments.iter().copied()) == *assigned);
-        let shares = || status.members.iter().map(|listed| listed.assignments.len());
-        let is_balanced = shares().all(|share| share <= assigned.len() + 1);
-        Ok(is_current && is_balanced && shares().sum::<usize>() >= status.partition_count)
-    }
-
     /// Returns the committed offset and the lag of each partition, without its member.
     async fn progress(&self) -> Result<Vec<(TopicPartition, PartitionDescription)>, RequestError> {
         let names = self.partitions().await?;
@@ -194,14 +196,14 @@ impl QueryClient {
         Ok(partitions.collect())
     }
 
-    fn member(&self, status: &wire::GroupStatus, member: &wire::MemberStatus) -> GroupMember {
+    pub(super) fn member(&self, status: &wire::GroupStatus, member: &wire::MemberStatus) -> GroupMember {
         let numbered = member.assignments.iter().map(|number| self.partition(*number));
         let named = status.topic_assignments.get(&member.member_id).into_iter().flatten();
         let named = named.filter_map(|(topic, number)| Some(TopicPartition::new(Topic::new(topic).ok()?, *number)));
         GroupMember { member: member.member_id.clone(), partitions: numbered.chain(named).collect() }
     }
 
-    fn partition(&self, partition: u32) -> TopicPartition {
+    pub(super) fn partition(&self, partition: u32) -> TopicPartition {
         TopicPartition::new(self.logs.topic.clone(), partition)
     }
 }

@@ -75,7 +75,7 @@ impl OffsetResolver {
         if self.reset == Reset::Earliest {
             return Ok((self.earliest(partitions, None).await, BTreeSet::new()));
         }
-        let metadata = self.logs.metadata().await.map_err(RequestError::from)?;
+        let metadata = self.logs.confirmed_metadata().await?;
         let mut by_leader: BTreeMap<_, BTreeSet<u32>> = BTreeMap::new();
         for partition in partitions {
             let leader = metadata.leaders.get(*partition as usize).and_then(Option::as_ref);

@@ -63,6 +63,16 @@ impl Connection {
         !self.is_dead()
     }
 
+    /// Waits until the established connection has ended. That goes unnoticed while it [is paused](Self::is_paused).
+    pub(crate) async fn lost(&self) {
+        self.liveness.lost.cancelled().await;
+    }
+
+    /// Whether a response stays in the socket until there is memory for it.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.liveness.is_paused()
+    }
+
     /// Waits until nothing has arrived for `duration`, counted from `since` at the earliest, then marks the connection
     /// as suspect, so that new requests use another one.
     pub(crate) async fn silence(&self, since: Instant, duration: Duration) {

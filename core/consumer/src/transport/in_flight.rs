@@ -37,9 +37,12 @@ pub(super) async fn drive(
     ready: DropGuard,
 ) {
     let mut queue = RequestQueue { calls, open: true, waiting: VecDeque::new(), pending: VecDeque::new() };
+    // Signals the loss on return, when the connection is marked as dead and the pool no longer hands it out.
+    let _lost;
     let end = match queue.connect(&address, &context).await {
         Ok(mut connection) => {
             connection.report_to(&liveness);
+            _lost = liveness.lost.clone().drop_guard();
             drop(ready);
             let end = queue.exchange(&mut connection, &address, &context, &dead).await;
             if matches!(end, End::Failed(_)) {

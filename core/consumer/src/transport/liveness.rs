@@ -5,8 +5,13 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::time::{Duration, Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
 
-pub(crate) struct Liveness(Mutex<Activity>);
+pub(crate) struct Liveness {
+    activity: Mutex<Activity>,
+    /// Cancelled when the connection ends, if it was ever established.
+    pub(super) lost: CancellationToken,
+}
 
 struct Activity {
     /// When data last arrived, or when connecting started.
@@ -19,13 +24,14 @@ struct Activity {
 
 impl Default for Liveness {
     fn default() -> Self {
-        Self(Mutex::new(Activity { last: Instant::now(), is_paused: false, suspected: None }))
+        let activity = Activity { last: Instant::now(), is_paused: false, suspected: None };
+        Self { activity: Mutex::new(activity), lost: CancellationToken::new() }
     }
 }
 
 impl Liveness {
     fn activity(&self) -> MutexGuard<'_, Activity> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn record_activity(&self, now: Instant) {
@@ -37,6 +43,10 @@ impl Liveness {
     /// silent.
     pub(super) fn pause(&self) {
         self.activity().is_paused = true;
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.activity().is_paused
     }
 
     /// Waits until nothing has arrived for `duration`, counted from `since` at the earliest.

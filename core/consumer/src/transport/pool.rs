@@ -324,6 +324,11 @@ impl ConnectionPool {
         brokers.update(&addresses.into_iter().collect(), |address| connected.contains(address));
     }
 
+    /// The known brokers, with those that were recently unreachable last.
+    pub(crate) fn brokers(&self) -> Vec<Address> {
+        self.state().brokers.ordered()
+    }
+
     /// Makes the next [`call_any`](Self::call_any) start with another broker.
     pub(crate) fn rotate_brokers(&self) {
         self.state().brokers.rotate();

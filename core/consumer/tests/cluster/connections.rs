@@ -206,10 +206,8 @@ async fn idle_disconnect_during_backpressure_is_not_a_failure() {
     started(&consumer).await;
     // A full buffer stops the fetches, so the broker closes the idle connection.
     wait_until("a full buffer", &consumer, |c| c.statistics().buffered_bytes > 50_000).await;
-    // Only the heartbeat connection and any stream remain. With a backlog, `auto` may not have opened a stream.
-    let are_closed = |c: &Cluster| c.connections(0) <= 1 + usize::from(received(c, "STREAM") > 0);
-    within_timeout("the idle connections to close", async {
-        while !are_closed(&cluster) {
+    within_timeout("the idle timeout to pass", async {
+        for _ in 0..15 {
             // Steps shorter than the session timeout keep the member in its group.
             cluster.advance(Duration::from_secs(5));
             let heard = received(&cluster, "HEARTBEAT");

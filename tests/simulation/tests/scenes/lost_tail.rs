@@ -15,6 +15,7 @@ const GROUPS: [(WireVersion, &str); 3] =
 pub(crate) fn config(brokers: usize, version: WireVersion) -> ClusterConfig {
     let mut config = Options { brokers, ..Options::default() }.with_wire_version(version);
     config.cooperative_groups = version == WireVersion::V2;
+    config.stale_leadership = SECOND;
     config
 }
 
@@ -157,8 +158,8 @@ fn a_committed_offset_past_the_end_is_reset_by_the_policy() {
 }
 
 #[test]
-fn a_log_that_grows_past_the_committed_offset_during_the_check_is_reset_by_the_policy() {
-    for (reset, first) in [("earliest", 0), ("latest", 55)] {
+fn a_log_that_grows_past_the_committed_offset_during_the_check_is_read_from_its_lowest_end() {
+    for reset in ["earliest", "latest"] {
         play_all(async |scene, settings| {
             caught_up(scene, settings).await.close(None).await;
             scene.cluster.lose_tail("t", 0, 50).unwrap();
@@ -167,7 +168,8 @@ fn a_log_that_grows_past_the_committed_offset_during_the_check_is_reset_by_the_p
             let consumer = scene.consumer(&[settings, &[("auto_offset_reset", reset.into())]].concat());
             assert!(poll(&consumer, 2).await.is_empty());
             produce(scene, "new", 55..65);
-            assert_eq!(poll(&consumer, 5).await, [values("old", 0..50), values("new", 50..65)].concat()[first..]);
+            assert_eq!(poll(&consumer, 5).await, values("new", 55..65));
+            assert_eq!(consumer.statistics().log_truncations, 1);
         });
     }
 }

@@ -15,6 +15,8 @@ pub(crate) struct Ends {
     pub(crate) acks_follow_stop: bool,
     /// The consumer began to stop because every partition was finished.
     pub(crate) are_reached: bool,
+    /// The consumer had to leave records below the end offsets unread or uncommitted.
+    pub(crate) is_incomplete: bool,
 }
 
 /// The end of one assigned partition.
@@ -24,11 +26,13 @@ pub(crate) struct PartitionEnd {
     /// A fetch position after which the log is known to have no record below `offset`. The offsets in between hold
     /// control records or aborted ones, or were compacted.
     exhausted_at: Option<u64>,
+    /// The log has been checked since the connection to its leader was last lost.
+    pub(crate) is_verified: bool,
 }
 
 impl PartitionEnd {
     pub(crate) fn new(offset: u64) -> Self {
-        Self { offset, exhausted_at: None }
+        Self { offset, exhausted_at: None, is_verified: false }
     }
 
     /// Returns those of a batch's `records`, fetched from position `fetched`, that are below the end. Any other one shows

@@ -24,6 +24,7 @@ pub(super) mod wakers;
 pub(crate) use activity::Activity;
 pub(super) use batch_history::Span;
 pub(crate) use buffer::{Counts, Stale};
+pub(super) use end::PartitionEnd;
 pub(super) use finish_rule::FinishRule;
 pub(super) use inner::Inner;
 pub(crate) use inner::RunOrder;

@@ -1,0 +1,86 @@
+//! Decides how long a finished job stays for the unfinished partitions of other members. A dead member keeps its
+//! partitions until its session expires, and then only a member that is still there can take them over.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tokio::time::{Duration, Instant};
+
+use crate::offsets::{Holder, Peers};
+use crate::{shared::Shared, types::listed};
+
+/// How many different heartbeat timestamps show that a member is alive. Two do not, because a coordinator that restarts
+/// or takes over renews every session once.
+const TIMESTAMPS_OF_A_LIVE_MEMBER: usize = 3;
+
+/// The default interval at which brokers look for expired members.
+const EXPIRY_CHECK: Duration = Duration::from_secs(5);
+
+/// The wait under one assignment.
+pub(super) struct PeerWait {
+    pub(super) version: u64,
+    since: Instant,
+    /// The heartbeat timestamps seen, by member id.
+    heartbeats: BTreeMap<String, BTreeSet<String>>,
+    has_logged: bool,
+}
+
+impl PeerWait {
+    pub(super) fn new(version: u64) -> Self {
+        Self { version, since: Instant::now(), heartbeats: BTreeMap::new(), has_logged: false }
+    }
+
+    /// Returns true if none of these partitions is going to be assigned to this member.
+    pub(super) fn is_over(&mut self, shared: &Shared, peers: &Peers) -> bool {
+        let awaited =
+            Vec::from_iter(peers.iter().filter(|(_, holder)| !self.will_stay(shared, holder)).map(|(name, _)| name));
+        if !awaited.is_empty() && !std::mem::replace(&mut self.has_logged, true) {
+            let (group, names) = (shared.settings.group_id().unwrap_or_default(), listed(awaited.iter().copied()));
+            tracing::info!(
+                target: "cursus_consumer::end",
+                "waiting for other members of group {group} to release partitions, or to show that they are alive: {names}"
+            );
+        }
+        awaited.is_empty()
+    }
+
+    fn will_stay(&mut self, shared: &Shared, holder: &Holder) -> bool {
+        match holder {
+            Holder::Member { id, heartbeat } => {
+                let seen = self.heartbeats.entry(id.clone()).or_default();
+                if seen.len() < TIMESTAMPS_OF_A_LIVE_MEMBER {
+                    seen.insert(heartbeat.clone());
+                }
+                seen.len() == TIMESTAMPS_OF_A_LIVE_MEMBER
+            }
+            Holder::Changing => false,
+            Holder::Nobody => true,
+            Holder::Unknown => self.has_outlasted_a_session(shared),
+        }
+    }
+
+    /// Whether a dead member would have expired by now, and a live one would have released this member's share.
+    fn has_outlasted_a_session(&self, Shared { settings, health, .. }: &Shared) -> bool {
+        let expiry = Duration::from_millis(settings.expected_session_timeout_ms()) + EXPIRY_CHECK;
+        let wait =
+            expiry.max(settings.revocation_timeout()) + 2 * Duration::from_millis(settings.heartbeat_interval_ms());
+        // A coordinator's restart renews the sessions. Idle connections end too, so that extends the wait only once.
+        health.since_last_disconnect(self.since).min(self.since + wait).elapsed() >= wait
+    }
+}
+
+/// Logs the unfinished partitions that a job leaves behind.
+pub(super) fn log_unfinished(peers: &Peers) {
+    let (unassigned, held): (Vec<_>, Vec<_>) = peers.keys().partition(|name| peers[name] == Holder::Nobody);
+    if !held.is_empty() {
+        let names = listed(held);
+        tracing::warn!(target: "cursus_consumer::end", "leaving unfinished partitions to the live members that hold them: {names}");
+    }
+    if !unassigned.is_empty() {
+        let names = listed(unassigned);
+        tracing::warn!(
+            target: "cursus_consumer::stalled",
+            "the job ends without {names}, because its group assigns only the partitions that existed when it was \
+             created. Use another group to consume them"
+        );
+    }
+}

@@ -1,0 +1,90 @@
+//! Finds out, for `stop_at_end`, which partitions outside a member's assignment are unfinished, and who holds them.
+
+use std::collections::BTreeMap;
+
+use cursus_wire::{Meaning, Member, reply::GroupStatus};
+use futures_util::future::try_join_all;
+use tokio::time::timeout;
+
+use super::{end::look_up_ends, query::QueryClient, reset::CONCURRENCY};
+use crate::transport::{RequestError, is_retryable};
+use crate::types::TopicPartition;
+
+/// The holder of each partition that the group has not committed up to its end offset.
+pub(crate) type Peers = BTreeMap<TopicPartition, Holder>;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Holder {
+    /// Another member, and the coordinator's timestamp of its last heartbeat.
+    Member { id: String, heartbeat: String },
+    /// A rebalance is in progress, which may bring the partition to this member.
+    Changing,
+    /// The group never assigns the partition, because it was added to the topic later.
+    Nobody,
+    /// The coordinator does not describe the group to this consumer.
+    Unknown,
+}
+
+impl QueryClient {
+    /// Checks the partitions that `member` does not have. `share` is how many it has, if the group is cooperative.
+    pub(crate) async fn peers(
+        &self,
+        member: &Member,
+        others: &[u32],
+        share: Option<usize>,
+    ) -> Result<Peers, RequestError> {
+        let unfinished = self.unfinished(others).await?;
+        if unfinished.is_empty() {
+            return Ok(Peers::new());
+        }
+        let status = match self.coordinator.status().await {
+            Err(RequestError::Broker(error))
+                if !is_retryable(&error.meaning()) && error.meaning() != Meaning::GroupNotFound =>
+            {
+                return Ok(unfinished.into_iter().map(|name| (name, Holder::Unknown)).collect());
+            }
+            result => result?,
+        };
+        let mut holders = self.holders(&status, member, share);
+        let is_settled = !holders.is_empty() && holders.len() >= status.partition_count;
+        let absent = if is_settled { Holder::Nobody } else { Holder::Changing };
+        Ok(unfinished.into_iter().map(|name| holders.remove_entry(&name).unwrap_or((name, absent.clone()))).collect())
+    }
+
+    async fn unfinished(&self, partitions: &[u32]) -> Result<Vec<TopicPartition>, RequestError> {
+        // A partition whose leader does not respond counts as unfinished, which matters only if its holder is dead.
+        let _ =
+            timeout(self.cx.settings.request_timeout() / 2, look_up_ends(&self.cx.delivery, &self.logs, partitions))
+                .await;
+        let mut unfinished = Vec::new();
+        for chunk in partitions.chunks(CONCURRENCY) {
+            let checks = chunk.iter().map(|number| async move {
+                let committed = match self.committed(*number).await {
+                    Err(RequestError::Broker(_)) => None,
+                    result => result?,
+                };
+                let name = self.partition(*number);
+                let is_finished = self.cx.delivery.end.offset(&name).is_some_and(|end| end <= committed.unwrap_or(0));
+                Ok::<_, RequestError>((!is_finished).then_some(name))
+            });
+            unfinished.extend(try_join_all(checks).await?.into_iter().flatten());
+        }
+        Ok(unfinished)
+    }
+
+    fn holders(&self, status: &GroupStatus, own: &Member, share: Option<usize>) -> Peers {
+        let mut holders = Peers::new();
+        for listed in &status.members {
+            let must_release = share.is_some_and(|share| listed.assignments.len() > share + 1);
+            let holder = if listed.member_id == own.as_str() || must_release {
+                Holder::Changing
+            } else if listed.last_heartbeat.is_empty() {
+                Holder::Unknown
+            } else {
+                Holder::Member { id: listed.member_id.clone(), heartbeat: listed.last_heartbeat.clone() }
+            };
+            holders.extend(self.member(status, listed).partitions.into_iter().map(|name| (name, holder.clone())));
+        }
+        holders
+    }
+}
