@@ -6,6 +6,11 @@ use std::ops::Range;
 
 use cursus_wire::batch::RecordDetails;
 
+use super::positions::{Position, Positions, Rewind};
+
+/// The documented number of records that a consumer repeats before a loss that it cannot locate.
+const MAX_REPEATS: u64 = 500;
+
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Content {
     Unique,
@@ -41,9 +46,9 @@ struct Loss {
     offsets: Range<u64>,
     /// The number of records that had been written by then, in all partitions.
     written: usize,
-    /// Whether an owner of the partition has received a reply that shows the loss.
-    is_seen: bool,
-    /// The offsets that were sent in commits before that, and not sent again later.
+    /// Whether an owner of the partition has received another record in the place of a lost one.
+    is_change_seen: bool,
+    /// The offsets that were sent in commits before the loss was seen, and not sent again later.
     early_commits: BTreeSet<u64>,
     /// The highest of them that the brokers have stored.
     committed: u64,
@@ -51,6 +56,15 @@ struct Loss {
 }
 
 impl Loss {
+    /// The lowest end that a member had been told of before it skipped a record.
+    fn lowest_end_seen(&self, skip: Skip) -> Option<u64> {
+        self.short_ends
+            .iter()
+            .filter(|seen| seen.member == skip.member && seen.commits <= skip.commit)
+            .map(|seen| seen.end)
+            .min()
+    }
+
     fn record_at(&self, offset: u64) -> Option<usize> {
         self.records.get(offset.checked_sub(self.offsets.start)? as usize).copied()
     }
@@ -60,6 +74,8 @@ impl Loss {
 struct ShortEnd {
     member: usize,
     end: u64,
+    /// Identifies the reply.
+    report: usize,
     /// How many commits had been sent for the partition by then.
     commits: usize,
 }
@@ -92,6 +108,9 @@ pub(super) struct Ledger {
     /// Per member and partition, the ids of the records that it has processed, without control records.
     processed: BTreeMap<(usize, u32), BTreeSet<usize>>,
     losses: Vec<Loss>,
+    positions: Positions,
+    /// The member, partition and end of each report of an outdated copy whose broker was then confirmed as the leader.
+    lagging_ends: BTreeSet<(usize, u32, u64)>,
     pub(super) violation: Option<String>,
 }
 
@@ -131,7 +150,7 @@ impl Ledger {
             offsets: end..self.end(partition),
             records: self.logs.entry(partition).or_default().drain(end as usize..).collect(),
             written: self.records.len(),
-            is_seen: false,
+            is_change_seen: false,
             early_commits: commits.map(|commit| commit.offset).collect(),
             committed: 0,
             short_ends: Vec::new(),
@@ -145,6 +164,56 @@ impl Ledger {
 
     pub(super) fn on_fetched(&mut self, member: usize, id: usize) {
         self.records[id].receivers.insert(member);
+        let Written { partition, offset, .. } = self.records[id];
+        self.position(member, partition).advance(offset + 1);
+    }
+
+    pub(super) fn position(&mut self, member: usize, partition: u32) -> &mut Position {
+        self.positions.entry((member, partition)).or_default()
+    }
+
+    /// Checks a request for records to deliver. Only a loss in that partition justifies a replay of committed records.
+    pub(super) fn on_fetch_request(&mut self, member: usize, partition: u32, offset: u64) {
+        let end = self.end(partition);
+        let Some(committed) = self.position(member, partition).on_fetch(offset, end) else { return };
+        if self.lagging_ends.contains(&(member, partition, offset)) {
+            return;
+        }
+        let has_read = self.records.iter().any(|it| it.partition == partition && it.receivers.contains(&member));
+        let justifies = |loss: &Loss| {
+            // A member remembers fewer of its older records, so it may miss the start of a loss by half its distance.
+            let gap = if has_read { (self.highest_end(partition) - loss.offsets.start) / 2 + 1 } else { 0 };
+            loss.offsets.start <= offset + gap + MAX_REPEATS
+        };
+        if !self.losses.iter().filter(|loss| loss.partition == partition).any(justifies) {
+            self.violation.get_or_insert(format!(
+                "member {member} went back to {partition}:{offset}, further below the committed offset {committed} than \
+                 any loss justifies"
+            ));
+        }
+    }
+
+    /// The number of records written so far, which is the id of the next one.
+    pub(super) fn written(&self) -> usize {
+        self.records.len()
+    }
+
+    /// Checks a partition of a job that has reached its end, and that began when `written` records existed. The rules for
+    /// skips cover the reused offsets.
+    pub(super) fn on_job_end(&mut self, member: usize, partition: u32, written: usize) {
+        let is_left = |id: &usize| {
+            let record = &self.records[*id];
+            *id < written
+                && record.partition == partition
+                && self.predecessors(record).next().is_none()
+                && self.losses.iter().all(|loss| loss.partition != partition || loss.committed <= record.offset)
+        };
+        let left = self.unprocessed().find(is_left);
+        if let Some(id) = left {
+            let offset = self.records[id].offset;
+            self.violation
+                .get_or_insert(format!("job {member} reached its end without record {id} at {partition}:{offset}"));
+        }
     }
 
     /// Records that a broker has sent a record to the owner of its partition, for delivery or for a check of the log.
@@ -152,21 +221,39 @@ impl Ledger {
         let record = &self.records[id];
         for loss in self.losses.iter_mut().filter(|loss| loss.partition == record.partition && loss.written <= id) {
             let lost = loss.record_at(record.offset).map(|id| &self.records[id]);
-            loss.is_seen |= lost.is_some_and(|lost| lost.receivers.contains(&member) && lost.differs_from(record));
+            loss.is_change_seen |=
+                lost.is_some_and(|lost| lost.receivers.contains(&member) && lost.differs_from(record));
         }
     }
 
     /// Records that a broker has told the owner of a partition where its log ends.
-    pub(super) fn on_log_end(&mut self, member: usize, partition: u32, end: u64) {
+    pub(super) fn on_log_end(&mut self, member: usize, partition: u32, end: u64, report: usize) {
         let commits = self.commits.get(&partition).map_or(0, Vec::len);
         for loss in self.losses.iter_mut().filter(|loss| loss.partition == partition && end < loss.offsets.end) {
             let mut lost = loss.records.iter().map(|id| &self.records[*id]);
             // An end beyond all that was committed or received is normal, even if lost records are still in transit.
             if end < loss.committed || lost.any(|it| it.offset >= end && it.receivers.contains(&member)) {
-                loss.is_seen = true;
-                loss.short_ends.push(ShortEnd { member, end, commits });
+                loss.short_ends.push(ShortEnd { member, end, report, commits });
             }
         }
+    }
+
+    /// Withdraws a report whose broker lost the leadership before the member could confirm it.
+    pub(super) fn on_reporter_deposed(&mut self, report: usize) {
+        for loss in &mut self.losses {
+            loss.short_ends.retain(|seen| seen.report != report);
+        }
+    }
+
+    /// Accepts the end of an outdated copy, because its broker became the leader before the member could refute it.
+    pub(super) fn on_reporter_elected(&mut self, member: usize, partition: u32, end: u64) {
+        if end < self.end(partition) {
+            self.lagging_ends.insert((member, partition, end));
+        }
+    }
+
+    pub(super) fn has_lagging_leaders(&self) -> bool {
+        !self.lagging_ends.is_empty()
     }
 
     /// Records the group's committed offsets.
@@ -181,7 +268,7 @@ impl Ledger {
     /// Records that a member has sent a commit.
     pub(super) fn on_commit(&mut self, member: usize, partition: u32, offset: u64) {
         for loss in self.losses.iter_mut().filter(|loss| loss.partition == partition) {
-            if loss.is_seen {
+            if loss.is_change_seen || !loss.short_ends.is_empty() {
                 loss.early_commits.remove(&offset);
             } else {
                 loss.early_commits.insert(offset);
@@ -224,14 +311,26 @@ impl Ledger {
 
     /// Returns why a loss does not excuse that `member` skipped a record and continued at `next`. Brokers cannot lower an
     /// offset that was committed before anyone saw the loss, and a member may start there unless it knows better.
-    fn objection(&self, loss: &Loss, id: usize, Skip { member, next, commit }: Skip) -> Option<&'static str> {
+    fn objection(&self, loss: &Loss, id: usize, skip: Skip) -> Option<&'static str> {
         let Written { partition, offset, .. } = self.records[id];
+        let Skip { member, next, .. } = skip;
+        if let Some(rewind) = self.rewind_of(id, skip).filter(|_| loss.offsets.contains(&offset)) {
+            if self.is_bounded(loss, skip, rewind) {
+                return None;
+            }
+            if rewind.log_end < rewind.from && loss.lowest_end_seen(skip).is_some_and(|end| end <= offset + MAX_REPEATS)
+            {
+                return Some("the log stayed short, and the member went back too little");
+            }
+        }
         let lost: Vec<_> = loss.records.iter().map(|id| &self.records[*id]).filter(|it| it.offset >= offset).collect();
         let start = next.min(loss.committed);
         if start <= offset || lost.iter().all(|it| it.readers.is_empty()) {
             return Some("its offset was not committed for a lost record before the loss was seen");
         }
-        if loss.short_ends.iter().any(|seen| seen.member == member && seen.end < start && seen.commits <= commit) {
+        // Control records may lie between where the member went back to and its next record.
+        let resumed = self.rewind_of(id, skip).map_or(start, |rewind| rewind.to.min(start));
+        if loss.lowest_end_seen(skip).is_some_and(|end| end < resumed) {
             return Some("the member saw a shorter log");
         }
         // If another member has read further meanwhile, changed records do not show whether it went back for them.
@@ -240,6 +339,25 @@ impl Ledger {
         let has_changed = |it: &Written| it.offset < start && it.differs_from(&self.records[log[it.offset as usize]]);
         let could_compare = own.iter().any(|it| it.offset + 1 >= start) && own.iter().any(|it| has_changed(it));
         could_compare.then_some("the member had processed other records at these offsets")
+    }
+
+    /// Finds the move with which a member went back, but not as far as the record that it skipped.
+    fn rewind_of(&self, id: usize, skip: Skip) -> Option<Rewind> {
+        let Written { partition, offset, .. } = self.records[id];
+        let rewinds = &self.positions.get(&(skip.member, partition))?.rewinds;
+        rewinds.iter().copied().filter(|it| offset < it.to && it.to <= skip.next).min_by_key(|it| it.to)
+    }
+
+    /// Whether a member went back by [`MAX_REPEATS`] from all that it knew to be lost. Its own earlier records would have
+    /// located the loss, unless some of them were replaced by identical ones.
+    fn is_bounded(&self, loss: &Loss, skip: Skip, rewind: Rewind) -> bool {
+        let known = loss.lowest_end_seen(skip).unwrap_or(rewind.from).min(rewind.from);
+        let lost = loss.records.iter().map(|id| &self.records[*id]);
+        let own: Vec<_> = lost.filter(|it| it.receivers.contains(&skip.member)).collect();
+        let could_locate = own.iter().any(|it| it.offset < rewind.to)
+            && own.iter().any(|it| it.offset + 1 >= rewind.from)
+            && own.iter().all(|it| it.content != Content::Ping);
+        rewind.to + MAX_REPEATS <= known && !could_locate
     }
 
     fn unprocessed(&self) -> impl Iterator<Item = usize> {
@@ -263,6 +381,24 @@ impl Ledger {
     pub(super) fn count_processed_at_reused_offsets(&self) -> u64 {
         let current = self.logs.values().flatten().map(|id| &self.records[*id]);
         current.filter(|it| !it.readers.is_empty() && self.predecessors(it).next().is_some()).count() as u64
+    }
+
+    /// Counts the skipped records that a replay of the whole partition would have delivered: those before the lowest end
+    /// of a log that caught up, and those beyond [`MAX_REPEATS`].
+    pub(super) fn count_skipped_by_bounds(&self) -> (u64, u64) {
+        let (mut caught_up, mut bounded) = (0, 0);
+        for id in self.unprocessed() {
+            let Some((skip, rewind)) = self.skip_of(id).and_then(|skip| Some((skip, self.rewind_of(id, skip)?))) else {
+                continue;
+            };
+            let losses = || self.losses.iter().filter(|loss| loss.partition == self.records[id].partition);
+            if losses().any(|loss| loss.lowest_end_seen(skip) == Some(rewind.to)) {
+                caught_up += 1;
+            } else if losses().any(|loss| self.is_bounded(loss, skip, rewind)) {
+                bounded += 1;
+            }
+        }
+        (caught_up, bounded)
     }
 
     /// Counts the unprocessed records: those identical to one that was processed at the same offset, and the others.
@@ -295,8 +431,22 @@ mod tests {
         ledger.on_commit(next_owner, 0, 3);
         ledger.on_stored(&[(0, 3)].into());
         // What the member sees after its commit cannot have prevented the skip.
-        ledger.on_log_end(next_owner, 0, 1);
+        ledger.on_log_end(next_owner, 0, 1, 0);
         ledger.missing()
+    }
+
+    #[test]
+    fn a_replay_needs_a_loss_within_500_records() {
+        for (end, offset, is_allowed) in
+            [(None, 2_000, true), (None, 1_999, false), (Some(1_900), 1_400, true), (Some(1_900), 1_399, false)]
+        {
+            let mut ledger = Ledger::default();
+            (0..2_000).for_each(|_| _ = ledger.write(0, Content::Unique));
+            end.into_iter().for_each(|end| ledger.lose_tail(0, end));
+            ledger.position(0, 0).on_committed_offset(2_000);
+            ledger.on_fetch_request(0, 0, offset);
+            assert_eq!(ledger.violation.is_none(), is_allowed, "{end:?}, {offset}");
+        }
     }
 
     #[test]
@@ -305,12 +455,12 @@ mod tests {
             move |ledger: &mut Ledger| {
                 ledger.on_commit(0, 0, 2);
                 ledger.on_stored(&[(0, 2)].into());
-                ledger.on_log_end(member, 0, 1);
+                ledger.on_log_end(member, 0, 1, 0);
             }
         };
         let see_then_retry = |ledger: &mut Ledger| {
             ledger.on_commit(0, 0, 2);
-            ledger.on_log_end(0, 0, 1);
+            ledger.on_log_end(0, 0, 1, 0);
             ledger.on_commit(0, 0, 2);
         };
         assert_eq!(missing(1, commit_then_see(0)), None);

@@ -27,7 +27,7 @@ struct Application {
 }
 
 impl Member {
-    pub(super) fn start(trial: &Arc<Trial>, scene: &Scene) -> Self {
+    pub(super) fn start(trial: &Arc<Trial>, scene: &Scene, is_job: bool) -> Self {
         let (draw, style) = (&trial.draw, trial.draw.pick(&STYLES));
         let commit_mode = match style {
             Style::Commit => "manual",
@@ -37,6 +37,7 @@ impl Member {
         let consumer = Arc::new(scene.consumer(&[
             ("group_protocol", trial.protocol.into()),
             ("commit_mode", commit_mode.into()),
+            ("stop_at_end", is_job.into()),
             ("mode", draw.pick(&["auto", "polling", "streaming"]).into()),
             ("read_isolation", draw.pick(&["read_committed", "read_committed", "read_uncommitted"]).into()),
             ("auto_commit_interval_ms", draw.pick(&[100u64, 5_000]).into()),
@@ -45,9 +46,14 @@ impl Member {
             ("max_buffered_bytes", draw.pick(&[2_000u64, 1 << 26]).into()),
         ]));
         let id = trial.traffic.add_member(&consumer);
-        trial.trace(format_args!("member {id} starts: {style:?}, {}", consumer.settings().mode()));
+        trial.trace(format_args!("member {id} starts: {style:?}, {}, job: {is_job}", consumer.settings().mode()));
         let application = Application { trial: Arc::clone(trial), consumer: consumer.clone(), id };
+        tokio::spawn(application.clone().check_end(trial.ledger().written()));
         Self { consumer, task: tokio::spawn(application.run(style)), truncations: 0 }
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.task.is_finished()
     }
 
     /// Closes the consumer, and returns how many truncations the member has reported.
@@ -58,14 +64,28 @@ impl Member {
         Ok(self.truncations + self.consumer.statistics().log_truncations)
     }
 
-    pub(super) async fn restart(&mut self, trial: &Arc<Trial>, scene: &Scene) -> Result<(), String> {
+    pub(super) async fn restart(&mut self, trial: &Arc<Trial>, scene: &Scene, is_job: bool) -> Result<(), String> {
         let truncations = self.stop().await?;
-        *self = Self { truncations, ..Self::start(trial, scene) };
+        *self = Self { truncations, ..Self::start(trial, scene, is_job) };
         Ok(())
     }
 }
 
 impl Application {
+    /// Has the ledger check a job as it stops. The only process of a group must finish every partition.
+    async fn check_end(self, written: usize) {
+        if !self.consumer.driver().stopping().await || !self.consumer.reached_end() {
+            return;
+        }
+        let assigned = self.consumer.assignment();
+        self.trial.trace(format_args!("job {} reaches the end of {assigned:?}", self.id));
+        for partition in 0..self.trial.partitions {
+            if self.trial.members == 1 || assigned.iter().any(|name| name.partition == partition) {
+                self.trial.ledger().on_job_end(self.id, partition, written);
+            }
+        }
+    }
+
     async fn process(&self, record: &Record) {
         if self.trial.draw.one_in(10) {
             self.trial.wait(&[1, 20, 300]).await;

@@ -2,6 +2,8 @@
 
 mod ledger;
 mod member;
+mod positions;
+mod reports;
 mod traffic;
 
 use std::collections::BTreeMap;
@@ -22,7 +24,7 @@ use traffic::Traffic;
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// The faults of every run. Only some runs have member restarts and lost tails.
+/// The faults of every run. Only some runs have member restarts, stale leaders, jobs and lost tails.
 const FAULTS: [&str; 6] =
     ["broker restart", "network partition", "pause", "half-open connections", "control record", "coordinator move"];
 
@@ -33,7 +35,12 @@ const PINGS: [fn(&Draw, u64) -> bool; 4] =
 struct Trial {
     cluster: Cluster,
     draw: Draw,
+    /// How long a restarted broker serves nothing.
+    recovery: Duration,
     partitions: u32,
+    members: u64,
+    has_jobs: bool,
+    largest_loss: u64,
     protocol: &'static str,
     /// Whether the record at an offset has the repeated value.
     is_ping: fn(&Draw, u64) -> bool,
@@ -68,6 +75,10 @@ impl Trial {
         self.draw.below(self.cluster.brokers().len() as u64) as usize
     }
 
+    fn is_next_a_job(&self) -> bool {
+        self.has_jobs && self.draw.one_in(2)
+    }
+
     fn produce(&self, partition: u32, count: u64) {
         let mut ledger = self.ledger();
         for _ in 0..count {
@@ -86,7 +97,7 @@ impl Trial {
     async fn lose_tail(&self, partition: u32) {
         let leader = self.cluster.leader("t", partition).expect("the topic exists");
         let is_down = self.draw.one_in(2) && self.cluster.kill_broker(leader).await.is_ok();
-        let lost = self.draw.pick(&[1, 10, 40, 300]);
+        let lost = self.draw.pick(&[1, 10, 40, self.largest_loss]);
         let end = self.ledger().end(partition).saturating_sub(lost);
         self.ledger().lose_tail(partition, end);
         self.trace(format_args!("partition {partition} is truncated to {end}"));
@@ -101,14 +112,44 @@ impl Trial {
         }
     }
 
+    /// Restarts a leader whose partition has grown elsewhere. Returns as it begins to serve its outdated copy.
+    async fn restart_after_failover(&self, partition: u32) {
+        // New members ask this broker first.
+        let broker = 0;
+        self.cluster.move_leader("t", partition, broker).expect("the broker exists");
+        self.cluster.kill_broker(broker).await.expect("the broker is running");
+        self.produce(partition, 20);
+        self.wait(&[7_000, 15_000]).await;
+        self.cluster.restart_broker(broker).await.expect("the broker is down");
+        sleep(self.recovery).await;
+    }
+
+    /// Waits for each job to end, and replaces it with a member that stays.
+    async fn finish_jobs(self: &Arc<Self>, scene: &Scene, members: &mut [Member]) -> Result<(), String> {
+        let deadline = Instant::now() + RECOVERY_TIMEOUT;
+        for member in members.iter_mut().filter(|member| member.consumer.settings().stop_at_end()) {
+            while !member.has_ended() {
+                if Instant::now() > deadline {
+                    return Err(format!("a job did not end: {:?}", member.consumer.health().reason));
+                }
+                sleep(Duration::from_millis(500)).await;
+            }
+            member.restart(self, scene, false).await?;
+        }
+        Ok(())
+    }
+
     async fn apply(self: &Arc<Self>, fault: &str, scene: &Scene, members: &mut [Member]) -> Result<(), String> {
         let (partition, broker) = (self.any_partition(), self.any_broker());
         self.trace(format_args!("{fault}"));
         match fault {
             "lost tail" => self.lose_tail(partition).await,
-            "member restart" => {
+            "member restart" | "stale leader" => {
+                if fault == "stale leader" {
+                    self.restart_after_failover(partition).await;
+                }
                 let index = self.draw.below(members.len() as u64) as usize;
-                members[index].restart(self, scene).await?;
+                members[index].restart(self, scene, self.is_next_a_job()).await?;
             }
             "broker restart" => {
                 self.cluster.kill_broker(broker).await.expect("the broker is running");
@@ -165,8 +206,9 @@ impl Trial {
     }
 }
 
-/// Runs one seed. It checks that every record that survives is processed, whatever its offset, and that a consumer goes
-/// back only if a tail was lost. With `is_traced`, it prints the events on standard error.
+/// Runs one seed. It checks that every record that survives is processed, whatever its offset, that a consumer goes back
+/// only as far as a lost tail justifies, and that jobs end neither early nor never.
+/// With `is_traced`, it prints the events on standard error.
 ///
 /// # Errors
 ///
@@ -176,6 +218,10 @@ pub fn run_lost_tails(seed: u64, wire_version: WireVersion, is_cooperative: bool
     let options = if draw.one_in(2) { Options::realistic() } else { Options::default() };
     let mut config: ClusterConfig = Options { brokers: draw.pick(&[1, 3, 3]), ..options }.into();
     (config.wire_version, config.cooperative_groups) = (wire_version, is_cooperative);
+    config.stale_leadership = Duration::from_secs(1);
+    let recovery = config.recovery;
+    // Only long logs and losses reach the bound on repeats.
+    let is_long = draw.one_in(5);
     play(config, async |scene| {
         let ledger = Arc::default();
         let traffic = Arc::new(Traffic::new(scene.cluster.clone(), Arc::clone(&ledger), is_traced.then(Instant::now)));
@@ -183,7 +229,11 @@ pub fn run_lost_tails(seed: u64, wire_version: WireVersion, is_cooperative: bool
         let trial = Arc::new(Trial {
             cluster: scene.cluster.clone(),
             draw: draw.fork(),
-            partitions: if draw.one_in(20) { 30 } else { draw.between(1, 4) as u32 },
+            recovery,
+            members: draw.between(1, 3),
+            has_jobs: draw.one_in(3),
+            largest_loss: if is_long { 1_200 } else { 300 },
+            partitions: if !is_long && draw.one_in(16) { 30 } else { draw.between(1, 4) as u32 },
             protocol: if is_cooperative { "cooperative" } else { "classic" },
             is_ping: draw.pick(&PINGS),
             ledger,
@@ -193,10 +243,14 @@ pub fn run_lost_tails(seed: u64, wire_version: WireVersion, is_cooperative: bool
         scene.cluster.create_topic("t", trial.partitions).expect("the topic is new");
         let pace = Duration::from_millis(draw.pick(&[0, 100]));
         scene.cluster.pace_streams(pace).expect("the cluster is running");
-        (0..trial.partitions).for_each(|partition| trial.produce(partition, draw.pick(&[5, 60, 60, 400])));
-        let mut members: Vec<_> = (0..draw.between(1, 3)).map(|_| Member::start(&trial, scene)).collect();
+        let lengths = if is_long { [60, 1_500, 1_500, 1_500] } else { [5, 60, 60, 400] };
+        (0..trial.partitions).for_each(|partition| trial.produce(partition, draw.pick(&lengths)));
+        let mut members: Vec<_> =
+            (0..trial.members).map(|_| Member::start(&trial, scene, trial.is_next_a_job())).collect();
         let mut faults = FAULTS.to_vec();
-        faults.extend(draw.one_in(2).then_some("member restart"));
+        if draw.one_in(2) {
+            faults.extend(["member restart", "stale leader"]);
+        }
         if !draw.one_in(8) {
             faults.extend(["lost tail"; 3]);
         }
@@ -211,14 +265,19 @@ pub fn run_lost_tails(seed: u64, wire_version: WireVersion, is_cooperative: bool
             let fault = draw.pick(&faults);
             *counts.entry(fault).or_default() += 1;
             trial.apply(fault, scene, &mut members).await?;
+            for member in members.iter_mut().filter(|member| member.has_ended()) {
+                *counts.entry("job that reached its end").or_default() += u64::from(member.consumer.reached_end());
+                member.restart(&trial, scene, true).await?;
+            }
         }
+        trial.finish_jobs(scene, &mut members).await?;
         trial.settle().await?;
         let mut truncations = 0;
         for member in &mut members {
             truncations += member.stop().await?;
         }
         let mut ledger = trial.ledger();
-        if truncations > 0 && !ledger.has_losses() {
+        if truncations > 0 && !ledger.has_losses() && !ledger.has_lagging_leaders() {
             return Err("a consumer reported a truncated log, although no tail was lost".to_owned());
         }
         let (identical, different) = ledger.count_skipped();
@@ -226,6 +285,9 @@ pub fn run_lost_tails(seed: u64, wire_version: WireVersion, is_cooperative: bool
         counts.insert("record processed at a reused offset", ledger.count_processed_at_reused_offsets());
         counts.insert("record skipped and excused, identical to the one processed at its offset", identical);
         counts.insert("record skipped and excused, with new content", different);
+        let (caught_up, bounded) = ledger.count_skipped_by_bounds();
+        counts.insert("skip before the lowest end of a log that caught up", caught_up);
+        counts.insert("skip beyond the bound of 500 repeats", bounded);
         ledger.violation.take().map_or(Ok(counts), Err)
     })
 }

@@ -10,11 +10,11 @@ use bytes::Bytes;
 use cursus_consumer::Consumer;
 use cursus_embedded::Cluster;
 use cursus_wire::command::Command;
-use cursus_wire::reply::Offsets;
+use cursus_wire::reply::{Offset, Offsets};
 use cursus_wire::{BrokerError, Meaning, RecordBatch, TextReply};
 use tokio::time::Instant;
 
-use super::ledger::Ledger;
+use super::{ledger::Ledger, reports::Reports};
 use crate::network::Tap;
 use crate::oracle::{decoder::Decoder, line::Line};
 
@@ -29,6 +29,7 @@ struct Connection {
 pub(super) struct Traffic {
     cluster: Cluster,
     ledger: Arc<Mutex<Ledger>>,
+    reports: Mutex<Reports>,
     connections: Mutex<BTreeMap<u64, Connection>>,
     /// The consumer on each host.
     members: Mutex<Vec<Weak<Consumer>>>,
@@ -42,7 +43,14 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Traffic {
     pub(super) fn new(cluster: Cluster, ledger: Arc<Mutex<Ledger>>, traced_since: Option<Instant>) -> Self {
-        Self { cluster, ledger, connections: Mutex::default(), members: Mutex::default(), traced_since }
+        Self {
+            cluster,
+            ledger,
+            reports: Mutex::default(),
+            connections: Mutex::default(),
+            members: Mutex::default(),
+            traced_since,
+        }
     }
 
     /// Registers the scene's newest consumer, and returns its id, which is the number of its host.
@@ -66,6 +74,23 @@ impl Traffic {
         }
     }
 
+    /// Tells the ledger of the committed offsets that a reply returns or confirms.
+    fn report_committed(&self, member: usize, request: Line<'_>, reply: &str) {
+        if BrokerError::parse(reply).is_some() {
+            return;
+        }
+        let mut ledger = lock(&self.ledger);
+        for (partition, offset) in commits(request) {
+            ledger.position(member, partition).on_own_commit(offset);
+        }
+        if request.command() == "FETCH_OFFSET" {
+            let partition = request.get("partition").and_then(|it| it.parse().ok()).expect("it names a partition");
+            ledger
+                .position(member, partition)
+                .on_committed_offset(Offset::from_text(reply).expect("no reply is corrupted").offset);
+        }
+    }
+
     fn owns(&self, member: usize, partition: u32) -> bool {
         let consumer = lock(&self.members)[member].upgrade();
         consumer.is_some_and(|consumer| consumer.assignment().iter().any(|name| name.partition == partition))
@@ -74,12 +99,28 @@ impl Traffic {
     fn on_reply(&self, member: usize, broker: Option<usize>, request: Line<'_>, body: Bytes) {
         if !RecordBatch::is_batch(&body) {
             self.report_stored(request);
+            self.report_committed(member, request, &String::from_utf8_lossy(&body));
             for (partition, end) in log_ends(request, &String::from_utf8_lossy(&body)) {
-                // Another broker than the leader reports its own copy, which may lag.
-                if self.cluster.leader("t", partition).ok() == broker && self.owns(member, partition) {
-                    self.trace(member, request, format_args!("end {end} of partition {partition}"));
-                    lock(&self.ledger).on_log_end(member, partition, end);
+                if let Some(broker) = broker.filter(|_| self.owns(member, partition)) {
+                    let leader = self.cluster.leader("t", partition).expect("the topic exists");
+                    self.trace(
+                        member,
+                        request,
+                        format_args!("end {end} of partition {partition} from {broker} (leader {leader})"),
+                    );
+                    lock(&self.reports).on_log_end(
+                        &self.cluster,
+                        &mut lock(&self.ledger),
+                        member,
+                        broker,
+                        partition,
+                        end,
+                    );
                 }
+            }
+            if request.command() == "METADATA" && body.starts_with(b"OK") {
+                self.trace(member, request, format_args!("{} from {broker:?}", String::from_utf8_lossy(&body)));
+                lock(&self.reports).on_metadata(&self.cluster, &mut lock(&self.ledger), member);
             }
             return;
         }
@@ -139,6 +180,11 @@ impl Tap for Traffic {
             self.report_stored(Line(&line));
             for (partition, offset) in commits(Line(&line)) {
                 lock(&self.ledger).on_commit(host, partition, offset);
+            }
+            if ["CONSUME", "STREAM"].contains(&Line(&line).command()) && Line(&line).get("generation").is_some() {
+                for (partition, offset) in Line(&line).offsets() {
+                    lock(&self.ledger).on_fetch_request(host, partition, offset);
+                }
             }
             requests.push((id, line));
         }
