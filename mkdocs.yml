@@ -41,6 +41,7 @@ nav:
       - docs/consuming.md
       - docs/handlers.md
       - docs/failures.md
+      - docs/classifying-errors.md
       - docs/dead-letters.md
       - docs/redrive.md
       - docs/offsets.md

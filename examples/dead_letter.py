@@ -6,7 +6,7 @@
 - Create the dead-letter topic first. A failed record is committed only after its dead letter is written.
 - A dead letter has the original key and value, so it can be replayed. `cursus-consumer -J` shows its origin and cause.
 - If a dependency is down, the program waits for it and gives up on no record.
-- If more than ten records a minute fail unexpectedly, the handler is probably at fault, so the program backs off too.
+- If more than 2 % of the records and ten more a minute fail, the handler is probably at fault, so the others wait too.
 - SIGTERM and Ctrl-C let the running handlers finish.
 """
 
@@ -15,7 +15,7 @@ import logging
 import signal
 import sys
 
-from cursus_consumer import Consumer, PermanentError, Record
+from cursus_consumer import Consumer, PermanentError, Record, is_network_error
 
 logger = logging.getLogger("orders")
 
@@ -41,8 +41,8 @@ def main(brokers: str, topic: str, group: str, dead_letter_topic: str) -> None:
             handler_timeout=30,
             dead_letter_topic=dead_letter_topic,
             max_failures_per_minute=10,
-            # Add the errors with which your database or HTTP client reports an outage.
-            unavailable_on=(ConnectionError, TimeoutError),
+            max_failure_ratio=0.02,
+            unavailable_on=is_network_error,
         )
 
 

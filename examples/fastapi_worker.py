@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 
-from cursus_consumer import AsyncConsumer, Record, load_settings
+from cursus_consumer import AsyncConsumer, Record, is_network_error, load_settings
 from cursus_consumer.prometheus import register_metrics
 from fastapi import FastAPI, HTTPException, Response
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
@@ -40,8 +40,13 @@ async def lifespan(app: FastAPI) -> AsyncGenerator[None]:
     async with AsyncConsumer(**load_settings()) as consumer:
         register_metrics(consumer)
         app.state.worker = worker = Worker(consumer)
-        # Add the errors with which your database or HTTP client reports an outage.
-        run = consumer.run(worker.process, max_failures_per_minute=10, unavailable_on=(ConnectionError, TimeoutError))
+        run = consumer.run(
+            worker.process,
+            handler_timeout=30,
+            max_failures_per_minute=10,
+            max_failure_ratio=0.02,
+            unavailable_on=is_network_error,
+        )
         app.state.running = running = asyncio.create_task(run)
         yield
         consumer.stop()

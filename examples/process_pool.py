@@ -41,7 +41,7 @@ def main(brokers: str, topic: str, group: str) -> None:
     with pool, Consumer(brokers=brokers, topic=topic, group_id=group) as consumer:
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda _number, _frame: consumer.stop())
-        consumer.run_batches(handle)
+        consumer.run_batches(handle, handler_timeout=120)
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
-from cursus_consumer import Consumer, PermanentError, Record, load_settings
+from cursus_consumer import Consumer, PermanentError, Record, is_network_error, load_settings
 from cursus_consumer.prometheus import register_metrics
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
@@ -69,10 +69,11 @@ def main(brokers: str, topic: str, group: str, dead_letter_topic: str, port: str
                 process,
                 ordering="key",
                 max_retries=3,
+                handler_timeout=30,
                 dead_letter_topic=dead_letter_topic,
                 max_failures_per_minute=10,
-                # Add the errors with which your database or HTTP client reports an outage.
-                unavailable_on=(ConnectionError, TimeoutError),
+                max_failure_ratio=0.02,
+                unavailable_on=is_network_error,
             )
         finally:
             # Only now is it safe to close what the handler uses, such as a database pool.

@@ -67,8 +67,10 @@ async fn run([brokers, topic, group, dead_letter_topic, port]: [String; 5]) -> R
     let options = RunOptions::default()
         .ordering(Ordering::Key)
         .max_retries(3)
+        .handler_timeout(Duration::from_secs(30))
         .dead_letter_topic(dead_letter_topic)
-        .max_failures_per_minute(10);
+        .max_failures_per_minute(10)
+        .max_failure_ratio(0.02);
     let result = consumer.run_with(options, Handler::records(process)).await;
     // Only now is it safe to close what the handler uses. After a failure, this commits the finished records.
     consumer.close(None).await;

@@ -5,6 +5,7 @@
 //     c++ -std=c++17 -pthread service.cpp $(pkg-config --cflags --libs cursus-consumer) -o service
 //     ./service 127.0.0.1:9000 orders billing orders.failed 9464
 
+#include <chrono>
 #include <csignal>
 #include <iostream>
 #include <mutex>
@@ -67,7 +68,9 @@ int main(int count, char **arguments) try {
   options.concurrency = 8;
   options.ordering = cursus::ordering::key;
   options.max_retries = 3;
+  options.handler_timeout = std::chrono::seconds(30);
   options.max_failures_per_minute = 10;
+  options.max_failure_ratio = 0.02;
   std::optional<probe_server> server;
   if (count == 6) {
     options.dead_letter_topic = arguments[4];

@@ -47,7 +47,9 @@ static bool consume(const char *dead_letter_topic) {
   cursus_run_options_set_concurrency(options, CONCURRENCY);
   cursus_run_options_set_ordering(options, "key");
   cursus_run_options_set_max_retries(options, 3);
+  cursus_run_options_set_handler_timeout_ms(options, 30000);
   cursus_run_options_set_max_failures_per_minute(options, 10);
+  cursus_run_options_set_max_failure_ratio(options, 0.02);
   cursus_run_options_set_dead_letter_topic(options, dead_letter_topic);
   cursus_run_t *run;
   cursus_error_t *error = cursus_run_new(consumer, options, process, NULL, NULL, &run);

@@ -161,6 +161,32 @@ TEST(exceptions_wait_for_their_turn_and_are_freed_when_the_run_ends) {
   EQUAL(count.use_count(), 2);
 }
 
+TEST(an_unusable_delay_selects_the_backoff) {
+  using limits = std::numeric_limits<double>;
+  const double delays[] = {-5, limits::quiet_NaN(), limits::infinity()};
+  cluster cluster(1);
+  cluster.fill(6);
+  cursus::consumer consumer(cluster.settings().set("stop_at_end", true));
+  auto options = with_retries(1);
+  options.retry_backoff = 40ms;
+  std::map<std::uint64_t, std::chrono::steady_clock::time_point> failed_at;
+  consumer.run(
+      [&](const cursus::record &record, const cursus::call &call) {
+        const auto now = std::chrono::steady_clock::now();
+        const bool is_outage = record.offset() < 3;
+        if (failed_at.emplace(record.offset(), now).second) {
+          const std::chrono::duration<double> delay(delays[record.offset() % 3]);
+          if (is_outage) throw cursus::unavailable_error("busy", delay);
+          throw cursus::retry_after_error(delay, "early");
+        }
+        CHECK(now - failed_at[record.offset()] >= 20ms);
+        EQUAL(call.attempt(), is_outage ? 1u : 2u);
+        EQUAL(call.waited() > 0ms, is_outage);
+      },
+      options);
+  EQUAL(failed_at.size(), 6u);
+}
+
 TEST(predicates_match_exception_types) {
   cluster cluster(1);
   cluster.fill(1);

@@ -9,7 +9,9 @@ TEST(a_test_call_has_its_record_attempt_and_cancellation) {
   CHECK(third.attempt() == 3 && third.batch().details(0).schema_version == 2u);
   CHECK(!third.wait_for_cancellation(std::chrono::milliseconds(1)) && third.cancellation_reason() == CURSUS_OK);
   CHECK(cancelled.wait_for_cancellation() && cancelled.cancellation_reason() == CURSUS_ERR_TIMED_OUT);
+  CHECK(third.waited() == 0ms && cursus::test_call(records, 1, false, 90s).waited() == 90s);
 
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "waited_ms=-1", cursus::test_call(records, 1, false, -1ms));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "attempt=0", cursus::test_call(records, 0));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "event_type", cursus::test_record("t", 0, 0, {{"type", "placed"}}));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "sequence=x", cursus::test_record("t", 0, 0, {{"sequence", "x"}}));

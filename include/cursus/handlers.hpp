@@ -2,6 +2,7 @@
 
 #pragma once
 
+#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <exception>
@@ -72,8 +73,8 @@ private:
 };
 
 /**
- * A handler or failure callback throws this if a dependency is down and the record is fine. The whole run backs off,
- * and repeats one failed call at a time until one succeeds. No attempt is spent and no record is given up.
+ * A handler or failure callback throws this if a dependency is down and the record is fine. The record waits, and is
+ * retried with backoff. It spends no attempt and is not given up.
  */
 class unavailable_error : public detail::located_error {
 public:
@@ -81,7 +82,7 @@ public:
                              source_line where = source_line::current())
       : located_error(message, where), delay_(delay) {}
 
-  /** The time until the next call. Without it, the backoff applies. */
+  /** How long to hold every call of the run. If it is absent, negative or not finite, the backoff applies. */
   std::optional<timeout> delay() const noexcept { return delay_; }
 
 private:
@@ -101,6 +102,8 @@ public:
 
   /** The number of this attempt, starting at 1. */
   std::uint32_t attempt() const { return cursus_call_attempt(call_); }
+  /** The time since the record first had to wait for an unavailable dependency or the failure budget, or 0. */
+  std::chrono::milliseconds waited() const { return std::chrono::milliseconds(cursus_call_waited_ms(call_)); }
   /**
    * True if the handler has timed out, its partition was lost, the run was aborted or the consumer is closing. The
    * handler should then return.

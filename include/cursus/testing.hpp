@@ -2,6 +2,7 @@
 
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <map>
 #include <string>
@@ -29,8 +30,11 @@ inline batch test_record(const std::string &topic, std::uint32_t partition, std:
 /** A `call` that a test passes to a handler. */
 class test_call : public call {
 public:
-  explicit test_call(const cursus::batch &records, std::uint32_t attempt_number = 1, bool cancelled = false)
-      : call(create(records, attempt_number, cancelled)), owner_(get()) {}
+  explicit test_call(const cursus::batch &records, std::uint32_t attempt_number = 1, bool cancelled = false,
+                     std::chrono::milliseconds waiting_time = {})
+      : call(create(records, attempt_number, cancelled)), owner_(get()) {
+    check(cursus_test_call_set_waited_ms(get(), waiting_time.count()));
+  }
 
 private:
   static cursus_call_t *create(const cursus::batch &records, std::uint32_t attempt_number, bool cancelled) {

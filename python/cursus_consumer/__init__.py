@@ -20,6 +20,7 @@ from cursus_consumer._handlers import HandlerContext, handler_context
 from cursus_consumer._histogram import Histogram
 from cursus_consumer._loading import load_settings
 from cursus_consumer._native import BaseConsumer, Batch, Consumer, PendingCommit, Record, TopicPartition, __version__
+from cursus_consumer._network_errors import is_network_error
 from cursus_consumer._run_options import RunOptions
 from cursus_consumer._settings import ConsumerSettings, OptionalSettings
 from cursus_consumer._state import State
@@ -116,6 +117,7 @@ __all__ = [
     "__version__",
     "errors",
     "handler_context",
+    "is_network_error",
     "load_settings",
     "to_thread",
 ]

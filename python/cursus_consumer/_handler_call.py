@@ -17,12 +17,17 @@ class HandlerCall:
     It also applies to the asyncio tasks that are started inside the `with` block.
     """
 
-    def __init__(self, *, attempt: int = 1, cancelled: bool = False) -> None:
+    def __init__(self, *, attempt: int = 1, cancelled: bool = False, waited: float | timedelta = 0.0) -> None:
         if type(attempt) is not int:
             raise TypeError(f"attempt must be an int, not {type(attempt).__name__}")
         if attempt < 1:
             raise InvalidArgumentError(f"attempt={attempt} is not accepted: it must be 1 or more")
-        self._attempt = attempt
+        seconds = waited.total_seconds() if isinstance(waited, timedelta) else waited
+        if isinstance(seconds, bool) or not isinstance(seconds, int | float):
+            raise TypeError(f"waited must be a number of seconds or a timedelta, not {type(waited).__name__}")
+        if not seconds >= 0:
+            raise InvalidArgumentError(f"waited={seconds} is not accepted: it must be 0 seconds or more")
+        self._attempt, self._waited = attempt, float(seconds)
         self._cancellation = threading.Event()
         self._tokens: list[Token[CallState]] = []
         if cancelled:
@@ -32,6 +37,11 @@ class HandlerCall:
     def attempt(self) -> int:
         """The number of the attempt."""
         return self._attempt
+
+    @property
+    def waited(self) -> float:
+        """How long the record has waited, in seconds."""
+        return self._waited
 
     @property
     def cancelled(self) -> bool:

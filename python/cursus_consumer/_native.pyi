@@ -625,9 +625,10 @@ class Consumer(BaseConsumer[_K, _V]):
         `dead_letter_topic`, and then it is processed. With neither, or if `on_failure` raises, `run` raises
         `HandlerFailedError`. A handler can raise `PermanentError` to skip retries, or `RetryAfterError` to time one.
 
-        If a dependency is down, raise `UnavailableError`: the whole run then backs off, and gives up on no record.
-        `unavailable_on` and `permanent_on` each take an exception type or several, to be treated like
-        `UnavailableError` and `PermanentError`. If both match, the failure counts as unavailable.
+        If a dependency is down, raise `UnavailableError`: the record then waits for it, and is not given up.
+        `unavailable_on` and `permanent_on` select other errors to treat like `UnavailableError` and `PermanentError`.
+        Each takes an exception type, a predicate such as `is_network_error`, or several. If both match, the failure
+        counts as unavailable, unless both match by type and that of `permanent_on` is more specific.
 
         Each call starts with its own copy of the context variables of the caller of `run`.
 
@@ -806,6 +807,8 @@ class Job:
 
     @property
     def attempt(self) -> int: ...
+    @property
+    def waited(self) -> float: ...
     @property
     def cancelled(self) -> bool: ...
     def wait_cancelled(self, timeout: Timeout) -> bool: ...

@@ -1,6 +1,6 @@
 """Type aliases shared by several signatures."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import timedelta
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -15,8 +15,9 @@ With 0 the call does not wait: `poll` may return an empty batch, and a call that
 Partitions: TypeAlias = TopicPartition | int | Iterable[TopicPartition | int]
 """One partition or several. With a single topic, a partition can be given by its number."""
 
-ErrorTypes: TypeAlias = type[Exception] | Iterable[type[Exception]]
-"""An exception type, or several."""
+_ErrorTest: TypeAlias = type[Exception] | Callable[[Exception], bool]
+ErrorTypes: TypeAlias = _ErrorTest | Iterable[_ErrorTest]
+"""An exception type, a predicate such as `is_network_error`, or several of either."""
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from cursus_consumer._delays import delay_seconds
+
 if TYPE_CHECKING:
     from cursus_consumer._native import Batch, Record, TopicPartition
 
@@ -335,14 +337,17 @@ class PermanentError(Exception):
 
 
 class RetryAfterError(Exception):
-    """Raise this in a handler to retry after `delay` instead of the backoff. The retry counts towards `max_retries`."""
+    """Raise this in a handler to retry after `delay` instead of the backoff. The retry counts towards `max_retries`.
 
-    delay: float
-    """The delay in seconds."""
+    `delay` is as for `UnavailableError`.
+    """
 
-    def __init__(self, delay: float | timedelta, message: str = "") -> None:
-        seconds = _seconds(delay)
-        super().__init__(message or f"retry after {seconds} s")
+    delay: float | None
+    """The delay in seconds. None selects the backoff."""
+
+    def __init__(self, delay: float | timedelta | str | None, message: str = "") -> None:
+        seconds = delay_seconds(delay)
+        super().__init__(message or ("retry after the backoff" if seconds is None else f"retry after {seconds:g} s"))
         self.delay = seconds
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -352,22 +357,16 @@ class RetryAfterError(Exception):
 class UnavailableError(Exception):
     """Raise this in a handler or `on_failure` if a dependency is down and the record is fine.
 
-    The whole run backs off, and repeats one failed call at a time until one succeeds. No attempt is spent and no record
-    is given up, however long that takes.
+    The record waits, and is retried with backoff. It spends no attempt and is not given up, however long that takes.
+    Records that need not follow it continue, unless so many wait that the whole run backs off.
+
+    A `delay` holds every call of the run. It is seconds, a `timedelta` or the text of a `Retry-After` header. Any
+    unusable value, such as a negative one, selects the backoff.
     """
 
     delay: float | None = None
     """The seconds until the next call. None selects the backoff."""
 
-    def __init__(self, message: str = "", delay: float | timedelta | None = None) -> None:
+    def __init__(self, message: str = "", delay: float | timedelta | str | None = None) -> None:
         super().__init__(message)
-        self.delay = None if delay is None else _seconds(delay)
-
-
-def _seconds(delay: float | timedelta) -> float:
-    seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
-    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
-        raise TypeError(f"delay must be a number of seconds or a timedelta, not {type(delay).__name__}")
-    if not seconds >= 0:
-        raise InvalidArgumentError(f"delay must be 0 seconds or more, not {seconds}")
-    return seconds
+        self.delay = delay_seconds(delay)

@@ -72,3 +72,7 @@ def test_a_handler_call_sets_the_context_within_its_block() -> None:
         handler_context()
     with pytest.raises(InvalidArgumentError, match="attempt=0"):
         HandlerCall(attempt=0)
+    with pytest.raises(InvalidArgumentError, match="waited=-1"):
+        HandlerCall(waited=-1)
+    with pytest.raises(TypeError, match="waited must be a number"):
+        HandlerCall(waited="1")

@@ -34,7 +34,8 @@ ADDRESS = "127.0.0.1:9000"
 BLOCKS = {
     f"{page.stem}-{number}": block
     for page in sorted((REPOSITORY / "docs").rglob("*.md"))
-    if "site" not in page.relative_to(REPOSITORY).parts
+    # test_error_recipes.py runs the examples of classifying-errors.md.
+    if "site" not in page.relative_to(REPOSITORY).parts and page.stem != "classifying-errors"
     for number, block in enumerate(python_blocks(page))
 }
 PROGRAMS = {name: block for name, block in BLOCKS.items() if ADDRESS in block or "load_settings())" in block}

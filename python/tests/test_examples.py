@@ -4,7 +4,6 @@ import importlib.util
 import json
 import os
 import re
-import shutil
 import signal
 import sqlite3
 import subprocess
@@ -14,7 +13,6 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from types import ModuleType
 from typing import Any
 from urllib.request import urlopen
@@ -26,6 +24,7 @@ from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from servers import running_postgresql
 from support import TIMEOUT, Background, line_of, poll_records, until
 
 EXAMPLES = Path(__file__).parent.parent.parent / "examples"
@@ -112,33 +111,8 @@ def database(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
     if request.param == "sqlite":
         yield str(tmp_path / "orders.db")
         return
-    found = [Path(shutil.which("initdb") or "none"), *Path("/usr/lib/postgresql").glob("*/bin/initdb")]
-    programs = next((initdb.parent for initdb in found if initdb.exists()), None)
-    if programs is None:
-        pytest.skip("PostgreSQL isn't installed here")
-    # PostgreSQL refuses to run as root. It listens only on a Unix socket in this directory.
-    user = "nobody" if os.geteuid() == 0 else None
-    with TemporaryDirectory() as folder:
-        if user:
-            shutil.chown(folder, user)
-        made: list[Any] = [
-            programs / "initdb",
-            "--auth=trust",
-            "--username=test",
-            "--no-sync",
-            f"--pgdata={folder}/data",
-        ]
-        subprocess.run(made, cwd=folder, user=user, check=True, capture_output=True)
-        server: list[Any] = [programs / "postgres", "-D", f"{folder}/data", "-k", folder, "-c", "listen_addresses="]
-        with subprocess.Popen(server, cwd=folder, user=user, stderr=subprocess.PIPE, text=True) as running:
-            assert running.stderr is not None
-            messages = next((line for line in running.stderr if "ready to accept" in line), "")
-            assert messages, "the server has ended"
-            # The server logs each failed query, and would block once the pipe is full.
-            log = Background(running.stderr.read)
-            yield f"postgresql:///postgres?host={folder}&user=test"
-            running.send_signal(signal.SIGINT)
-            log.result()
+    with running_postgresql() as url:
+        yield url
 
 
 def test_the_sink_stores_each_record_once_however_often_it_is_killed(

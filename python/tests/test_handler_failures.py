@@ -94,13 +94,7 @@ def test_retry_after_replaces_the_backoff(consumer: Consumer, delay: Any) -> Non
     assert (raised.value.attempts, str(raised.value.__cause__), raised.value.handler_error) == (3, "busy", None)
 
 
-def test_retry_after_checks_its_delay_and_pickles() -> None:
-    for delay in ("5", None, True):
-        with pytest.raises(TypeError, match="delay must be a number of seconds"):
-            RetryAfterError(delay)
-    for delay in (-1, float("nan"), timedelta(seconds=-1)):
-        with pytest.raises(InvalidArgumentError, match="0 seconds or more"):
-            RetryAfterError(delay)
+def test_retry_after_pickles() -> None:
     copy = pickle.loads(pickle.dumps(RetryAfterError(timedelta(seconds=2), "busy")))
     assert (copy.delay, str(copy)) == (2, "busy")
 

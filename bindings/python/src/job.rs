@@ -5,6 +5,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use cursus_bindings_common::ForkGuard;
 use cursus_consumer::driver::{self, Action, KeptErrors};
@@ -120,10 +121,11 @@ impl Active {
 
 enum State {
     Active(Box<Active>),
-    /// The job has ended. Its attempt number and cancellation flag are kept, because a thread or task that the
-    /// handler started may still read them through `handler_context()`.
+    /// The job has ended. Its attempt number, waiting time and cancellation flag are kept, because a thread or task
+    /// that the handler started may still read them through `handler_context()`.
     Released {
         attempt: u32,
+        waited: Duration,
         cancelled: bool,
     },
 }
@@ -253,6 +255,14 @@ impl Job {
     }
 
     #[getter]
+    fn waited(&self, py: Python<'_>) -> PyResult<f64> {
+        Ok(match &*lock(self.state.get().or_raise(py)?) {
+            State::Active(active) => active.job.waited().as_secs_f64(),
+            State::Released { waited, .. } => waited.as_secs_f64(),
+        })
+    }
+
+    #[getter]
     fn cancelled(&self) -> bool {
         self.state.get().ok().is_none_or(|state| match &*lock(state) {
             State::Active(active) => active.job.is_cancelled(),
@@ -314,7 +324,7 @@ impl Job {
         let Ok(mut state) = self.state.get().map(lock) else { return };
         if let State::Active(active) = &*state {
             let cancelled = active.job.is_cancelled() || active.job.action() != Action::Exit;
-            *state = State::Released { attempt: active.job.attempt(), cancelled };
+            *state = State::Released { attempt: active.job.attempt(), waited: active.job.waited(), cancelled };
         }
     }
 }

@@ -26,6 +26,8 @@ public:
     if (std::count(hang.begin(), hang.end(), offset) && call.wait_for_cancellation()) return;
     const std::lock_guard lock(mutex_);
     if (number <= step_.value("unavailable", json::object()).value(std::to_string(offset), 0u)) {
+      if (step_.contains("give_up_after_ms") && call.waited() >= within(step_, "give_up_after_ms"))
+        throw cursus::permanent_error("scripted failure");
       if (!step_.contains("unavailable_delay_ms")) throw cursus::unavailable_error("scripted outage");
       throw cursus::unavailable_error("scripted outage", within(step_, "unavailable_delay_ms"));
     }

@@ -13,6 +13,8 @@ class CallState(Protocol):
     @property
     def attempt(self) -> int: ...
     @property
+    def waited(self) -> float: ...
+    @property
     def cancelled(self) -> bool: ...
     def wait_cancelled(self, timeout: Timeout, /) -> bool: ...
 
@@ -40,6 +42,14 @@ class HandlerContext:
     def attempt(self) -> int:
         """The number of this attempt, starting at 1."""
         return self._job.attempt
+
+    @property
+    def waited(self) -> float:
+        """The seconds since the record first had to wait for an unavailable dependency or the failure budget, or 0.
+
+        Waiting spends no attempt. To give up on a record that has waited too long, raise `PermanentError`.
+        """
+        return self._job.waited
 
     @property
     def cancelled(self) -> bool:

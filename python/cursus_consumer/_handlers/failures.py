@@ -2,11 +2,13 @@
 
 import builtins
 from collections import OrderedDict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from enum import IntEnum
 from threading import Lock
 from typing import Any, Generic, NamedTuple, TypeVar
 
+from cursus_consumer._delays import delay_seconds
+from cursus_consumer._handlers.matching import Matcher
 from cursus_consumer._handlers.tracebacks import format_location, format_traceback, frames_of
 from cursus_consumer._native import Batch
 from cursus_consumer._typing import ErrorTypes
@@ -48,15 +50,16 @@ class Classifier:
     """Decides what the exceptions of one run mean."""
 
     def __init__(self, unavailable_on: ErrorTypes | None, permanent_on: ErrorTypes | None) -> None:
-        self._unavailable = _error_types("unavailable_on", unavailable_on)
-        self._permanent = _error_types("permanent_on", permanent_on)
+        self._unavailable = Matcher("unavailable_on", unavailable_on)
+        self._permanent = Matcher("permanent_on", permanent_on)
 
     def failure(self, error: Exception) -> Failure:
         """Classify and describe the error of a handler or `on_failure`."""
-        path = max(_paths(error), key=lambda path: (self._kind(path), _delay(path[-1]) or 0))
+        classified = ((self._kind(path), _delay(path[-1]), path) for path in _paths(error))
+        kind, delay, path = max(classified, key=lambda found: (found[0], found[1] or 0))
         frames = [frame for part in path for frame in frames_of(part)]
         location, traceback = format_location(frames), format_traceback(frames)
-        return Failure(_describe(error), self._kind(path).name.lower(), _delay(path[-1]), location, traceback)
+        return Failure(_describe(error), kind.name.lower(), delay, location, traceback)
 
     def _kind(self, path: tuple[Exception, ...]) -> _Kind:
         def matches(types: type | tuple[type, ...]) -> bool:
@@ -68,25 +71,15 @@ class Classifier:
             return _Kind.PERMANENT
         if matches(RetryAfterError):
             return _Kind.RETRYABLE
-        if matches(self._unavailable) and not self._is_excepted(path[-1]):
+        leaf = path[-1]
+        if (matches(self._unavailable.types) and not self._is_excepted(leaf)) or self._unavailable.accepts(leaf):
             return _Kind.UNAVAILABLE
-        return _Kind.PERMANENT if matches(self._permanent) else _Kind.RETRYABLE
+        return _Kind.PERMANENT if matches(self._permanent.types) or self._permanent.accepts(leaf) else _Kind.RETRYABLE
 
     def _is_excepted(self, error: Exception) -> bool:
         """Return True if `permanent_on` names a more specific type of the error than `unavailable_on` does."""
-        named = (kind for kind in type(error).__mro__ if kind in self._unavailable or kind in self._permanent)
-        return next((kind not in self._unavailable for kind in named), False)
-
-
-def _error_types(name: str, given: object) -> tuple[type, ...]:
-    if given is None:
-        return ()
-    types: tuple[Any, ...] = tuple(given) if isinstance(given, Iterable) else (given,)
-    for item in types:
-        if not (isinstance(item, type) and issubclass(item, Exception)):
-            found = item.__name__ if isinstance(item, type) else f"an instance of {type(item).__name__}"
-            raise TypeError(f"{name} must be a subclass of Exception or a tuple of them, not {found}")
-    return types
+        named = (kind for kind in type(error).__mro__ if kind in self._unavailable.types + self._permanent.types)
+        return next((kind not in self._unavailable.types for kind in named), False)
 
 
 def _paths(error: Any) -> Iterator[tuple[Exception, ...]]:
@@ -98,7 +91,8 @@ def _paths(error: Any) -> Iterator[tuple[Exception, ...]]:
 
 
 def _delay(error: Exception) -> float | None:
-    return getattr(error, "delay", None) if isinstance(error, RetryAfterError | UnavailableError) else None
+    has_delay = isinstance(error, RetryAfterError | UnavailableError)
+    return delay_seconds(getattr(error, "delay", None)) if has_delay else None
 
 
 def _describe(error: Any) -> str:

@@ -54,6 +54,8 @@ class Script:
             context.wait_cancelled()
             return
         if call <= self.step.get("unavailable", {}).get(str(records[0].offset), 0):
+            if "give_up_after_ms" in self.step and context.waited >= self.step["give_up_after_ms"] / 1000:
+                raise PermanentError("scripted failure")
             delay = self.step.get("unavailable_delay_ms")
             raise UnavailableError("scripted outage", None if delay is None else delay / 1000)
         is_poisoned = any(record.offset in self.step.get("poison", []) for record in records)

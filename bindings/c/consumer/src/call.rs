@@ -80,6 +80,13 @@ pub extern "C" fn cursus_call_attempt(call: Option<&cursus_call_t>) -> u32 {
     call.map_or(0, |call| call.source.attempt())
 }
 
+/// Return the milliseconds since the record first had to wait for an unavailable dependency or the failure budget, or
+/// 0. Waiting spends no attempt. To give up on a record that has waited too long, use `cursus_call_fail_permanently`.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_waited_ms(call: Option<&cursus_call_t>) -> u64 {
+    call.map_or(0, |call| call.source.waited_ms())
+}
+
 /// Return true if the handler should return as soon as possible: the call has timed out, its partition was lost, the
 /// run was aborted, or the consumer is closing. A cancelled call never counts as a success.
 #[unsafe(no_mangle)]
@@ -137,18 +144,19 @@ pub extern "C" fn cursus_call_fail_permanently(call: Option<&cursus_call_t>, mes
 }
 
 /// Like `cursus_call_fail`, but retry after `delay_ms` instead of the backoff. The retry counts towards "max_retries". A
-/// negative delay counts as 0. To attach a payload too, call `cursus_call_fail_with` afterwards.
+/// negative delay selects the backoff. To attach a payload too, call `cursus_call_fail_with` afterwards.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_retry_after(call: Option<&cursus_call_t>, delay_ms: i64, message: Text<'_>) -> bool {
-    set_retry(call, Retry::After(Duration::from_millis(delay_ms.try_into().unwrap_or(0))));
+    set_retry(call, delay_ms.try_into().map(Duration::from_millis).map_or(Retry::WithBackoff, Retry::After));
     cursus_call_fail(call, message)
 }
 
-/// Like `cursus_call_fail`, if a dependency is down and the record is fine. The whole run backs off, and repeats one
-/// failed call at a time until one succeeds. No attempt is spent and no record is given up, however long that takes.
+/// Like `cursus_call_fail`, if a dependency is down and the record is fine. The record waits, and is retried with
+/// backoff. It spends no attempt and is not given up, however long that takes. Records that need not follow it continue,
+/// unless so many wait that the whole run backs off.
 ///
-/// `delay_ms` is the time until the next call; a negative value selects the backoff. A failure callback may use this
-/// function too.
+/// `delay_ms` holds every call of the run for that long; a negative value selects the backoff. A failure callback may
+/// use this function too.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_fail_unavailable(call: Option<&cursus_call_t>, delay_ms: i64, message: Text<'_>) -> bool {
     set_retry(call, Retry::WhenAvailable(delay_ms.try_into().ok().map(Duration::from_millis)));

@@ -1,5 +1,7 @@
 //! Where a `cursus_call_t` gets its records, attempt and cancellation from.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 use cursus_bindings_common::ForkGuard;
 use cursus_consumer::driver::Job;
 use cursus_consumer::{Batch, Error, ErrorKind, Result};
@@ -8,7 +10,7 @@ use cursus_consumer::{Batch, Error, ErrorKind, Result};
 #[allow(clippy::large_enum_variant)]
 pub(crate) enum CallSource {
     Run(ForkGuard<Job>),
-    Test { batch: Batch, attempt: u32, is_cancelled: bool },
+    Test { batch: Batch, attempt: u32, is_cancelled: bool, waited_ms: AtomicU64 },
 }
 
 impl From<Job> for CallSource {
@@ -41,6 +43,13 @@ impl CallSource {
         match self {
             Self::Run(job) => job.get().map_or(0, Job::attempt),
             Self::Test { attempt, .. } => *attempt,
+        }
+    }
+
+    pub(crate) fn waited_ms(&self) -> u64 {
+        match self {
+            Self::Run(job) => job.get().map_or(0, |job| job.waited().as_millis() as u64),
+            Self::Test { waited_ms, .. } => waited_ms.load(Relaxed),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Constructs the arguments of a handler, for unit tests.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use cursus_bindings_common::details::with_details;
 use cursus_c_pointers::{Array, Out, Required as _, Text};
 use cursus_consumer::settings::Spelling;
@@ -66,7 +68,27 @@ pub extern "C" fn cursus_test_call_new(
         if attempt == 0 {
             return Err(Error::new(ErrorKind::InvalidArgument, "attempt=0 is not accepted: it must be 1 or more"));
         }
-        call.put(Some(Box::new(cursus_call_t::new(CallSource::Test { batch, attempt, is_cancelled }))));
+        let source = CallSource::Test { batch, attempt, is_cancelled, waited_ms: 0.into() };
+        call.put(Some(Box::new(cursus_call_t::new(source))));
+        Ok(())
+    })
+}
+
+/// Set what `cursus_call_waited_ms` returns for a context from `cursus_test_call_new`. It is 0 at first.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_test_call_set_waited_ms(
+    call: Option<&cursus_call_t>,
+    value: i64,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let CallSource::Test { waited_ms, .. } = &call.required("call")?.source else {
+            let message = "the call belongs to a run: pass one from cursus_test_call_new";
+            return Err(Error::new(ErrorKind::InvalidArgument, message));
+        };
+        let negative = |_| {
+            Error::new(ErrorKind::InvalidArgument, format!("waited_ms={value} is not accepted: it must be 0 or more"))
+        };
+        waited_ms.store(value.try_into().map_err(negative)?, Relaxed);
         Ok(())
     })
 }

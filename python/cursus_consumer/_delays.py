@@ -1,0 +1,29 @@
+"""Reads the delay that a handler asks for. It often comes from a server, so no value may raise an error."""
+
+from contextlib import suppress
+from datetime import datetime, timedelta, timezone
+from math import inf
+from typing import Any
+
+
+def delay_seconds(delay: object) -> float | None:
+    """Convert seconds, a `timedelta` or a `Retry-After` header. Return None, for the backoff, if it is unusable."""
+    if delay is None or isinstance(delay, bool):
+        return None
+    try:
+        seconds = _convert(delay)
+    except (TypeError, ValueError, OverflowError):
+        return None
+    return seconds if 0 <= seconds < inf else None
+
+
+def _convert(delay: Any) -> float:
+    if isinstance(delay, timedelta):
+        return delay.total_seconds()
+    with suppress(ValueError):
+        return float(delay)
+    # Imported lazily, because it takes longer than importing this package.
+    from email.utils import parsedate_to_datetime
+
+    date = parsedate_to_datetime(str(delay))
+    return (date.replace(tzinfo=date.tzinfo or timezone.utc) - datetime.now(timezone.utc)).total_seconds()

@@ -1,0 +1,94 @@
+"""Recognises the errors with which common libraries report an outage. It imports none of those libraries."""
+
+import errno
+
+# Each class is named by its top-level package, because libraries move classes between their private modules.
+_NETWORK_CLASSES = {
+    "aiohttp": {"ClientConnectionError", "ContentLengthError", "TransferEncodingError"},
+    "asyncio": {"IncompleteReadError", "TimeoutError"},
+    "builtins": {"ConnectionError", "TimeoutError"},
+    "concurrent": {"TimeoutError"},
+    "http": {"IncompleteRead"},
+    "httpx": {"NetworkError", "RemoteProtocolError", "TimeoutException"},
+    "redis": {"ConnectionError", "TimeoutError"},
+    "requests": {"ChunkedEncodingError", "ConnectionError", "Timeout"},
+    "socket": {"gaierror"},
+    "sqlalchemy": {"DisconnectionError", "TimeoutError"},
+    "ssl": {"SSLCertVerificationError", "SSLEOFError", "SSLZeroReturnError"},
+    "urllib3": {"ProtocolError", "TimeoutError"},
+}
+_NETWORK_ERRNOS = (
+    errno.EADDRNOTAVAIL,
+    errno.EHOSTDOWN,
+    errno.EHOSTUNREACH,
+    errno.ENETDOWN,
+    errno.ENETRESET,
+    errno.ENETUNREACH,
+    errno.ENOTCONN,
+)
+# A connection failure, a shutdown or restart, and too many connections.
+_NETWORK_SQL_STATES = ("08", "57P0", "53300")
+# Bad data, a missing file and an HTTP status. In an `except` block, these are a fallback's own failure.
+_RECORD_CLASSES = {
+    "ArithmeticError",
+    "AssertionError",
+    "AttributeError",
+    "ClientResponseError",
+    "DataError",
+    "FileNotFoundError",
+    "HTTPError",
+    "IntegrityError",
+    "InvalidURL",
+    "LookupError",
+    "TypeError",
+    "ValueError",
+}
+
+
+def is_network_error(error: BaseException) -> bool:
+    """Return True if the error or one of its causes is a failed connection or a timeout. Pass it as `unavailable_on`.
+
+    It knows the standard library, httpx, requests, urllib3, aiohttp, redis, psycopg, asyncpg and SQLAlchemy, and looks
+    inside exception groups and wrappers such as tenacity's. An HTTP status, a malformed URL, a rejected SQL statement
+    and a missing file are not network errors.
+    """
+    pending, seen = [error], set()
+    while pending:
+        current = pending.pop()
+        if id(current) in seen:
+            continue
+        seen.add(id(current))
+        classes = {(kind.__module__.partition(".")[0], kind.__name__) for kind in type(current).__mro__}
+        if _is_outage(current, classes):
+            return True
+        pending += _causes(current, {name for _, name in classes})
+    return False
+
+
+def _is_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
+    if any(name in _NETWORK_CLASSES.get(package, ()) for package, name in classes):
+        return True
+    if isinstance(error, OSError):
+        return error.errno in _NETWORK_ERRNOS
+    if state := _sql_state(error):
+        return state.startswith(_NETWORK_SQL_STATES)
+    if classes & {("psycopg", "OperationalError"), ("psycopg2", "OperationalError")}:
+        # Without a state, the error is libpq's own: it has no connection, or refuses an oversized statement.
+        return "number of parameters" not in str(error)
+    if classes & {("psycopg2", "InterfaceError"), ("asyncpg", "InterfaceError")}:
+        return str(error).startswith(("connection already closed", "connection is closed"))
+    return ("sqlalchemy", "DBAPIError") in classes and getattr(error, "connection_invalidated", False)
+
+
+def _sql_state(error: BaseException) -> str:
+    return str(getattr(error, "sqlstate", None) or getattr(error, "pgcode", None) or "")
+
+
+def _causes(error: BaseException, class_names: set[str]) -> list[BaseException]:
+    causes = [error.__cause__, *error.args]
+    if "BaseExceptionGroup" in class_names:
+        causes += getattr(error, "exceptions", ())
+    # Many wrappers are raised without `from`.
+    if not (error.__suppress_context__ or class_names & _RECORD_CLASSES or _sql_state(error)):
+        causes.append(error.__context__)
+    return [cause for cause in causes if isinstance(cause, BaseException)]

@@ -1,0 +1,98 @@
+"""Local servers that stand for a handler's dependencies."""
+
+import os
+import shutil
+import signal
+import socket
+import struct
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from socketserver import BaseRequestHandler, ThreadingTCPServer
+from tempfile import TemporaryDirectory
+from threading import Event
+from typing import Any
+
+import pytest
+from support import Background
+
+
+def http_reply(status: int, headers: str = "", length: int = 0) -> bytes:
+    return f"HTTP/1.1 {status} Status\r\n{headers}Connection: close\r\nContent-Length: {length}\r\n\r\n".encode()
+
+
+@contextmanager
+def scripted_server(*steps: str | bytes) -> Iterator[int]:
+    """Yield a port. Each connection gets the next step, and the last repeats: a reply, "reset", "close" or "hang".
+
+    With the single step "refuse", the port is reserved but does not listen.
+    """
+    remaining, ended = list(steps), Event()
+
+    class Connection(BaseRequestHandler):
+        def handle(self) -> None:
+            step = remaining.pop(0) if len(remaining) > 1 else remaining[0]
+            with self.request as client, suppress(OSError):
+                client.recv(65536)
+                if step == "hang":
+                    ended.wait()
+                elif step == "reset":
+                    linger = struct.pack("hh" if sys.platform == "win32" else "ii", 1, 0)
+                    client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+                else:
+                    client.sendall(b"" if step == "close" else step)
+                    client.shutdown(socket.SHUT_WR)
+                    # Closing with unread data would reset the connection.
+                    client.settimeout(1)
+                    while client.recv(65536):
+                        pass
+
+    with ThreadingTCPServer(("127.0.0.1", 0), Connection, bind_and_activate=False) as server:
+        server.server_bind()
+        if steps == ("refuse",):
+            yield server.server_address[1]
+            return
+        server.server_activate()
+        serving = Background(lambda: server.serve_forever(0.01))
+        try:
+            yield server.server_address[1]
+        finally:
+            ended.set()
+            server.shutdown()
+            serving.result()
+
+
+@contextmanager
+def running_postgresql() -> Iterator[str]:
+    """Yield the URL of a new PostgreSQL server, or skip the test if none is installed."""
+    found = [Path(shutil.which("initdb") or "none"), *Path("/usr/lib/postgresql").glob("*/bin/initdb")]
+    programs = next((initdb.parent for initdb in found if initdb.exists()), None)
+    if programs is None:
+        pytest.skip("PostgreSQL isn't installed here")
+    # PostgreSQL refuses to run as root. It listens only on a Unix socket in this directory.
+    user = "nobody" if os.geteuid() == 0 else None
+    with TemporaryDirectory() as folder:
+        if user:
+            shutil.chown(folder, user)
+        made: list[Any] = [
+            programs / "initdb",
+            "--auth=trust",
+            "--username=test",
+            "--no-sync",
+            f"--pgdata={folder}/data",
+        ]
+        subprocess.run(made, cwd=folder, user=user, check=True, capture_output=True)
+        server: list[Any] = [programs / "postgres", "-D", f"{folder}/data", "-k", folder, "-c", "listen_addresses="]
+        with subprocess.Popen(server, cwd=folder, user=user, stderr=subprocess.PIPE, text=True) as running:
+            assert running.stderr is not None
+            messages = next((line for line in running.stderr if "ready to accept" in line), "")
+            assert messages, "the server has ended"
+            # The server logs each failed query, and would block once the pipe is full.
+            log = Background(running.stderr.read)
+            try:
+                yield f"postgresql:///postgres?host={folder}&user=test"
+            finally:
+                running.send_signal(signal.SIGINT)
+                log.result()

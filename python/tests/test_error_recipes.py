@@ -1,0 +1,79 @@
+"""Runs the examples of docs/classifying-errors.md against failing dependencies."""
+
+import time
+from functools import partial
+from importlib import import_module
+from types import SimpleNamespace
+
+import pytest
+from cursus_consumer import PermanentError
+from cursus_consumer.testing import HandlerCall
+from servers import http_reply, running_postgresql, scripted_server
+from support import Background, until
+from test_documentation import REPOSITORY, python_blocks, run_example
+
+pytestmark = pytest.mark.xdist_group("client libraries")
+
+
+def recipe(text, **given):
+    [block] = [block for block in python_blocks(REPOSITORY / "docs/classifying-errors.md") if text in block]
+    return run_example(block, **given)
+
+
+@pytest.fixture
+def job(cluster, make_consumer):
+    cluster.produce("orders", ["good", "bad", "last"], partition=0)
+    return make_consumer(stop_at_end=True, handler_retry_backoff_ms=1)
+
+
+def given_up(job, process):
+    """Run the page's first example, and return the values that it gives up."""
+    values = []
+    run = partial(job.run, on_failure=lambda record, _: values.append(record.value))
+    recipe("consumer.run", consumer=SimpleNamespace(run=run), process=process)
+    return values
+
+
+@pytest.mark.parametrize("library", ["httpx", "requests"])
+def test_http_recipe_gives_up_only_on_the_rejected_record(job, library, monkeypatch):
+    monkeypatch.setenv("no_proxy", "*")
+    busy = [http_reply(429, f"Retry-After: {it}\r\n") for it in ("1", "-1", "NaN", "Wed, 21 Oct 2015 07:28:00 GMT")]
+    replies = [*busy, http_reply(200), http_reply(422), "reset", http_reply(503), http_reply(200)]
+    with scripted_server(*replies) as port:
+        process = recipe("Retry-After", client=import_module(library), url=f"http://127.0.0.1:{port}")["process"]
+        start = time.monotonic()
+        assert given_up(job, process) == [b"bad"]
+    assert job.stats().handler_failures == 7 and time.monotonic() - start >= 1
+
+
+@pytest.mark.parametrize("library", ["psycopg_pool", "sqlalchemy"])
+def test_database_recipe_replaces_read_only_connections(job, library):
+    psycopg = pytest.importorskip("psycopg")
+
+    def insert(record):
+        with names["engine"].begin() as connection:
+            connection.exec_driver_sql("INSERT INTO orders VALUES (%s)", (record.value,))
+
+    with running_postgresql() as url, psycopg.connect(url, autocommit=True) as admin:
+        admin.execute("CREATE TABLE orders (value bytea CHECK (value <> 'bad'))")
+        # A session keeps this setting for life, like one with a former primary.
+        admin.execute("ALTER ROLE test SET default_transaction_read_only = on")
+        is_engine = library == "sqlalchemy"
+        names = recipe(library, database_url=url.replace(":", "+psycopg:", 1) if is_engine else url)
+        try:
+            running = Background(lambda: given_up(job, insert if is_engine else names["process"]))
+            until(lambda: job.stats().handler_failures >= 2, "the writes are refused")
+            admin.execute("ALTER ROLE test RESET default_transaction_read_only")
+            assert running.result() == [b"bad"]
+        finally:
+            (names["engine"].dispose if is_engine else names["pool"].close)()
+        assert admin.execute("SELECT value FROM orders").fetchall() == [(b"good",), (b"last",)]
+
+
+@pytest.mark.parametrize(("waited", "error"), [(599, ConnectionError), (601, PermanentError)])
+def test_a_record_is_given_up_after_its_wait(waited, error):
+    def deliver(_):
+        raise ConnectionError
+
+    with HandlerCall(waited=waited), pytest.raises(error):
+        recipe("waited", deliver=deliver)["process"](None)

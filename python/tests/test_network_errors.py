@@ -1,0 +1,219 @@
+"""`is_network_error`, with the errors that real libraries raise. Each is imported on use, to keep collection fast."""
+
+import asyncio
+import builtins
+import errno
+import json
+import socket
+from contextlib import closing
+from urllib.error import HTTPError
+from urllib.request import ProxyHandler, build_opener
+
+import pytest
+from cursus_consumer import is_network_error
+from servers import http_reply, running_postgresql, scripted_server
+from support import TIMEOUT
+
+pytestmark = pytest.mark.xdist_group("client libraries")
+
+FAULTS = {name: name for name in ("refuse", "reset", "close", "hang")}
+HTTP_FAULTS = FAULTS | {
+    "short body": http_reply(200, length=10),
+    "short chunk": b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n9\r\nab",
+}
+
+
+def error_of(function, *arguments):
+    try:
+        if asyncio.iscoroutine(result := function(*arguments)):
+            asyncio.run(result)
+    except Exception as error:
+        return error
+    pytest.fail("the call succeeded")
+
+
+def with_urllib(url, timeout):
+    try:
+        with build_opener(ProxyHandler({})).open(url, timeout=timeout) as response:
+            response.read()
+    except HTTPError as error:
+        error.close()
+        raise
+
+
+def with_urllib3(url, timeout):
+    import urllib3
+
+    with urllib3.PoolManager(retries=urllib3.Retry(1, status_forcelist=range(400, 600))) as pool:
+        pool.request("GET", url, timeout=timeout)
+
+
+def with_requests(url, timeout):
+    import requests
+
+    with requests.Session() as session:
+        session.trust_env = False
+        session.get(url, timeout=timeout).raise_for_status()
+
+
+def with_httpx(url, timeout):
+    import httpx
+
+    httpx.get(url, timeout=timeout, trust_env=False).raise_for_status()
+
+
+async def with_async_httpx(url, timeout):
+    import httpx
+
+    async with httpx.AsyncClient(timeout=timeout, trust_env=False) as client:
+        (await client.get(url)).raise_for_status()
+
+
+async def with_aiohttp(url, timeout):
+    import aiohttp
+
+    async with aiohttp.request("GET", url, timeout=aiohttp.ClientTimeout(timeout), raise_for_status=True) as response:
+        await response.read()
+
+
+def with_tenacity(url, timeout):
+    import tenacity
+
+    tenacity.Retrying(stop=tenacity.stop_after_attempt(2))(with_requests, url, timeout)
+
+
+http_clients = pytest.mark.parametrize(
+    "get", [with_urllib, with_urllib3, with_requests, with_httpx, with_async_httpx, with_aiohttp, with_tenacity]
+)
+
+
+@http_clients
+@pytest.mark.parametrize(("scheme", "fault"), [*(("http", it) for it in HTTP_FAULTS), ("https", "close")])
+def test_http_outage(get, scheme, fault):
+    with scripted_server(HTTP_FAULTS[fault]) as port:
+        assert is_network_error(error_of(get, f"{scheme}://127.0.0.1:{port}", 0.1 if fault == "hang" else TIMEOUT))
+
+
+@http_clients
+def test_a_status_or_a_malformed_url_is_no_outage(get):
+    with scripted_server(http_reply(500), http_reply(404)) as port:
+        urls = [f"http://127.0.0.1:{port}"] * 2 + ["", "http://", "http://127.0.0.1:x", f"htp://127.0.0.1:{port}"]
+        assert [url for url in urls if is_network_error(error_of(get, url, TIMEOUT))] == []
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_redis_outage(fault):
+    import redis
+
+    timeout = 0.1 if fault == "hang" else TIMEOUT
+    with scripted_server(fault) as port, redis.Redis("127.0.0.1", port, socket_timeout=timeout, retry=None) as client:
+        assert is_network_error(error_of(client.get, "key"))
+
+
+def with_psycopg(url, statement, parameters=None):
+    psycopg = pytest.importorskip("psycopg")
+    with psycopg.connect(url, connect_timeout=2) as connection:
+        connection.execute(statement, parameters)
+
+
+def with_psycopg2(url, statement):
+    psycopg2 = pytest.importorskip("psycopg2")
+    with closing(psycopg2.connect(url, connect_timeout=2)) as connection, connection:
+        connection.cursor().execute(statement)
+
+
+async def with_asyncpg(url, statement):
+    import asyncpg
+
+    connection = await asyncpg.connect(url, timeout=2)
+    try:
+        async with connection.transaction():
+            await connection.execute(statement)
+    finally:
+        await connection.close()
+
+
+def with_sqlalchemy(url, statement):
+    from sqlalchemy import NullPool, create_engine
+
+    pytest.importorskip("psycopg")
+    engine = create_engine(url.replace(":", "+psycopg:", 1), poolclass=NullPool, connect_args={"connect_timeout": 2})
+    with engine.begin() as connection:
+        connection.exec_driver_sql(statement)
+
+
+sql_clients = pytest.mark.parametrize("execute", [with_psycopg, with_psycopg2, with_asyncpg, with_sqlalchemy])
+
+
+@pytest.fixture(scope="module")
+def database():
+    with running_postgresql() as url:
+        yield url
+
+
+@sql_clients
+@pytest.mark.parametrize("fault", FAULTS)
+def test_database_outage(execute, fault):
+    with scripted_server(fault) as port:
+        assert is_network_error(error_of(execute, f"postgresql://test@127.0.0.1:{port}/test", "SELECT 1"))
+
+
+@sql_clients
+def test_a_terminated_session_is_an_outage_and_a_rejected_statement_is_not(execute, database):
+    assert is_network_error(error_of(execute, database, "SELECT pg_terminate_backend(pg_backend_pid())"))
+    for statement, message in {
+        "CREATE TABLE t (id int UNIQUE); INSERT INTO t VALUES (1), (1)": "duplicate key",
+        "SELECT 'connection refused'::int": "invalid input",
+        "SELECT repeat('ab', 2000000000)": "too large",
+        "SET statement_timeout = 1; SELECT pg_sleep(10)": "statement timeout",
+    }.items():
+        error = error_of(execute, database, statement)
+        assert message in str(error) and not is_network_error(error)
+
+
+def test_too_many_parameters_are_no_outage(database):
+    error = error_of(with_psycopg, database, "SELECT 1" + ",%s" * 66_000, [None] * 66_000)
+    assert type(error).__name__ == "OperationalError" and not is_network_error(error)
+
+
+def test_an_exhausted_pool_is_an_outage_and_a_missing_table_is_not():
+    from sqlalchemy import QueuePool, create_engine
+
+    engine = create_engine("sqlite://", poolclass=QueuePool, pool_size=1, max_overflow=0, pool_timeout=0.01)
+    with engine.connect() as connection:
+        assert is_network_error(error_of(engine.connect))
+        assert not is_network_error(error_of(connection.exec_driver_sql, "SELECT * FROM missing"))
+    engine.dispose()
+
+
+def test_system_errors(tmp_path):
+    assert is_network_error(socket.gaierror(socket.EAI_AGAIN, "")) and is_network_error(OSError(errno.EHOSTUNREACH, ""))
+    assert not any(map(is_network_error, [error_of(open, tmp_path / "missing"), PermissionError(), OSError()]))
+
+
+def test_wrappers_are_followed_but_a_fallback_fails_by_itself(tmp_path):
+    def after_outage(function, *arguments):
+        try:
+            raise ConnectionResetError
+        except ConnectionError:
+            return error_of(function, *arguments)
+
+    def wrap(*cause):
+        if cause:
+            raise RuntimeError from cause[0]
+        raise RuntimeError
+
+    assert is_network_error(after_outage(wrap)) and is_network_error(error_of(wrap, ValueError(TimeoutError())))
+    with scripted_server(http_reply(404)) as port:
+        lookups = [(get, f"http://127.0.0.1:{port}", TIMEOUT) for get in (with_httpx, with_requests)]
+        for fallback in [(wrap, None), (json.loads, "{"), ({}.pop, "id"), (open, tmp_path / "missing"), *lookups]:
+            assert not is_network_error(after_outage(*fallback))
+
+
+def test_groups_and_cycles():
+    cycle = RuntimeError()
+    cycle.__cause__ = RuntimeError(cycle)
+    assert not is_network_error(cycle)
+    if group := getattr(builtins, "ExceptionGroup", None):
+        assert is_network_error(group("", [cycle, group("", [TimeoutError()])]))
+        assert not is_network_error(group("", [cycle]))
