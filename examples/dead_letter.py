@@ -40,7 +40,6 @@ def main(brokers: str, topic: str, group: str, dead_letter_topic: str) -> None:
             max_retries=2,
             handler_timeout=30,
             dead_letter_topic=dead_letter_topic,
-            max_failures_per_minute=10,
             max_failure_ratio=0.02,
             unavailable_on=is_network_error,
         )

@@ -43,7 +43,6 @@ async def lifespan(app: FastAPI) -> AsyncGenerator[None]:
         run = consumer.run(
             worker.process,
             handler_timeout=30,
-            max_failures_per_minute=10,
             max_failure_ratio=0.02,
             unavailable_on=is_network_error,
         )

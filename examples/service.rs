@@ -51,7 +51,7 @@ async fn serve(consumer: Consumer, listener: TcpListener) {
 }
 
 async fn run([brokers, topic, group, dead_letter_topic, port]: [String; 5]) -> Result<(), Box<dyn std::error::Error>> {
-    let settings = Settings::builder().brokers(brokers).topic(topic).group_id(group).build()?;
+    let settings = Settings::builder().load_environment()?.brokers(brokers).topic(topic).group_id(group).build()?;
     let consumer = Consumer::new(settings, Environment::current());
     for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
         let (mut signals, consumer) = (signal(kind)?, consumer.clone());
@@ -69,7 +69,6 @@ async fn run([brokers, topic, group, dead_letter_topic, port]: [String; 5]) -> R
         .max_retries(3)
         .handler_timeout(Duration::from_secs(30))
         .dead_letter_topic(dead_letter_topic)
-        .max_failures_per_minute(10)
         .max_failure_ratio(0.02);
     let result = consumer.run_with(options, Handler::records(process)).await;
     // Only now is it safe to close what the handler uses. After a failure, this commits the finished records.

@@ -402,7 +402,10 @@ cursus_settings_t *cursus_settings_new(void);
 
 /**
  * Set a setting by name from text, such as "max_poll_records" and "500". Use it for values from a
- * file or the environment. NULL or an empty string restores the default.
+ * file. NULL or an empty string restores the default.
+ *
+ * The run options are settings too, such as "handler_timeout_ms". They apply to each run that does
+ * not set them itself.
  *
  * Fails with `CURSUS_ERR_INVALID_SETTING` for an unknown name or an invalid value, and then changes
  * nothing. The message lists the valid choices.
@@ -410,6 +413,17 @@ cursus_settings_t *cursus_settings_new(void);
 cursus_error_t *cursus_settings_set(cursus_settings_t *settings,
                                     const char *name,
                                     const char *value);
+
+/**
+ * Apply the `CURSUS_CONSUMER_*` environment variables, including those for run options:
+ * `CURSUS_CONSUMER_GROUP_ID` sets "group_id". They override earlier values, and later setters
+ * override them. An empty variable counts as unset. No other thread may change the environment
+ * during the call.
+ *
+ * Fails with `CURSUS_ERR_INVALID_SETTING` for an unknown setting or an invalid value, and then
+ * changes nothing. The message names the variable.
+ */
+cursus_error_t *cursus_settings_load_environment(cursus_settings_t *settings);
 
 /** Free settings. Consumers created from them are not affected. NULL is allowed. */
 void cursus_settings_free(cursus_settings_t *settings);
@@ -836,6 +850,12 @@ cursus_state_t cursus_consumer_state(cursus_consumer_t *consumer);
  * value.
  */
 const char *cursus_state_name(uint32_t state);
+
+/**
+ * Return true if "stop_at_end" stopped the consumer, rather than a stop, a close or an error. It is
+ * valid after close too, for a job's exit status.
+ */
+bool cursus_consumer_reached_end(cursus_consumer_t *consumer);
 
 /** Return the fatal error that closed the consumer, or NULL. The caller must free it. */
 cursus_error_t *cursus_consumer_fatal_error(cursus_consumer_t *consumer);
@@ -1668,7 +1688,10 @@ cursus_error_t *cursus_iteration_next_batch(cursus_iteration_t *iteration,
 /** End an iteration and free it. NULL is allowed. */
 void cursus_iteration_free(cursus_iteration_t *iteration);
 
-/** Create options with the default values. The caller must free them. */
+/**
+ * Create options. Each one that is not set comes from the consumer's settings, or has its default.
+ * The caller must free them.
+ */
 cursus_run_options_t *cursus_run_options_new(void);
 
 /** Limit the size of a batch in `cursus_run_new_batches`; the default is "max_poll_records". */
@@ -1729,7 +1752,8 @@ void cursus_run_options_set_max_retry_backoff_ms(cursus_run_options_t *options,
 /**
  * The time after which a handler call is cancelled and counts as failed. It must be shorter than
  * `max_poll_interval_ms`. A thread or a promise is not interrupted, so the handler must check for
- * cancellation. In asyncio and Node, time in which the event loop is blocked does not count.
+ * cancellation. In asyncio and Node, time in which the event loop is blocked does not count, up to
+ * twice the timeout while other calls finish.
  *
  * `CURSUS_WAIT_FOREVER` means no limit. Default: no timeout.
  */
@@ -1762,7 +1786,7 @@ void cursus_run_options_set_dead_letter_topic(cursus_run_options_t *options,
  * How many adjacent records or batches of a partition may go to the dead-letter topic or the
  * failure callback. The next one ends the run. 0 means no limit.
  *
- * Default: 10 with a dead-letter topic and no limit per minute, and otherwise 0.
+ * Default: 10 with a dead-letter topic and no failure budget, and otherwise 0.
  */
 void cursus_run_options_set_max_consecutive_failures(cursus_run_options_t *options,
                                                      uint32_t value);
@@ -1778,12 +1802,12 @@ void cursus_run_options_set_split_on_failure(cursus_run_options_t *options,
                                              bool value);
 
 /**
- * How many records the run may give up within any minute. Permanent failures do not count. Beyond
- * this limit, the run backs off and keeps retrying. With 0, or without a dead-letter topic and a
- * failure callback, it does so from the first record. A failed batch with more records than the
- * limit is halved.
+ * How many records the run may give up within any minute, besides those that `max_failure_ratio`
+ * allows. Permanent failures count only with that option. Beyond this limit, a failed record waits
+ * and is retried. Without a dead-letter topic and a failure callback, the limit is 0. A failed
+ * batch with more records than the limit is split.
  *
- * Default: no limit.
+ * Default: 10 with a failure ratio, and otherwise no limit.
  */
 void cursus_run_options_set_max_failures_per_minute(cursus_run_options_t *options,
                                                     uint32_t value);
@@ -1796,6 +1820,16 @@ void cursus_run_options_set_max_failures_per_minute(cursus_run_options_t *option
  */
 void cursus_run_options_set_max_calls_per_second(cursus_run_options_t *options,
                                                  double value);
+
+/**
+ * How many records the run may give up for each one that it handles, such as 0.02. It saves up at
+ * most 1,000 records' worth, and spends that before `max_failures_per_minute`. With this option,
+ * permanent failures count too, and failed batches are split.
+ *
+ * At most 1. Default: none.
+ */
+void cursus_run_options_set_max_failure_ratio(cursus_run_options_t *options,
+                                              double value);
 
 /**
  * Create a run that passes each record to `handler`, and start the consumer. Call `cursus_run_work`
@@ -1821,6 +1855,12 @@ cursus_error_t *cursus_run_new_batches(cursus_consumer_t *consumer,
                                        cursus_failure_callback_t on_failure,
                                        void *user_data,
                                        cursus_run_t **run);
+
+/**
+ * Return the run's "concurrency", from its options or else the consumer's settings. To reach it and
+ * keep a thread free for callbacks, call `cursus_run_work` on one thread more than that.
+ */
+size_t cursus_run_concurrency(cursus_run_t *run);
 
 /**
  * Execute handlers and the consumer's callbacks on this thread until the run ends. Blocks. Any
@@ -1856,6 +1896,13 @@ void cursus_run_free(cursus_run_t *run);
 uint32_t cursus_call_attempt(cursus_call_t *call);
 
 /**
+ * Return the milliseconds since the record first had to wait for an unavailable dependency or the
+ * failure budget, or 0. Waiting spends no attempt. To give up on a record that has waited too long,
+ * use `cursus_call_fail_permanently`.
+ */
+uint64_t cursus_call_waited_ms(cursus_call_t *call);
+
+/**
  * Return true if the handler should return as soon as possible: the call has timed out, its
  * partition was lost, the run was aborted, or the consumer is closing. A cancelled call never
  * counts as a success.
@@ -1885,6 +1932,18 @@ cursus_error_t *cursus_call_batch(cursus_call_t *call,
                                   cursus_batch_t **batch);
 
 /**
+ * Pass a dead letter's original to the service's own handler: `return
+ * process(cursus_call_redrive(call, cursus_dead_letter_original(letter)), call, user_data);`.
+ *
+ * Until the handler returns, `cursus_call_batch` gives `original` instead of the letter, so that
+ * the optional fields are the original's too. The call's result still applies to the letter.
+ * Returns the first record of `original`, which is valid as long as that batch is. Returns NULL,
+ * and changes nothing, if an argument is NULL or the batch is empty.
+ */
+const cursus_record_t *cursus_call_redrive(cursus_call_t *call,
+                                           const cursus_batch_t *original);
+
+/**
  * Set the cause of this call's failure, and return false: `return cursus_call_fail(call, "no such
  * account");`. The message is copied.
  */
@@ -1900,7 +1959,7 @@ bool cursus_call_fail_permanently(cursus_call_t *call,
 
 /**
  * Like `cursus_call_fail`, but retry after `delay_ms` instead of the backoff. The retry counts
- * towards "max_retries". A negative delay counts as 0. To attach a payload too, call
+ * towards "max_retries". A negative delay selects the backoff. To attach a payload too, call
  * `cursus_call_fail_with` afterwards.
  */
 bool cursus_call_retry_after(cursus_call_t *call,
@@ -1908,12 +1967,12 @@ bool cursus_call_retry_after(cursus_call_t *call,
                              const char *message);
 
 /**
- * Like `cursus_call_fail`, if a dependency is down and the record is fine. The whole run backs off,
- * and repeats one failed call at a time until one succeeds. No attempt is spent and no record is
- * given up, however long that takes.
+ * Like `cursus_call_fail`, if a dependency is down and the record is fine. The record waits, and is
+ * retried with backoff. It spends no attempt and is not given up, however long that takes. Records
+ * that need not follow it continue, unless so many wait that the whole run backs off.
  *
- * `delay_ms` is the time until the next call; a negative value selects the backoff. A failure
- * callback may use this function too.
+ * `delay_ms` holds every call of the run for that long; a negative value selects the backoff. A
+ * failure callback may use this function too.
  */
 bool cursus_call_fail_unavailable(cursus_call_t *call,
                                   int64_t delay_ms,
@@ -1964,6 +2023,13 @@ cursus_error_t *cursus_test_call_new(const cursus_batch_t *batch,
                                      uint32_t attempt,
                                      bool is_cancelled,
                                      cursus_call_t **call);
+
+/**
+ * Set what `cursus_call_waited_ms` returns for a context from `cursus_test_call_new`. It is 0 at
+ * first.
+ */
+cursus_error_t *cursus_test_call_set_waited_ms(cursus_call_t *call,
+                                               int64_t value);
 
 /**
  * Free the result of `cursus_test_call_new`. Never pass the context that a run gave to a handler.
@@ -2320,12 +2386,13 @@ uint64_t cursus_stats_handlers_in_flight(const cursus_stats_t *stats);
 uint64_t cursus_stats_log_truncations(const cursus_stats_t *stats);
 
 /**
- * How long the run has been backing off, in seconds, because a dependency is unavailable or
- * `max_failures_per_minute` is reached; absent otherwise.
+ * How long the oldest waiting record has waited for an unavailable dependency or the failure
+ * budget, in seconds; absent if none has waited for 3 s.
  *
  * Returns false, and leaves `value` unchanged, if absent.
  */
-bool cursus_stats_handler_backoff_seconds(const cursus_stats_t *stats, double *value);
+bool cursus_stats_handler_backoff_seconds(const cursus_stats_t *stats,
+                                          double *value);
 
 /** The first offset that the application has not received from a poll or loop, or in a handler. */
 uint64_t cursus_partition_stats_position(const cursus_partition_stats_t *stats);

@@ -12,9 +12,11 @@
 #include <initializer_list>
 #include <iterator>
 #include <limits>
+#include <locale>
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <sstream>
 #include <string>
 #include <string_view>
 #include <type_traits>
@@ -28,10 +30,10 @@
 
 namespace [[gnu::visibility("default")]] cursus {
 
-/** Consumer settings by name, as listed in docs/settings.md. */
+/** Consumer settings by name, as listed in docs/settings.md and docs/run-options.md. */
 class settings {
 public:
-  /** A setting's value: a string, an integer or a boolean. */
+  /** A setting's value: a string, a number or a boolean. */
   class value {
   public:
     /** A null pointer, as `std::getenv` returns for a missing variable, selects the setting's default. */
@@ -39,7 +41,14 @@ public:
     value(std::string_view text) : text_(text) {}
     value(const std::string &text) : text_(text) {}
     template <class Number, class = std::enable_if_t<std::is_arithmetic_v<Number>>>
-    value(Number number) : text_(std::to_string(number)) {}
+    value(Number number) {
+      // `std::to_string` would round a ratio to six places, and use the locale's decimal separator.
+      std::ostringstream digits;
+      digits.imbue(std::locale::classic());
+      digits.precision(std::numeric_limits<Number>::digits10);
+      digits << +number;
+      text_ = digits.str();
+    }
     value(bool flag) : text_(flag ? "true" : "false") {}
 
     const char *text() const { return text_.c_str(); }
@@ -56,6 +65,8 @@ public:
   settings &set(const std::string &name, const value &to) {
     return check(cursus_settings_set(get(), name.c_str(), to.text())), *this;
   }
+  /** Applies the `CURSUS_CONSUMER_*` variables. They override earlier values, and a later `set` overrides them. */
+  settings &load_environment() { return check(cursus_settings_load_environment(get())), *this; }
 
   cursus_settings_t *get() const { return settings_.get(); }
 
@@ -90,6 +101,8 @@ public:
   }
 
   cursus_state_t state() const { return cursus_consumer_state(get()); }
+  /** True if "stop_at_end" stopped the consumer, rather than `stop`, `close` or an error. */
+  bool reached_end() const { return cursus_consumer_reached_end(get()); }
   /** The fatal error that closed the consumer, if any. */
   std::optional<error> fatal_error() const {
     cursus_error_t *error = cursus_consumer_fatal_error(get());
@@ -123,15 +136,15 @@ public:
   /**
    * Calls a handler for each record until the consumer is stopped or closed: see `runner::work`.
    *
-   * It starts `options.concurrency` threads and joins them, so it also waits for a handler that ignores its cancellation.
+   * It starts `concurrency` threads and joins them, so it also waits for a handler that ignores its cancellation.
    */
   void run(handler<record> process, const run_options &options = {}, failure_callback<record> on_failure = nullptr) {
-    runner<record>(*this, std::move(process), options, std::move(on_failure)).work_on_threads(options.concurrency);
+    runner<record>(*this, std::move(process), options, std::move(on_failure)).work_on_threads();
   }
   /** Like `run`, but the handler receives batches, each with the records of a single partition. */
   void run_batches(handler<batch> process, const run_options &options = {},
                    failure_callback<batch> on_failure = nullptr) {
-    runner<batch>(*this, std::move(process), options, std::move(on_failure)).work_on_threads(options.concurrency);
+    runner<batch>(*this, std::move(process), options, std::move(on_failure)).work_on_threads();
   }
 
   void commit(const batch &target, timeout limit = forever) {

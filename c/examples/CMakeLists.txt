@@ -9,6 +9,9 @@ find_package(cursus_consumer REQUIRED)
 add_executable(poll poll.c)
 target_link_libraries(poll cursus::consumer)
 
+add_executable(redrive_c redrive.c)
+target_link_libraries(redrive_c cursus::consumer)
+
 # The other examples use POSIX threads, which MinGW has and MSVC lacks.
 if(MSVC)
   return()
@@ -20,6 +23,10 @@ find_package(Threads REQUIRED)
 add_executable(service service.cpp)
 target_compile_features(service PRIVATE cxx_std_17)
 target_link_libraries(service cursus::consumer Threads::Threads)
+
+add_executable(redrive_cpp redrive.cpp)
+target_compile_features(redrive_cpp PRIVATE cxx_std_17)
+target_link_libraries(redrive_cpp cursus::consumer Threads::Threads)
 
 add_executable(metrics metrics.c)
 target_link_libraries(metrics cursus::consumer Threads::Threads)

@@ -16,7 +16,7 @@
 static cursus_consumer_t *consumer;
 
 static void stop(int number) {
-  (void)number;
+  signal(number, stop); /* Some systems reset the handler. */
   cursus_consumer_stop(consumer, 10000);
 }
 
@@ -54,8 +54,8 @@ int main(int count, char **arguments) {
   struct probes server;
   const bool is_serving = probes_start(&server, consumer, arguments[4]);
   bool ok = is_serving && consume();
-  signal(SIGINT, SIG_DFL);
-  signal(SIGTERM, SIG_DFL);
+  signal(SIGINT, SIG_IGN);
+  signal(SIGTERM, SIG_IGN);
   ok = !failed(cursus_consumer_close(consumer, 10000)) && ok;
   if (is_serving) probes_join(&server);
   cursus_consumer_free(consumer);

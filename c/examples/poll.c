@@ -13,7 +13,7 @@
 static cursus_consumer_t *consumer;
 
 static void stop(int number) {
-  (void)number;
+  signal(number, stop); /* Some systems reset the handler. */
   cursus_consumer_stop(consumer, 10000);
 }
 
@@ -79,8 +79,8 @@ int main(int count, char **arguments) {
   signal(SIGINT, stop);
   signal(SIGTERM, stop);
   bool ok = run();
-  signal(SIGINT, SIG_DFL);
-  signal(SIGTERM, SIG_DFL);
+  signal(SIGINT, SIG_IGN);
+  signal(SIGTERM, SIG_IGN);
   ok = !failed(cursus_consumer_close(consumer, 10000)) && ok;
   cursus_consumer_free(consumer);
   return ok ? 0 : 1;

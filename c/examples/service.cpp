@@ -6,7 +6,6 @@
 //     ./service 127.0.0.1:9000 orders billing orders.failed 9464
 
 #include <chrono>
-#include <csignal>
 #include <iostream>
 #include <mutex>
 #include <optional>
@@ -15,6 +14,7 @@
 #include <cursus_consumer.hpp>
 
 #include "probes.h"
+#include "signals.hpp"
 
 static void process(const cursus::record &record) {
   if (record.value().empty()) throw cursus::permanent_error("the order is empty");
@@ -26,21 +26,6 @@ static void process(const cursus::record &record) {
   // Standard output stands in for a database. The run waits for it, and gives up on no record.
   if (!std::cout) throw cursus::unavailable_error("cannot write to standard output");
 }
-
-/** Stops a consumer on SIGINT and SIGTERM. Declare it after the consumer, so that the handlers are removed first. */
-class stop_on_signals {
-public:
-  explicit stop_on_signals(cursus::consumer &consumer) {
-    consumer_ = &consumer;
-    for (const int number : {SIGINT, SIGTERM}) std::signal(number, [](int) { consumer_->stop(); });
-  }
-  ~stop_on_signals() {
-    for (const int number : {SIGINT, SIGTERM}) std::signal(number, SIG_DFL);
-  }
-
-private:
-  static inline cursus::consumer *consumer_;
-};
 
 /** Serves health checks and metrics. Its destructor closes the consumer, which ends the server. */
 class probe_server {
@@ -62,14 +47,14 @@ int main(int count, char **arguments) try {
     std::cerr << "usage: " << arguments[0] << " HOST:PORT[,HOST:PORT] TOPIC GROUP [DEAD_LETTER_TOPIC HTTP_PORT]\n";
     return 2;
   }
-  cursus::consumer consumer({{"brokers", arguments[1]}, {"topic", arguments[2]}, {"group_id", arguments[3]}});
+  cursus::settings settings;
+  settings.load_environment().set("brokers", arguments[1]).set("topic", arguments[2]).set("group_id", arguments[3]);
+  cursus::consumer consumer(settings);
   const stop_on_signals signals(consumer);
   cursus::run_options options;
-  options.concurrency = 8;
   options.ordering = cursus::ordering::key;
   options.max_retries = 3;
   options.handler_timeout = std::chrono::seconds(30);
-  options.max_failures_per_minute = 10;
   options.max_failure_ratio = 0.02;
   std::optional<probe_server> server;
   if (count == 6) {

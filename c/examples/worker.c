@@ -10,17 +10,16 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include <cursus_consumer.h>
 
 #include "probes.h"
 
-#define CONCURRENCY 8
-
 static cursus_consumer_t *consumer;
 
 static void stop(int number) {
-  (void)number;
+  signal(number, stop); /* Some systems reset the handler. */
   cursus_consumer_stop(consumer, 10000);
 }
 
@@ -44,11 +43,9 @@ static void *work(void *run) {
 /* Runs handlers until the consumer has stopped. Returns false after a failure. */
 static bool consume(const char *dead_letter_topic) {
   cursus_run_options_t *options = cursus_run_options_new();
-  cursus_run_options_set_concurrency(options, CONCURRENCY);
   cursus_run_options_set_ordering(options, "key");
   cursus_run_options_set_max_retries(options, 3);
   cursus_run_options_set_handler_timeout_ms(options, 30000);
-  cursus_run_options_set_max_failures_per_minute(options, 10);
   cursus_run_options_set_max_failure_ratio(options, 0.02);
   cursus_run_options_set_dead_letter_topic(options, dead_letter_topic);
   cursus_run_t *run;
@@ -56,11 +53,13 @@ static bool consume(const char *dead_letter_topic) {
   cursus_run_options_free(options);
   if (failed(error)) return false;
 
-  pthread_t threads[CONCURRENCY];
-  int started = 0;
-  while (started < CONCURRENCY && pthread_create(&threads[started], NULL, work, run) == 0) started++;
+  const size_t concurrency = cursus_run_concurrency(run);
+  pthread_t *threads = calloc(concurrency, sizeof *threads);
+  size_t started = 0;
+  while (threads && started < concurrency && pthread_create(&threads[started], NULL, work, run) == 0) started++;
   error = cursus_run_work(run);
   while (started > 0) pthread_join(threads[--started], NULL);
+  free(threads);
   cursus_run_free(run);
   /* Only now is it safe to close what the handler uses. */
   return !failed(error);
@@ -72,10 +71,11 @@ int main(int count, char **arguments) {
     return 2;
   }
   cursus_settings_t *settings = cursus_settings_new();
+  cursus_error_t *error = cursus_settings_load_environment(settings);
   cursus_settings_set_brokers(settings, arguments[1]);
   cursus_settings_set_topic(settings, arguments[2]);
   cursus_settings_set_group_id(settings, arguments[3]);
-  cursus_error_t *error = cursus_consumer_new(settings, &consumer);
+  if (!error) error = cursus_consumer_new(settings, &consumer);
   cursus_settings_free(settings);
   if (failed(error)) return 1;
 
@@ -84,8 +84,8 @@ int main(int count, char **arguments) {
   struct probes server;
   const bool is_serving = probes_start(&server, consumer, arguments[5]);
   bool ok = is_serving && consume(arguments[4]);
-  signal(SIGINT, SIG_DFL);
-  signal(SIGTERM, SIG_DFL);
+  signal(SIGINT, SIG_IGN);
+  signal(SIGTERM, SIG_IGN);
   ok = !failed(cursus_consumer_close(consumer, 10000)) && ok;
   if (is_serving) probes_join(&server);
   cursus_consumer_free(consumer);

@@ -6,6 +6,7 @@
 
 #include <atomic>
 #include <cerrno>
+#include <future>
 
 #include "test.hpp"
 
@@ -100,5 +101,27 @@ TEST(close_after_stop_does_not_wait_for_its_own_handler) {
     consumer.stop(std::chrono::hours(1));
     consumer.close(std::chrono::hours(1));
   });
+  EQUAL(cluster.committed(), 1u);
+}
+
+TEST(a_handler_that_stops_and_closes_another_consumer_lets_its_calls_finish) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer other(cluster.settings()), own(cluster.settings("own").set("stop_at_end", true));
+  std::promise<void> started, closing;
+  std::thread running([&] {
+    other.run([&](const cursus::record &, const cursus::call &call) {
+      started.set_value();
+      closing.get_future().wait();
+      CHECK(!call.wait_for_cancellation(300ms));
+    });
+  });
+  started.get_future().wait();
+  own.run([&](const cursus::record &) {
+    other.stop();
+    closing.set_value();
+    other.close();
+  });
+  running.join();
   EQUAL(cluster.committed(), 1u);
 }

@@ -40,6 +40,7 @@ async fn the_service_dead_letters_serves_its_probes_and_commits_on_sigterm() {
     cluster.produce("t", 0, [("a", "1"), ("b", ""), ("c", "3")]).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_service"));
     command.args([&cluster.brokers().join(","), "t", "g", "dead", "0"]).stdout(Stdio::piped());
+    command.envs([("CURSUS_CONSUMER_GROUP_TEMPLATE", "{group}.{topic}"), ("CURSUS_CONSUMER_TOPIC", "overridden")]);
     let mut service = Service(command.spawn().unwrap());
     let mut lines = BufReader::new(service.0.stdout.take().unwrap()).lines().map(Result::unwrap);
     let address = lines.next().unwrap().replace("listening on http://", "");
@@ -50,5 +51,5 @@ async fn the_service_dead_letters_serves_its_probes_and_commits_on_sigterm() {
     assert_eq!(lines.by_ref().take(2).count(), 2);
     assert!(Command::new("sh").args(["-c", &format!("kill -TERM {}", service.0.id())]).status().unwrap().success());
     assert!(service.0.wait().unwrap().success());
-    assert_eq!((cluster.committed("g", "t")[&0], cluster.end_offsets("dead")[&0]), (3, 1));
+    assert_eq!((cluster.committed("g.t", "t")[&0], cluster.end_offsets("dead")[&0]), (3, 1));
 }

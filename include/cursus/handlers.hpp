@@ -119,6 +119,14 @@ public:
   cursus::batch batch() const {
     return cursus::batch::from_output([&](auto out) { return cursus_call_batch(call_, out); });
   }
+  /**
+   * Returns a letter's original, and makes `batch()` return it too for the rest of this call:
+   * `process(call.redrive(letter), call)`. The record is valid as long as the letter is.
+   */
+  record redrive(const dead_letter &letter) const {
+    if (const auto *original = cursus_call_redrive(call_, letter.original.get())) return record(original);
+    throw std::invalid_argument("the letter has no original: pass the result of batch::dead_letter");
+  }
 
   /** Says where the call fails, if it then throws an exception that is not one of the three above. */
   void set_location(source_line where = source_line::current()) const {
@@ -251,6 +259,9 @@ public:
     check(error);
   }
 
+  /** The limit on concurrent handler calls, from the options or else the consumer's settings. */
+  std::size_t concurrency() const noexcept { return cursus_run_concurrency(get()); }
+
   /** Ends the run immediately: see `cursus_run_abort`. */
   void abort() noexcept { cursus_run_abort(get()); }
 
@@ -272,14 +283,11 @@ private:
     });
   }
 
-  /**
-   * Calls `work` on `count` new threads and on this one. `count` is the limit on concurrent handler calls, so one
-   * thread is always free for rebalance and commit callbacks.
-   */
-  void work_on_threads(std::size_t count) {
+  /** Calls `work` on `concurrency()` new threads and on this one, so that one is always free for callbacks. */
+  void work_on_threads() {
     std::vector<std::thread> threads;
     keep_exception([&] {
-      while (threads.size() < count) threads.emplace_back([this] { keep_exception([this] { work(); }); });
+      while (threads.size() < concurrency()) threads.emplace_back([this] { keep_exception([this] { work(); }); });
       work();
     });
     for (auto &thread : threads) thread.join();

@@ -21,7 +21,7 @@ namespace [[gnu::visibility("default")]] cursus {
  */
 enum class ordering { partition, key, none };
 
-/** The options of `consumer::run` and `runner`. */
+/** The options of `consumer::run` and `runner`. A field with its default value defers to the consumer's settings. */
 struct run_options {
   /** The maximum number of handler calls that run at the same time. Default: 16. */
   std::size_t concurrency = 16;
@@ -43,7 +43,8 @@ struct run_options {
   /**
    * The time after which a handler call is cancelled and counts as failed. It must be shorter than
    * `max_poll_interval_ms`. A thread or a promise is not interrupted, so the handler must check for cancellation. In
-   * asyncio and Node, time in which the event loop is blocked does not count. Default: no timeout.
+   * asyncio and Node, time in which the event loop is blocked does not count, up to twice the timeout while other calls
+   * finish. Default: no timeout.
    */
   std::optional<timeout> handler_timeout{};
   /**
@@ -65,8 +66,8 @@ struct run_options {
   std::optional<std::string> dead_letter_topic{};
   /**
    * How many adjacent records or batches of a partition may go to the dead-letter topic or the failure callback. The
-   * next one ends the run. 0 means no limit. Default: 10 with a dead-letter topic and no limit per minute, and
-   * otherwise 0.
+   * next one ends the run. 0 means no limit. Default: 10 with a dead-letter topic and no failure budget, and otherwise
+   * 0.
    */
   std::optional<std::uint32_t> max_consecutive_failures{};
   /**
@@ -76,9 +77,10 @@ struct run_options {
    */
   bool split_on_failure = false;
   /**
-   * How many records the run may give up within any minute. Permanent failures do not count. Beyond this limit, the run
-   * backs off and keeps retrying. With 0, or without a dead-letter topic and a failure callback, it does so from the
-   * first record. A failed batch with more records than the limit is halved. Default: no limit.
+   * How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Permanent
+   * failures count only with that option. Beyond this limit, a failed record waits and is retried. Without a
+   * dead-letter topic and a failure callback, the limit is 0. A failed batch with more records than the limit is split.
+   * Default: 10 with a failure ratio, and otherwise no limit.
    */
   std::optional<std::uint32_t> max_failures_per_minute{};
   /**
@@ -94,6 +96,12 @@ struct run_options {
   std::function<bool(const std::exception &)> unavailable_on{};
   /** Like `unavailable_on`, which is asked first, for exceptions to treat like `permanent_error`. */
   std::function<bool(const std::exception &)> permanent_on{};
+  /**
+   * How many records the run may give up for each one that it handles, such as 0.02. It saves up at most 1,000 records'
+   * worth, and spends that before `max_failures_per_minute`. With this option, permanent failures count too, and failed
+   * batches are split. At most 1. Default: none.
+   */
+  std::optional<double> max_failure_ratio{};
 };
 
 namespace detail {
@@ -101,11 +109,10 @@ namespace detail {
 inline auto to_c(const run_options &source) {
   unique<cursus_run_options_t, cursus_run_options_free> owner(cursus_run_options_new());
   auto *options = owner.get();
-  cursus_run_options_set_concurrency(options, source.concurrency);
-  if (source.ordering == cursus::ordering::partition) cursus_run_options_set_ordering(options, "partition");
+  if (source.concurrency != 16) cursus_run_options_set_concurrency(options, source.concurrency);
   if (source.ordering == cursus::ordering::key) cursus_run_options_set_ordering(options, "key");
   if (source.ordering == cursus::ordering::none) cursus_run_options_set_ordering(options, "none");
-  cursus_run_options_set_max_retries(options, source.max_retries);
+  if (source.max_retries != 0) cursus_run_options_set_max_retries(options, source.max_retries);
   if (source.retry_backoff) cursus_run_options_set_retry_backoff_ms(options, source.retry_backoff->milliseconds());
   if (source.max_retry_backoff) {
     cursus_run_options_set_max_retry_backoff_ms(options, source.max_retry_backoff->milliseconds());
@@ -118,11 +125,12 @@ inline auto to_c(const run_options &source) {
   if (source.max_consecutive_failures) {
     cursus_run_options_set_max_consecutive_failures(options, *source.max_consecutive_failures);
   }
-  cursus_run_options_set_split_on_failure(options, source.split_on_failure);
+  if (source.split_on_failure != false) cursus_run_options_set_split_on_failure(options, source.split_on_failure);
   if (source.max_failures_per_minute) {
     cursus_run_options_set_max_failures_per_minute(options, *source.max_failures_per_minute);
   }
   if (source.max_calls_per_second) cursus_run_options_set_max_calls_per_second(options, *source.max_calls_per_second);
+  if (source.max_failure_ratio) cursus_run_options_set_max_failure_ratio(options, *source.max_failure_ratio);
   if (source.max_records) cursus_run_options_set_max_records(options, *source.max_records);
   if (source.max_wait) cursus_run_options_set_max_wait_ms(options, source.max_wait->milliseconds());
   return owner;

@@ -5,13 +5,8 @@
  */
 
 import { native } from './engine.js'
-import { InvalidSettingError } from './errors.js'
 import { checkObject } from './options.js'
 import type { ConsumerSettings } from './settings.js'
-
-const PREFIX = 'CURSUS_CONSUMER_'
-/** Matches the variables to ignore: Kubernetes sets them for every service whose name starts with cursus-consumer. */
-const SERVICE = /^(.+_)?(SERVICE_HOST|PORT(_.*)?)$/
 
 /** The options of {@link loadSettings}. Any setting given here overrides its environment variable. */
 export interface LoadSettingsOptions extends Omit<ConsumerSettings, 'brokers'> {
@@ -39,17 +34,8 @@ export function loadSettings(options: LoadSettingsOptions = {}): ConsumerSetting
   checkObject('environment', environment)
   const entries: [string, unknown][] = []
   for (const [variable, text] of Object.entries(environment)) {
-    const suffix = variable.slice(PREFIX.length)
-    if (!variable.startsWith(PREFIX) || SERVICE.test(suffix) || text === undefined) continue
-    const name = suffix.toLowerCase().replace(/_([a-z\d])/g, (_, letter: string) => letter.toUpperCase())
-    try {
-      entries.push([name, native.readSetting(name, text)])
-    } catch (error) {
-      if (!(error instanceof InvalidSettingError)) throw error
-      const toVariable = (setting: string) => PREFIX + setting.replace(/[A-Z]/g, '_$&').toUpperCase()
-      const message = error.message.replace(/(?<=did you mean )\w+/, toVariable)
-      throw new InvalidSettingError(`environment variable ${variable}: ${message}`)
-    }
+    const name = text === undefined ? null : native.readVariable(variable, text)
+    if (name !== null) entries.push([name, native.readSetting(name, text)])
   }
   for (const [name, value] of Object.entries(overrides)) entries.push([name, native.readSetting(name, value ?? null)])
   return Object.fromEntries(entries.filter(([, value]) => value !== undefined)) as unknown as ConsumerSettings

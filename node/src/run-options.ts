@@ -35,7 +35,7 @@ export interface HandlerOptions {
   /**
    * The time after which a handler call is cancelled and counts as failed. It must be shorter than `maxPollIntervalMs`. A thread
    * or a promise is not interrupted, so the handler must check for cancellation. In asyncio and Node, time in which the event
-   * loop is blocked does not count. Default: no timeout.
+   * loop is blocked does not count, up to twice the timeout while other calls finish. Default: no timeout.
    */
   readonly handlerTimeoutMs?: number | undefined
   /**
@@ -52,14 +52,15 @@ export interface HandlerOptions {
   readonly deadLetterTopic?: string | undefined
   /**
    * How many adjacent records or batches of a partition may go to the dead-letter topic or the failure callback. The next one
-   * ends the run. 0 means no limit. May be `Infinity`. Default: 10 with a dead-letter topic and no limit per minute, and
-   * otherwise 0.
+   * ends the run. 0 means no limit. May be `Infinity`. Default: 10 with a dead-letter topic and no failure budget, and otherwise
+   * 0.
    */
   readonly maxConsecutiveFailures?: number | undefined
   /**
-   * How many records the run may give up within any minute. Permanent failures do not count. Beyond this limit, the run backs off
-   * and keeps retrying. With 0, or without a dead-letter topic and a failure callback, it does so from the first record. A failed
-   * batch with more records than the limit is halved. May be `Infinity`. Default: no limit.
+   * How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Permanent failures
+   * count only with that option. Beyond this limit, a failed record waits and is retried. Without a dead-letter topic and a
+   * failure callback, the limit is 0. A failed batch with more records than the limit is split. May be `Infinity`. Default: 10
+   * with a failure ratio, and otherwise no limit.
    */
   readonly maxFailuresPerMinute?: number | undefined
   /**
@@ -67,6 +68,12 @@ export interface HandlerOptions {
    * one call. Default: no limit.
    */
   readonly maxCallsPerSecond?: number | undefined
+  /**
+   * How many records the run may give up for each one that it handles, such as 0.02. It saves up at most 1,000 records' worth,
+   * and spends that before `max_failures_per_minute`. With this option, permanent failures count too, and failed batches are
+   * split. At most 1. Default: none.
+   */
+  readonly maxFailureRatio?: number | undefined
 }
 
 /** The further options of `runBatches` that the settings can also supply. */
@@ -101,4 +108,5 @@ export const RUN_OPTIONS: readonly OptionRule[] = [
   { name: 'splitOnFailure', kind: 'boolean', min: 0, isForBatches: true },
   { name: 'maxFailuresPerMinute', kind: 'count', min: 0, isForBatches: false },
   { name: 'maxCallsPerSecond', kind: 'number', min: 1, isForBatches: false },
+  { name: 'maxFailureRatio', kind: 'number', min: 0, isForBatches: false },
 ]

@@ -228,8 +228,8 @@ export interface ConsumerSettings {
   /**
    * The option `handlerTimeoutMs` of each run that does not pass it, in milliseconds. The time after which a handler call is
    * cancelled and counts as failed. It must be shorter than `maxPollIntervalMs`. A thread or a promise is not interrupted, so the
-   * handler must check for cancellation. In asyncio and Node, time in which the event loop is blocked does not count. Default: no
-   * timeout.
+   * handler must check for cancellation. In asyncio and Node, time in which the event loop is blocked does not count, up to twice
+   * the timeout while other calls finish. Default: no timeout.
    */
   readonly handlerTimeoutMs?: number | null | undefined
   /**
@@ -249,7 +249,7 @@ export interface ConsumerSettings {
   /**
    * The option `maxConsecutiveFailures` of each run that does not pass it. How many adjacent records or batches of a partition
    * may go to the dead-letter topic or the failure callback. The next one ends the run. 0 means no limit. Default: 10 with a
-   * dead-letter topic and no limit per minute, and otherwise 0.
+   * dead-letter topic and no failure budget, and otherwise 0.
    */
   readonly maxConsecutiveFailures?: number | null | undefined
   /**
@@ -259,10 +259,10 @@ export interface ConsumerSettings {
    */
   readonly splitOnFailure?: boolean | null | undefined
   /**
-   * The option `maxFailuresPerMinute` of each run that does not pass it. How many records the run may give up within any minute.
-   * Permanent failures do not count. Beyond this limit, the run backs off and keeps retrying. With 0, or without a dead-letter
-   * topic and a failure callback, it does so from the first record. A failed batch with more records than the limit is halved.
-   * Default: no limit.
+   * The option `maxFailuresPerMinute` of each run that does not pass it. How many records the run may give up within any minute,
+   * besides those that `max_failure_ratio` allows. Permanent failures count only with that option. Beyond this limit, a failed
+   * record waits and is retried. Without a dead-letter topic and a failure callback, the limit is 0. A failed batch with more
+   * records than the limit is split. Default: 10 with a failure ratio, and otherwise no limit.
    */
   readonly maxFailuresPerMinute?: number | null | undefined
   /**
@@ -270,4 +270,10 @@ export interface ConsumerSettings {
    * retries included. The calls are evenly spaced. A batch counts as one call. Default: no limit.
    */
   readonly maxCallsPerSecond?: number | null | undefined
+  /**
+   * The option `maxFailureRatio` of each run that does not pass it. How many records the run may give up for each one that it
+   * handles, such as 0.02. It saves up at most 1,000 records' worth, and spends that before `max_failures_per_minute`. With this
+   * option, permanent failures count too, and failed batches are split. At most 1. Default: none.
+   */
+  readonly maxFailureRatio?: number | null | undefined
 }

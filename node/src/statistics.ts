@@ -135,8 +135,8 @@ export interface Statistics {
   /** How often a position was moved back because the broker had lost the end of a partition's log. */
   readonly logTruncations: number
   /**
-   * How long the run has been backing off, in seconds, because a dependency is unavailable or `max_failures_per_minute` is
-   * reached; absent otherwise.
+   * How long the oldest waiting record has waited for an unavailable dependency or the failure budget, in seconds; absent if none
+   * has waited for 3 s.
    */
   readonly handlerBackoffSeconds: number | undefined
 }

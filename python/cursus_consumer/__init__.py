@@ -19,6 +19,7 @@ from cursus_consumer._group import GroupDescription, GroupMember, GroupMetadata,
 from cursus_consumer._handlers import HandlerContext, handler_context
 from cursus_consumer._histogram import Histogram
 from cursus_consumer._loading import load_settings
+from cursus_consumer._logged_errors import logged_exception
 from cursus_consumer._native import BaseConsumer, Batch, Consumer, PendingCommit, Record, TopicPartition, __version__
 from cursus_consumer._network_errors import is_network_error
 from cursus_consumer._run_options import RunOptions
@@ -119,6 +120,7 @@ __all__ = [
     "handler_context",
     "is_network_error",
     "load_settings",
+    "logged_exception",
     "to_thread",
 ]
 

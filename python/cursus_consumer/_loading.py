@@ -2,22 +2,16 @@
 
 import codecs
 import os
-import re
 import sys
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
-from cursus_consumer._native import _read_setting
+from cursus_consumer._native import _read_setting, _read_variable
 from cursus_consumer._settings import ConsumerSettings, OptionalSettings
 from cursus_consumer.errors import InvalidSettingError
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
-
-PREFIX = "CURSUS_CONSUMER_"
-# Variables that have the prefix but are not settings: Kubernetes sets them for every service whose name starts with
-# cursus-consumer.
-SERVICE = re.compile(r"(.+_)?(SERVICE_HOST|PORT(_.*)?)")
 
 
 def load_settings(
@@ -44,9 +38,8 @@ def load_settings(
     """
     settings = [] if file is None else list(_read_file(os.fspath(file), table).items())
     for variable, text in (os.environ if environment is None else environment).items():
-        if variable.startswith(PREFIX) and not SERVICE.fullmatch(variable.removeprefix(PREFIX)):
-            name = variable.removeprefix(PREFIX).lower()
-            settings.append((name, _validate(f"environment variable {variable}", name, text)))
+        if name := _read_variable(variable, text):
+            settings.append((name, _read_setting(name, text)))
     settings += [(name, _read_setting(name, value)) for name, value in {"brokers": brokers, **over}.items()]
     return cast("ConsumerSettings", {name: value for name, value in settings if value is not None})
 

@@ -46,6 +46,7 @@ __all__ = [
     "_error_table",
     "_raise_error",
     "_read_setting",
+    "_read_variable",
     "_setting_names",
     "_shutdown",
     "_statistic_names",
@@ -285,6 +286,10 @@ class BaseConsumer(Generic[_K, _V]):
     @property
     def state(self) -> State:
         """The lifecycle state. Also available after close."""
+
+    @property
+    def reached_end(self) -> bool:
+        """True if `stop_at_end` stopped the consumer, rather than `stop`, `close` or an error. Valid after close."""
 
     @property
     def fatal_error(self) -> CursusError | None:
@@ -625,10 +630,9 @@ class Consumer(BaseConsumer[_K, _V]):
         `dead_letter_topic`, and then it is processed. With neither, or if `on_failure` raises, `run` raises
         `HandlerFailedError`. A handler can raise `PermanentError` to skip retries, or `RetryAfterError` to time one.
 
-        If a dependency is down, raise `UnavailableError`: the record then waits for it, and is not given up.
-        `unavailable_on` and `permanent_on` select other errors to treat like `UnavailableError` and `PermanentError`.
-        Each takes an exception type, a predicate such as `is_network_error`, or several. If both match, the failure
-        counts as unavailable, unless both match by type and that of `permanent_on` is more specific.
+        If a dependency is down, raise `UnavailableError`: the whole run then backs off, and gives up on no record.
+        `unavailable_on` and `permanent_on` each take an exception type or several, to be treated like
+        `UnavailableError` and `PermanentError`. If both match, the failure counts as unavailable.
 
         Each call starts with its own copy of the context variables of the caller of `run`.
 
@@ -767,6 +771,10 @@ class Poller(Generic[_T]):
 @final
 class Runner:
     """Hands out the jobs of one `run` call. A job is a sequence of handler calls for one thread or task."""
+
+    @property
+    def consumer_id(self) -> int:
+        """The id that the consumer's `close` passes to `is_inside_run`."""
 
     def next_job(self, consumer: BaseConsumer[Any, Any]) -> Job | None:
         """Block until there is a job to start, running rebalance callbacks meanwhile. Returns None if the run ends."""
@@ -1115,6 +1123,9 @@ def _error_table() -> list[tuple[int, str, str, bool, bool]]:
 
 def _raise_error(number: int, message: str) -> None:
     """Raise the error with the given number, or panic if there is none. For the package's tests."""
+
+def _read_variable(variable: str, object: Any, /) -> str | None:
+    """Validate an environment variable. Return the name of its setting, or None if it sets nothing."""
 
 def _read_setting(name: str, object: Any, /) -> Any:
     """Validate a setting and return its canonical value, or None if it is not set."""

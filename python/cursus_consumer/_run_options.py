@@ -31,7 +31,8 @@ class RunOptions(TypedDict, total=False):
     handler_timeout: float | timedelta | None
     """The time after which a handler call is cancelled and counts as failed. It must be shorter than
     `max_poll_interval_ms`. A thread or a promise is not interrupted, so the handler must check for cancellation. In
-    asyncio and Node, time in which the event loop is blocked does not count.
+    asyncio and Node, time in which the event loop is blocked does not count, up to twice the timeout while other calls
+    finish.
     Default: no timeout.
     """
     max_pending: int | None
@@ -49,7 +50,7 @@ class RunOptions(TypedDict, total=False):
     max_consecutive_failures: int | None
     """How many adjacent records or batches of a partition may go to the dead-letter topic or the failure callback. The
     next one ends the run. 0 means no limit.
-    Default: 10 with a dead-letter topic and no limit per minute, and otherwise 0.
+    Default: 10 with a dead-letter topic and no failure budget, and otherwise 0.
     """
     split_on_failure: bool
     """Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are
@@ -57,13 +58,19 @@ class RunOptions(TypedDict, total=False):
     Default: false.
     """
     max_failures_per_minute: int | None
-    """How many records the run may give up within any minute. Permanent failures do not count. Beyond this limit, the
-    run backs off and keeps retrying. With 0, or without a dead-letter topic and a failure callback, it does so from the
-    first record. A failed batch with more records than the limit is halved.
-    Default: no limit.
+    """How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Permanent
+    failures count only with that option. Beyond this limit, a failed record waits and is retried. Without a dead-letter
+    topic and a failure callback, the limit is 0. A failed batch with more records than the limit is split.
+    Default: 10 with a failure ratio, and otherwise no limit.
     """
     max_calls_per_second: float | None
     """How many handler calls the whole run may start per second, retries included. The calls are evenly spaced. A batch
     counts as one call.
     Default: no limit.
+    """
+    max_failure_ratio: float | None
+    """How many records the run may give up for each one that it handles, such as 0.02. It saves up at most 1,000
+    records' worth, and spends that before `max_failures_per_minute`. With this option, permanent failures count too,
+    and failed batches are split.
+    At most 1. Default: none.
     """

@@ -238,7 +238,7 @@ class OptionalSettings(TypedDict, total=False):
     """The option `handler_timeout` of each run that does not pass it, in milliseconds. The time after which a handler
     call is cancelled and counts as failed. It must be shorter than `max_poll_interval_ms`. A thread or a promise is not
     interrupted, so the handler must check for cancellation. In asyncio and Node, time in which the event loop is
-    blocked does not count.
+    blocked does not count, up to twice the timeout while other calls finish.
     Default: no timeout.
     """
     max_pending: int | None
@@ -258,7 +258,7 @@ class OptionalSettings(TypedDict, total=False):
     max_consecutive_failures: int | None
     """The option `max_consecutive_failures` of each run that does not pass it. How many adjacent records or batches of
     a partition may go to the dead-letter topic or the failure callback. The next one ends the run. 0 means no limit.
-    Default: 10 with a dead-letter topic and no limit per minute, and otherwise 0.
+    Default: 10 with a dead-letter topic and no failure budget, and otherwise 0.
     """
     split_on_failure: bool | None
     """The option `split_on_failure` of each run that does not pass it. Whether to halve a batch after its last failed
@@ -268,15 +268,21 @@ class OptionalSettings(TypedDict, total=False):
     """
     max_failures_per_minute: int | None
     """The option `max_failures_per_minute` of each run that does not pass it. How many records the run may give up
-    within any minute. Permanent failures do not count. Beyond this limit, the run backs off and keeps retrying. With 0,
-    or without a dead-letter topic and a failure callback, it does so from the first record. A failed batch with more
-    records than the limit is halved.
-    Default: no limit.
+    within any minute, besides those that `max_failure_ratio` allows. Permanent failures count only with that option.
+    Beyond this limit, a failed record waits and is retried. Without a dead-letter topic and a failure callback, the
+    limit is 0. A failed batch with more records than the limit is split.
+    Default: 10 with a failure ratio, and otherwise no limit.
     """
     max_calls_per_second: float | None
     """The option `max_calls_per_second` of each run that does not pass it. How many handler calls the whole run may
     start per second, retries included. The calls are evenly spaced. A batch counts as one call.
     Default: no limit.
+    """
+    max_failure_ratio: float | None
+    """The option `max_failure_ratio` of each run that does not pass it. How many records the run may give up for each
+    one that it handles, such as 0.02. It saves up at most 1,000 records' worth, and spends that before
+    `max_failures_per_minute`. With this option, permanent failures count too, and failed batches are split.
+    At most 1. Default: none.
     """
 
 
@@ -300,5 +306,6 @@ RUN_SETTINGS = (
     "split_on_failure",
     "max_failures_per_minute",
     "max_calls_per_second",
+    "max_failure_ratio",
 )
 """The settings that supply run options."""

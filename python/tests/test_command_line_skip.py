@@ -98,10 +98,12 @@ def test_the_manual_finds_and_skips_a_fatal_record(cluster: EmbeddedCluster, mon
     page = (Path(__file__).parents[2] / "docs/command-line.md").read_text()
     section = page.split("## Skipping a record")[1].split("\n## ")[0]
     finder, commands = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)
-    setup = "import os\nfrom cursus_consumer import *\nprocess = lambda r: r.value == b'fatal' and os._exit(9)\n"
+    setup = "import os\nfrom cursus_consumer import *\n"
+    setup += "process = lambda r: os._exit(9) if r.value == b'fatal' else int(r.value)\n"
     for name, value in {"BROKERS": cluster.brokers[0], "TOPIC": "orders", "GROUP_ID": "billing"}.items():
         monkeypatch.setenv(f"CURSUS_CONSUMER_{name}", value)
-    cluster.produce("orders", ["good"] * 17 + ["fatal", "good"], partition=2)
+    cluster.create_topic("orders.failed", 1)
+    cluster.produce("orders", ["1", "bad", "1", *["bad"] * 14, "fatal", "1"], partition=2)
 
     def find() -> tuple[int, list[str]]:
         program = start_python(setup + finder)
@@ -117,3 +119,4 @@ def test_the_manual_finds_and_skips_a_fatal_record(cluster: EmbeddedCluster, mon
     shown, *skips = (cli(cluster, *shlex.split(line, comments=True)[1:]) for line in commands.splitlines())
     assert (shown.column("value"), [each.column("skipped") for each in skips]) == (["fatal"], [[1], [1]])
     assert find() == (0, ["2:18"])
+    assert cluster.end_offsets("orders.failed") == {0: 15}

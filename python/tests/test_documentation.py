@@ -1,5 +1,6 @@
 """Runs the Python examples of the manual and the package's docstrings."""
 
+import logging
 import re
 import sqlite3
 import textwrap
@@ -15,6 +16,7 @@ import cursus_consumer
 import pandas  # type: ignore[import-untyped]
 import pyarrow  # type: ignore[import-untyped]
 import pytest
+from blocking_adapter import BlockingAdapter
 from conftest import MakeConsumer
 from cursus_consumer import Consumer, Record, testing
 from cursus_consumer.testing import EmbeddedCluster
@@ -117,7 +119,7 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
 TESTED_SEPARATELY = re.compile(
     "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|executor.map|commit_revoked"
     "|register_metrics|health|port=9000|def test_|multi_topic|fail_next|show_letter"
-    "|enable_auto_commit=False, stop_at_end|billing-redrive|source_offset"
+    "|logged_exception|def find|billing-redrive|source_offset"
 )
 
 
@@ -349,6 +351,25 @@ def test_redrive_example_applies_one_groups_letters_without_overwriting_newer_da
     assert (calls, cluster.end_offsets("orders")[0]) == ([0, 2, 3], 4)
     [again] = [record.dead_letter() for record in make_consumer(topic="orders.failed-again", stop_at_end=True)]
     assert again and (again.group, again.topic, again.offset) == ("billing", "orders", 3)
+
+
+@pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
+def test_tracker_example_gets_each_kind_of_exception_and_the_log_stays_masked(
+    cluster, make_consumer, caplog, monkeypatch
+):
+    cluster.produce("orders", ["card 4111"] * 3, partition=0)
+    errors, tracked = [ValueError("card 4111"), ValueError("again"), KeyError("card 4111")], []
+    monkeypatch.setattr(logging.getLogger("cursus_consumer.handlers"), "filters", [])
+    tracker = SimpleNamespace(capture_exception=tracked.append)
+    run_example(example_with("logged_exception"), logging=logging, sentry_sdk=tracker)
+
+    def process(record):
+        raise errors[record.offset]
+
+    make_consumer(stop_at_end=True).run(process, on_failure=lambda *_: None)
+    until(lambda: "failure callback in the last 10s: 3" in caplog.text, "the summary is logged")
+    assert tracked[-2:] == [errors[0], errors[2]]
+    assert "card 4111" not in caplog.text + repr([vars(record) for record in caplog.records])
 
 
 def fail_at_30(record: Record) -> None:

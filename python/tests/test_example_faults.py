@@ -62,8 +62,8 @@ def test_a_blocking_example(
                 rebalance_once(self.consumer)
             return batch
 
-        def run_batches(self, handler: Callable[[Batch], None]) -> None:
-            self.consumer.run_batches(lambda batch: (rebalance_once(self.consumer), handler(batch)))
+        def run_batches(self, handler: Callable[[Batch], None], **options: Any) -> None:
+            self.consumer.run_batches(lambda batch: (rebalance_once(self.consumer), handler(batch)), **options)
 
     def process(record: Record) -> str:
         return {b"1": "done"}[record.value]

@@ -20,7 +20,7 @@ from cursus_consumer import (
     handler_context,
 )
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT, poll_records
+from support import TIMEOUT, Background, poll_records
 
 VALUE = "café\n4111"
 
@@ -153,3 +153,24 @@ def test_invalid_option_is_named(consumer: Consumer, name: str, value: Any, erro
 def test_none_selects_the_default(consumer: Consumer) -> None:
     with pytest.raises(HandlerFailedError):
         consumer.run(raising(ValueError()), dead_letter_topic=None, max_consecutive_failures=None)
+
+
+def test_a_handler_that_stops_and_closes_another_consumer_lets_its_calls_finish(cluster, consumer, make_consumer):
+    other, started, closing, cancelled = make_consumer(group_id="other"), Event(), Event(), []
+
+    def work(_):
+        started.set()
+        closing.wait(TIMEOUT)
+        cancelled.append(handler_context().wait_cancelled(0.3))
+
+    def close_other(_):
+        other.stop()
+        closing.set()
+        other.close()
+        consumer.stop()
+
+    running = Background(lambda: other.run(work))
+    assert started.wait(TIMEOUT)
+    consumer.run(close_other)
+    running.result()
+    assert (cancelled, cluster.committed("other", "orders")) == ([False], {0: 1})

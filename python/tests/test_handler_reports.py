@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import json
+import logging
 import re
 import time
 import weakref
@@ -10,11 +11,27 @@ import weakref
 import pytest
 from blocking_adapter import BlockingAdapter
 from conftest import MakeConsumer, Run
-from cursus_consumer import AsyncConsumer, Batch, Consumer, HandlerFailedError, Record, TopicPartition, handler_context
+from cursus_consumer import (
+    AsyncConsumer,
+    Batch,
+    Consumer,
+    HandlerFailedError,
+    Record,
+    TopicPartition,
+    UnavailableError,
+    handler_context,
+    logged_exception,
+)
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, Background, poll_records, until
 
 both_consumers = pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
+
+
+@pytest.fixture
+def no_captured_log(monkeypatch):
+    """pytest keeps every log record, and a record keeps its exception."""
+    monkeypatch.setattr(logging.getLogger("cursus_consumer.handlers"), "filters", [lambda _: False])
 
 
 class Rejected(Exception):
@@ -22,6 +39,7 @@ class Rejected(Exception):
 
 
 @both_consumers
+@pytest.mark.usefixtures("no_captured_log")
 def test_errors_wait_for_their_turn_and_are_then_freed(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.produce("orders", ["order"] * 100, partition=0)
     errors: weakref.WeakValueDictionary[int, Rejected] = weakref.WeakValueDictionary()
@@ -48,6 +66,7 @@ def test_errors_wait_for_their_turn_and_are_then_freed(cluster: EmbeddedCluster,
     until(are_freed, "the errors are freed")
 
 
+@pytest.mark.usefixtures("no_captured_log")
 def test_waiting_errors_hold_no_variables_and_are_freed_with_their_letters(cluster, consumer):
     cluster.create_topic("dead", 1)
     cluster.produce("orders", ["order"] * 100, partition=0)
@@ -166,6 +185,39 @@ def test_blocked_event_loop_is_named_and_not_charged(
     until(lambda: "the event loop was blocked for" in caplog.text, "the warning is logged")
 
 
+def test_a_backlog_of_synchronous_work_at_most_doubles_a_timeout(cluster, run):
+    cluster.produce("orders", ["order"] * 400, partition=0)
+    consumer = AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id="g")
+    handled, before_timeout = [], []
+
+    async def handle(record):
+        if record.offset == 0:
+            try:
+                await asyncio.Future()
+            finally:
+                before_timeout.extend(handled)
+        await asyncio.sleep(0)
+        time.sleep(0.02)
+        handled.append(record.offset)
+
+    options = {"ordering": "none", "concurrency": 6, "handler_timeout": 1.5}
+    run(consumer.run(handle, on_failure=lambda *_: consumer.stop(), **options))
+    # Counting the work done keeps the bound independent of the machine's load.
+    assert 0 < len(before_timeout) * 0.02 <= 2 * 1.5 and consumer.stats().handler_timeouts == 1
+
+
+def test_a_long_delay_is_logged_and_does_not_hold_a_stop(cluster, consumer, caplog):
+    cluster.produce("orders", ["order"], partition=0)
+
+    def handle(_):
+        raise UnavailableError("HTTP 429", delay="3600")
+
+    running = Background(lambda: consumer.run(handle))
+    until(lambda: "no handler call starts for 3600s" in caplog.text, "the delay is logged")
+    consumer.stop(2 * TIMEOUT)
+    running.result()
+
+
 def test_rebalance_callback_delays_timeouts_only_while_it_blocks(cluster: EmbeddedCluster, run: Run) -> None:
     cluster.create_topic("other", 1)
     cluster.produce("orders", ["order"], partition=0)
@@ -197,3 +249,46 @@ def test_rebalance_callback_delays_timeouts_only_while_it_blocks(cluster: Embedd
             assert (resumed.is_set(), consumer.stats().handler_timeouts) == (True, 1)
 
     run(main())
+
+
+def test_the_traceback_has_the_frames_of_its_causes_but_not_their_secrets(cluster, consumer, caplog):
+    cluster.produce("orders", ["card 4111"], partition=0)
+
+    def connect():
+        try:
+            {}["suppressed"]
+        except KeyError:
+            raise OSError("password=hunter2") from None
+
+    def store(record, depth):
+        if depth > 0:
+            store(record, depth - 1)
+        try:
+            connect()
+        except OSError:
+            int(record.value)
+
+    def process(record):
+        try:
+            store(record, 200)
+        except ValueError as error:
+            raise Rejected from error
+
+    with pytest.raises(HandlerFailedError):
+        consumer.run(process)
+    until(lambda: "caused by" in caplog.text, "the failure is logged")
+    assert re.search(r"(?s)in process\s+caused by ValueError:.*in store\s+caused by OSError:.*in connect", caplog.text)
+    assert not re.search("hunter2|card 4111|KeyError", caplog.text)
+
+
+def test_the_error_of_on_failure_is_logged_with_its_exception_and_a_timeout_has_none(cluster, consumer, caplog):
+    cluster.produce("orders", ["order"], partition=0)
+    error = Rejected("no audit log")
+
+    def on_failure(*_):
+        raise error
+
+    with pytest.raises(HandlerFailedError):
+        consumer.run(lambda _: handler_context().wait_cancelled(), handler_timeout=0.01, on_failure=on_failure)
+    until(lambda: error in map(logged_exception, caplog.records), "the error is logged")
+    assert {logged_exception(record) for record in caplog.records if "handler_timeout" in record.getMessage()} == {None}

@@ -132,8 +132,8 @@ def test_the_backoff_for_brokers_is_not_a_run_option() -> None:
     ("name", "text", "remedy"),
     [
         ("CONCURRENCY", "0", "whole number from 1"),
-        ("CONCURENCY", "4", "did you mean concurrency?"),
-        ("HANDLER_TIMEOUT", "30", "did you mean handler_timeout_ms?"),
+        ("CONCURENCY", "4", "did you mean CURSUS_CONSUMER_CONCURRENCY?"),
+        ("HANDLER_TIMEOUT", "30", "did you mean CURSUS_CONSUMER_HANDLER_TIMEOUT_MS?"),
         ("HANDLER_TIMEOUT_MS", "30s", "milliseconds, without a unit"),
         ("DEAD_LETTER_TOPIC", "dead letters", "' ' at byte 4"),
     ],

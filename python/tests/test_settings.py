@@ -78,7 +78,7 @@ def test_process_environment_is_the_default(cluster: EmbeddedCluster, monkeypatc
     [
         ("CURSUS_CONSUMER_MAX_POLL_RECORDS", "many", "it must be a whole number from 1"),
         ("CURSUS_CONSUMER_TLS", "perhaps", "it must be true or false"),
-        ("CURSUS_CONSUMER_GROUP", "billing", "did you mean group_id?"),
+        ("CURSUS_CONSUMER_GROUP", "billing", "did you mean CURSUS_CONSUMER_GROUP_ID?"),
     ],
 )
 def test_a_wrong_variable_is_named(variable: str, text: str, expected: str) -> None:

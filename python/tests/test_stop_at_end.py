@@ -3,8 +3,9 @@
 from typing import Any
 
 import pytest
+from blocking_adapter import BlockingAdapter
 from conftest import MakeCluster, MakeConsumer, Run
-from cursus_consumer import AsyncConsumer, Record, State, TopicPartition
+from cursus_consumer import AsyncConsumer, Consumer, Record, State, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, positions, until
 
@@ -135,3 +136,12 @@ def test_a_member_that_may_not_describe_its_group_gets_its_share(
     make_consumer(**settings, heartbeat_interval_ms=300).start(TIMEOUT)
     cluster.fail_next("GROUP_STATUS", 1000, "NOT_AUTHORIZED_FOR_OPERATION class=authorization")
     assert len(list(make_consumer(**settings, stop_at_end=True))) == 3
+
+
+@pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
+def test_reached_end_tells_a_finished_job_from_a_stopped_one(make_consumer):
+    stopped, finished = make_consumer(stop_at_end=True), make_consumer(stop_at_end=True)
+    stopped.run(lambda _: stopped.stop())
+    assert (stopped.reached_end, finished.reached_end) == (False, False)
+    finished.run(lambda _: None)
+    assert (finished.state, finished.reached_end) == ("closed", True)

@@ -62,3 +62,22 @@ def test_a_stop_logs_the_finished_records_that_will_repeat(
         may_finish.set()
     run.result()
     assert "in progress: 1, finished: at most 6" in consumer.stats().given_up[0]
+
+
+def test_a_stop_names_the_record_at_which_a_fast_handler_is_stuck(cluster, consumer, caplog):
+    cluster.produce("orders", ["order"] * 1000, 0)
+    is_stuck, may_finish = Event(), Event()
+
+    def process(record):
+        if record.offset == 300:
+            is_stuck.set()
+            may_finish.wait(TIMEOUT)
+
+    run = Background(lambda: consumer.run(process))
+    try:
+        assert is_stuck.wait(TIMEOUT)
+        consumer.stop(1.0)
+        run.result()
+        until(lambda: "(from offset 300) did not return" in caplog.text, "the warning")
+    finally:
+        may_finish.set()

@@ -187,7 +187,7 @@ pub(crate) fn cpp() -> String {
 
 namespace [[gnu::visibility(\"default\")]] cursus {{
 
-{enums}/** The options of `consumer::run` and `runner`. */
+{enums}/** The options of `consumer::run` and `runner`. A field with its default value defers to the consumer's settings. */
 struct run_options {{
 {fields}}};
 
@@ -221,7 +221,7 @@ fn cpp_type(row: &RunOption) -> String {
     }
 }
 
-/// Returns the statements that pass one field of `source` to its C setter.
+/// Returns the statements that pass one field of `source` to its C setter, unless it has its default value.
 fn cpp_setter(row: &RunOption) -> String {
     let (field, setter) = (format!("source.{}", row.name), c_setter(row));
     let (value, member) = if row.is_nullable() {
@@ -234,14 +234,18 @@ fn cpp_setter(row: &RunOption) -> String {
             let set = |choice| {
                 cpp_if(&format!("{field} == {}::{choice}", cpp_type(row)), &format!("{setter}(options, \"{choice}\");"))
             };
-            return choices.iter().map(set).collect();
+            let is_default = |choice: &str| (row.initial)() == Some(OptionValue::Text(choice.to_owned()));
+            return choices.iter().filter(|choice| !is_default(choice)).map(set).collect();
         }
         OptionKind::Duration => format!("{member}milliseconds()"),
         OptionKind::Text | OptionKind::Topic => format!("{member}c_str()"),
         _ => value,
     };
     let call = format!("{setter}(options, {argument});");
-    if row.is_nullable() { cpp_if(&field, &call) } else { format!("  {call}\n") }
+    match (row.initial)().filter(|_| !row.is_nullable()) {
+        Some(default) => cpp_if(&format!("{field} != {default}"), &call),
+        None => cpp_if(&field, &call),
+    }
 }
 
 fn cpp_if(condition: &str, statement: &str) -> String {
@@ -312,7 +316,7 @@ pub(crate) fn reference() -> String {
             OptionKind::Size | OptionKind::Count => {
                 row.max.map_or(format!("{min} or more"), |max| format!("{min} to {}", with_separators(max)))
             }
-            OptionKind::Number => format!("{positive}number"),
+            OptionKind::Number => row.max.map_or(format!("{positive}number"), |max| format!("0 to {max}")),
             OptionKind::Duration => format!("{positive}duration"),
             OptionKind::Boolean => "true or false".to_owned(),
             OptionKind::Choice(choices) => literals(choices, '`').join(", "),
@@ -324,7 +328,7 @@ pub(crate) fn reference() -> String {
     }
     page.push_str(
         "\n## Settings and environment variables\n\n\
-         In Python and Node, each option is also a setting of the consumer, which its runs use \
+         Each option is also a setting of the consumer, which its runs use \
          [unless they pass the option](handlers.md#options-from-the-environment-or-a-file). Node's settings are in \
          camelCase. Durations are whole milliseconds. The setting `retry_backoff_ms` is not among them: it applies to \
          requests to the brokers.\n\n\

@@ -84,3 +84,10 @@ pub fn read_setting(env: &Env, name: String, input: Unknown<'_>) -> Result<Owned
         _ => OwnedValue::Undefined,
     })
 }
+
+/// Validates an environment variable. Returns the name of its setting, or `null` if it sets nothing.
+#[napi]
+pub fn read_variable(env: &Env, variable: String, input: Unknown<'_>) -> Result<Option<String>> {
+    let value = setting(input)?;
+    enter(env, || Ok(builder().set_variable(&variable, value)?.map(String::from)))
+}

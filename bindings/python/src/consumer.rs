@@ -114,6 +114,12 @@ impl BaseConsumer {
         statistics::state(py, self.client().consumer().or_raise(py)?.state())
     }
 
+    /// True if `stop_at_end` stopped the consumer, rather than `stop`, `close` or an error. Valid after close.
+    #[getter]
+    fn reached_end(&self, py: Python<'_>) -> PyResult<bool> {
+        enter(py, || Ok(self.client().consumer()?.reached_end()))
+    }
+
     /// The fatal error that closed the consumer, or None.
     #[getter]
     fn fatal_error<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {

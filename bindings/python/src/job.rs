@@ -17,6 +17,7 @@ use crate::arguments::Seconds;
 use crate::async_result::lock;
 use crate::errors::{OrRaise, exception};
 use crate::failure::FailureArg;
+use crate::logging;
 use crate::record::{SharedLease, Source};
 use crate::record_pool::RecordPool;
 use crate::runtime::{enter, wait};
@@ -304,7 +305,8 @@ impl Job {
             let unused = kept.fail(&mut active.job, &failure, errors.clone().unbind());
             Some((unused, active.job.is_failure_waiting()))
         };
-        Ok(self.with_active(py, fail)?.is_some_and(|(_, is_waiting)| is_waiting))
+        let reported = logging::with_error(&errors.getattr("cause")?, || self.with_active(py, fail))?;
+        Ok(reported.is_some_and(|(_, is_waiting)| is_waiting))
     }
 
     /// Remove and return the errors for the action `report` or `fail`, whichever job's call raised them.

@@ -79,7 +79,7 @@ mod _native {
         poller::{Poller, RebalanceEvent},
         record::{Record, unpack_record},
         runner::Runner,
-        settings::{read_setting, setting_names},
+        settings::{read_setting, read_variable, setting_names},
         statistics::statistic_names,
     };
 

@@ -1,6 +1,7 @@
 //! Forwards log messages to Python's `logging` on a dedicated thread, so that engine threads never wait for the GIL or
 //! for a log handler.
 
+use std::cell::Cell;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Barrier, Mutex, PoisonError};
@@ -27,6 +28,26 @@ type Forwarder = (ListenerGuard, JoinHandle<()>);
 static STARTED_IN: AtomicU32 = AtomicU32::new(0);
 static FORWARDER: Mutex<Option<ForkGuard<Forwarder>>> = Mutex::new(None);
 
+/// A message, and the exception that it reports.
+type Line = (LogMessage, Option<Py<PyAny>>);
+
+thread_local! {
+    static REPORTED_ERROR: Cell<Option<Py<PyAny>>> = const { Cell::new(None) };
+}
+
+/// Calls `report`, which tells the engine of a failed call. If the engine logs that, the log record gets `error`.
+pub(crate) fn with_error<T>(error: &Bound<'_, PyAny>, report: impl FnOnce() -> T) -> T {
+    REPORTED_ERROR.set(Some(error.clone().unbind()));
+    let result = report();
+    REPORTED_ERROR.set(None);
+    result
+}
+
+/// Tells the message about a failed call from others that the engine logs with it, such as a summary.
+fn is_failed_call(line: &LogMessage) -> bool {
+    ["the handler failed ", "the failure callback failed "].iter().any(|start| line.text.starts_with(start))
+}
+
 /// Starts the logging thread, once per process.
 pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
     // Before Python 3.13, the thread that first imports `threading` counts as the main one, and the interpreter waits for
@@ -39,9 +60,10 @@ pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
     // A forked child inherits the log listener but not the thread that empties the channel. `ForkGuard` makes the
     // listener discard messages there.
     let sender = ForkGuard::new(sender);
-    let enqueue = move |line| {
+    let enqueue = move |line: LogMessage| {
         if let Ok(sender) = sender.get() {
-            let _ = sender.try_send(line);
+            let error = if is_failed_call(&line) { REPORTED_ERROR.take() } else { None };
+            let _ = sender.try_send((line, error));
         }
     };
     // A channel would park this thread, which aborts a forked child on macOS.
@@ -65,7 +87,7 @@ pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
 ///
 /// Creating a thread state takes an interpreter lock without the GIL. Before Python 3.12, a child that is forked at that
 /// moment hangs inside `os.fork`, so the thread must not create one for each message.
-fn run(starting: &Barrier, lines: Receiver<LogMessage>) {
+fn run(starting: &Barrier, lines: Receiver<Line>) {
     let attached = Python::try_attach(|py| {
         py.detach(|| {
             starting.wait();
@@ -77,10 +99,10 @@ fn run(starting: &Barrier, lines: Receiver<LogMessage>) {
     }
 }
 
-fn forward(lines: Receiver<LogMessage>) {
-    for line in lines {
+fn forward(lines: Receiver<Line>) {
+    for (line, reported) in lines {
         let emitted = Python::try_attach(|py| {
-            if let Err(error) = call_python(|| emit(py, &line)) {
+            if let Err(error) = call_python(|| emit(py, &line, reported)) {
                 error.write_unraisable(py, None);
             }
         });
@@ -90,7 +112,7 @@ fn forward(lines: Receiver<LogMessage>) {
     }
 }
 
-fn emit(py: Python<'_>, line: &LogMessage) -> PyResult<()> {
+fn emit(py: Python<'_>, line: &LogMessage, error: Option<Py<PyAny>>) -> PyResult<()> {
     // If `logging` was never imported, there are no handlers, so skip the cost of importing it.
     let modules = py.import("sys")?.getattr("modules")?.cast_into::<PyDict>()?;
     if !line.is_shown_by_default() && !modules.contains("logging")? {
@@ -111,7 +133,11 @@ fn emit(py: Python<'_>, line: &LogMessage) -> PyResult<()> {
     if is_wanted && logger.call_method1("isEnabledFor", (level,))?.is_truthy()? {
         // `Logger.log` would attribute the message to an unrelated Python frame.
         let record = (logger.getattr("name")?, level, "cursus_consumer", 0, "%s", (&line.text,), py.None());
-        logger.call_method1("handle", (logger.call_method1("makeRecord", record)?,))?;
+        let record = logger.call_method1("makeRecord", record)?;
+        if let Some(error) = error {
+            py.import("cursus_consumer._logged_errors")?.getattr("exceptions")?.set_item(&record, error)?;
+        }
+        logger.call_method1("handle", (record,))?;
     }
     Ok(())
 }

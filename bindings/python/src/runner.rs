@@ -52,6 +52,12 @@ impl Runner {
 
 #[pymethods]
 impl Runner {
+    /// The id that the consumer's `close` passes to `is_inside_run`.
+    #[getter]
+    fn consumer_id(&self) -> usize {
+        self.shared.id()
+    }
+
     /// Block until there is a job to start, running rebalance callbacks meanwhile. Returns None if the run ends.
     fn next_job(&self, consumer: &Bound<'_, PyAny>) -> PyResult<Option<Job>> {
         let py = consumer.py();

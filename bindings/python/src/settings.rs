@@ -100,6 +100,17 @@ pub(crate) fn read_setting<'py>(py: Python<'py>, name: &str, object: Bound<'py, 
     }
 }
 
+/// Validate an environment variable. Return the name of its setting, or None if it sets nothing.
+#[pyfunction]
+#[pyo3(name = "_read_variable", signature = (variable, object, /))]
+pub(crate) fn read_variable(
+    variable: &Bound<'_, PyString>,
+    object: &Bound<'_, PyAny>,
+) -> PyResult<Option<Cow<'static, str>>> {
+    let (name, value) = (variable.to_string_lossy(), convert(object)?);
+    enter(variable.py(), || builder().set_variable(&name, value))
+}
+
 /// Converts an authentication token to UTF-8 without raising `UnicodeEncodeError`, which would contain the secret.
 pub(crate) fn secret(object: &Bound<'_, PyString>) -> PyResult<String> {
     text(object).ok_or_else(|| invalid_argument(object.py(), format!("invalid token: it is {INVALID_TEXT}")))

@@ -57,9 +57,15 @@ impl Shared {
         }
     }
 
+    /// Tells this consumer from the others that exist.
+    pub(crate) fn id(&self) -> usize {
+        std::ptr::from_ref(self).addr()
+    }
+
     /// See [`Client::revoke_before_close`].
     pub(crate) fn revoke_before_close(&self, py: Python<'_>, timeout: Timeout) -> PyResult<bool> {
-        let is_inside_run = || py.import("cursus_consumer._handlers")?.call_method0("is_inside_run")?.is_truthy();
+        let is_inside_run =
+            || py.import("cursus_consumer._handlers")?.call_method1("is_inside_run", (self.id(),))?.is_truthy();
         // Import only if necessary, because imports fail while the interpreter exits.
         let may_wait = self.client.driver().or_raise(py)?.is_run_stopping() && !call_python(is_inside_run)?;
         self.client.revoke_before_close(timeout, may_wait).or_raise(py)

@@ -34,6 +34,8 @@ inline void set_option(cursus::run_options &options, const std::string &name, co
     options.max_failures_per_minute = value.get<std::uint32_t>();
   } else if (name == "max_calls_per_second") {
     options.max_calls_per_second = value.get<double>();
+  } else if (name == "max_failure_ratio") {
+    options.max_failure_ratio = value.get<double>();
   } else {
     throw mismatch("there is no run option " + name + " with the value " + value.dump());
   }

@@ -63,6 +63,12 @@ foreach(example worker service)
     ENVIRONMENT LD_LIBRARY_PATH=${folder})
 endforeach()
 
+add_executable(run_redrive redrive.cpp)
+foreach(example redrive_c redrive_cpp)
+  add_test(NAME examples.${example} COMMAND run_redrive ${built}/cmake/${example})
+  set_tests_properties(examples.${example} PROPERTIES FIXTURES_REQUIRED cmake TIMEOUT 120 ENVIRONMENT LD_LIBRARY_PATH=${folder})
+endforeach()
+
 if(NOT APPLE AND NOT SANITIZER)
   include(static.cmake)
 endif()

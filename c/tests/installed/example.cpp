@@ -82,9 +82,9 @@ int main(int count, char **arguments) {
     seen = 100;
   }
   EQUAL(seen, 100u);
-  kill(example, SIGTERM);
-  int status = 0;
-  CHECK(waitpid(example, &status, 0) == example);
+  int status = -1;
+  // A wrapper may forward a signal that the example has already received.
+  for (; waitpid(example, &status, WNOHANG) == 0; usleep(20000)) kill(example, SIGTERM);
   CHECK(WIFEXITED(status) && WEXITSTATUS(status) == 0);
   cursus::consumer next(cluster.settings());
   const auto committed = next.committed(0, time_limit).value_or(0) + next.committed(1, time_limit).value_or(0);

@@ -10,7 +10,7 @@ from cursus_consumer._cli.arguments import Arguments
 from cursus_consumer._cli.clients import open_admin, open_consumer, settings
 from cursus_consumer._cli.output import report, write
 from cursus_consumer._cli.positions import start_offsets
-from cursus_consumer._cli.reading import POLL_SECONDS, check_reachable
+from cursus_consumer._cli.reading import POLL_SECONDS, check_end, check_reachable
 from cursus_consumer._cli.status import Progress, report_log
 
 
@@ -67,6 +67,7 @@ def read(consumer: Consumer, args: Arguments, position: str) -> None:
                 # The new owner of a revoked partition reads and commits the records that this command has not.
                 continue
             except ClosedError:
+                check_end(consumer)
                 break
         if pending:
             with suppress(RebalancingError):

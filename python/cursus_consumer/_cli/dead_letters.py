@@ -1,4 +1,4 @@
-"""Summarises a topic's dead letters by group and cause."""
+"""Summarises a topic's dead letters by group, error type and location."""
 
 import re
 from dataclasses import dataclass
@@ -16,6 +16,16 @@ COLUMNS = ("group", "topic", "letters", "first", "last", "example", "location", 
 IDENTIFIER = re.compile(r"\b[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}\b|\b[\da-f]{16,}\b|\d+", re.IGNORECASE)
 """A UUID, a hash or a number. Causes often name their record, which would give each letter a row of its own."""
 
+ERROR_TYPE = re.compile(r"(?:\w+\.)*_*[A-Z]\w*(?=:|$)")
+"""The class name with which a cause from Python or Node starts."""
+
+
+def kind_of(cause: str, location: str | None) -> str:
+    """Return what tells the failures of one location apart. The message counts only if nothing else is known."""
+    if error_type := ERROR_TYPE.match(cause):
+        return error_type[0]
+    return "" if location else IDENTIFIER.sub("#", cause)
+
 
 @dataclass
 class Row:
@@ -26,7 +36,7 @@ class Row:
     location: str | None
     cause: str
     example: str
-    """The position of one of the letters, as `--from` takes it."""
+    """The position of the letter that has this `cause`, as `--from` takes it."""
     letters: int = 0
     first: datetime | None = None
     last: datetime | None = None
@@ -53,12 +63,10 @@ class Summary:
             return
         if self.group and letter.group != self.group:
             return
-        pattern = IDENTIFIER.sub("#", letter.cause)
+        kind = kind_of(letter.cause, letter.location)
         new = Row(letter.group, letter.topic, letter.location, letter.cause, f"{record.partition}:{record.offset}")
-        row = self.rows.setdefault((letter.group, letter.topic, letter.location, pattern), new)
+        row = self.rows.setdefault((letter.group, letter.topic, letter.location, kind), new)
         row.letters += 1
-        if row.cause != letter.cause:
-            row.cause = pattern
         if letter.time:
             row.first = min(row.first or letter.time, letter.time)
             row.last = max(row.last or letter.time, letter.time)

@@ -9,6 +9,7 @@ from typing import Any
 from cursus_consumer import Batch, Record
 
 ERASE_LINE = "\r\x1b[K"
+EVENT_FIELDS = ("event_type", "event_id", "schema_version", "aggregate_version")
 
 
 class CommandError(Exception):
@@ -34,14 +35,15 @@ def line(record: Record, form: str) -> str:
         return f"{record.partition}@{record.offset} {record.key.hex() or '-'} {record.value.hex()}"
     fields: dict[str, Any] = {"topic": record.topic, "partition": record.partition, "offset": record.offset}
     payloads = {"key": record.key, "value": record.value}
-    if metadata := record.details().metadata:
-        payloads["metadata"] = metadata
+    details = record.details()
+    if details.metadata:
+        payloads["metadata"] = details.metadata
     for name, payload in payloads.items():
         try:
             fields[name] = payload.decode()
         except UnicodeDecodeError:
             fields[f"{name}_base64"] = b64encode(payload).decode()
-    return json.dumps(fields)
+    return json.dumps(fields | {name: value for name in EVENT_FIELDS if (value := getattr(details, name)) is not None})
 
 
 def write(batch: Batch, form: str, terminal: bool) -> None:

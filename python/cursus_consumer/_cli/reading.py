@@ -6,6 +6,7 @@ from contextlib import suppress
 from cursus_consumer import Batch, ClosedError, Consumer, TopicPartition
 from cursus_consumer._cli.arguments import Arguments
 from cursus_consumer._cli.clients import open_consumer, settings
+from cursus_consumer._cli.output import CommandError
 
 POLL_SECONDS = 0.5
 
@@ -13,6 +14,12 @@ POLL_SECONDS = 0.5
 def check_reachable(consumer: Consumer, timeout: float) -> None:
     """Raise `TimedOutError` unless the leaders respond. The consumer itself would wait through any outage."""
     consumer.end_offsets(consumer.assignment(), timeout)
+
+
+def check_end(consumer: Consumer) -> None:
+    """Raise an error unless the consumer has closed because it reached the end."""
+    if not consumer.reached_end:
+        raise consumer.fatal_error or CommandError("the consumer stopped before the end: run the command again")
 
 
 def read_to_end(args: Arguments, starts: dict[TopicPartition, int]) -> Generator[Batch, None, None]:
@@ -25,3 +32,4 @@ def read_to_end(args: Arguments, starts: dict[TopicPartition, int]) -> Generator
                 yield batch
             else:
                 check_reachable(consumer, args.timeout)
+    check_end(consumer)

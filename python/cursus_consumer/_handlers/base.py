@@ -11,7 +11,7 @@ from inspect import isasyncgenfunction, isgeneratorfunction
 from typing import Any, Protocol
 from weakref import WeakKeyDictionary
 
-from cursus_consumer._handlers import current_job
+from cursus_consumer._handlers import current_job, enclosing_runs
 from cursus_consumer._handlers.failures import CallErrors, Classifier
 from cursus_consumer._handlers.results import DeferredWork, reject_deferred
 from cursus_consumer._handlers.tracebacks import release_locals
@@ -64,6 +64,8 @@ class BaseRun:
         self._failure: tuple[Any, int, Exception, Exception | None] | None = None
         self._interrupt: BaseException | None = None
         self.runner = consumer._start_run(dict(options), batching, on_failure is not None)
+        self.runs = (*enclosing_runs.get(), self.runner.consumer_id)
+        self._variables.run(enclosing_runs.set, self.runs)
 
     def check_function(self, name: str, function: Any) -> None:
         """Raise `TypeError` if calling the function would not run it."""

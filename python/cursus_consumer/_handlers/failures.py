@@ -58,7 +58,7 @@ class Classifier:
         classified = ((self._kind(path), _delay(path[-1]), path) for path in _paths(error))
         kind, delay, path = max(classified, key=lambda found: (found[0], found[1] or 0))
         frames = [frame for part in path for frame in frames_of(part)]
-        location, traceback = format_location(frames), format_traceback(frames)
+        location, traceback = format_location(frames), format_traceback(frames, path[-1])
         return Failure(_describe(error), kind.name.lower(), delay, location, traceback)
 
     def _kind(self, path: tuple[Exception, ...]) -> _Kind:

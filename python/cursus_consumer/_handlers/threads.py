@@ -7,7 +7,7 @@ from inspect import iscoroutinefunction
 from queue import SimpleQueue
 from threading import Thread
 
-from cursus_consumer._handlers import is_dispatching
+from cursus_consumer._handlers import enclosing_runs
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._native import Job
@@ -27,7 +27,7 @@ class ThreadRun(BaseRun):
         queue: SimpleQueue[Job | None] = SimpleQueue()
         workers: list[_Worker] = []
         unfinished: set[Job] = set()
-        token = is_dispatching.set(True)
+        token = enclosing_runs.set(self.runs)
         try:
             with self.worker_errors():
                 while job := self.runner.next_job(self.consumer):
@@ -41,7 +41,7 @@ class ThreadRun(BaseRun):
             # engine has already waited for handler calls that were cancelled earlier.
             awaited = [worker for worker in workers if worker.is_alive() and not worker.is_cancelled()]
             self.runner.abort()
-            is_dispatching.reset(token)
+            enclosing_runs.reset(token)
             for _ in workers:
                 queue.put(None)
             deadline = time.monotonic() + CANCELLATION_TIMEOUT

@@ -14,6 +14,7 @@ Frame = tuple[CodeType, int]
 _PACKAGE = f"{Path(__file__).parent.parent}{os.sep}"
 _STANDARD_LIBRARY = (f"{Path(walk_tb.__code__.co_filename).parent}{os.sep}", "<frozen ")
 _MAX_BYTES = 4_000
+_MAX_CAUSES = 5
 # An exception's traceback grows each time that it is raised again, as a failed future's is.
 _MAX_FRAMES = 2_000
 
@@ -24,9 +25,19 @@ def frames_of(error: BaseException) -> list[Frame]:
     return [(frame.f_code, line) for frame, line in frames if not frame.f_code.co_filename.startswith(_PACKAGE)]
 
 
+def _causes_of(error: BaseException) -> list[BaseException]:
+    """Return the errors that Python's own traceback would show, the original one last."""
+    chain = {id(error): error}
+    while True:
+        cause = error.__cause__ if error.__suppress_context__ else error.__context__
+        if cause is None or id(cause) in chain:
+            return list(chain.values())[1:]
+        error = chain[id(cause)] = cause
+
+
 def release_locals(error: BaseException) -> None:
     """Free the variables that an error's traceback keeps alive, such as a connection that earlier records need."""
-    for part in (error, error.__cause__, error.__context__):
+    for part in (error, error.__context__, *_causes_of(error)):
         for frame, _ in islice(walk_tb(part.__traceback__ if part is not None else None), _MAX_FRAMES):
             # Clearing a suspended coroutine's frame would close it. A running function's frame refuses.
             if not frame.f_code.co_flags & (CO_GENERATOR | CO_COROUTINE | CO_ASYNC_GENERATOR):
@@ -42,14 +53,33 @@ def format_location(frames: list[Frame]) -> str:
     return f"{code.co_filename.rpartition(os.sep)[2]}:{line} in {code.co_name}"
 
 
-def format_traceback(frames: list[Frame]) -> str:
-    """Describe as many of the innermost frames as the engine logs."""
+def format_traceback(frames: list[Frame], error: BaseException) -> str:
+    """Describe an error's frames and then those of each cause, within the size that the engine logs.
+
+    The causes' messages are left out, because a wrapper may exist to hide a secret in them.
+    """
+    causes = _causes_of(error)
+    del causes[_MAX_CAUSES - 1 : -1]
+    share = _MAX_BYTES // (len(causes) + 1)
+    text = ""
+    for cause in causes:
+        heading = f"caused by {type(cause).__name__}:\n"
+        text += heading + _format_frames(frames_of(cause), share - _size(heading))
+    return _format_frames(frames, _MAX_BYTES - _size(text)) + text
+
+
+def _size(text: str) -> int:
+    return len(text.encode(errors="surrogatepass"))
+
+
+def _format_frames(frames: list[Frame], max_bytes: int) -> str:
+    """Describe as many of the innermost frames as fit."""
     lines: list[str] = []
     size = 0
     for code, line in reversed(frames):
         text = f'File "{code.co_filename}", line {line}, in {code.co_name}\n'
-        size += len(text.encode(errors="surrogatepass"))
-        if size > _MAX_BYTES:
+        size += _size(text)
+        if size > max_bytes:
             break
         lines.append(text)
     return "".join(reversed(lines))

@@ -5,18 +5,20 @@ use std::time::Duration;
 
 use cursus_bindings_common::future::blocking::block_until;
 use cursus_c_pointers::{Out, Required as _, Text, UserData};
-use cursus_consumer::{Error, ErrorKind, Failure};
+use cursus_consumer::{Batch, Error, ErrorKind, Failure};
 
 use crate::call_source::CallSource;
 use crate::consumer::timeout;
 use crate::errors::{Payload, cursus_error_t, cursus_free_payload_t, ffi_result, or_on_panic};
 use crate::generated::codes::cursus_code_t;
-use crate::record::cursus_batch_t;
+use crate::record::{cursus_batch_t, cursus_record_t};
 
 /// The context of one invocation of a handler or failure callback. Any thread may use it until that invocation returns.
 pub struct cursus_call_t {
     pub(crate) source: CallSource,
     given: Mutex<GivenFailure>,
+    /// What the current call redrives, in place of its dead letters.
+    original: Mutex<Option<Box<Batch>>>,
 }
 
 /// The application's description of the current call's failure.
@@ -45,10 +47,12 @@ fn handler_error(message: &str) -> cursus_error_t {
 
 impl cursus_call_t {
     pub(crate) fn new(source: impl Into<CallSource>) -> Self {
-        Self { source: source.into(), given: Mutex::default() }
+        Self { source: source.into(), given: Mutex::default(), original: Mutex::default() }
     }
 
+    /// Resets the context for the next call.
     pub(crate) fn take_given(&mut self) -> GivenFailure {
+        *self.original.get_mut().unwrap_or_else(PoisonError::into_inner) = None;
         std::mem::take(self.given.get_mut().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -123,8 +127,29 @@ pub extern "C" fn cursus_call_batch(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let batch = batch.cleared("batch")?;
-        batch.put(Some(Box::new(call.required("call")?.source.batch()?.into())));
+        let call = call.required("call")?;
+        let original = call.original.lock().unwrap_or_else(PoisonError::into_inner).as_deref().cloned();
+        batch.put(Some(Box::new(original.map_or_else(|| call.source.batch(), Ok)?.into())));
         Ok(())
+    })
+}
+
+/// Pass a dead letter's original to the service's own handler:
+/// `return process(cursus_call_redrive(call, cursus_dead_letter_original(letter)), call, user_data);`.
+///
+/// Until the handler returns, `cursus_call_batch` gives `original` instead of the letter, so that the optional fields are
+/// the original's too. The call's result still applies to the letter. Returns the first record of `original`, which is
+/// valid as long as that batch is. Returns NULL, and changes nothing, if an argument is NULL or the batch is empty.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_redrive<'a>(
+    call: Option<&cursus_call_t>,
+    original: Option<&'a cursus_batch_t>,
+) -> Option<&'a cursus_record_t> {
+    or_on_panic(None, || {
+        let (call, original) = (call?, original?);
+        let first = original.records().first()?;
+        *call.original.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(original.batch().clone()));
+        Some(first)
     })
 }
 

@@ -12,7 +12,7 @@ use crate::blocking::wait;
 use crate::errors::{cursus_error_t, ffi_result, or_on_panic};
 use crate::record::cursus_batch_t;
 use crate::settings::cursus_settings_t;
-use crate::shared::{INSIDE_RUN, Shared};
+use crate::shared::Shared;
 
 /// The timeout value that blocks indefinitely.
 pub const CURSUS_WAIT_FOREVER: i64 = -1;
@@ -115,6 +115,13 @@ pub extern "C" fn cursus_consumer_state(consumer: Option<&cursus_consumer_t>) ->
 pub extern "C" fn cursus_state_name(state: u32) -> Text<'static> {
     const NAMES: [&CStr; 5] = [c"new", c"running", c"rebalancing", c"closing", c"closed"];
     NAMES.get(state as usize).map_or(Text::NULL, |name| Text::new(name))
+}
+
+/// Return true if "stop_at_end" stopped the consumer, rather than a stop, a close or an error. It is valid after close
+/// too, for a job's exit status.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_reached_end(consumer: Option<&cursus_consumer_t>) -> bool {
+    or_on_panic(false, || consumer.is_some_and(|it| it.client().consumer().is_ok_and(|it| it.reached_end())))
 }
 
 /// Return the fatal error that closed the consumer, or NULL. The caller must free it.
@@ -229,7 +236,7 @@ pub extern "C" fn cursus_consumer_close(
         let (consumer, timeout) = (consumer.required("consumer")?, timeout(timeout_ms)?);
         let (shared, deadline) = (consumer.shared(), timeout.deadline());
         shared.apply_stop()?;
-        if shared.client.revoke_before_close(timeout, !INSIDE_RUN.get())? {
+        if shared.client.revoke_before_close(timeout, !shared.is_inside_run())? {
             shared.run_callbacks(deadline)?;
         }
         let remaining = deadline.remaining().map_or(Timeout::NEVER, Timeout::from_duration);

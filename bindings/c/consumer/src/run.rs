@@ -17,7 +17,7 @@ use crate::errors::{HandlerFailure, cursus_error_t, ffi_result, or_on_panic};
 use crate::partitions::intern_topic;
 use crate::record::{cursus_batch_t, cursus_record_t};
 use crate::run_options::cursus_run_options_t;
-use crate::shared::{INSIDE_RUN, Shared, returns_early};
+use crate::shared::{Shared, returns_early};
 
 /// A handler for one record, which is valid until the handler returns. Return true if the record was processed. To
 /// report a failure, return false or the result of `cursus_call_fail`, `cursus_call_fail_permanently`,
@@ -50,6 +50,7 @@ pub type cursus_failure_callback_t = Option<
 pub struct cursus_run_t {
     runner: Runner,
     shared: Arc<Shared>,
+    concurrency: usize,
     handler: Handler,
     on_failure: cursus_failure_callback_t,
     user_data: UserData,
@@ -86,16 +87,16 @@ impl cursus_run_t {
             Handler::Record(_) => None,
             Handler::Batch(_) => Some(options.batching(shared.client.consumer()?.settings())?),
         };
-        let runner = shared.client.run(&options.build()?, batching, on_failure.is_some())?;
+        let options = options.build()?;
+        let concurrency = options.effective_concurrency(shared.client.consumer()?.settings());
+        let runner = shared.client.run(&options, batching, on_failure.is_some())?;
         let (waiter, failure) = Default::default();
         let errors = ForkGuard::new(KeptErrors::default());
-        Ok(Box::new(Self { runner, shared, handler, on_failure, user_data, waiter, failure, errors }))
+        Ok(Box::new(Self { runner, shared, concurrency, handler, on_failure, user_data, waiter, failure, errors }))
     }
 
     fn work(&self) -> Result<()> {
-        let was_inside = INSIDE_RUN.replace(true);
-        let result = guard(|| self.take_steps());
-        INSIDE_RUN.set(was_inside);
+        let result = self.shared.inside_run(|| guard(|| self.take_steps()));
         if self.runner.has_ended() {
             drop(self.errors.get()?.take_all());
         }
@@ -245,6 +246,13 @@ pub extern "C" fn cursus_run_new_batches(
         run.put(Some(cursus_run_t::start(consumer, options, handler, on_failure, user_data)?));
         Ok(())
     })
+}
+
+/// Return the run's "concurrency", from its options or else the consumer's settings. To reach it and keep a thread free
+/// for callbacks, call `cursus_run_work` on one thread more than that.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_concurrency(run: Option<&cursus_run_t>) -> usize {
+    run.map_or(0, |run| run.concurrency)
 }
 
 /// Execute handlers and the consumer's callbacks on this thread until the run ends. Blocks. Any number of threads may call it,

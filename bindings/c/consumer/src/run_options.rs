@@ -67,7 +67,8 @@ pub(crate) fn set_text(options: Option<&cursus_run_options_t>, name: &'static st
     }
 }
 
-/// Create options with the default values. The caller must free them.
+/// Create options. Each one that is not set comes from the consumer's settings, or has its default. The caller must free
+/// them.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_new() -> Box<cursus_run_options_t> {
     Box::default()

@@ -14,11 +14,16 @@ use crate::errors::{cursus_error_t, ffi_result};
 #[derive(Default)]
 pub struct cursus_settings_t(Mutex<Builder>);
 
-#[derive(Default)]
 struct Builder {
     settings: SettingsBuilder,
     /// The errors of the typed setters, by setting name. They are reported when a consumer is created.
     errors: Vec<(String, Error)>,
+}
+
+impl Default for Builder {
+    fn default() -> Self {
+        Self { settings: Settings::builder().with_run_options(), errors: Vec::new() }
+    }
 }
 
 /// Converts a setter's argument to a setting value.
@@ -84,8 +89,10 @@ pub extern "C" fn cursus_settings_new() -> Box<cursus_settings_t> {
     Box::default()
 }
 
-/// Set a setting by name from text, such as "max_poll_records" and "500". Use it for values from a file or the
-/// environment. NULL or an empty string restores the default.
+/// Set a setting by name from text, such as "max_poll_records" and "500". Use it for values from a file. NULL or an
+/// empty string restores the default.
+///
+/// The run options are settings too, such as "handler_timeout_ms". They apply to each run that does not set them itself.
 ///
 /// Fails with `CURSUS_ERR_INVALID_SETTING` for an unknown name or an invalid value, and then changes nothing. The
 /// message lists the valid choices.
@@ -96,6 +103,23 @@ pub extern "C" fn cursus_settings_set(
     value: Text<'_>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| settings.required("settings")?.lock().set(name.required("name")?, value))
+}
+
+/// Apply the `CURSUS_CONSUMER_*` environment variables, including those for run options: `CURSUS_CONSUMER_GROUP_ID` sets
+/// "group_id". They override earlier values, and later setters override them. An empty variable counts as unset. No other
+/// thread may change the environment during the call.
+///
+/// Fails with `CURSUS_ERR_INVALID_SETTING` for an unknown setting or an invalid value, and then changes nothing. The
+/// message names the variable.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_settings_load_environment(
+    settings: Option<&cursus_settings_t>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let mut builder = settings.required("settings")?.lock();
+        builder.settings = builder.settings.clone().load_environment()?;
+        Ok(())
+    })
 }
 
 /// Free settings. Consumers created from them are not affected. NULL is allowed.

@@ -1,7 +1,7 @@
 //! The state that a consumer shares with its iterators and handler runs, and the blocking poll loop that runs
 //! callbacks.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 
@@ -36,8 +36,8 @@ pub(crate) struct Shared {
 thread_local! {
     /// True if a callback on this thread has called [`cursus_return_early`].
     static RETURN_EARLY: Cell<bool> = const { Cell::new(false) };
-    /// True while this thread is in `cursus_run_work`, which calls handlers and callbacks.
-    pub(crate) static INSIDE_RUN: Cell<bool> = const { Cell::new(false) };
+    /// The addresses of the consumers whose `cursus_run_work` this thread is in. A handler may run another consumer.
+    static RUNS: RefCell<Vec<usize>> = const { RefCell::new(Vec::new()) };
 }
 
 /// From inside a callback, make the enclosing poll or `cursus_iteration_next_*` call return without records as soon as
@@ -57,6 +57,20 @@ pub(crate) fn returns_early<T>(callbacks: impl FnOnce() -> T) -> (T, bool) {
 }
 
 impl Shared {
+    /// Calls `work`, which must not panic, as a thread of this consumer's run.
+    pub(crate) fn inside_run<T>(&self, work: impl FnOnce() -> T) -> T {
+        // The list is gone if the destructor of a C++ global calls this.
+        let _ = RUNS.try_with(|runs| runs.borrow_mut().push(std::ptr::from_ref(self).addr()));
+        let result = work();
+        let _ = RUNS.try_with(|runs| runs.borrow_mut().pop());
+        result
+    }
+
+    /// Whether this consumer's run may be waiting for the calling thread.
+    pub(crate) fn is_inside_run(&self) -> bool {
+        RUNS.try_with(|runs| runs.borrow().contains(&std::ptr::from_ref(self).addr())).unwrap_or(false)
+    }
+
     pub(crate) fn new(client: Client) -> Result<Self> {
         let client = Arc::new(client);
         let stop = StopSignal::new(&client)?;

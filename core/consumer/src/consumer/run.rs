@@ -137,6 +137,13 @@ impl Consumer {
 
     fn start_partition_run(&self) -> Result<Run> {
         self.check_group("a handler")?;
+        let unused = self.settings().run_option_names().join(", ");
+        if !unused.is_empty() {
+            tracing::warn!(
+                target: "cursus_consumer::handlers",
+                "the run options among the settings ({unused}) have no effect on `run` and `run_on`: use `run_with`"
+            );
+        }
         self.driver().start_run(Policy::partition_workers(self.settings()))
     }
 

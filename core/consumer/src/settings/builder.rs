@@ -10,9 +10,9 @@ use crate::error::{Error, ErrorKind, Result};
 #[derive(Debug, Clone, Default)]
 pub struct SettingsBuilder {
     pub(super) given: Values,
-    spelling: Spelling,
+    pub(super) spelling: Spelling,
     /// The run options that `set` accepts: all or none.
-    run_options: &'static [RunOption],
+    pub(super) run_options: &'static [RunOption],
     /// The first error from a named setter, deferred until `build`.
     pub(super) wrong: Option<Error>,
 }

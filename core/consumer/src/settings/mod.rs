@@ -23,6 +23,7 @@ pub(crate) mod run_options;
 mod spelling;
 mod tls;
 mod value;
+mod variables;
 mod verifier;
 
 pub(crate) use address_map::AddressMap;

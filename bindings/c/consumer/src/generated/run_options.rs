@@ -49,7 +49,8 @@ pub extern "C" fn cursus_run_options_set_max_retry_backoff_ms(options: Option<&c
 
 /// The time after which a handler call is cancelled and counts as failed. It must be shorter than
 /// `max_poll_interval_ms`. A thread or a promise is not interrupted, so the handler must check for cancellation. In
-/// asyncio and Node, time in which the event loop is blocked does not count.
+/// asyncio and Node, time in which the event loop is blocked does not count, up to twice the timeout while other calls
+/// finish.
 ///
 /// `CURSUS_WAIT_FOREVER` means no limit. Default: no timeout.
 #[unsafe(no_mangle)]
@@ -80,7 +81,7 @@ pub extern "C" fn cursus_run_options_set_dead_letter_topic(options: Option<&curs
 /// How many adjacent records or batches of a partition may go to the dead-letter topic or the failure callback. The
 /// next one ends the run. 0 means no limit.
 ///
-/// Default: 10 with a dead-letter topic and no limit per minute, and otherwise 0.
+/// Default: 10 with a dead-letter topic and no failure budget, and otherwise 0.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_consecutive_failures(options: Option<&cursus_run_options_t>, value: u32) {
     set(options, "max_consecutive_failures", value);
@@ -95,11 +96,11 @@ pub extern "C" fn cursus_run_options_set_split_on_failure(options: Option<&cursu
     set(options, "split_on_failure", value);
 }
 
-/// How many records the run may give up within any minute. Permanent failures do not count. Beyond this limit, the
-/// run backs off and keeps retrying. With 0, or without a dead-letter topic and a failure callback, it does so from
-/// the first record. A failed batch with more records than the limit is halved.
+/// How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Permanent
+/// failures count only with that option. Beyond this limit, a failed record waits and is retried. Without a
+/// dead-letter topic and a failure callback, the limit is 0. A failed batch with more records than the limit is split.
 ///
-/// Default: no limit.
+/// Default: 10 with a failure ratio, and otherwise no limit.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_failures_per_minute(options: Option<&cursus_run_options_t>, value: u32) {
     set(options, "max_failures_per_minute", value);
@@ -112,4 +113,14 @@ pub extern "C" fn cursus_run_options_set_max_failures_per_minute(options: Option
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_options_set_max_calls_per_second(options: Option<&cursus_run_options_t>, value: f64) {
     set(options, "max_calls_per_second", value);
+}
+
+/// How many records the run may give up for each one that it handles, such as 0.02. It saves up at most 1,000
+/// records' worth, and spends that before `max_failures_per_minute`. With this option, permanent failures count too,
+/// and failed batches are split.
+///
+/// At most 1. Default: none.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_run_options_set_max_failure_ratio(options: Option<&cursus_run_options_t>, value: f64) {
+    set(options, "max_failure_ratio", value);
 }

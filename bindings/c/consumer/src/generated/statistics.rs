@@ -265,8 +265,8 @@ pub extern "C" fn cursus_stats_log_truncations(stats: Option<&cursus_stats_t>) -
     stats.map_or(0, |stats| stats.integer("log_truncations").unwrap_or_default())
 }
 
-/// How long the run has been backing off, in seconds, because a dependency is unavailable or
-/// `max_failures_per_minute` is reached; absent otherwise.
+/// How long the oldest waiting record has waited for an unavailable dependency or the failure budget, in seconds;
+/// absent if none has waited for 3 s.
 ///
 /// Returns false, and leaves `value` unchanged, if absent.
 #[unsafe(no_mangle)]

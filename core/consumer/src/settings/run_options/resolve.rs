@@ -3,9 +3,19 @@
 use super::{RUN_OPTIONS, RunOptions};
 use crate::batch::MAX_DURATION;
 use crate::error::Result;
-use crate::settings::Settings;
+use crate::settings::{OptionValue, Settings};
 
 impl RunOptions {
+    /// Returns how many calls a run with these options and settings may make at once, to size a pool for them.
+    pub fn effective_concurrency(&self, settings: &Settings) -> usize {
+        match settings.run_options.get("concurrency") {
+            Some(OptionValue::Integer(count)) if !self.given.contains_key("concurrency") => {
+                usize::try_from(*count).unwrap_or(usize::MAX)
+            }
+            _ => self.concurrency,
+        }
+    }
+
     /// Checks the range of each option that was set, and takes the others from the settings.
     pub(crate) fn resolve(&self, settings: &Settings) -> Result<Self> {
         let mut options = self.clone();

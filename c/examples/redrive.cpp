@@ -1,0 +1,53 @@
+// Runs a service's handler over the dead letters that its group wrote, and exits with status 0 once they are all done.
+// The brokers, the credentials and the retries come from the service's environment.
+//
+//     c++ -std=c++17 -pthread redrive.cpp $(pkg-config --cflags --libs cursus-consumer) -o redrive
+//     CURSUS_CONSUMER_BROKERS=127.0.0.1:9000 ./redrive orders.failed billing orders.failed-again
+
+#include <iostream>
+#include <mutex>
+#include <string>
+
+#include <cursus_consumer.hpp>
+
+#include "signals.hpp"
+
+/** The service's own handler. */
+static void process(const cursus::record &record, const cursus::call &call) {
+  if (record.value().empty()) throw cursus::permanent_error("the order is empty");
+  const cursus::batch records = call.batch();
+  static std::mutex output;
+  const std::lock_guard lock(output);
+  std::cout.clear();
+  std::cout << record.topic() << '-' << record.partition() << '@' << record.offset() << ' '
+            << records.details(0).metadata.value_or("") << std::endl;
+  if (!std::cout) throw cursus::unavailable_error("cannot write to standard output");
+}
+
+int main(int count, char **arguments) try {
+  if (count != 4) {
+    std::cerr << "usage: " << arguments[0] << " DEAD_LETTER_TOPIC GROUP NEXT_DEAD_LETTER_TOPIC\n";
+    return 2;
+  }
+  const std::string group = arguments[2];
+  cursus::settings settings{{"handler_timeout_ms", 30000}};
+  settings.load_environment();
+  settings.set("topic", arguments[1]).set("group_id", group + "-redrive").set("dead_letter_topic", arguments[3]);
+  settings.set("auto_offset_reset", "earliest").set("require_existing_group", false).set("stop_at_end", true);
+  // Any share of the letters may still be bad, so lift the service's limits.
+  settings.set("max_failures_per_minute", 1'000'000).set("max_consecutive_failures", 0);
+
+  cursus::consumer letters(settings);
+  const stop_on_signals signals(letters);
+  letters.run([&](const cursus::record &, const cursus::call &call) {
+    const auto letter = call.batch().dead_letter(0);
+    if (letter && letter->group == group) process(call.redrive(*letter), call);
+  });
+  std::cerr << "failed again: " << cursus_stats_dead_letters(letters.stats().get()) << '\n';
+  if (letters.reached_end()) return 0;
+  std::cerr << "stopped before the end\n";
+  return 1;
+} catch (const std::exception &error) {
+  std::cerr << error.what() << '\n';
+  return 1;
+}

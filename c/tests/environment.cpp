@@ -1,0 +1,51 @@
+// Settings and run options from the environment, and by name.
+
+#include <atomic>
+#include <thread>
+
+#include "test.hpp"
+
+TEST(the_environment_configures_a_run_and_its_threads) {
+  setenv("CURSUS_CONSUMER_CONCURRENCY", "24", 1);
+  setenv("CURSUS_CONSUMER_ORDERING", "none", 1);
+  setenv("CURSUS_CONSUMER_MAX_RETRIES", "1", 1);
+  setenv("CURSUS_CONSUMER_TOPIC", "", 1);
+  setenv("CURSUS_CONSUMER_GROUP_ID", "g", 1);
+  setenv("CURSUS_CONSUMER_STOP_AT_END", "no", 1);
+  setenv("UNRELATED", "\xff", 1);
+  cluster cluster(1);
+  cluster.fill(24);
+  cursus::consumer consumer(cluster.settings("early").load_environment().set("stop_at_end", true));
+  CHECK(!consumer.reached_end());
+  std::atomic<int> started = 0;
+  const auto deadline = std::chrono::steady_clock::now() + time_limit;
+  consumer.run([&](const cursus::record &, const cursus::call &call) {
+    if (call.attempt() > 1) return;
+    for (started++; started < 24; std::this_thread::sleep_for(1ms)) CHECK(std::chrono::steady_clock::now() < deadline);
+    throw std::runtime_error("once");
+  });
+  EQUAL(cluster.committed(), 24u);
+  CHECK(consumer.reached_end() && !cursus_consumer_reached_end(nullptr));
+}
+
+TEST(an_option_of_the_run_overrides_its_setting) {
+  cluster cluster(1);
+  cursus::consumer consumer(cluster.settings().set("concurrency", 24).set("max_failure_ratio", 1e-7));
+  cursus::run_options options;
+  options.concurrency = 3;
+  cursus::runner<cursus::record> runner(consumer, [](const cursus::record &) {}, options);
+  EQUAL(runner.concurrency(), 3u);
+  EQUAL(std::string(cursus::settings::value(1e-7).text()), "1e-07");
+}
+
+TEST(an_invalid_variable_is_named_and_changes_nothing) {
+  cursus::settings settings{{"topic", "t"}};
+  setenv("CURSUS_CONSUMER_BROKERS", "127.0.0.1:1", 1);
+  for (const char *text : {"0", "\xff"}) {
+    setenv("CURSUS_CONSUMER_CONCURRENCY", text, 1);
+    FAILS(CURSUS_ERR_INVALID_SETTING, "variable CURSUS_CONSUMER_CONCURRENCY: ", settings.load_environment());
+  }
+  FAILS(CURSUS_ERR_INVALID_SETTING, "missing: brokers", cursus::consumer{settings});
+  FAILS(CURSUS_ERR_INVALID_SETTING, "did you mean handler_timeout_ms", settings.set("handler_timeout", 1));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "settings", cursus::check(cursus_settings_load_environment(nullptr)));
+}

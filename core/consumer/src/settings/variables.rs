@@ -1,0 +1,97 @@
+//! The rules for settings from environment variables, in every language.
+
+use std::borrow::Cow;
+
+use super::spelling::nearest;
+use super::value::cut;
+use super::{RUN_OPTIONS, SettingsBuilder, Value};
+use crate::error::{Error, ErrorKind, Result};
+
+const PREFIX: &str = "CURSUS_CONSUMER_";
+
+impl SettingsBuilder {
+    /// Applies the process's `CURSUS_CONSUMER_*` variables: `CURSUS_CONSUMER_GROUP_ID` sets `group_id`. They override
+    /// earlier values, and later calls override them. An empty variable counts as unset.
+    ///
+    /// This includes the [run options](Self::with_run_options), such as `CURSUS_CONSUMER_DEAD_LETTER_TOPIC`.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidSetting`] for an unknown setting or an invalid value. The message names the variable.
+    pub fn load_environment(self) -> Result<Self> {
+        let mut builder = self.with_run_options();
+        for (variable, text) in std::env::vars_os() {
+            let not_text = |_| Value::Other("text that is not UTF-8".to_owned());
+            builder.set_variable(&variable.to_string_lossy(), text.into_string().map_or_else(not_text, Value::Text))?;
+        }
+        Ok(builder)
+    }
+
+    /// Applies one environment variable, and returns the name of its setting. Returns `None`, and changes nothing, if
+    /// the variable is empty or is not meant for the consumer.
+    ///
+    /// # Errors
+    ///
+    /// As for [`load_environment`](Self::load_environment).
+    pub fn set_variable(&mut self, variable: &str, value: impl Into<Value>) -> Result<Option<Cow<'static, str>>> {
+        let Some(suffix) = variable.strip_prefix(PREFIX).filter(|suffix| !is_service_link(suffix)) else {
+            return Ok(None);
+        };
+        let invalid = |problem: &str| {
+            Error::new(ErrorKind::InvalidSetting, format!("environment variable {}: {problem}", cut(variable)))
+        };
+        self.run_options = RUN_OPTIONS;
+        let Some(row) = self.rows().find(|row| row.name.eq_ignore_ascii_case(suffix)) else {
+            let near =
+                nearest(suffix, RUN_OPTIONS).map(|name| format!("did you mean {PREFIX}{}? ", name.to_uppercase()));
+            let all = Vec::from_iter(self.rows().map(|row| row.name.to_uppercase())).join(", ");
+            let near = near.unwrap_or_default();
+            return Err(invalid(&format!("there is no such setting: {near}The names after {PREFIX} are {all}")));
+        };
+        let (name, value) = (self.spelling.spell(row.name), value.into());
+        if row.normalize(value.clone()) == Value::Unset {
+            return Ok(None);
+        }
+        self.set(&name, value).map_err(|error| invalid(error.message()))?;
+        Ok(Some(name))
+    }
+}
+
+/// Kubernetes sets these variables for every service whose name starts with cursus-consumer.
+fn is_service_link(suffix: &str) -> bool {
+    suffix == "SERVICE_HOST" || suffix.ends_with("_SERVICE_HOST") || suffix.split('_').any(|word| word == "PORT")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Settings;
+
+    #[test]
+    fn a_variable_overrides_only_earlier_values_and_only_if_it_is_set() {
+        let mut builder = Settings::builder().brokers("127.0.0.1:9000").max_poll_records(7_u64).group_id("early");
+        let variables = [("GROUP_ID", "42"), ("MAX_POLL_RECORDS", " "), ("TOPIC", "t"), ("CONCURRENCY", "4")];
+        let links = ["SERVICE_HOST", "A_SERVICE_HOST", "PORT", "A_PORT_80_TCP"].map(|name| (name, "x"));
+        for (suffix, text) in variables.into_iter().chain(links) {
+            builder.set_variable(&format!("{PREFIX}{suffix}"), text).unwrap();
+        }
+        assert_eq!(builder.set_variable("GROUP_ID", "unrelated").unwrap(), None);
+        let mut expected = Settings::builder().with_run_options().brokers("127.0.0.1:9000").max_poll_records(7_u64);
+        expected.set("concurrency", "4").unwrap();
+        assert_eq!(builder.topic("late").build().unwrap(), expected.group_id("42").topic("late").build().unwrap());
+    }
+
+    #[test]
+    fn no_setting_looks_like_a_service_link() {
+        assert!(Settings::builder().with_run_options().rows().all(|row| !is_service_link(&row.name.to_uppercase())));
+    }
+
+    #[test]
+    fn an_error_names_the_variable_and_shows_no_secret() {
+        for variable in ["CURSUS_CONSUMER_AUTH_TOKN", "CURSUS_CONSUMER_AUTH_TOKEN"] {
+            let error = Settings::builder().set_variable(variable, "hunter2\nx").unwrap_err();
+            assert!(error.message().starts_with(&format!("environment variable {variable}: ")), "{error}");
+            assert!(error.message().contains("CURSUS_CONSUMER_AUTH_TOKEN") && !error.message().contains("hunter2"));
+        }
+    }
+}
