@@ -22,7 +22,7 @@ const consumer = new Consumer({ brokers, topic, groupId })
 try {
   await consumer.run(work, {
     handlerTimeoutMs: 30_000,
-    maxFailuresPerMinute: 10,
+    maxFailureRatio: 0.02,
     unavailableOn: isNetworkError,
     signal: stop.signal,
   })

@@ -44,7 +44,7 @@ try {
     maxRetries: 3,
     handlerTimeoutMs: 30_000,
     deadLetterTopic,
-    maxFailuresPerMinute: 10,
+    maxFailureRatio: 0.02,
     unavailableOn: isNetworkError,
   })
 } finally {

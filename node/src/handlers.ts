@@ -24,6 +24,11 @@ export interface HandlerContext {
   /** The number of this attempt, from 1. */
   readonly attempt: number
   /**
+   * The milliseconds since the record first had to wait for an unavailable dependency or the failure budget, or 0.
+   * To stop waiting for a dependency, throw {@link PermanentError}. A run always sets it; a test's context may omit it.
+   */
+  readonly waitedMs?: number
+  /**
    * Aborts if the call is cancelled, after which it no longer counts as a success. Pass it on to `fetch` and similar
    * functions. Its `reason` is an `AbortError`, whose `cause` is `TimedOutError` after the handler timeout,
    * `RebalancingError` if the partition was lost, `ClosedError` if the consumer closes or a graceful stop is nearly out

@@ -100,7 +100,10 @@ class CallContext implements HandlerContext {
     },
   }
 
-  constructor(readonly attempt: number) {
+  constructor(
+    readonly attempt: number,
+    readonly waitedMs: number,
+  ) {
     Object.defineProperty(this, 'signal', CallContext.#signalProperty)
   }
 
@@ -213,7 +216,8 @@ export class Runner<T extends Item> {
         continue
       }
       reported = action === REPORT ? this.#takeErrors(slot).cause : undefined
-      const context = (this.#calls[slot] = new CallContext(attempt))
+      const waitedMs = action >= 0 ? 0 : this.runner.waitedMs(slot)
+      const context = (this.#calls[slot] = new CallContext(attempt, waitedMs))
       const callback = action === REPORT ? report : handler
       try {
         this.#isCalling = true

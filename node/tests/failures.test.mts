@@ -86,6 +86,21 @@ void test('an unusable delay keeps the kind of failure, with the normal backoff'
   assert.equal(new cursus.UnavailableError('busy', null as never).delayMs, undefined)
 })
 
+for (const method of ['run', 'runBatches'] as const) {
+  void test(`a handler of ${method} can give up on a record that has waited`, { timeout: TIMEOUT }, async (t) => {
+    const cluster = await startCluster(t, { records: 1 })
+    const waits: number[] = []
+    const onFailure = t.mock.fn()
+    const handler = (_: unknown, { waitedMs }: cursus.HandlerContext) => {
+      waits.push(waitedMs!)
+      throw new (waitedMs! < 50 ? cursus.UnavailableError : cursus.PermanentError)('down')
+    }
+    await consume(cluster, { ...AUTO, stopAtEnd: true })[method](handler, { retryBackoffMs: 10, onFailure })
+    assert.deepEqual([waits[0], onFailure.mock.callCount(), await committed(cluster)], [0, 1, 1])
+    assert.ok(waits.at(-1)! >= 50, String(waits))
+  })
+}
+
 void test('if onFailure fails too, the error has both causes', async (t) => {
   const consumer = consume(await startCluster(t, { records: 1 }), AUTO)
   const [first, second] = [new Error('bad order'), new Error('no database')]

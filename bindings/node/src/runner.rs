@@ -197,6 +197,11 @@ impl Runner {
         self.jobs.borrow().running[slot as usize].0.attempt()
     }
 
+    #[napi(catch_unwind)]
+    pub fn waited_ms(&self, slot: u32) -> f64 {
+        self.jobs.borrow().running[slot as usize].0.waited().as_millis() as f64
+    }
+
     /// If the job's last handler call timed out, returns the error as a plain object for the TypeScript layer's
     /// `toError`. Otherwise returns `undefined`.
     #[napi(catch_unwind, ts_return_type = "any")]

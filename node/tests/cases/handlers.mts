@@ -81,7 +81,7 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
     const unfinished = new Set(during.keys())
     const problems: unknown[] = []
     const calls = new Map<string, number>()
-    const handler = async (item: Item, { signal }: HandlerContext) => {
+    const handler = async (item: Item, { signal, waitedMs }: HandlerContext) => {
       const first = `${recordsOf(item)[0]!.partition}@${firstOffset(item)}`
       const call = (calls.get(first) ?? 0) + 1
       calls.set(first, call)
@@ -100,6 +100,7 @@ export const handlerSteps: Record<string, (context: CaseContext, step: Step) => 
         return
       }
       if (call <= (step.unavailable?.[firstOffset(item)] ?? 0)) {
+        if (waitedMs! >= (step.give_up_after_ms ?? Infinity)) throw new PermanentError('scripted failure')
         throw new UnavailableError('scripted outage', { delayMs: step.unavailable_delay_ms })
       }
       const isPoisoned = recordsOf(item).some(({ offset }) => step.poison?.includes(Number(offset)))
