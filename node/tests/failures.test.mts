@@ -292,3 +292,24 @@ void test('a blocked event loop is named, and only a call that hangs times out',
   assert.deepEqual([(await failureOf(run)).record?.offset, consumer.stats().handlerTimeouts], [16n, 1])
   await cluster.waitFor(() => warnings.some((line) => line.includes('the event loop was blocked for')))
 })
+
+void test('a hung call times out while a backlog of synchronous work keeps the event loop busy', async (t) => {
+  const [workMs, handlerTimeoutMs] = [20, 1000]
+  const consumer = consume(await startCluster(t, { records: 400 }), AUTO)
+  // A slow machine finishes fewer calls in the same time, so their number is a safe clock.
+  let [finished, finishedAtTimeout] = [0, Infinity]
+  const run = consumer.run(
+    async ({ offset }, { signal }) => {
+      if (offset === 0n) {
+        await once(signal, 'abort')
+        finishedAtTimeout = finished
+      } else {
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, workMs)
+        finished += 1
+      }
+    },
+    { ordering: 'none', handlerTimeoutMs },
+  )
+  assert.deepEqual([(await failureOf(run)).record?.offset, consumer.stats().handlerTimeouts], [0n, 1])
+  assert.ok(finishedAtTimeout * workMs <= 2 * handlerTimeoutMs, `${finishedAtTimeout} calls finished first`)
+})
