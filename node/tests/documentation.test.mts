@@ -5,7 +5,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
+import type { AddressInfo, Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -13,12 +13,13 @@ import { test, type TestContext } from 'node:test'
 
 import type { EmbeddedCluster } from 'cursus-consumer/testing'
 
+import { answerQuery, fakePostgres, listen } from './servers.mjs'
 import { type ExitResult, PACKAGE, run, runNode, startCluster, TIMEOUT } from './support.mjs'
 
 const DOCS = join(PACKAGE, '../docs')
 const IMPORTS =
   "import { Readable } from 'node:stream'\nimport { pipeline } from 'node:stream/promises'\n" +
-  "import { Batch, ClosedError, Consumer, loadSettings, MaxPollIntervalError, PermanentError, RebalancingError, Record, setLogger } from 'cursus-consumer'\n"
+  "import { Batch, ClosedError, Consumer, isNetworkError, loadSettings, MaxPollIntervalError, PermanentError, RebalancingError, Record, setLogger, UnavailableError } from 'cursus-consumer'\n"
 
 const readme = await readFile(join(PACKAGE, 'README.md'), 'utf8')
 const behaviour = (await readdir(join(DOCS, 'behaviour'))).map((name) => join('behaviour', name))
@@ -70,6 +71,13 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
     'print(consumer.state)',
     /^0\nclosed\n$/,
   ],
+  ['run(work, { unavailableOn: isNetworkError', '', '', /^0\n$/],
+  [
+    'function deliver',
+    "work = () => Promise.reject(Object.assign(new Error(), { code: 'ECONNRESET' }))",
+    'for (const waitedMs of [0, 601_000]) await deliver(null, { waitedMs }).catch(({ name }) => print(name))',
+    /^Error\nPermanentError\n$/,
+  ],
   ['maxCallsPerSecond', '', '', /^0\n$/],
   ['consumer.batches(', '', '', /^0\n$/],
   ['of job', 'work = async ({ offset }) => print(offset)', 'print(job.state)', /^(\d\n){10}closed\n$/],
@@ -116,7 +124,7 @@ for (const [text, before, after, output] of FRAGMENTS) {
   })
 }
 
-const TESTED_SEPARATELY = ['billing-redrive', 'tlsCaFile', 'shippingUrl']
+const TESTED_SEPARATELY = ['billing-redrive', 'tlsCaFile', 'shippingUrl', 'serviceUrl', 'databaseUrl']
 
 void test('every fragment has a test', () => {
   const tested = [...FRAGMENTS.map(([text]) => text), ...TESTED_SEPARATELY].map(exampleWith)
@@ -128,8 +136,9 @@ void test('every example type-checks', async (t) => {
   await mkdir(folder, { recursive: true })
   t.after(() => rm(folder, { recursive: true }))
   const application = `import type { HandlerContext, Record as Read, TopicPartition } from 'cursus-consumer'
+    import pg from 'pg'
     declare const brokers: string[]
-    declare const shippingUrl: string
+    declare const shippingUrl: string, serviceUrl: string, databaseUrl: string
     declare function insertAll(values: Buffer[]): Promise<void>
     declare function work(record: Read): Promise<void>
     declare function forget(partitions: readonly TopicPartition[]): void
@@ -139,7 +148,7 @@ void test('every example type-checks', async (t) => {
       const setup = isProgram(block) ? '' : `${IMPORTS}declare const consumer: Consumer\n`
       // The examples are JavaScript, so their handlers have no annotations.
       const typed = block
-        .replace(/(?<=function \w+)\(record\)/g, '(record: Read)')
+        .replace(/(?<=function \w+)\(record(?=\)|, \{)/g, '(record: Read')
         .replace(/(?<=function \w+)\(record, context\)/g, '(record: Read, context: HandlerContext)')
       await writeFile(join(folder, `${i}.mts`), application + setup + typed)
       return join(folder, `${i}.mts`)
@@ -208,6 +217,64 @@ void test('the cancellation example posts a record', async (t) => {
     globalThis.fetch = (url, request) => { print(request.body); consumer.stop(); return post(url, request) }\n`
   assert.deepEqual(await runFragment(cluster, setup + exampleWith('shippingUrl')), { code: 0, out: 'two apples\n' })
   assert.deepEqual([...(await cluster.committed('billing', 'orders')).values()], [1n])
+})
+
+/** Code that runs a recipe's handler over the ten orders, and prints those that it gives up on. */
+const runRecipe = (handler: string) => `process.removeAllListeners('warning')
+  const job = new Consumer({ brokers, topic: 'orders', groupId: 'billing', stopAtEnd: true })
+  const onFailure = ({ offset }, error) => print(offset, error.code ?? error)
+  await job.run(${handler}, { unavailableOn: isNetworkError, retryBackoffMs: 1, maxRetryBackoffMs: 1, onFailure })`
+
+/** Starts a server that gives these answers, and then 200. Returns the HTTP recipe for it. */
+async function httpRecipe(t: TestContext, answers: [status: number, retryAfter?: string][]): Promise<string> {
+  const server = createServer((request, response) => {
+    const [status, after] = answers.shift() ?? [200]
+    request
+      .resume()
+      .on('end', () => response.writeHead(status, after === undefined ? {} : { 'Retry-After': after }).end())
+  })
+  return `const serviceUrl = 'http://127.0.0.1:${await listen(t, server)}'\n${exampleWith('serviceUrl')}`
+}
+
+void test('the HTTP recipe waits for a busy server, and gives up only on bad records', async (t) => {
+  const past = new Date(0).toUTCString()
+  const recipe = await httpRecipe(t, [
+    [429, '0.01'],
+    [503],
+    [503, past],
+    [429, '-5'],
+    [429, 'soon'],
+    [200],
+    [422],
+    [500],
+  ])
+  const cluster = await startOrders(t)
+  const ended = await runFragment(cluster, recipe + runRecipe('post'))
+  assert.deepEqual(ended, { code: 0, out: '1 PermanentError: HTTP 422\n2 Error: HTTP 500\n' })
+  assert.equal((await cluster.committed('billing', 'orders')).get(0), 10n)
+})
+
+void test('the HTTP recipe reads seconds and dates from Retry-After', async (t) => {
+  const recipe = await httpRecipe(t, [[429, '120'], [503, new Date(60_000).toUTCString()], [503]])
+  const calls = `Date.now = () => 0
+    for (let i = 0; i < 3; i++) await post({ value: '' }).catch(({ delayMs }) => print(String(delayMs)))`
+  assert.deepEqual(await runFragment(await startOrders(t), recipe + calls), {
+    code: 0,
+    out: '120000\n60000\nundefined\n',
+  })
+})
+
+void test('the PostgreSQL recipe leaves a read-only server, and gives up only on a bad record', async (t) => {
+  const readOnly = new Set<Socket>()
+  let writes = 0
+  const port = await fakePostgres(t, (socket) => {
+    if (readOnly.size < 3) readOnly.add(socket)
+    if (readOnly.has(socket)) answerQuery(socket, '25006')
+    else answerQuery(socket, ++writes === 5 ? '23514' : undefined)
+  })
+  const setup = `import pg from 'pg'\nconst databaseUrl = 'postgres://test@127.0.0.1:${port}'\n`
+  const ended = await runFragment(await startOrders(t), setup + exampleWith('databaseUrl') + runRecipe('insert'))
+  assert.deepEqual([ended, writes], [{ code: 0, out: '4 23514\n' }, 10])
 })
 
 for (const [i, program] of programs.entries()) {
