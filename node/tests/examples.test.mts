@@ -152,13 +152,19 @@ void test('the exactly-once example writes each result once, whenever it is kill
 })
 
 /** Starts an example that runs `code` instead of printing the result of its fourth record. */
-function startWithFault(t: TestContext, name: string, cluster: EmbeddedCluster, code: string): Program {
+function startWithFault(
+  t: TestContext,
+  name: string,
+  cluster: EmbeddedCluster,
+  code: string,
+  ...given: string[]
+): Program {
   const preload = `import { readSync } from 'node:fs'
     const { log } = console
     let count = 0
     console.log = (line) => { if (++count === 4) { ${code} } else log(line) }`
   const flag = `--import=data:text/javascript,${encodeURIComponent(preload)}`
-  return launch(t, flag, join(PACKAGE, 'examples', name), String(cluster.brokers), 't', 'g')
+  return launch(t, flag, join(PACKAGE, 'examples', name), String(cluster.brokers), 't', 'g', ...given)
 }
 
 for (const name of ['worker.mjs', 'service.mjs', 'streams.mjs']) {
@@ -202,13 +208,19 @@ for (const [name, given] of Object.entries(ARGUMENTS)) {
   })
 }
 
-void test('the service waits for a dependency that refuses connections', async (t) => {
-  const cluster = await startCluster(t, { records: 5 })
-  const fault = "throw new TypeError('fetch failed', { cause: { code: 'ECONNREFUSED' } })"
-  const { lines, errorOutput } = startWithFault(t, 'service.mjs', cluster, fault)
-  const hasBackedOff = () => errorOutput.some((line) => line.includes('a dependency is unavailable'))
-  await cluster.waitFor(() => lines.includes('0@4') && hasBackedOff(), { timeoutMs: TIMEOUT })
-  assert.deepEqual(lines, ['0@0', '0@1', '0@2', '0@3', '0@4'])
+void test('the web service waits for a dependency whose outage outlasts its retries', async (t) => {
+  const cluster = await startCluster(t)
+  await cluster.createTopic('dead', 1)
+  await cluster.produce(
+    't',
+    Array.from({ length: 5 }, () => ({ key: 'k', value: 'v' })),
+  )
+  const fault = `globalThis.failures ??= 0
+    if (++failures < 4) count -= 1
+    throw new TypeError('fetch failed', { cause: { code: 'UND_ERR_SOCKET' } })`
+  const { lines } = startWithFault(t, 'web_service.mjs', cluster, fault, '0', 'dead')
+  await cluster.waitFor(() => lines.includes('0@4'), { timeoutMs: TIMEOUT })
+  assert.deepEqual(lines.slice(1), ['0@0', '0@1', '0@2', '0@3', '0@4'])
 })
 
 for (const name of ['worker.mjs', 'streams.mjs']) {
