@@ -14,18 +14,6 @@ const WAITING_PER_SLOT: usize = 4;
 /// The time between the failed calls of a run that backs off.
 const FAILURE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// When a partition's queue has a record or batch for a call.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Readiness {
-    Ready,
-    /// The call is not one of the handler: it runs the failure callback, or fails the run.
-    Report,
-    /// A retry's backoff or an incomplete batch's wait ends at this time.
-    At(Instant),
-    /// The queue is empty, paused or blocked, or its records wait for running calls.
-    NotReady,
-}
-
 /// The calls that a job has made since it was last admitted.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Turn {
@@ -45,13 +33,9 @@ pub(super) enum Applicant {
 pub(super) enum Admission {
     /// The call may start. Its job may then take up to `lease` following records without the lock.
     Now { lease: usize },
-    /// The scheduler must ask again for this queue at this time.
-    At(Instant),
     /// No handler call of the run may start before this time. The queue keeps its turn.
     Held(Instant),
-    /// The scheduler must ask again when a running call has returned.
-    WhenSlotIsFree,
-    /// The call cannot start unless the queue or the gate changes.
+    /// No slot is free, the dead-letter topic is unchecked, or the run is ending.
     No,
 }
 
@@ -101,16 +85,17 @@ impl Gate {
         self.is_closed = true;
     }
 
-    /// Decides on a queue's next call. `running` counts the other jobs.
+    /// Whether any call may start. That is all that the failure callback needs. `running` counts the other jobs.
     #[inline]
-    pub(super) fn admit(&self, queue: Readiness, running: usize, job: Applicant, now: Instant) -> Admission {
-        match queue {
-            _ if self.is_closed || self.awaits_topic_check => return Admission::No,
-            Readiness::NotReady => return Admission::No,
-            Readiness::At(time) => return Admission::At(time),
-            _ if running >= self.concurrency => return Admission::WhenSlotIsFree,
-            Readiness::Report => return Admission::Now { lease: 0 },
-            Readiness::Ready => {}
+    pub(super) fn has_slot(&self, running: usize) -> bool {
+        running < self.concurrency && !self.is_closed && !self.awaits_topic_check
+    }
+
+    /// Decides on the next handler call.
+    #[inline]
+    pub(super) fn admit(&self, running: usize, job: Applicant, now: Instant) -> Admission {
+        if !self.has_slot(running) {
+            return Admission::No;
         }
         let (ahead, last_turn) = match job {
             Applicant::NewJob => (self.suspended, Turn::default()),
@@ -194,29 +179,19 @@ mod tests {
     #[test]
     fn a_ready_call_starts_only_in_a_free_slot() {
         let gate = Gate::new(2, false, false, None);
-        assert_eq!(gate.admit(Readiness::Ready, 1, FAST, Instant::now()), Admission::Now { lease: 0 });
-        assert_eq!(gate.admit(Readiness::Ready, 2, FAST, Instant::now()), Admission::WhenSlotIsFree);
-        assert_eq!(gate.admit(Readiness::NotReady, 0, FAST, Instant::now()), Admission::No);
-    }
-
-    #[test]
-    fn a_later_call_gets_its_time_even_if_all_slots_are_taken() {
-        let due = Instant::now() + LEASE_TIME;
-        assert_eq!(
-            Gate::new(1, true, false, None).admit(Readiness::At(due), 1, FAST, Instant::now()),
-            Admission::At(due)
-        );
+        assert_eq!(gate.admit(1, FAST, Instant::now()), Admission::Now { lease: 0 });
+        assert_eq!(gate.admit(2, FAST, Instant::now()), Admission::No);
     }
 
     #[test]
     fn no_call_starts_before_the_topic_check_or_after_the_close() {
         let mut gate = Gate::new(1, true, true, None);
-        assert_eq!(gate.admit(Readiness::Ready, 0, FAST, Instant::now()), Admission::No);
+        assert_eq!(gate.admit(0, FAST, Instant::now()), Admission::No);
         gate.on_topic_checked();
-        assert_eq!(gate.admit(Readiness::Ready, 0, FAST, Instant::now()), Admission::Now { lease: MAX_LEASE });
+        assert_eq!(gate.admit(0, FAST, Instant::now()), Admission::Now { lease: MAX_LEASE });
         gate.close();
         gate.on_topic_checked();
-        assert_eq!(gate.admit(Readiness::Ready, 0, FAST, Instant::now()), Admission::No);
+        assert_eq!(gate.admit(0, FAST, Instant::now()), Admission::No);
     }
 
     #[test]
@@ -224,11 +199,11 @@ mod tests {
         let now = Instant::now();
         let mut gate = Gate::new(8, true, false, Some(RateLimit::new(1.0, now)));
         gate.on_call(now);
-        assert!(matches!(gate.admit(Readiness::Ready, 1, FAST, now), Admission::Held(_)));
-        assert_eq!(gate.admit(Readiness::Report, 1, FAST, now), Admission::Now { lease: 0 });
+        assert!(matches!(gate.admit(1, FAST, now), Admission::Held(_)));
+        assert!(gate.has_slot(1));
         gate.on_suspended();
-        assert!(matches!(gate.admit(Readiness::Ready, 1, Applicant::NewJob, now), Admission::Held(_)));
-        assert_eq!(gate.admit(Readiness::Ready, 0, FAST, now), Admission::Now { lease: 0 });
+        assert!(matches!(gate.admit(1, Applicant::NewJob, now), Admission::Held(_)));
+        assert_eq!(gate.admit(0, FAST, now), Admission::Now { lease: 0 });
     }
 
     #[test]

@@ -6,10 +6,9 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 use tokio::time::{Duration, Instant};
 
 use super::{item::Item, waiting::Wait};
-use crate::types::TopicPartition;
 
 /// How long the history of a lost partition is kept.
-const RETENTION: Duration = Duration::from_secs(600);
+pub(super) const RETENTION: Duration = Duration::from_secs(600);
 
 struct ScheduledRetry {
     attempt: u32,
@@ -71,25 +70,5 @@ impl FailureHistory {
         self.retries.extract_if(offsets.clone(), |_, _| true).for_each(drop);
         self.waits.extract_if(offsets.clone(), |_, _| true).for_each(drop);
         self.inherited.extract_if(offsets, |_, _| true).for_each(drop);
-    }
-}
-
-/// The histories of the partitions that a run has lost, each with the time of that loss.
-#[derive(Default)]
-pub(super) struct LostHistories(BTreeMap<TopicPartition, (Instant, FailureHistory)>);
-
-impl LostHistories {
-    pub(super) fn keep(&mut self, partition: TopicPartition, history: FailureHistory, now: Instant) {
-        if !history.is_empty() {
-            self.0.insert(partition, (now, history));
-        }
-    }
-
-    pub(super) fn expire(&mut self, now: Instant) {
-        self.0.retain(|_, (since, _)| now < *since + RETENTION);
-    }
-
-    pub(super) fn take(&mut self, partition: &TopicPartition) -> FailureHistory {
-        self.0.remove(partition).map(|(_, history)| history).unwrap_or_default()
     }
 }

@@ -73,13 +73,6 @@ impl Failed {
     }
 }
 
-/// The remaining parts of a failed batch that was split.
-#[derive(Debug, Clone, Default)]
-struct Split {
-    /// The parts that follow the current one, last first. The lane stays occupied until they are finished too.
-    later_parts: Vec<Arc<[Slice]>>,
-}
-
 /// The record or batch of one call. Every call copies one, so the state of failures is boxed.
 #[derive(Debug, Clone)]
 pub(super) struct Item {
@@ -102,7 +95,8 @@ pub(super) struct Item {
     pub(super) follows_stop: bool,
     pub(super) failed: Option<Arc<Failed>>,
     pub(super) ending: Option<Box<Ending>>,
-    split: Option<Box<Split>>,
+    /// The remaining parts of a split batch, last first. The lane stays occupied until they are finished too.
+    later_parts: Option<Vec<Arc<[Slice]>>>,
 }
 
 impl Item {
@@ -120,7 +114,7 @@ impl Item {
             follows_stop: false,
             failed: None,
             ending: None,
-            split: None,
+            later_parts: None,
         }
     }
 
@@ -156,7 +150,7 @@ impl Item {
 
     /// Whether the item is a part of a failed batch that was split.
     pub(super) fn is_part(&self) -> bool {
-        self.split.is_some()
+        self.later_parts.is_some()
     }
 
     pub(super) fn len(&self) -> usize {
@@ -178,16 +172,16 @@ impl Item {
         }
         let nonempty = |slices: Vec<Slice>| slices.into_iter().filter(|slice| !slice.records.is_empty()).collect();
         let follows_timeout = self.has_timed_out();
-        let mut split = self.split.unwrap_or_default();
-        split.later_parts.push(nonempty(second));
+        let mut later_parts = self.later_parts.unwrap_or_default();
+        later_parts.push(nonempty(second));
         let part = Self::new(self.lane, nonempty(first));
-        Self { split: Some(split), follows_timeout, wait: self.wait, ..part }
+        Self { later_parts: Some(later_parts), follows_timeout, wait: self.wait, ..part }
     }
 
     /// Removes and returns the part of a split batch that follows this one, if there is one.
     pub(super) fn next_part(&mut self) -> Option<Self> {
-        let slices = self.split.as_mut()?.later_parts.pop()?;
-        Some(Self { split: self.split.take(), wait: self.wait.clone(), ..Self::new(self.lane, slices) })
+        let slices = self.later_parts.as_mut()?.pop()?;
+        Some(Self { later_parts: self.later_parts.take(), wait: self.wait.clone(), ..Self::new(self.lane, slices) })
     }
 
     pub(super) fn offset(&self) -> u64 {

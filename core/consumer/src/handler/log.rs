@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::time::{Duration, Instant};
 
 use super::item::Item;
-use super::{limits::MINUTE, redaction, reports, waiting::BRIEF};
+use super::{RunOptions, limits::MINUTE, redaction, reports, waiting::BRIEF};
 use crate::{health::Health, settings::Settings, types::TopicPartition};
 
 /// The time that a summary covers. Other repeated messages are at least this far apart too.
@@ -18,8 +18,8 @@ const MAX_NEW_KINDS: usize = 10;
 /// After this time, each kind of failure is logged in full again.
 const KIND_MEMORY: Duration = Duration::from_secs(3_600);
 
-/// Without a failure budget, a warning recommends one if this many records are given up in a minute.
-const MANY_GIVEN_UP: usize = 50;
+/// Without a failure budget, a summary recommends one if this many records were given up.
+const MANY_GIVEN_UP: usize = 10;
 
 /// A period that starts with the first event after the previous period has ended.
 #[derive(Default)]
@@ -52,8 +52,6 @@ pub(super) struct FailureLog {
     summary: Summary,
     kinds: BTreeSet<(String, Option<Arc<str>>)>,
     kinds_period: Period,
-    unbudgeted: usize,
-    unbudgeted_period: Period,
     has_logged_waiting: bool,
     waiting_period: Period,
     hold_period: Period,
@@ -95,29 +93,12 @@ impl FailureLog {
         self.summary.given_up += records;
     }
 
-    /// Counts records that a run without a failure budget gives up, although their failure is not known to be permanent.
-    pub(super) fn unbudgeted(&mut self, records: usize, settings: &Settings, now: Instant) {
-        if self.unbudgeted_period.restart_if_over(MINUTE, now) {
-            self.unbudgeted = 0;
-        }
-        let was_below = self.unbudgeted < MANY_GIVEN_UP;
-        self.unbudgeted += records;
-        if was_below && self.unbudgeted >= MANY_GIVEN_UP {
-            self.warn(format!(
-                "the run has given up on {} records within a minute. If a dependency is down or the handler is broken, \
-                 these are good records: set {} to make the run wait instead",
-                self.unbudgeted,
-                settings.spelled("max_failures_per_minute")
-            ));
-        }
-    }
-
     /// When to call [`summarise`](Self::summarise).
     pub(super) fn summary_at(&self) -> Option<Instant> {
         self.summary.due
     }
 
-    pub(super) fn summarise(&mut self, dead_letter_topic: Option<&str>) {
+    pub(super) fn summarise(&mut self, options: &RunOptions, settings: &Settings) {
         let Summary { unlogged, last_unlogged, given_up, .. } = std::mem::take(&mut self.summary);
         if unlogged > 0 {
             self.warn(format!(
@@ -125,11 +106,16 @@ impl FailureLog {
             ));
         }
         if given_up > 0 {
-            let target = match dead_letter_topic {
+            let target = match &options.dead_letter_topic {
                 Some(topic) => format!("the dead-letter topic {topic:?}"),
                 None => "the failure callback".to_owned(),
             };
-            self.warn(format!("records that went to {target} in the last {INTERVAL:?}: {given_up}"));
+            let mut message = format!("records that went to {target} in the last {INTERVAL:?}: {given_up}");
+            if given_up >= MANY_GIVEN_UP && options.max_failures_per_minute.is_none() {
+                let option = settings.spelled("max_failure_ratio");
+                message += &format!(". If an outage or a bug is the cause, set {option} to make records wait instead");
+            }
+            self.warn(message);
         }
     }
 
@@ -245,14 +231,14 @@ mod tests {
         }
         let message = |cause| format!("the handler failed at offset 7 of t-0, on attempt 1: {cause}");
         assert_eq!(lines(&mut log), ["OSError", "KeyError: x", "KeyError: z"].map(message));
-        log.given_up(3, now);
+        log.given_up(10, now);
         assert_eq!(log.summary_at(), Some(now + INTERVAL));
-        log.summarise(Some("dead"));
+        let settings = Settings::builder().brokers("127.0.0.1:9000").topic("t").build().unwrap();
+        log.summarise(&RunOptions::default().dead_letter_topic("dead"), &settings);
         let failures = format!("further failed calls in the last 10s: 1. Most recently, {}", message("KeyError: y"));
-        assert_eq!(
-            lines(&mut log),
-            [&failures, "records that went to the dead-letter topic \"dead\" in the last 10s: 3"]
-        );
+        let letters = "records that went to the dead-letter topic \"dead\" in the last 10s: 10. If an outage or a bug is \
+                       the cause, set max_failure_ratio to make records wait instead";
+        assert_eq!(lines(&mut log), [&failures, letters]);
         assert_eq!(log.summary_at(), None);
     }
 
@@ -269,15 +255,5 @@ mod tests {
         (0..7).for_each(|review| log.waiting(Some(&"down".to_owned()), now + INTERVAL * review));
         (0..2).for_each(|_| log.waiting(None, now + MINUTE));
         assert_eq!(lines(&mut log), ["down", "down", "records are no longer waiting"]);
-    }
-
-    #[test]
-    fn giving_up_on_many_records_recommends_the_budget() {
-        let settings = Settings::builder().brokers("127.0.0.1:9000").topic("t").build().unwrap();
-        let (mut log, now) = (FailureLog::default(), Instant::now());
-        (0..3).for_each(|minute| log.unbudgeted(MANY_GIVEN_UP - 1, &settings, now + MINUTE * minute));
-        assert!(lines(&mut log).is_empty());
-        (0..3).for_each(|_| log.unbudgeted(1, &settings, now + MINUTE * 2));
-        assert!(matches!(&lines(&mut log)[..], [line] if line.contains("set max_failures_per_minute")));
     }
 }

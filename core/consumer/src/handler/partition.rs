@@ -8,9 +8,7 @@ use tokio::time::{Duration, Instant};
 
 use super::waiting::{BRIEF, Wait, WaitReason};
 use super::{Ordering, history::FailureHistory, limits::ConsecutiveFailures};
-use super::{
-    Policy, admission::Readiness, item::Item, lanes::Lanes, letters::LetterQueue, policy::Profile, window::Window,
-};
+use super::{Policy, item::Item, lanes::Lanes, letters::LetterQueue, policy::Profile, window::Window};
 use crate::batch::Slice;
 use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::types::TopicPartition;
@@ -164,14 +162,7 @@ impl PartitionQueue {
     }
 
     #[inline]
-    pub(super) fn readiness(&self) -> Readiness {
-        if self.has_ready() {
-            return Readiness::Ready;
-        }
-        self.lanes.next_deadline().map_or(Readiness::NotReady, Readiness::At)
-    }
-
-    fn has_ready(&self) -> bool {
+    pub(super) fn has_ready(&self) -> bool {
         let has_record = match self.drain {
             Some(drain) => self.lanes.first_ready().is_some_and(|offset| offset < drain.limit),
             None => self.has_oversized || self.lanes.has_ready(),

@@ -220,8 +220,6 @@ impl Scheduler {
                 false if queue.is_draining() => return queue.leave_unfinished(item),
                 false => return self.wait(item, WaitReason::OverBudget, Duration::ZERO, view),
             }
-        } else if !item.is_permanent() {
-            self.log.unbudgeted(item.len(), &self.shared.settings, self.now);
         }
         // A handler that gives up after some time would otherwise wait that long for each record of a key that is down.
         if let Some((wait, next)) = item.wait.as_ref().zip(queue.lanes.peek(&item, 1))
@@ -288,10 +286,7 @@ impl Scheduler {
 
     pub(in crate::handler) fn on_topic_checked(&mut self, result: Result<()>, view: &mut HandlerView<'_>) {
         match result {
-            Ok(()) => {
-                self.gate.on_topic_checked();
-                self.version = None;
-            }
+            Ok(()) => self.gate.on_topic_checked(),
             Err(_) if self.is_detached => {}
             Err(error) => self.fail(error, view),
         }

@@ -7,7 +7,8 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::time::{Duration, Instant};
 
-use super::admission::{Admission, Applicant, Gate, Readiness, Turn};
+use super::admission::{Admission, Applicant, Gate, Turn};
+use super::history::{FailureHistory, RETENTION};
 use super::item::{Action, Failed, Item};
 use super::letters::Write;
 use super::limits::{FailureBudget, RateLimit};
@@ -16,12 +17,12 @@ use super::policy::Profile;
 use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots};
 use super::timers::{TimerKind, TimerTable};
 use super::waiting::{BRIEF, WaitingRecords};
-use super::{Policy, event_loop::LoopWatch, failure::Retry, history::LostHistories, partition::PartitionQueue};
+use super::{Policy, event_loop::LoopWatch, failure::Retry, partition::PartitionQueue};
 use crate::batch::{AssignmentEpoch, MemberInfo};
 use crate::dead_letters::loop_error;
 use crate::delivery::{HandlerView, HeldPartition, Lease, Version, stop_work_at};
 use crate::error::{Error, ErrorKind, Result};
-use crate::shared::Shared;
+use crate::{shared::Shared, types::TopicPartition};
 
 mod failures;
 
@@ -51,18 +52,10 @@ pub(super) struct Work {
 pub(super) enum Outcome {
     Succeeded,
     Failed(Arc<Failed>),
-    /// The handler timeout cancelled the call, so its result does not count.
-    TimedOut,
-    /// A rebalance or close cancelled the call, so its result does not count.
-    Cancelled,
+    /// The call's result does not count.
+    Cancelled(CancelReason),
     NotStarted,
     Dropped,
-}
-
-impl Outcome {
-    fn cancelled(reason: CancelReason) -> Self {
-        if reason == CancelReason::TimedOut { Self::TimedOut } else { Self::Cancelled }
-    }
 }
 
 pub(super) enum Event {
@@ -98,7 +91,8 @@ pub(super) struct Scheduler {
     writes: Vec<Write>,
     budget: Option<FailureBudget>,
     waiting: WaitingRecords,
-    lost_histories: LostHistories,
+    /// The histories of the partitions that the run has lost, each with the time of that loss.
+    lost_histories: BTreeMap<TopicPartition, (Instant, FailureHistory)>,
     /// Only for calls that have a timeout and share an event loop.
     event_loop: Option<LoopWatch>,
     log: FailureLog,
@@ -132,7 +126,7 @@ impl Scheduler {
             failure: None,
             is_detached: false,
             writes: Vec::new(),
-            lost_histories: LostHistories::default(),
+            lost_histories: BTreeMap::new(),
             event_loop: None,
             log: FailureLog::default(),
         }
@@ -164,7 +158,7 @@ impl Scheduler {
             self.is_detached = true;
             self.queues.clear();
             self.reports.clear();
-            self.log.summarise(self.policy.options.dead_letter_topic.as_deref());
+            self.log.summarise(&self.policy.options, &self.shared.settings);
             view.detach(self.failure.take());
         }
         if self.is_awaited && (self.slots.has_cancellation() || self.can_start_job(view)) {
@@ -177,12 +171,13 @@ impl Scheduler {
     /// Whether a new job may find a call to make. If it is too early for that, sets the timer.
     #[inline]
     fn can_start_job(&mut self, view: &mut HandlerView<'_>) -> bool {
-        if self.reports.is_empty() && self.runnable.is_empty() {
+        if !self.reports.is_empty() {
+            return self.gate.has_slot(self.slots.len());
+        }
+        if self.runnable.is_empty() {
             return false;
         }
-        // Assume the best of the queues. `take` removes those that are not admitted.
-        let readiness = if self.reports.is_empty() { Readiness::Ready } else { Readiness::Report };
-        let admission = self.gate.admit(readiness, self.slots.len(), Applicant::NewJob, self.now);
+        let admission = self.gate.admit(self.slots.len(), Applicant::NewJob, self.now);
         if let Admission::Held(time) = admission {
             self.set_timer(TimerKind::Gate, Some(time), view);
         }
@@ -215,19 +210,20 @@ impl Scheduler {
         self.version = Some(view.version());
 
         let held = view.hold_partitions();
-        self.lost_histories.expire(self.now);
+        self.lost_histories.retain(|_, (since, history)| self.now < *since + RETENTION && !history.is_empty());
         for (_, lost) in self.queues.extract_if(.., |epoch, _| !held.contains_key(epoch)) {
-            self.lost_histories.keep(lost.name, lost.history, self.now);
+            self.lost_histories.insert(lost.name, (self.now, lost.history));
         }
         let reason = if view.stop_deadline().is_some() { CancelReason::Closing } else { CancelReason::PartitionLost };
         let grace = self.shared.settings.revocation_timeout();
         self.cancel(|slot| !held.contains_key(&slot.item.epoch()), reason, grace, view);
         for (epoch, partition) in &held {
             let queue = self.queues.entry(*epoch).or_insert_with(|| {
+                let history = self.lost_histories.remove(&partition.name).map(|(_, history)| history);
                 PartitionQueue::new(
                     partition,
                     &self.policy,
-                    self.lost_histories.take(&partition.name),
+                    history.unwrap_or_default(),
                     view.progress(&partition.name),
                 )
             });
@@ -313,7 +309,7 @@ impl Scheduler {
         let deadline = queue.advance(view, self.now);
         if queue.is_drained(view) {
             view.release(&queue.name);
-            self.lost_histories.keep(queue.name.clone(), std::mem::take(&mut queue.history), self.now);
+            self.lost_histories.insert(queue.name.clone(), (self.now, std::mem::take(&mut queue.history)));
             self.queues.remove(&epoch);
             return;
         }
@@ -328,13 +324,12 @@ impl Scheduler {
     #[inline]
     fn offer(&mut self, epoch: AssignmentEpoch, view: &mut HandlerView<'_>) {
         let Some(queue) = self.queues.get_mut(&epoch).filter(|queue| !queue.is_listed) else { return };
-        match self.gate.admit(queue.readiness(), self.slots.len(), Applicant::NewJob, self.now) {
-            Admission::Now { .. } | Admission::Held(_) | Admission::WhenSlotIsFree => {
-                queue.is_listed = true;
-                self.runnable.push_back(epoch);
-            }
-            Admission::At(time) => self.set_timer(TimerKind::Queues, Some(time), view),
-            Admission::No => {}
+        if queue.has_ready() {
+            queue.is_listed = true;
+            self.runnable.push_back(epoch);
+        } else {
+            let due = queue.lanes.next_deadline();
+            self.set_timer(TimerKind::Queues, due, view);
         }
     }
 
@@ -355,7 +350,7 @@ impl Scheduler {
             self.expire_jobs(view);
         }
         if self.timers.take_expired(TimerKind::Log, self.now) {
-            self.log.summarise(self.policy.options.dead_letter_topic.as_deref());
+            self.log.summarise(&self.policy.options, &self.shared.settings);
         }
         // `enter` asks the gate after every operation.
         self.timers.take_expired(TimerKind::Gate, self.now);
@@ -412,7 +407,7 @@ impl Scheduler {
             let calls = self.end_lease(&mut slot, view) + 1;
             slot.record_calls(Turn { calls, took: now - slot.since }, view.activity());
             view.set_running(self.slots.len(), true, now);
-            let outcome = slot.cancellation.reason().map_or(Outcome::Cancelled, Outcome::cancelled);
+            let outcome = Outcome::Cancelled(slot.cancellation.reason().expect("only cancelled calls are abandoned"));
             self.settle(slot.item, outcome, now - slot.since, view);
             self.advance(epoch, view);
         }
@@ -505,25 +500,16 @@ impl Scheduler {
         job: Applicant,
         view: &mut HandlerView<'_>,
     ) -> Option<(Item, usize)> {
-        if !self.reports.is_empty()
-            && let Admission::Now { lease } = self.gate.admit(Readiness::Report, self.slots.len(), job, self.now)
-        {
-            return self.reports.pop_front().map(|item| (item, lease));
+        if !self.reports.is_empty() && self.gate.has_slot(self.slots.len()) {
+            return self.reports.pop_front().map(|item| (item, 0));
         }
+        let Admission::Now { lease } = self.gate.admit(self.slots.len(), job, self.now) else { return None };
         loop {
             let index = only.map_or(Some(0), |only| self.runnable.iter().rposition(|epoch| *epoch == only))?;
-            let epoch = *self.runnable.get(index)?;
-            let Some(queue) = self.queues.get_mut(&epoch) else {
-                self.runnable.remove(index);
-                continue;
-            };
-            let taken = match self.gate.admit(queue.readiness(), self.slots.len(), job, self.now) {
-                Admission::Now { lease } => queue.take(view, self.now).map(|item| (item, lease)),
-                Admission::Held(_) | Admission::WhenSlotIsFree => return None,
-                Admission::At(_) | Admission::No => None,
-            };
+            let epoch = self.runnable.remove(index)?;
+            let Some(queue) = self.queues.get_mut(&epoch) else { continue };
+            let taken = if queue.has_ready() { queue.take(view, self.now).map(|item| (item, lease)) } else { None };
             queue.is_listed = false;
-            self.runnable.remove(index);
             self.offer(epoch, view);
             if taken.is_some() {
                 return taken;
@@ -592,7 +578,7 @@ impl Scheduler {
                 view.activity().handler_timeouts += 1;
                 Outcome::Failed(failed)
             }
-            (Some(reason), _) if was_called => Outcome::cancelled(reason),
+            (Some(reason), _) if was_called => Outcome::Cancelled(reason),
             (_, outcome) => outcome,
         };
         if let Some(failed) = self.settle(slot.item, outcome, turn.took, view) {
@@ -655,8 +641,8 @@ impl Scheduler {
                     queue.put_back_unstarted(item, view.progress(&queue.name));
                 }
             }
-            Outcome::TimedOut => self.on_timeout(item, took, view),
-            Outcome::Cancelled => self.put_back(item, None, view),
+            Outcome::Cancelled(CancelReason::TimedOut) => self.on_timeout(item, took, view),
+            Outcome::Cancelled(_) => self.put_back(item, None, view),
             Outcome::Dropped => {
                 let message = "a handler's worker was dropped before its end: its executor may have shut down";
                 self.fail(Error::new(ErrorKind::InvalidState, message), view);
