@@ -372,6 +372,21 @@ def test_tracker_example_gets_each_kind_of_exception_and_the_log_stays_masked(
     assert "card 4111" not in caplog.text + repr([vars(record) for record in caplog.records])
 
 
+def test_redrive_example_finishes_if_a_fifth_of_the_letters_are_still_bad(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for topic in ("orders.failed", "orders.failed-again"):
+        cluster.create_topic(topic, 1)
+    cluster.produce("orders", ["v"] * 200, partition=0)
+    service = make_consumer(group_id="billing", stop_at_end=True)
+    service.run(lambda _: 1 / 0, dead_letter_topic="orders.failed", max_consecutive_failures=0)
+    monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", cluster.brokers[0])
+    monkeypatch.setenv("CURSUS_CONSUMER_MAX_FAILURE_RATIO", "0.02")
+    run_example(example_with("billing-redrive"), process=lambda record: 1 / (record.offset % 5))
+    assert cluster.end_offsets("orders.failed-again")[0] == 40
+    assert cluster.committed("billing-redrive", "orders.failed")[0] == 200
+
+
 def fail_at_30(record: Record) -> None:
     if record.offset == 30:
         raise Enough
