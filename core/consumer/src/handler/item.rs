@@ -89,6 +89,7 @@ pub(super) struct Item {
     /// The limits have counted the item. If the failure callback reports an outage, the handler is called again, which
     /// gives the callback a new error.
     pub(super) is_given_up: bool,
+    pub(super) extra_calls: u8,
     /// This is the retry of a call that timed out. It may hang again, so a stop or revocation does not start it.
     pub(super) follows_timeout: bool,
     /// The last handler call started after a stop.
@@ -96,7 +97,7 @@ pub(super) struct Item {
     pub(super) failed: Option<Arc<Failed>>,
     pub(super) ending: Option<Box<Ending>>,
     /// The remaining parts of a split batch, last first. The lane stays occupied until they are finished too.
-    later_parts: Option<Vec<Arc<[Slice]>>>,
+    pub(super) later_parts: Option<Vec<Arc<[Slice]>>>,
 }
 
 impl Item {
@@ -110,6 +111,7 @@ impl Item {
             is_waiting: false,
             wait: None,
             is_given_up: false,
+            extra_calls: 0,
             follows_timeout: false,
             follows_stop: false,
             failed: None,

@@ -205,7 +205,7 @@ impl PartitionQueue {
     /// Gives the selected exhausted items from this offset on another call.
     pub(super) fn retry_exhausted(&mut self, offset: u64, which: impl Fn(&Item) -> bool) {
         for (_, item) in self.exhausted.extract_if(offset.., |_, item| which(item)) {
-            self.lanes.put_back(item.again(), None);
+            self.lanes.put_back(Item { extra_calls: item.extra_calls.saturating_add(1), ..item.again() }, None);
         }
     }
 

@@ -40,7 +40,6 @@ pub(crate) struct Policy {
     pub(super) batching: Option<Batching>,
     pub(super) has_failure_callback: bool,
     pub(super) dead_letter_topic: Option<Topic>,
-    pub(super) max_consecutive_failures: Option<u32>,
     pub(super) max_pending: usize,
     pub(super) profile: Profile,
 }
@@ -75,15 +74,8 @@ impl Policy {
         }
         options.max_failures_per_minute = budget;
         let default_limit = (dead_letter_topic.is_some() && budget.is_none()).then_some(DEFAULT_MAX_FAILURES);
-        Ok(Self {
-            options: options.clone(),
-            batching,
-            has_failure_callback,
-            dead_letter_topic,
-            max_consecutive_failures: options.max_consecutive_failures.or(default_limit).filter(|limit| *limit > 0),
-            max_pending,
-            profile: Profile::Standard,
-        })
+        options.max_consecutive_failures = options.max_consecutive_failures.or(default_limit).filter(|it| *it > 0);
+        Ok(Self { options, batching, has_failure_callback, dead_letter_topic, max_pending, profile: Profile::Standard })
     }
 
     /// The policy of `Consumer::run` and `run_on`.
@@ -93,7 +85,6 @@ impl Policy {
             batching: None,
             has_failure_callback: false,
             dead_letter_topic: None,
-            max_consecutive_failures: None,
             max_pending: settings.max_poll_records() as usize,
             profile: Profile::PartitionWorkers,
         }

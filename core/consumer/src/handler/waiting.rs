@@ -20,6 +20,7 @@ pub(super) enum WaitReason {
 #[derive(Debug)]
 pub(super) struct Wait {
     pub(super) reason: WaitReason,
+    pub(super) was_ever_unavailable: bool,
     pub(super) since: Instant,
     pub(super) due: Instant,
     pub(super) failed_retries: u32,
@@ -42,13 +43,15 @@ pub(super) struct WaitingRecords {
     pub(super) reports: usize,
     /// It is updated only while records wait.
     pub(super) last_success: Instant,
+    /// When a waiting item last succeeded.
+    pub(super) last_recovery: Option<Instant>,
     /// No waiting item is retried before this time.
     pub(super) next_retry: Instant,
 }
 
 impl WaitingRecords {
     pub(super) fn new(now: Instant) -> Self {
-        Self { count: 0, needs_review: false, reports: 0, last_success: now, next_retry: now }
+        Self { count: 0, needs_review: false, reports: 0, last_success: now, last_recovery: None, next_retry: now }
     }
 
     /// Why the item must wait after its failed call, if it must.
@@ -56,11 +59,17 @@ impl WaitingRecords {
         if item.is_unavailable() {
             return Some(WaitReason::Unavailable);
         }
-        // A dependency that is down may hang for any length of time. Other errors get the benefit of the doubt only once.
-        let hangs = item.has_timed_out() && self.reports > 1;
-        let do_others_wait = self.reports > 0 && self.count > usize::from(item.is_waiting);
-        let is_first =
-            !item.is_given_up && item.wait.as_ref().is_none_or(|wait| wait.reason == WaitReason::Unavailable);
-        (hangs || do_others_wait && is_first && !item.is_permanent()).then_some(WaitReason::Suspected)
+        let (wait, do_others_wait) = (item.wait.as_deref(), self.count > usize::from(item.is_waiting));
+        // A dependency that is down may hang for any length of time, while the records that the handler ignores succeed.
+        let is_still_down = wait.is_some_and(|wait| wait.was_ever_unavailable && self.last_recovery < Some(wait.since));
+        let hangs = item.has_timed_out() && (self.reports > 1 || do_others_wait && is_still_down);
+        // Other errors get the benefit of the doubt only once.
+        let is_first = !item.is_given_up && wait.is_none_or(|wait| wait.reason == WaitReason::Unavailable);
+        let is_stray = do_others_wait && self.reports > 0 && is_first && !item.is_permanent();
+        (hangs || is_stray).then_some(WaitReason::Suspected)
+    }
+
+    pub(super) fn retry_sooner(&mut self, time: Duration) {
+        self.next_retry = self.next_retry.checked_sub(time).unwrap_or(self.next_retry);
     }
 }

@@ -9,12 +9,15 @@ use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
 use crate::error::Result;
 use crate::handler::item::{Action, Ending, Failed, Item};
-use crate::handler::waiting::{BRIEF, Wait, WaitReason};
+use crate::handler::waiting::{BRIEF, Wait, WaitReason, WaitingRecords};
 use crate::handler::{Failure, Ordering, failure::Retry, letters::Write, limits::MINUTE};
 use crate::handler::{partition::PartitionQueue, policy::Profile, reports, timers::TimerKind};
 
 /// How often the log, the gauge and readiness are updated while records wait.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How often the recovery of other records gives an exhausted item another call.
+const MAX_EXTRA_CALLS: u8 = 3;
 
 impl Scheduler {
     pub(super) fn on_timeout(&mut self, item: Item, took: Duration, view: &mut HandlerView<'_>) {
@@ -37,10 +40,14 @@ impl Scheduler {
     ) -> Option<Item> {
         let is_callback = item.action == Action::Report;
         let previous = item.failed.replace(failed);
+        self.gate.on_failure(self.now);
+        if let Some(wait) = item.wait.as_ref().filter(|_| item.is_waiting) {
+            let [charged, used] = [wait.call_time, took].map(|time| self.gate.retry_interval(time));
+            self.waiting.retry_sooner(charged.saturating_sub(used));
+        }
         let reason = self.waiting.reason_for(&item);
         let is_over_budget = item.wait.as_ref().is_some_and(|wait| wait.reason == WaitReason::OverBudget);
         item.is_waiting = reason.is_some() || item.is_waiting && is_over_budget;
-        self.gate.on_failure(self.now);
         self.log.failed(&item, self.now);
         self.set_timer(TimerKind::Log, self.log.summary_at(), view);
         view.activity().handler_failures += u64::from(!is_callback);
@@ -95,7 +102,10 @@ impl Scheduler {
         self.waiting.reports += usize::from(reason == WaitReason::Unavailable);
         self.waiting.needs_review = true;
         item.is_waiting = true;
-        item.wait = Some(Arc::new(Wait { reason, since, due, failed_retries, call_time, message }));
+        let was_ever_unavailable =
+            item.is_unavailable() || item.wait.as_ref().is_some_and(|it| it.was_ever_unavailable);
+        item.wait =
+            Some(Arc::new(Wait { reason, was_ever_unavailable, since, due, failed_retries, call_time, message }));
         self.put_back(item.again(), Some(delay), view);
     }
 
@@ -110,8 +120,8 @@ impl Scheduler {
         }
         let Some(wait) = item.wait.as_ref().filter(|_| item.is_waiting) else { return };
         // Two further retries may start at once, so a recovery gathers speed.
-        let sooner = self.waiting.next_retry.checked_sub(2 * self.gate.retry_interval(wait.call_time));
-        self.waiting.next_retry = sooner.unwrap_or(self.now);
+        self.waiting.retry_sooner(2 * self.gate.retry_interval(wait.call_time));
+        self.waiting.last_recovery = Some(self.now);
         self.gate.on_recovery();
 
         // The items that have failed their last attempt meanwhile may have had the same cause.
@@ -119,7 +129,7 @@ impl Scheduler {
             self.queues.values_mut().for_each(|queue| queue.retry_exhausted(0, |it| self.policy.is_budgeted(it)));
             self.version = None;
         } else if let Some(queue) = self.queues.get_mut(&item.epoch()) {
-            queue.retry_exhausted(item.offset(), |it| !it.is_permanent());
+            queue.retry_exhausted(item.offset(), |it| !it.is_permanent() && it.extra_calls < MAX_EXTRA_CALLS);
         }
     }
 
@@ -133,7 +143,9 @@ impl Scheduler {
         // A rebalance may return the partitions with their waiting items.
         if count > 0 || view.is_settled() {
             self.waiting.count = count;
-            self.waiting.reports = if count > 0 { self.waiting.reports } else { 0 };
+            if count == 0 {
+                self.waiting = WaitingRecords::new(now);
+            }
             self.gate.set_waiting(count, now);
             self.gate.held_until.take_if(|until| count == 0 || *until <= now);
 
@@ -208,8 +220,8 @@ impl Scheduler {
     /// Applies the limits to a partition's first unfinished item, and passes it on if they allow that.
     fn give_up(&mut self, mut item: Item, view: &mut HandlerView<'_>) {
         let Some(queue) = self.queues.get_mut(&item.epoch()) else { return };
-        if let Some(limit) = self.policy.max_consecutive_failures.filter(|limit| queue.failures_before(&item) >= *limit)
-        {
+        let limit = self.policy.options.max_consecutive_failures;
+        if let Some(limit) = limit.filter(|limit| queue.failures_before(&item) >= *limit) {
             let last = self.end_run(item, Ending::Limit(limit), view);
             return self.reports.extend(last);
         }
@@ -223,6 +235,7 @@ impl Scheduler {
         }
         // A handler that gives up after some time would otherwise wait that long for each record of a key that is down.
         if let Some((wait, next)) = item.wait.as_ref().zip(queue.lanes.peek(&item, 1))
+            && wait.was_ever_unavailable
             && self.policy.options.ordering != Ordering::None
         {
             queue.history.inherited.insert(next.first_offset(), wait.since);

@@ -171,3 +171,67 @@ fn permanent_failures_beyond_the_budget_get_another_call_after_a_repair() {
         assert_eq!(letters_and_committed(scene), (10, 600));
     });
 }
+
+#[test]
+fn ignored_records_do_not_end_an_outage_that_hangs() {
+    with_records(1, 5, async |scene| {
+        let began = Instant::now();
+        spawn(scene, options().handler_timeout(SECOND), move |offset| async move {
+            match offset {
+                0..5 if waited().is_zero() => return Err(Failure::unavailable("reset")),
+                0..5 => tokio::time::sleep_until(began + 100 * SECOND).await,
+                _ => {}
+            }
+            Ok(())
+        });
+        for _ in 0..12 {
+            scene.cluster.produce("t", 0, [("ignored", "v")]).unwrap();
+            sleep(10 * SECOND).await;
+        }
+        assert_eq!(letters_and_committed(scene), (0, 17));
+    });
+}
+
+#[test]
+fn one_slow_failure_does_not_delay_the_retries_after_it() {
+    with_records(1, 1, async |scene| {
+        let began = Instant::now();
+        spawn(scene, options().concurrency(1), move |_| async move {
+            tokio::time::sleep_until(began + 127 * SECOND).await;
+            if began.elapsed() < 128 * SECOND { Err(Failure::unavailable("down")) } else { Ok(()) }
+        });
+        sleep(140 * SECOND).await;
+        assert_eq!(letters_and_committed(scene), (0, 1));
+    });
+}
+
+#[test]
+fn many_recoveries_give_a_bad_record_only_three_more_calls() {
+    with_records(1, 50, async |scene| {
+        let began = Instant::now();
+        let service = Service::start(scene.consumer(&[]), options(), move |offset| match offset {
+            49 => Some(Failure::new("bad")),
+            _ => (began.elapsed() < SECOND * (10 + offset as u32)).then(|| Failure::unavailable("down")),
+        });
+        sleep(80 * SECOND).await;
+        assert_eq!(letters_and_committed(scene), (1, 50));
+        // Its first failure is blamed on the outage.
+        assert_eq!(service.take_calls().iter().filter(|offset| **offset == 49).count(), 1 + 4 + 3);
+    });
+}
+
+#[test]
+fn a_wait_for_the_budget_does_not_pass_to_the_next_record() {
+    with_records(1, 3, async |scene| {
+        spawn(scene, options().ordering(Ordering::Partition).max_failures_per_minute(1), |offset| async move {
+            match offset {
+                0 | 1 => Err(Failure::new("bad")),
+                _ if waited().is_zero() => Err(Failure::unavailable("reset")),
+                _ if waited() > 30 * SECOND => Err(Failure::permanent("still down")),
+                _ => Ok(()),
+            }
+        });
+        sleep(80 * SECOND).await;
+        assert_eq!(letters_and_committed(scene), (2, 3));
+    });
+}
