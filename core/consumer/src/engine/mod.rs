@@ -258,7 +258,7 @@ impl Engine {
             Message::Moved(partition, epoch) => self.each_session(|session| session.fetches.restart(&partition, epoch)),
             Message::ShortLog(partition, broker, end) => self.each_session(|session| {
                 if session.member.topic == partition.topic {
-                    session.fetches.on_short_log(&partition, broker.clone(), end);
+                    session.fetches.on_short_log(&partition, broker.clone(), end, session.member.queries().logs);
                 }
             }),
             Message::Fail(error) => self.check(Err(error)),

@@ -120,7 +120,7 @@ impl Session {
             Response::Member(response) => member.on_response(response),
             Response::Metadata(response) => self.on_metadata(response)?,
             Response::Monitor(monitor::Response::ShortLog(partition, broker, end)) => {
-                self.fetches.on_short_log(&partition, broker, end);
+                self.fetches.on_short_log(&partition, broker, end, member.queries().logs);
             }
             Response::Monitor(response) => self.on_monitor(response)?,
             Response::Commit(response) => self.on_commit(response),

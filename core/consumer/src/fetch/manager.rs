@@ -13,8 +13,9 @@ use super::{idle::IdleWatch, sizing::FetchSizer, truncation::Truncation};
 use crate::context::{Context, Spawner};
 use crate::delivery::{PartitionSnapshot, Start};
 use crate::error::{Error, ErrorKind, Result};
+use crate::metadata::{LogClient, TopicMetadata};
 use crate::offsets::{OffsetResolver, ResetError, is_fencing};
-use crate::{address::Address, batch::AssignmentEpoch, health::Operation, metadata::TopicMetadata};
+use crate::{address::Address, batch::AssignmentEpoch, health::Operation};
 use crate::{settings::Reset, transport::RequestError, types::TopicPartition};
 
 /// After a stream's connection is lost, how long to wait for the group's committed offset before restarting without it.
@@ -26,6 +27,7 @@ enum Step {
     /// The fetcher task has ended. `None` if it was aborted.
     Exited(Option<Exit>),
     RetryDue,
+    LeaderChecked,
     Committed(Option<u64>),
     Resolved {
         fetch_epoch: u64,
@@ -133,15 +135,23 @@ impl FetchManager {
 
     /// Holds a partition's commits until a new fetcher has checked its log, which `broker` reports to end at `end`,
     /// before the position.
-    pub(crate) fn on_short_log(&mut self, partition: &TopicPartition, broker: Address, end: u64) {
+    pub(crate) fn on_short_log(&mut self, partition: &TopicPartition, broker: Address, end: u64, logs: LogClient) {
         let Some(state) = self.cx.delivery.assignment.get(partition) else { return };
-        let mut history = self.histories.entry(partition.partition).or_default().lock();
-        let was_fetched = history.fingerprints.reach(state.fetched);
+        let history = self.histories.entry(partition.partition).or_default().clone();
+        let was_fetched = history.lock().fingerprints.reach(state.fetched);
         let claim = Claim { broker, position: state.fetched, end };
-        if end < state.fetched && (was_fetched || state.is_within_committed()) && history.on_short(claim) {
-            drop(history);
+        if end < state.fetched && (was_fetched || state.is_within_committed()) && history.lock().on_short(claim.clone())
+        {
             self.cx.delivery.offsets.limit_commits(partition, state.epoch, Some(0));
             self.restart(partition, state.epoch);
+            // The fetcher may take seconds to connect, and by then a former leader may lead again.
+            let partition = partition.clone();
+            self.spawner.spawn(async move {
+                if let Ok(leader) = logs.confirmed_leader(partition.partition).await {
+                    history.lock().settle(&claim, &leader);
+                }
+                Response(partition, state.epoch, Step::LeaderChecked)
+            });
         }
     }
 
@@ -271,7 +281,7 @@ impl FetchManager {
                 delivery.end.set_verified(&partition, epoch, false);
                 entry.fetch.on_exit(exit, &mut metadata.backoff)?
             }
-            Step::Exited(_) => return Ok(None),
+            Step::Exited(_) | Step::LeaderChecked => return Ok(None),
             Step::RetryDue => Retry::Now,
             Step::Committed(offset) => {
                 offset.map(|offset| delivery.offsets.learn_committed(&partition, epoch, offset));

@@ -143,7 +143,7 @@ impl Verifier {
             return Ok(Verdict::Behind(end));
         }
         // A former leader's copy can also have records that were never replicated.
-        self.expect_leader(&self.confirmed_leader().await?)?;
+        self.expect_leader(&self.logs.confirmed_leader(self.partition.partition).await?)?;
         let Bounds { earliest, log_end, .. } = self.bounds().await?;
         let (offset, evidence) = match proven {
             Some(proven) => match comparison.matching_end().unwrap_or(0).min(first_lost).checked_sub(MAX_REPEATS) {
@@ -191,15 +191,9 @@ impl Verifier {
         let Some(claim) = self.history.lock().claim() else { return Ok(()) };
         // The log may have been shorter still, and have grown since.
         self.limit_commits(Some(0));
-        let leader = self.confirmed_leader().await?;
+        let leader = self.logs.confirmed_leader(self.partition.partition).await?;
         self.history.lock().settle(&claim, &leader);
         self.expect_leader(&leader)
-    }
-
-    async fn confirmed_leader(&self) -> Result<Address, RequestError> {
-        let leaders = self.logs.confirmed_metadata().await?.leaders;
-        let leader = leaders.into_iter().nth(self.partition.partition as usize).flatten();
-        leader.ok_or_else(|| RequestError::Unsent(format!("no broker leads {}", self.partition)))
     }
 
     fn expect_leader(&self, leader: &Address) -> Result<(), RequestError> {

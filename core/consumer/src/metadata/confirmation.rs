@@ -34,6 +34,11 @@ impl LogClient {
         Ok(newest)
     }
 
+    pub(crate) async fn confirmed_leader(&self, partition: u32) -> Result<Address, RequestError> {
+        let leader = self.confirmed_metadata().await?.leaders.into_iter().nth(partition as usize).flatten();
+        leader.ok_or_else(|| RequestError::Unsent(format!("no broker leads {}-{partition}", self.topic)))
+    }
+
     /// Chooses the brokers with which to check the `metadata` that came from `source`.
     async fn witnesses(&self, metadata: &MetadataSnapshot, source: &Address) -> Vec<Address> {
         let mut named: BTreeSet<_> = metadata.leaders.iter().flatten().cloned().collect();

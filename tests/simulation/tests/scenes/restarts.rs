@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use cursus_consumer::{Commit, Consumer, Value};
-use cursus_simulation::Scene;
+use cursus_embedded::WireVersion;
+use cursus_simulation::{Scene, run_lost_tails};
 use tokio::time::sleep;
 
 use crate::lost_tail::{SECOND, partition, play_all, poll, produce, values};
@@ -164,4 +165,11 @@ fn a_paused_consumer_is_ready_again_after_a_restart_and_repeats_nothing() {
         consumer.resume(&[partition()]).unwrap();
         assert_eq!(poll(&consumer, 2).await, values("new", 60..65));
     });
+}
+
+#[test]
+fn a_former_leader_that_soon_leads_again_is_not_held_to_its_outdated_end() {
+    for seed in [270, 2_170] {
+        run_lost_tails(seed, WireVersion::V2, true, false).unwrap();
+    }
 }
