@@ -1,7 +1,7 @@
 //! Decides how long a finished job stays for the unfinished partitions of other members. A dead member keeps its
 //! partitions until its session expires, and then only a member that is still there can take them over.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use tokio::time::{Duration, Instant};
 
@@ -15,12 +15,18 @@ const TIMESTAMPS_OF_A_LIVE_MEMBER: usize = 3;
 /// The default interval at which brokers look for expired members.
 const EXPIRY_CHECK: Duration = Duration::from_secs(5);
 
+struct Heartbeats {
+    last: String,
+    changed: Instant,
+    count: usize,
+}
+
 /// The wait under one assignment.
 pub(super) struct PeerWait {
     pub(super) version: u64,
     since: Instant,
     /// The heartbeat timestamps seen, by member id.
-    heartbeats: BTreeMap<String, BTreeSet<String>>,
+    heartbeats: BTreeMap<String, Heartbeats>,
     has_logged: bool,
 }
 
@@ -46,11 +52,14 @@ impl PeerWait {
     fn will_stay(&mut self, shared: &Shared, holder: &Holder) -> bool {
         match holder {
             Holder::Member { id, heartbeat } => {
-                let seen = self.heartbeats.entry(id.clone()).or_default();
-                if seen.len() < TIMESTAMPS_OF_A_LIVE_MEMBER {
-                    seen.insert(heartbeat.clone());
+                let first = || Heartbeats { last: heartbeat.clone(), changed: Instant::now(), count: 1 };
+                let seen = self.heartbeats.entry(id.clone()).or_insert_with(first);
+                if seen.last != *heartbeat {
+                    *seen = Heartbeats { count: seen.count + 1, ..first() };
                 }
-                seen.len() == TIMESTAMPS_OF_A_LIVE_MEMBER
+                // It may have died during the wait for another member.
+                let max_silence = Duration::from_millis(shared.settings.expected_session_timeout_ms() / 2);
+                seen.count >= TIMESTAMPS_OF_A_LIVE_MEMBER && seen.changed.elapsed() <= max_silence
             }
             Holder::Changing => false,
             Holder::Nobody => true,

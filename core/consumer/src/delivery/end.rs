@@ -26,8 +26,16 @@ impl End {
     }
 
     /// Sets a partition's end offset, unless it has one. It applies from the partition's next assignment.
-    pub(crate) fn set_offset(&self, partition: TopicPartition, offset: u64) {
-        self.0.lock_keeping_leases().ends.offsets.entry(partition).or_insert(offset);
+    pub(crate) fn set_offset(&self, partition: TopicPartition, offset: u64, is_doubtful: bool) {
+        let ends = &mut self.0.lock_keeping_leases().ends;
+        if !ends.offsets.contains_key(&partition) {
+            ends.doubtful.extend(is_doubtful.then(|| partition.clone()));
+            ends.offsets.insert(partition, offset);
+        }
+    }
+
+    pub(crate) fn is_doubtful(&self, partition: &TopicPartition) -> bool {
+        self.0.lock_keeping_leases().ends.doubtful.contains(partition)
     }
 
     /// Moves an end offset below `position` to `log_end`, because it came from a leader that was still catching up.
@@ -35,6 +43,7 @@ impl End {
         let inner = &mut *self.0.lock_keeping_leases();
         let Some(offset) = inner.ends.offsets.get_mut(partition).filter(|offset| **offset < position) else { return };
         *offset = log_end.max(position);
+        inner.ends.doubtful.remove(partition);
         if let Some(state) = inner.buffer.get_mut(partition) {
             state.end = Some(PartitionEnd::new(*offset));
         }

@@ -59,6 +59,9 @@ impl Verifier {
             self.judge(position, comparison, group).await?
         };
         if matches!(verdict, Verdict::Intact) {
+            if self.cx.delivery.end.is_doubtful(&self.partition) && self.state.is_within_committed() {
+                self.cx.delivery.end.replace_stale(&self.partition, position, self.log_end(group).await?);
+            }
             self.history.lock().on_intact();
             self.limit_commits(None);
         }

@@ -1,10 +1,14 @@
 //! Looks up the end offsets for `stop_at_end`, and what is left to fetch before them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
 
 use super::query::{Position, QueryClient};
+use super::reset::CONCURRENCY;
+use crate::transport::{RequestError, is_retryable};
 use crate::types::{OffsetMap, TopicPartition};
-use crate::{address::Address, delivery::Delivery, metadata::LogClient, metadata::Watermarks, transport::RequestError};
+use crate::{address::Address, delivery::Delivery, metadata::LogClient, metadata::Watermarks};
 
 /// Why a partition has no record to fetch, although its position is not at its end offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,8 +24,13 @@ pub(crate) enum Exhausted {
 }
 
 /// Ensures that the `assigned` partitions have end offsets. The topic's other partitions get theirs now too, if their
-/// leaders respond, because a later rebalance may assign them.
-pub(super) async fn look_up_ends(delivery: &Delivery, logs: &LogClient, assigned: &[u32]) -> Result<(), RequestError> {
+/// leaders respond, because a later rebalance may assign them. `fetch_committed` returns the group's offset of a partition.
+pub(super) async fn look_up_ends<F: Future<Output = Result<Option<u64>, RequestError>>>(
+    delivery: &Delivery,
+    logs: &LogClient,
+    assigned: &[u32],
+    fetch_committed: impl Fn(u32) -> F,
+) -> Result<(), RequestError> {
     let name = |number| TopicPartition::new(logs.topic.clone(), number);
     let is_unknown = |number: &u32| delivery.end.offset(&name(*number)).is_none();
     if !assigned.iter().any(is_unknown) {
@@ -29,11 +38,23 @@ pub(super) async fn look_up_ends(delivery: &Delivery, logs: &LogClient, assigned
     }
     let metadata = logs.confirmed_metadata().await?;
     let count = metadata.leaders.len() as u32;
-    let (found, problem) = logs.verified(&metadata, &(0..count).filter(is_unknown).collect()).await;
+    // These offsets are older than the ends, so only a log that lacks records can end below them.
+    let (unknown, mut committed) = (Vec::from_iter((0..count).filter(is_unknown)), BTreeMap::new());
+    for chunk in unknown.chunks(CONCURRENCY) {
+        let requests: Vec<F> = chunk.iter().copied().map(&fetch_committed).collect();
+        for (result, number) in join_all(requests).await.into_iter().zip(chunk) {
+            match result {
+                Err(RequestError::Broker(error)) if error.is_unstable_offset() || !is_retryable(&error.meaning()) => {}
+                result => committed.extend(result?.map(|offset| (*number, offset))),
+            }
+        }
+    }
+    let (found, problem) = logs.verified(&metadata, &BTreeSet::from_iter(unknown)).await;
     for (number, log) in found {
         // A restarted broker begins with an old high watermark, so the records above it may have been readable before.
         let is_behind = log.bounds.high_watermark < log.bounds.log_end;
-        delivery.end.set_offset(name(number), if is_behind { log.bounds.log_end } else { logs.end(&log.bounds) });
+        let end = if is_behind { log.bounds.log_end } else { logs.end(&log.bounds) };
+        delivery.end.set_offset(name(number), end, committed.get(&number) > Some(&log.bounds.log_end));
     }
     match assigned.iter().copied().find(is_unknown) {
         None => Ok(()),
@@ -63,7 +84,7 @@ impl QueryClient {
                 return None;
             } else if bounds.log_end < end {
                 Exhausted::Missing
-            } else if positions[&name] < end && self.logs.end(bounds) < end {
+            } else if positions[&name] < end && bounds.high_watermark < end {
                 Exhausted::Unreadable
             } else {
                 Exhausted::Finished

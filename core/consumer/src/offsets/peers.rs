@@ -53,9 +53,8 @@ impl QueryClient {
 
     async fn unfinished(&self, partitions: &[u32]) -> Result<Vec<TopicPartition>, RequestError> {
         // A partition whose leader does not respond counts as unfinished, which matters only if its holder is dead.
-        let _ =
-            timeout(self.cx.settings.request_timeout() / 2, look_up_ends(&self.cx.delivery, &self.logs, partitions))
-                .await;
+        let lookup = look_up_ends(&self.cx.delivery, &self.logs, partitions, |number| self.committed(number));
+        let _ = timeout(self.cx.settings.request_timeout() / 2, lookup).await;
         let mut unfinished = Vec::new();
         for chunk in partitions.chunks(CONCURRENCY) {
             let checks = chunk.iter().map(|number| async move {
@@ -64,7 +63,9 @@ impl QueryClient {
                     result => result?,
                 };
                 let name = self.partition(*number);
-                let is_finished = self.cx.delivery.end.offset(&name).is_some_and(|end| end <= committed.unwrap_or(0));
+                let ends = &self.cx.delivery.end;
+                let is_finished =
+                    !ends.is_doubtful(&name) && ends.offset(&name).is_some_and(|end| end <= committed.unwrap_or(0));
                 Ok::<_, RequestError>((!is_finished).then_some(name))
             });
             unfinished.extend(try_join_all(checks).await?.into_iter().flatten());

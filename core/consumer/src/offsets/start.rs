@@ -29,7 +29,14 @@ impl StartLookup {
     /// resolved later.
     pub(crate) async fn run(self, shared: &Shared) -> Result<(Starts, BTreeSet<u32>), ResetError> {
         if shared.settings.stop_at_end() {
-            look_up_ends(&shared.delivery, &self.resolver.logs, &self.partitions).await?;
+            let offsets = self.resolver.offsets.as_ref();
+            let committed = |partition| async move {
+                match offsets {
+                    Some(offsets) => offsets.fetch(partition).await,
+                    None => Ok(None),
+                }
+            };
+            look_up_ends(&shared.delivery, &self.resolver.logs, &self.partitions, committed).await?;
         }
         let mut starts = Starts::new();
         let (mut uncommitted, mut reserved) = (BTreeSet::new(), BTreeSet::new());

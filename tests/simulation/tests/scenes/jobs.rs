@@ -175,6 +175,45 @@ fn a_job_does_not_keep_the_end_of_a_leader_that_was_behind_the_committed_offset(
 }
 
 #[test]
+fn a_job_replaces_an_end_below_the_committed_offset_even_if_no_fetcher_sees_the_short_log() {
+    play_groups(1, 10, async |scene, settings| {
+        let holder = scene.consumer(settings);
+        assert_eq!(crate::lost_tail::poll(&holder, 8).await.len(), 600);
+        (0..3).for_each(|broker| scene.cut_off(0, broker));
+        scene.cluster.lose_tail("t", 0, 595).unwrap();
+        let recovery = async {
+            sleep(SECOND).await;
+            produce(scene, "old", 595..700);
+        };
+        // A job that is assigned the partition at once also repeats the five records that it saw missing.
+        let count = tokio::join!(complete(scene, settings), recovery).0;
+        assert!([100, 105].contains(&count), "{count}");
+    });
+}
+
+#[test]
+fn a_job_notices_a_member_that_dies_while_it_waits_for_another() {
+    play_groups(3, 60, async |scene, settings| {
+        let (dying, slow) = (scene.consumer(settings), scene.consumer(settings));
+        dying.start(None).await.unwrap();
+        slow.start(None).await.unwrap();
+        sleep(40 * SECOND).await;
+        (0..3).for_each(|broker| scene.cut_off(1, broker));
+        let job = job(scene, settings);
+        let faults = async {
+            sleep(10 * SECOND).await;
+            (0..3).for_each(|broker| scene.cut_off(0, broker));
+            sleep(10 * SECOND).await;
+            scene.heal();
+            (0..3).for_each(|broker| scene.cut_off(0, broker));
+        };
+        tokio::join!(count(&job), faults);
+        job.close(None).await;
+        assert_eq!(scene.members("g"), 1, "the dead member has expired");
+    });
+}
+
+#[test]
 fn a_job_ends_although_a_partition_of_a_recreated_topic_stays_empty() {
     play(config(3, WireVersion::V1), async |scene| {
         scene.cluster.create_topic("t", 2).unwrap();

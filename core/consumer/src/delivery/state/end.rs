@@ -1,16 +1,20 @@
 //! The offsets at which a consumer with `stop_at_end` stops reading.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use cursus_wire::RecordBatch;
 
-use crate::types::OffsetMap;
+use crate::types::{OffsetMap, TopicPartition};
 
 /// The state of `stop_at_end` that outlives an assignment.
 #[derive(Default)]
 pub(crate) struct Ends {
     /// Each partition's end offset. It is looked up once, so that a rebalance does not move it.
     pub(crate) offsets: OffsetMap,
+    /// The partitions whose logs then ended below an offset that the group had already committed. Their leaders were
+    /// catching up, or have lost records.
+    pub(crate) doubtful: BTreeSet<TopicPartition>,
     /// The application acknowledges its last records only after it has seen the stop begin.
     pub(crate) acks_follow_stop: bool,
     /// The consumer began to stop because every partition was finished.
