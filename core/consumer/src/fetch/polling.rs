@@ -143,7 +143,7 @@ async fn lost(connection: &Connection, control: &Connection) {
 async fn lost_while_paused(connection: &Connection, control: &Connection) {
     control.lost().await;
     if !connection.is_paused() {
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 }
 

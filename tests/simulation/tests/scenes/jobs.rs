@@ -32,7 +32,7 @@ async fn complete(scene: &Scene, settings: Settings<'_>) -> usize {
 }
 
 /// Plays a scene for each kind of group, with 600 records and this session timeout on the brokers.
-fn play_groups(partitions: u32, session_seconds: u32, scene: impl AsyncFn(&Scene, Settings<'_>)) {
+fn play_groups(partitions: u32, session_seconds: u32, scene: impl AsyncFn(&Scene, Settings<'_>) + Copy) {
     use WireVersion::{V1, V2};
     for (version, protocol) in [(V1, "classic"), (V2, "classic"), (V2, "cooperative"), (V2, "multi_topic")] {
         let mut config = config(3, version);
