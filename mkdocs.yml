@@ -32,6 +32,7 @@ markdown_extensions:
 
 nav:
   - Overview: README.md
+  - docs/README.md
   - docs/getting-started.md
   - Installation:
       - Python: python/README.md
@@ -39,6 +40,7 @@ nav:
       - C and C++: c/README.md
   - Guides:
       - docs/consuming.md
+      - docs/producing.md
       - docs/handlers.md
       - docs/failures.md
       - docs/classifying-errors.md

@@ -78,6 +78,16 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
     'for (const waitedMs of [0, 601_000]) await deliver(null, { waitedMs }).catch(({ name }) => print(name))',
     /^Error\nPermanentError\n$/,
   ],
+  ['forget(error.stale)', 'work = async () => consumer.stop()', 'print(consumer.state)', /^closed\n$/],
+  [
+    'JSON.stringify(order)',
+    `import { EmbeddedCluster } from 'cursus-consumer/testing'
+    const cluster = await EmbeddedCluster.start({ wireVersion: 2 })
+    await cluster.createTopic('orders', 6)`,
+    `const job = new Consumer({ brokers: cluster.brokers, topic: 'orders', groupId: 'billing', stopAtEnd: true })
+    for await (const { key, value } of job) print(key, JSON.parse(value).amount)`,
+    /^ada 12\nada 30\n$/,
+  ],
   ['maxCallsPerSecond', '', '', /^0\n$/],
   ['consumer.batches(', '', '', /^0\n$/],
   ['of job', 'work = async ({ offset }) => print(offset)', 'print(job.state)', /^(\d\n){10}closed\n$/],
@@ -145,7 +155,9 @@ void test('every example type-checks', async (t) => {
     declare function offsetInMyDatabase(partition: TopicPartition): Promise<bigint>\n`
   const files = await Promise.all(
     blocks.map(async (block, i) => {
-      const setup = isProgram(block) ? '' : `${IMPORTS}declare const consumer: Consumer\n`
+      const setup = isProgram(block)
+        ? ''
+        : `${IMPORTS}declare const consumer: Consumer, cluster: import('cursus-consumer/testing').EmbeddedCluster\n`
       // The examples are JavaScript, so their handlers have no annotations.
       const typed = block
         .replace(/(?<=function \w+)\(record(?=\)|, \{)/g, '(record: Read')
@@ -310,8 +322,10 @@ void test('the local cluster example runs until Enter', async () => {
 
 void test("the README's program prints a record", async (t) => {
   const cluster = await startOrders(t)
-  const ended = await runNode(EXIT_AT_LOG + exampleWith('record.key.toString()'), cluster.brokers[0]!)
-  assert.deepEqual(ended, { code: 0, out: '0 0n customer-1 two apples\n' })
+  const ended = await runNode(
+    EXIT_AT_LOG + exampleWith('the group rebalanced').replace('127.0.0.1:9000', cluster.brokers[0]!),
+  )
+  assert.deepEqual(ended, { code: 0, out: 'running 0 0 two apples\n' })
 })
 
 void test('the examples of tests and of the embedded cluster run', async () => {

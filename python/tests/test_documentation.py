@@ -1,5 +1,6 @@
 """Runs the Python examples of the manual and the package's docstrings."""
 
+import json
 import logging
 import re
 import sqlite3
@@ -24,7 +25,6 @@ from prometheus_client import generate_latest
 from support import TIMEOUT, Background, line_of, poll_records, start_python, until
 
 REPOSITORY = Path(__file__).parent.parent.parent
-README = REPOSITORY / "python" / "README.md"
 
 
 def python_blocks(page: Path) -> list[str]:
@@ -65,9 +65,8 @@ def begun(cluster: EmbeddedCluster, monkeypatch: pytest.MonkeyPatch) -> list[Con
     return made
 
 
-@pytest.mark.parametrize("text", [cursus_consumer.__doc__, README.read_text()], ids=["package", "README"])
-def test_the_first_example_reads(begun: list[Consumer], capfd: pytest.CaptureFixture[str], text: str) -> None:
-    [example] = examples(text)
+def test_the_first_example_reads(begun: list[Consumer], capfd: pytest.CaptureFixture[str]) -> None:
+    [example] = examples(cursus_consumer.__doc__)
     running = Background(lambda: exec(example, {}))
     until(lambda: begun and begun[0].position(1) == 1, "the example reads")
     begun[0].close()
@@ -119,7 +118,7 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
 TESTED_SEPARATELY = re.compile(
     "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|executor.map|commit_revoked"
     "|register_metrics|health|port=9000|def test_|multi_topic|fail_next|show_letter"
-    "|logged_exception|def find|billing-redrive|source_offset"
+    "|logged_exception|def find|billing-redrive|source_offset|json.dumps"
 )
 
 
@@ -277,6 +276,21 @@ def test_fault_example_commits_on_the_retry(cluster: EmbeddedCluster, consumer: 
     cluster.produce("orders", ["hello"], partition=0)
     run_example(example_with("fail_next"), cluster=cluster, consumer=consumer)
     assert cluster.committed(group, "orders") == {0: 1}
+
+
+def test_producing_example_writes_json_in_key_order(cluster: EmbeddedCluster, consumer: Consumer) -> None:
+    orders = run_example(example_with("json.dumps"), cluster=cluster, json=json)["orders"]
+    records = poll_records(consumer, 2)
+    assert [json.loads(record.value) for record in records] == orders
+    assert {(record.key, record.partition) for record in records} == {(b"ada", records[0].partition)}
+
+
+def test_the_readmes_handler_commits(cluster: EmbeddedCluster, capfd: pytest.CaptureFixture[str]) -> None:
+    cluster.create_topic("orders.failed", 1)
+    cluster.produce("orders", ["hello"], partition=0)
+    [example] = [block for block in python_blocks(REPOSITORY / "README.md") if "consumer.run" in block]
+    exec(example.replace(f'["{ADDRESS}"]', f"{cluster.brokers}, stop_at_end=True"), {})
+    assert (capfd.readouterr().out, cluster.committed("shipping", "orders")) == ("b'hello'\n", {0: 1})
 
 
 def test_handler_test_example_passes() -> None:

@@ -8,11 +8,13 @@ import sys
 from pathlib import Path
 
 import pytest
+from cursus_consumer import Consumer
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT
+from support import TIMEOUT, line_of, until
 
 ROOT = Path(__file__).resolve().parents[2]
 ADDRESS = "127.0.0.1:9000"
+POLL_PROGRAMS = [("README.md", "python"), ("README.md", "js"), ("README.md", "c")]
 
 
 def first_program(page: str, language: str) -> str:
@@ -41,16 +43,7 @@ def members(cluster: EmbeddedCluster, name: str) -> list[str]:
 
 
 @pytest.mark.parametrize("wire_version", [1, 2])
-@pytest.mark.parametrize(
-    ("page", "language"),
-    [
-        ("README.md", "python"),
-        ("README.md", "js"),
-        ("README.md", "cpp"),
-        ("node/README.md", "js"),
-        ("c/README.md", "c"),
-    ],
-)
+@pytest.mark.parametrize(("page", "language"), [*POLL_PROGRAMS, ("c/README.md", "cpp")])
 def test_the_first_program_prints_records_and_leaves_its_group_on_ctrl_c(
     cluster: EmbeddedCluster, page: str, language: str, tmp_path: Path
 ) -> None:
@@ -64,9 +57,7 @@ def test_the_first_program_prints_records_and_leaves_its_group_on_ctrl_c(
         try:
             assert program.stdout is not None
             for value in values[:100]:
-                line = program.stdout.readline().decode()
-                # Node prints a Buffer in hexadecimal.
-                assert value in line or value.encode().hex(" ") in line
+                assert value in program.stdout.readline().decode()
             program.send_signal(signal.SIGINT)
             rest, errors = program.communicate(timeout=TIMEOUT)
         finally:
@@ -74,3 +65,33 @@ def test_the_first_program_prints_records_and_leaves_its_group_on_ctrl_c(
     assert members(cluster, "billing") == []
     assert (program.returncode, errors) == (0, b"")
     assert cluster.committed("billing", "orders") == {0: 100 + len(rest.splitlines())}
+
+
+@pytest.mark.parametrize(("package", "language"), [("python", "python"), ("node", "js"), ("c", "c")])
+def test_each_package_opens_with_the_readmes_program(package: str, language: str) -> None:
+    assert first_program(f"{package}/README.md", language) == first_program("README.md", language)
+
+
+@pytest.mark.parametrize(("page", "language"), POLL_PROGRAMS)
+def test_the_poll_program_prints_its_state_and_survives_a_second_member(
+    cluster: EmbeddedCluster, page: str, language: str, tmp_path: Path
+) -> None:
+    cluster.produce("orders", ["before"], 0)
+    arguments = command(language, first_program(page, language).replace(ADDRESS, cluster.brokers[0]), tmp_path)
+    pipe = subprocess.PIPE
+    with subprocess.Popen(arguments, cwd=ROOT / "node", text=True, stdout=pipe, stderr=pipe) as program:
+        try:
+            assert re.fullmatch("running .*before", line_of(program))
+            until(lambda: cluster.committed("billing", "orders") == {0: 1}, "the first record is committed")
+            with Consumer(brokers=cluster.brokers, topic="orders", group_id="billing") as second:
+                second.start(timeout=TIMEOUT)
+                assert line_of(program) == "the group rebalanced"
+                for partition in range(4):
+                    cluster.produce("orders", ["after"], partition)
+                assert re.fullmatch("running .*after", line_of(program))
+                until(lambda: sum(cluster.committed("billing", "orders").values()) == 3, "its half is committed")
+                program.send_signal(signal.SIGINT)
+                _, errors = program.communicate(timeout=TIMEOUT)
+        finally:
+            program.kill()
+    assert (program.returncode, errors) == (0, "")
