@@ -54,11 +54,11 @@ nav:
       - docs/monitoring.md
       - docs/incidents.md
       - docs/security.md
-      - docs/troubleshooting.md
       - docs/migrating.md
   - docs/compatibility.md
   - docs/languages.md
   - docs/performance.md
+  - docs/failure-costs.md
   - Exact behaviour:
       - Lifecycle and fetching: docs/behaviour/consuming.md
       - Handlers: docs/behaviour/handlers.md

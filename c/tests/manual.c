@@ -99,6 +99,19 @@ static void polls_through_a_rebalance(void) {
   finish(second);
 }
 
+static void commits_a_batch(void) {
+  cursus_consumer_t *consumer = new_consumer("committing", "manual");
+  memset(&app, 0, sizeof app);
+  cursus_batch_t *batch;
+  SUCCEEDS(cursus_consumer_poll(consumer, TIMEOUT_MS, &batch));
+  SUCCEEDS(process_and_commit(consumer, batch));
+  cursus_batch_free(batch);
+  uint64_t committed;
+  SUCCEEDS(cursus_consumer_committed(consumer, "orders", 0, TIMEOUT_MS, &committed));
+  EXPECT(committed > 0 && committed == app.calls);
+  finish(consumer);
+}
+
 int main(void) {
   /* Partition 0 has ten records, and partition 1 is empty. */
   const cursus_embedded_option_t options[] = {{"wire_version", 2}};
@@ -114,6 +127,7 @@ int main(void) {
 
   seeks_on_assignment();
   polls_through_a_rebalance();
+  commits_a_batch();
   cursus_embedded_free(cluster);
   return 0;
 }

@@ -28,7 +28,7 @@ logger = logging.getLogger("mkdocs.hooks")
 
 def find(patterns: tuple[str, ...]) -> list[Path]:
     """Return the matching paths, relative to the repository root."""
-    return sorted(path.relative_to(ROOT) for pattern in patterns for path in ROOT.glob(pattern))
+    return sorted({path.relative_to(ROOT) for pattern in patterns for path in ROOT.glob(pattern)})
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
