@@ -16,7 +16,16 @@ ROOT = Path(__file__).resolve().parents[2]
 MANUAL = ("docs/*.md", "docs/behaviour/*.md", "docs/internals/*.md")
 PAGES = ("*.md", "[a-z]*/README.md", "tests/*/README.md", "docs/*.svg", *MANUAL)
 EXAMPLES = ("examples/*", "node/examples/*", "c/examples/*")
-LEXERS = {".py": "python", ".mjs": "js", ".c": "c", ".h": "c", ".cpp": "cpp", ".hpp": "cpp", ".rs": "rust", ".yml": "yaml"}
+LEXERS = {
+    ".py": "python",
+    ".mjs": "js",
+    ".c": "c",
+    ".h": "c",
+    ".cpp": "cpp",
+    ".hpp": "cpp",
+    ".rs": "rust",
+    ".yml": "yaml",
+}
 TABS = {"python": "Python", "js": "Node", "c": "C", "cpp": "C++", "rust": "Rust"}
 CODE_BLOCK = rf"^```({'|'.join(TABS)})\n(?:(?!```).*\n)*```\n*"
 INCLUDED_FILES = r"^<!-- include -->\n(?:- .*\n?)+"
