@@ -327,7 +327,10 @@ pub(crate) fn reference() -> String {
         let _ = writeln!(page, "| `{}` | {values} | {} | {} |", row.name, row.default, cell(&paragraph(row.doc)));
     }
     page.push_str(
-        "\n## Settings and environment variables\n\n\
+        "\nPython and C++ also have `unavailable_on` and `permanent_on`, and Node has `unavailableOn` and \
+         `permanentOn`. They [classify errors](classifying-errors.md) as an outage to wait for, or as a bad record \
+         that gets no retry. They take code, so they are not settings.\n\n\
+         ## Settings and environment variables\n\n\
          Each option is also a setting of the consumer, which its runs use \
          [unless they pass the option](handlers.md#options-from-the-environment-or-a-file). Node's settings are in \
          camelCase. Durations are whole milliseconds. The setting `retry_backoff_ms` is not among them: it applies to \

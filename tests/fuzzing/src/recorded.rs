@@ -47,6 +47,7 @@ pub fn recorded() -> Vec<Vec<u8>> {
             texts.chain(bodies).collect::<Vec<_>>()
         })
         .chain(given())
+        .chain([crate::settings::ACCEPTS_TOKEN.as_bytes().to_vec()])
         .chain(crate::binary::seeds())
         .collect();
     all.sort();

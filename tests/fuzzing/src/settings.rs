@@ -5,6 +5,9 @@ use cursus_consumer::{Settings, Value};
 
 const SECRET: &str = "3up-7w9-kq2-vx4-mm8";
 
+/// A seed that is valid with the token, and so reaches the check that `Debug` hides it.
+pub(crate) const ACCEPTS_TOKEN: &str = "brokers=127.0.0.1:1\ntopic=t\nprincipal=p";
+
 /// Parses the bytes as `name=value` lines and as packed records.
 pub fn settings(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
