@@ -72,15 +72,20 @@ impl QueryClient {
         positions: &OffsetMap,
     ) -> Result<BTreeMap<TopicPartition, Exhausted>, RequestError> {
         let logs = self.raw_watermarks(positions.keys().map(|name| name.partition).collect()).await?;
+        // Commits go on until the fetcher learns of a short log, so no further request may delay that.
+        let short = BTreeMap::from_iter(positions.iter().filter_map(|(name, position)| {
+            let log = logs.get(&name.partition).filter(|log| (1..*position).contains(&log.bounds.log_end))?;
+            Some((name.clone(), Exhausted::Short { leader: log.leader.clone(), end: log.bounds.log_end }))
+        }));
+        if !short.is_empty() {
+            return Ok(short);
+        }
         let from =
             positions.iter().map(|(name, offset)| (name.clone(), Position { offset: *offset, more: false })).collect();
         let lags = self.lag_in(&logs, &from).await?;
         let exhausted = lags.into_iter().filter_map(|(name, lag)| {
-            let (Watermarks { leader, bounds }, end) =
-                (logs.get(&name.partition)?, self.cx.delivery.end.offset(&name)?);
-            let cause = if (1..positions[&name]).contains(&bounds.log_end) {
-                Exhausted::Short { leader: leader.clone(), end: bounds.log_end }
-            } else if lag > 0 {
+            let (Watermarks { bounds, .. }, end) = (logs.get(&name.partition)?, self.cx.delivery.end.offset(&name)?);
+            let cause = if lag > 0 {
                 return None;
             } else if bounds.log_end < end {
                 Exhausted::Missing

@@ -175,7 +175,8 @@ impl Ledger {
     /// Checks a request for records to deliver. Only a loss in that partition justifies a replay of committed records.
     pub(super) fn on_fetch_request(&mut self, member: usize, partition: u32, offset: u64) {
         let end = self.end(partition);
-        let Some(committed) = self.position(member, partition).on_fetch(offset, end) else { return };
+        let commits = self.commits.get(&partition).map_or(0, Vec::len);
+        let Some(committed) = self.position(member, partition).on_fetch(offset, end, commits) else { return };
         if self.lagging_ends.contains(&(member, partition, offset)) {
             return;
         }
@@ -345,7 +346,7 @@ impl Ledger {
     fn rewind_of(&self, id: usize, skip: Skip) -> Option<Rewind> {
         let Written { partition, offset, .. } = self.records[id];
         let rewinds = &self.positions.get(&(skip.member, partition))?.rewinds;
-        rewinds.iter().copied().filter(|it| offset < it.to && it.to <= skip.next).min_by_key(|it| it.to)
+        rewinds.iter().copied().filter(|it| offset < it.to && it.commits <= skip.commit).min_by_key(|it| it.to)
     }
 
     /// Whether a member went back by [`MAX_REPEATS`] from all that it knew to be lost. Its own earlier records would have

@@ -9,6 +9,8 @@ pub(super) struct Rewind {
     pub(super) to: u64,
     /// The real end of the log at that time.
     pub(super) log_end: u64,
+    /// How many commits had been sent for the partition by then.
+    pub(super) commits: usize,
 }
 
 /// What is known about one member's reading of one partition.
@@ -40,12 +42,12 @@ impl Position {
     }
 
     /// Records a request for records from `offset` on. Returns the committed offset if the request goes back below it.
-    pub(super) fn on_fetch(&mut self, offset: u64, log_end: u64) -> Option<u64> {
+    pub(super) fn on_fetch(&mut self, offset: u64, log_end: u64, commits: usize) -> Option<u64> {
         let from = std::mem::replace(&mut self.next, offset);
         if offset >= from {
             return None;
         }
-        self.rewinds.push(Rewind { from, to: offset, log_end });
+        self.rewinds.push(Rewind { from, to: offset, log_end, commits });
         self.floor.filter(|floor| offset < *floor)
     }
 }
