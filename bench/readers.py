@@ -82,13 +82,12 @@ PAIRS = [
 ]
 
 # The programs that `--beside` compares. Python and Node run this checkout's scripts on the other checkout's packages.
-# Rust and C run the other checkout's executables, so they are limited to the work that is unchanged since 0.2.0.
+# Rust and C run the other checkout's executables, so they are limited to the work that is unchanged since 0.3.0.
 COMPARABLE = {
     *ENGINE,
-    f"Rust, {PARSING_LOOP}",
     *(f"Python, {name}" for name in BAD_RECORDS),
     *(f"{language}, {name}" for language in LANGUAGES for name in ("batches", "record loop", "ack loop")),
-    *(f"{language}, {name}" for language in ("Python", "asyncio", "Node") for name in (PARSING_LOOP, *HANDLERS)),
+    *(f"{language}, {name}" for language in LANGUAGES for name in (PARSING_LOOP, *HANDLERS)),
 }
 
 
