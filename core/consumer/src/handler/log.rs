@@ -125,6 +125,7 @@ impl FailureLog {
             self.has_logged_waiting = true;
             self.warn(message.clone());
         } else if message.is_none() && std::mem::take(&mut self.has_logged_waiting) {
+            self.waiting_period.0 = self.waiting_period.0.min(Some(now + INTERVAL));
             self.warn("records are no longer waiting".to_owned());
         }
     }
@@ -254,6 +255,7 @@ mod tests {
         let (mut log, now) = (FailureLog::default(), Instant::now());
         (0..7).for_each(|review| log.waiting(Some(&"down".to_owned()), now + INTERVAL * review));
         (0..2).for_each(|_| log.waiting(None, now + MINUTE));
-        assert_eq!(lines(&mut log), ["down", "down", "records are no longer waiting"]);
+        log.waiting(Some(&"again".to_owned()), now + MINUTE + INTERVAL);
+        assert_eq!(lines(&mut log), ["down", "down", "records are no longer waiting", "again"]);
     }
 }

@@ -32,7 +32,8 @@ pub(super) fn waiting_message(
         format!("the run has no {topic} or failure callback for a failed record: fix the handler or its dependency")
     };
     let state = if is_backing_off { " and the run is backing off" } else { "" };
-    format!("records are waiting ({count}){state}, because {explanation}. For the oldest, {}", oldest.message)
+    let (time, last) = (oldest.since.elapsed().as_secs(), &oldest.message);
+    format!("records are waiting ({count}){state}, because {explanation}. The oldest has waited {time} s: {last}")
 }
 
 fn place(item: &Item) -> String {

@@ -28,13 +28,6 @@ pub(super) struct Wait {
     pub(super) message: String,
 }
 
-impl Wait {
-    /// A first retry that merely takes long says nothing about the dependency.
-    pub(super) fn is_lasting(&self, now: Instant) -> bool {
-        self.since + BRIEF <= if self.failed_retries > 0 { now } else { now.min(self.due) }
-    }
-}
-
 pub(super) struct WaitingRecords {
     /// The number of items that waited at the scheduler's last review.
     pub(super) count: usize,
@@ -67,6 +60,11 @@ impl WaitingRecords {
         let is_first = !item.is_given_up && wait.is_none_or(|wait| wait.reason == WaitReason::Unavailable);
         let is_stray = do_others_wait && self.reports > 0 && is_first && !item.is_permanent();
         (hangs || is_stray).then_some(WaitReason::Suspected)
+    }
+
+    /// One failure whose retry merely takes long says nothing about the dependency.
+    pub(super) fn is_lasting(&self, wait: &Wait, now: Instant) -> bool {
+        wait.since + BRIEF <= if wait.failed_retries > 0 || self.reports > 1 { now } else { now.min(wait.due) }
     }
 
     pub(super) fn retry_sooner(&mut self, time: Duration) {

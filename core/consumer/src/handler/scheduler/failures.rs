@@ -149,12 +149,12 @@ impl Scheduler {
             self.gate.set_waiting(count, now);
             self.gate.held_until.take_if(|until| count == 0 || *until <= now);
 
-            let oldest =
-                waits().map(|(wait, _)| wait).filter(|wait| wait.is_lasting(now)).min_by_key(|wait| wait.since);
+            let lasting = waits().map(|(wait, _)| wait).filter(|wait| self.waiting.is_lasting(wait, now));
+            let oldest = lasting.min_by_key(|wait| wait.since);
             let (is_backing_off, settings) = (self.gate.is_backing_off(), &self.shared.settings);
             let message =
                 oldest.map(|wait| reports::waiting_message(wait, count, is_backing_off, &self.policy, settings));
-            if message.is_some() || !is_backing_off {
+            if message.is_some() || !is_backing_off && view.is_settled() {
                 self.log.waiting(message.as_ref(), now);
             }
             view.activity().is_failing = oldest.is_some() && self.waiting.last_success + BRIEF <= now;

@@ -235,3 +235,15 @@ fn a_wait_for_the_budget_does_not_pass_to_the_next_record() {
         assert_eq!(letters_and_committed(scene), (2, 3));
     });
 }
+
+#[test]
+fn slow_failures_of_several_records_end_readiness_before_their_retries_do() {
+    with_records(1, 5, async |scene| {
+        let consumer = spawn(scene, options(), |_| async {
+            sleep(10 * SECOND).await;
+            Err(Failure::unavailable("pool timeout"))
+        });
+        sleep(14 * SECOND).await;
+        assert!(consumer.health().reason.unwrap().contains("The oldest has waited 3 s"));
+    });
+}
