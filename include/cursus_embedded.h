@@ -364,6 +364,12 @@ cursus_embedded_error_t *cursus_embedded_compact(cursus_embedded_t *cluster,
                                                  const char *topic,
                                                  uint32_t partition);
 
+/** Keeps a partition's high watermark from passing `offset`, until another call raises that. */
+cursus_embedded_error_t *cursus_embedded_hold_watermark(cursus_embedded_t *cluster,
+                                                        const char *topic,
+                                                        uint32_t partition,
+                                                        uint64_t offset);
+
 /** Removes a partition's records from offset `end` on and cuts all connections, as a crash does. */
 cursus_embedded_error_t *cursus_embedded_lose_tail(cursus_embedded_t *cluster,
                                                    const char *topic,

@@ -161,6 +161,11 @@ export abstract class ClusterCommands {
     await this._call('compact', { topic, partition })
   }
 
+  /** Keeps a partition's high watermark from passing `offset`, until another call raises that. */
+  async holdWatermark(topic: string, partition: number, offset: number | bigint): Promise<void> {
+    await this._call('hold_watermark', { topic, partition, offset })
+  }
+
   /** Removes a partition's records from offset `end` on and cuts all connections, as a crash does. */
   async loseTail(topic: string, partition: number, end: number | bigint): Promise<void> {
     await this._call('lose_tail', { topic, partition, end })

@@ -163,6 +163,10 @@ class ClusterCommands(EmbeddedCluster):
         """Removes each of a partition's records whose key a later record has, as compaction does."""
         self._call("compact", topic=topic, partition=partition)
 
+    def hold_watermark(self, topic: str, partition: int, offset: int) -> None:
+        """Keeps a partition's high watermark from passing `offset`, until another call raises that."""
+        self._call("hold_watermark", topic=topic, partition=partition, offset=offset)
+
     def lose_tail(self, topic: str, partition: int, end: int) -> None:
         """Removes a partition's records from offset `end` on and cuts all connections, as a crash does."""
         self._call("lose_tail", topic=topic, partition=partition, end=end)

@@ -313,6 +313,17 @@ pub extern "C" fn cursus_embedded_compact(
     execute(cluster, "compact", arguments![topic, partition])
 }
 
+/// Keeps a partition's high watermark from passing `offset`, until another call raises that.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_embedded_hold_watermark(
+    cluster: Option<&cursus_embedded_t>,
+    topic: Text<'_>,
+    partition: u32,
+    offset: u64,
+) -> Option<Box<cursus_embedded_error_t>> {
+    execute(cluster, "hold_watermark", arguments![topic, partition, offset])
+}
+
 /// Removes a partition's records from offset `end` on and cuts all connections, as a crash does.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_embedded_lose_tail(

@@ -459,6 +459,16 @@ pub const TABLE: &[Command] = &[
         }),
     },
     Command {
+        name: "hold_watermark",
+        arguments: &[TOPIC, PARTITION, required("offset", Kind::Large)],
+        about: "Keeps a partition's high watermark from passing `offset`, until another call raises that.",
+        answer: Answer::Nothing,
+        run: Run::Now(|session, args| {
+            let (topic, partition) = topic_and_partition(args)?;
+            done(session.cluster.hold_watermark(&topic, partition, Some(args.get("offset")?)))
+        }),
+    },
+    Command {
         name: "lose_tail",
         arguments: &[TOPIC, PARTITION, required("end", Kind::Large)],
         about: "Removes a partition's records from offset `end` on and cuts all connections, as a crash does.",
