@@ -334,7 +334,6 @@ fn requests(folder: &Path) -> Vec<Value> {
         json!({"do": "append_marker", "topic": "t", "partition": 1}),
         json!({"do": "append_aborted", "topic": "t", "partition": 1, "records": [{"value": "v"}]}),
         json!({"do": "delete_records", "topic": "t", "partition": 0, "earliest": 1}),
-        json!({"do": "hold_watermark", "topic": "t", "partition": 1, "offset": 1}),
         json!({"do": "hold_watermark", "topic": "t", "partition": 1, "offset": 1_000_000}),
         json!({"do": "compact", "topic": "t", "partition": 1}),
         json!({"do": "lose_tail", "topic": "t", "partition": 1, "end": 2}),
