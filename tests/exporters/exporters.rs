@@ -43,6 +43,14 @@ async fn a_shared_registry_encodes_the_same_text_as_the_exposition() {
 }
 
 #[tokio::test]
+async fn a_registry_tells_many_consumers_apart() {
+    let ((_cluster, [model, _]), registry) = (setup().await, Registry::new());
+    let consumers = Vec::from_iter((0..500).map(|_| Consumer::new(model.settings().clone(), Environment::current())));
+    let refused = consumers.iter().filter(|consumer| metrics::prometheus::register(consumer, &registry).is_err());
+    assert_eq!(refused.count(), 0);
+}
+
+#[tokio::test]
 async fn requeued_records_do_not_lower_the_counter() {
     let (_cluster, [consumer, _]) = setup().await;
     let batch = consumer.poll(Some(TIMEOUT)).await.unwrap();

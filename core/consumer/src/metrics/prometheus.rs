@@ -1,5 +1,7 @@
 //! A collector for the `prometheus` crate.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
 use prometheus::core::{Collector, Desc};
 use prometheus::{Registry, Result, proto};
 
@@ -27,11 +29,18 @@ pub fn register(consumer: &Consumer, registry: &Registry) -> Result<Box<dyn Coll
     let describe = |metric: &Metric| {
         let variable = metric.label_names().iter().map(ToString::to_string).filter(|name| *name != constant.0);
         Desc::new(metric.name.to_owned(), metric.help.to_owned(), variable.collect(), [constant.clone()].into())
+            .map(rehash)
     };
     let descriptions = METRICS.iter().map(describe).collect::<Result<_>>()?;
     let collector = Box::new(ConsumerCollector { consumer: consumer.downgrade(), descriptions });
     registry.register(collector.clone())?;
     Ok(collector)
+}
+
+/// A registry identifies a collector by the sum of its descriptions' ids. Those are FNV hashes, whose sums often collide
+/// for labels that differ only in their last digit.
+fn rehash(description: Desc) -> Desc {
+    Desc { id: BuildHasherDefault::<DefaultHasher>::new().hash_one(description.id), ..description }
 }
 
 #[derive(Clone)]
