@@ -2,7 +2,7 @@
 
 use tokio::time::{Duration, Instant};
 
-use super::limits::RateLimit;
+use super::{Policy, limits::RateLimit};
 
 /// A lease is sized to last about this long, so that the partitions take turns.
 const LEASE_TIME: Duration = Duration::from_millis(1);
@@ -15,18 +15,10 @@ const WAITING_PER_SLOT: usize = 4;
 const FAILURE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The calls that a job has made since it was last admitted.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct Turn {
     pub(super) calls: usize,
     pub(super) took: Duration,
-}
-
-/// The job that a call is for.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Applicant {
-    /// A job that has yet to be started. It leaves the rate limit's next calls to the jobs that are suspended.
-    NewJob,
-    After(Turn),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +35,7 @@ pub(super) enum Admission {
 pub(super) struct Gate {
     concurrency: usize,
     grants_leases: bool,
+    /// No call starts until the dead-letter topic is known to be usable.
     awaits_topic_check: bool,
     is_closed: bool,
     /// While the run backs off, the time from which a further call may fail. Only failures are paced, so that any number
@@ -56,22 +49,15 @@ pub(super) struct Gate {
 }
 
 impl Gate {
-    /// With `awaits_topic_check`, no call starts until the dead-letter topic is known to be usable.
-    pub(super) fn new(
-        concurrency: usize,
-        grants_leases: bool,
-        awaits_topic_check: bool,
-        rate: Option<RateLimit>,
-    ) -> Self {
-        let grants_leases = grants_leases && rate.is_none();
+    pub(super) fn new(policy: &Policy, now: Instant) -> Self {
         Self {
-            concurrency,
-            grants_leases,
-            awaits_topic_check,
+            concurrency: policy.options.concurrency,
+            grants_leases: policy.allows_leases(),
+            awaits_topic_check: policy.dead_letter_topic.is_some(),
             is_closed: false,
             next_failure: None,
             held_until: None,
-            rate,
+            rate: policy.options.max_calls_per_second.map(|rate| RateLimit::new(rate, now)),
             suspended: 0,
         }
     }
@@ -91,21 +77,19 @@ impl Gate {
         running < self.concurrency && !self.is_closed && !self.awaits_topic_check
     }
 
-    /// Decides on the next handler call.
+    /// Decides on the next handler call. A job that has yet to be started has no `last_turn`.
     #[inline]
-    pub(super) fn admit(&self, running: usize, job: Applicant, now: Instant) -> Admission {
+    pub(super) fn admit(&self, running: usize, last_turn: Option<Turn>, now: Instant) -> Admission {
         if !self.has_slot(running) {
             return Admission::No;
         }
-        let (ahead, last_turn) = match job {
-            Applicant::NewJob => (self.suspended, Turn::default()),
-            Applicant::After(turn) => (0, turn),
-        };
+        // A new job leaves the rate limit's next calls to the jobs that are suspended.
+        let ahead = if last_turn.is_none() { self.suspended } else { 0 };
         // Each running call may fail too.
         let paced = self.next_failure.map(|time| time + FAILURE_INTERVAL * running as u32);
         match self.rate.as_ref().map(|rate| rate.start_at(ahead, now)).max(paced).max(self.held_until) {
             Some(time) if now < time => Admission::Held(time),
-            None if self.grants_leases => Admission::Now { lease: lease_after(last_turn) },
+            None if self.grants_leases => Admission::Now { lease: last_turn.map_or(0, lease_after) },
             _ => Admission::Now { lease: 0 },
         }
     }
@@ -173,19 +157,25 @@ fn lease_after(Turn { calls, took }: Turn) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Ordering, RunOptions, Settings};
 
-    const FAST: Applicant = Applicant::After(Turn { calls: 100, took: Duration::from_micros(100) });
+    const FAST: Option<Turn> = Some(Turn { calls: 100, took: Duration::from_micros(100) });
+
+    fn gate(options: &RunOptions) -> Gate {
+        let settings = Settings::builder().brokers("127.0.0.1:9000").topic("t").group_id("g").build().unwrap();
+        Gate::new(&Policy::new(&settings, options, None, false).unwrap(), Instant::now())
+    }
 
     #[test]
     fn a_ready_call_starts_only_in_a_free_slot() {
-        let gate = Gate::new(2, false, false, None);
+        let gate = gate(&RunOptions::default().concurrency(2).ordering(Ordering::Key));
         assert_eq!(gate.admit(1, FAST, Instant::now()), Admission::Now { lease: 0 });
         assert_eq!(gate.admit(2, FAST, Instant::now()), Admission::No);
     }
 
     #[test]
     fn no_call_starts_before_the_topic_check_or_after_the_close() {
-        let mut gate = Gate::new(1, true, true, None);
+        let mut gate = gate(&RunOptions::default().dead_letter_topic("dead"));
         assert_eq!(gate.admit(0, FAST, Instant::now()), Admission::No);
         gate.on_topic_checked();
         assert_eq!(gate.admit(0, FAST, Instant::now()), Admission::Now { lease: MAX_LEASE });
@@ -196,13 +186,13 @@ mod tests {
 
     #[test]
     fn a_rate_limit_grants_no_lease_and_counts_a_call_when_it_begins() {
+        let mut gate = gate(&RunOptions::default().concurrency(8).max_calls_per_second(1.0));
         let now = Instant::now();
-        let mut gate = Gate::new(8, true, false, Some(RateLimit::new(1.0, now)));
         gate.on_call(now);
         assert!(matches!(gate.admit(1, FAST, now), Admission::Held(_)));
         assert!(gate.has_slot(1));
         gate.on_suspended();
-        assert!(matches!(gate.admit(1, Applicant::NewJob, now), Admission::Held(_)));
+        assert!(matches!(gate.admit(1, None, now), Admission::Held(_)));
         assert_eq!(gate.admit(0, FAST, now), Admission::Now { lease: 0 });
     }
 

@@ -1,7 +1,5 @@
 //! Puts handler failures into words: for the log, `last_error`, and the error that ends a run.
 
-use tokio::time::Duration;
-
 use super::item::{Action, Ending, Item};
 use super::{Policy, waiting::Wait, waiting::WaitReason};
 use crate::error::{Error, ErrorKind};
@@ -75,7 +73,8 @@ pub(super) fn timeout_name(settings: &Settings) -> &'static str {
     if settings.spelling() == Spelling::Camel { "handlerTimeoutMs" } else { "handler_timeout" }
 }
 
-pub(super) fn timeout_message(timeout: Duration, settings: &Settings) -> String {
+pub(super) fn timeout_message(policy: &Policy, settings: &Settings) -> String {
+    let timeout = policy.options.handler_timeout.unwrap_or_default();
     let name = timeout_name(settings);
     format!("the handler did not return within {timeout:?}: make it faster, or raise {name}")
 }

@@ -5,7 +5,6 @@ use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use cursus_wire::Topic;
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, timeout_at};
@@ -27,9 +26,7 @@ struct RunState {
     /// Lock this only while holding the delivery lock.
     scheduler: Mutex<Scheduler>,
     send: Box<dyn Fn(Message) + Send + Sync>,
-    handler_timeout: Option<Duration>,
-    has_rate_limit: bool,
-    dead_letter_topic: Option<Topic>,
+    policy: Arc<Policy>,
 }
 
 impl RunState {
@@ -105,7 +102,7 @@ impl RunState {
     /// does after a fatal error. That ends the run too.
     async fn ask_engine(&self, letters: Option<Letters>) -> Option<Result<()>> {
         let (responder, response) = oneshot::channel();
-        (self.send)(Message::Query(Query::DeadLetters(self.dead_letter_topic.clone()?, letters, responder)));
+        (self.send)(Message::Query(Query::DeadLetters(self.policy.dead_letter_topic.clone()?, letters, responder)));
         match response.await.ok()? {
             Err(error) if error.is_fatal() => {
                 (self.send)(Message::Fail(error));
@@ -139,20 +136,18 @@ impl Run {
         send: impl Fn(Message) + Send + Sync + 'static,
     ) -> Result<Self> {
         let order = if policy.options.ordering == Ordering::Partition { RunOrder::ByOffset } else { RunOrder::Any };
-        let (delivery, dead_letter_topic) = (&shared.delivery, policy.dead_letter_topic.clone());
-        if let Some(topic) = &dead_letter_topic {
+        let (delivery, policy) = (&shared.delivery, Arc::new(policy));
+        if let Some(topic) = &policy.dead_letter_topic {
             let matches = delivery.subscription.pattern().is_some_and(|(pattern, _)| pattern.matches(topic.as_str()));
             if matches || delivery.subscription.topics().contains(topic) {
                 return Err(loop_error(&shared.settings, topic));
             }
         }
         let refetch =
-            delivery.handlers.attach(order, shared.settings.group_id().is_some(), dead_letter_topic.clone())?;
+            delivery.handlers.attach(order, shared.settings.group_id().is_some(), policy.dead_letter_topic.clone())?;
         let state = Arc::new(RunState {
             shared: shared.clone(),
-            handler_timeout: policy.options.handler_timeout,
-            has_rate_limit: policy.options.max_calls_per_second.is_some(),
-            dead_letter_topic,
+            policy: policy.clone(),
             scheduler: Mutex::new(Scheduler::new(shared.clone(), policy)),
             send: Box::new(send),
         });
@@ -250,7 +245,8 @@ impl Job {
         if self.work.claimed > 0 {
             self.work.suspended_at.get_or_init(Instant::now);
         }
-        if self.run.handler_timeout.is_some() || self.run.has_rate_limit {
+        let options = &self.run.policy.options;
+        if options.handler_timeout.is_some() || options.max_calls_per_second.is_some() {
             self.run.with(|scheduler, _| scheduler.suspend(self.work.slot));
         }
     }
@@ -380,8 +376,7 @@ impl Job {
     pub fn cancellation_error(&self) -> Option<Error> {
         Some(match self.cancellation.reason()? {
             CancelReason::TimedOut => {
-                let timeout = self.run.handler_timeout.unwrap_or_default();
-                Error::new(ErrorKind::TimedOut, reports::timeout_message(timeout, &self.run.shared.settings))
+                Error::new(ErrorKind::TimedOut, reports::timeout_message(&self.run.policy, &self.run.shared.settings))
             }
             CancelReason::PartitionLost => {
                 let partition = self.work.item.partition();

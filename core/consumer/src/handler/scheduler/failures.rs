@@ -21,8 +21,7 @@ const MAX_EXTRA_CALLS: u8 = 3;
 
 impl Scheduler {
     pub(super) fn on_timeout(&mut self, item: Item, took: Duration, view: &mut HandlerView<'_>) {
-        let timeout = self.policy.options.handler_timeout.unwrap_or_default();
-        let failure = Failure::unlocated(reports::timeout_message(timeout, &self.shared.settings));
+        let failure = Failure::unlocated(reports::timeout_message(&self.policy, &self.shared.settings));
         let failed = Failed { is_timeout: true, ..Failed::new(&failure, std::iter::empty()) };
         view.activity().handler_timeouts += 1;
         // The call's job is cancelled, so another one must take the item.

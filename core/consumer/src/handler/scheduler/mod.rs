@@ -7,11 +7,11 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::time::{Duration, Instant};
 
-use super::admission::{Admission, Applicant, Gate, Turn};
+use super::admission::{Admission, Gate, Turn};
 use super::history::{FailureHistory, RETENTION};
 use super::item::{Action, Failed, Item};
 use super::letters::Write;
-use super::limits::{FailureBudget, RateLimit};
+use super::limits::FailureBudget;
 use super::log::{FailureLog, FailureReport};
 use super::policy::Profile;
 use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots};
@@ -66,7 +66,7 @@ pub(super) enum Event {
 
 pub(super) struct Scheduler {
     shared: Arc<Shared>,
-    policy: Policy,
+    policy: Arc<Policy>,
     /// The current time, read once in `enter` and used for the whole operation.
     now: Instant,
     /// The delivery state's version when `reconcile` last updated the queues. `None` forces another update.
@@ -99,18 +99,12 @@ pub(super) struct Scheduler {
 }
 
 impl Scheduler {
-    pub(super) fn new(shared: Arc<Shared>, policy: Policy) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, policy: Arc<Policy>) -> Self {
         let now = Instant::now();
-        let rate = policy.options.max_calls_per_second.map(|rate| RateLimit::new(rate, now));
         let ratio = policy.options.max_failure_ratio.unwrap_or(0.0);
         Self {
             shared,
-            gate: Gate::new(
-                policy.options.concurrency,
-                policy.allows_leases(),
-                policy.dead_letter_topic.is_some(),
-                rate,
-            ),
+            gate: Gate::new(&policy, now),
             budget: policy.options.max_failures_per_minute.map(|limit| FailureBudget::new(limit, ratio)),
             waiting: WaitingRecords::new(now),
             policy,
@@ -177,7 +171,7 @@ impl Scheduler {
         if self.runnable.is_empty() {
             return false;
         }
-        let admission = self.gate.admit(self.slots.len(), Applicant::NewJob, self.now);
+        let admission = self.gate.admit(self.slots.len(), None, self.now);
         if let Admission::Held(time) = admission {
             self.set_timer(TimerKind::Gate, Some(time), view);
         }
@@ -472,7 +466,7 @@ impl Scheduler {
             // Report a normal end only after the final commit, because the program may exit as soon as the run returns.
             return self.result.clone().filter(|result| result.is_err() || view.is_closed()).map(Event::End);
         }
-        let Some((item, lease)) = self.take(None, Applicant::NewJob, view) else {
+        let Some((item, lease)) = self.take(None, None, view) else {
             self.is_awaited = true;
             return None;
         };
@@ -497,13 +491,13 @@ impl Scheduler {
     fn take(
         &mut self,
         only: Option<AssignmentEpoch>,
-        job: Applicant,
+        last_turn: Option<Turn>,
         view: &mut HandlerView<'_>,
     ) -> Option<(Item, usize)> {
         if !self.reports.is_empty() && self.gate.has_slot(self.slots.len()) {
             return self.reports.pop_front().map(|item| (item, 0));
         }
-        let Admission::Now { lease } = self.gate.admit(self.slots.len(), job, self.now) else { return None };
+        let Admission::Now { lease } = self.gate.admit(self.slots.len(), last_turn, self.now) else { return None };
         loop {
             let index = only.map_or(Some(0), |only| self.runnable.iter().rposition(|epoch| *epoch == only))?;
             let epoch = self.runnable.remove(index)?;
@@ -594,9 +588,9 @@ impl Scheduler {
         // A partition keeps its turn until it has had a call. Otherwise jobs that yield after each call would pass over
         // every second partition.
         let is_bound = self.policy.profile == Profile::PartitionWorkers;
-        let mut next = if is_bound || calls == 0 { self.take(Some(epoch), Applicant::After(turn), view) } else { None };
+        let mut next = if is_bound || calls == 0 { self.take(Some(epoch), Some(turn), view) } else { None };
         if next.is_none() && !is_bound {
-            next = self.take(None, Applicant::After(turn), view);
+            next = self.take(None, Some(turn), view);
         }
         let (next, lease) = next?;
         Some(self.start(slot.job, slot.cancellation, next, lease, view))
