@@ -240,7 +240,7 @@ TEST(each_kind_of_failure_is_logged_with_its_location) {
   CONTAINS(log, " in fail_in_three_ways|");
   CONTAINS(log, "busy\n    orders.c:12|");
   CONTAINS(log, "offset 2 of t-0, on attempt 1: busy|");
-  CONTAINS(log, "further failed calls in the last 10s: 3");
+  CONTAINS(log, "unlogged failed calls in the last 10s: 3");
 }
 
 TEST(handler_timeout_cancels_the_call_and_is_the_cause) {

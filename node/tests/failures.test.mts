@@ -240,7 +240,7 @@ void test('each kind of failure is logged with its stack, and a letter has its l
   const log = warnings.join('\n\n')
   assert.match(log, /Error: reset.*\n +at work \(.*\)\n\n/)
   assert.equal(log.match(/RangeError.*(\n +at .*)*\n +at work /g)?.length, 1, log)
-  assert.match(log, /further failed calls in the last 10s: 9/)
+  assert.match(log, /unlogged failed calls in the last 10s: 9/)
   const letter = (await consume(cluster, { topic: 'dead', groupId: 'reader' }).poll()).at(0)!
   assert.match(String(letter.details().metadata), /"location":"failures\.test\.mjs:\d+ in work"/)
 })

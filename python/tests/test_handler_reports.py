@@ -127,7 +127,7 @@ def test_each_kind_of_failure_is_logged_with_its_traceback(
     transient, deep = (message for message in caplog.messages if message.startswith("the handler failed"))
     assert "OSError: reset\n" in transient and transient.endswith("in process") and "_handlers" not in transient
     assert "KeyError: 'id'\n" in deep and deep.endswith(f"line {look_up.__code__.co_firstlineno + 2}, in look_up")
-    assert "further failed calls in the last 10s: 9" in caplog.text
+    assert "unlogged failed calls in the last 10s: 9" in caplog.text
 
 
 @both_consumers

@@ -102,7 +102,7 @@ impl FailureLog {
         let Summary { unlogged, last_unlogged, given_up, .. } = std::mem::take(&mut self.summary);
         if unlogged > 0 {
             self.warn(format!(
-                "further failed calls in the last {INTERVAL:?}: {unlogged}. Most recently, {last_unlogged}"
+                "unlogged failed calls in the last {INTERVAL:?}: {unlogged}. Most recently, {last_unlogged}"
             ));
         }
         if given_up > 0 {
@@ -236,7 +236,7 @@ mod tests {
         assert_eq!(log.summary_at(), Some(now + INTERVAL));
         let settings = Settings::builder().brokers("127.0.0.1:9000").topic("t").build().unwrap();
         log.summarise(&RunOptions::default().dead_letter_topic("dead"), &settings);
-        let failures = format!("further failed calls in the last 10s: 1. Most recently, {}", message("KeyError: y"));
+        let failures = format!("unlogged failed calls in the last 10s: 1. Most recently, {}", message("KeyError: y"));
         let letters = "records that went to the dead-letter topic \"dead\" in the last 10s: 10. If an outage or a bug is \
                        the cause, set max_failure_ratio to make records wait instead";
         assert_eq!(lines(&mut log), [&failures, letters]);
