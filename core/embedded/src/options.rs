@@ -206,6 +206,8 @@ pub struct ClusterConfig {
     /// In a cluster: for how long after its `recovery` a restarted broker still names the leaders from before it went
     /// down, and serves its outdated copies of the logs that it led. Default: 0; about 1 s on real brokers.
     pub stale_leadership: Duration,
+    /// Prints a warning to standard error for the first client that speaks the other wire version. Default: true.
+    pub log_wrong_wire_version: bool,
 }
 
 impl From<Options> for ClusterConfig {
@@ -221,6 +223,7 @@ impl From<Options> for ClusterConfig {
             cooperative_groups: false,
             min_in_sync_replicas: 1,
             stale_leadership: Duration::ZERO,
+            log_wrong_wire_version: true,
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! One lock, never held across an await, protects all state except the records.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -23,6 +23,7 @@ pub(crate) struct Shared {
     /// Cancelled to stop the cluster.
     pub(crate) root: CancellationToken,
     pub(crate) tasks: TaskTracker,
+    pub(crate) version_warning: Once,
 }
 
 impl Shared {
@@ -35,6 +36,7 @@ impl Shared {
             clock,
             root: CancellationToken::new(),
             tasks: TaskTracker::new(),
+            version_warning: Once::new(),
         }
     }
 

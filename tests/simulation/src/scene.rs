@@ -36,6 +36,7 @@ pub fn play<T>(options: impl Into<ClusterConfig>, scene: impl AsyncFnOnce(&Scene
         let mut options = options.into();
         (options.port, options.date) = (Some(FIRST_PORT), Some(UNIX_EPOCH));
         (options.network, options.randomness) = (network.brokers(), draw.fork().randomness());
+        options.log_wrong_wire_version = false;
         let cluster = Cluster::start_with(options).await.expect("a cluster on a simulated network");
         let set = Scene { cluster, network, draw, hosts: AtomicUsize::new(0) };
         timeout(STUCK, scene(&set)).await.expect("the scene did not finish in a simulated hour")

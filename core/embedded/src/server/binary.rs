@@ -15,7 +15,7 @@ use tokio::io::AsyncReadExt;
 
 use super::connection::{Connection, Next, READ, Reader};
 use super::framing::{Framing, Message};
-use super::stream;
+use super::{stream, wrong_version};
 use crate::commands::incoming::Incoming;
 use crate::commands::{Answer, Session, v2};
 use crate::state::faults::ReplyFault;
@@ -102,7 +102,10 @@ impl Request {
 /// Negotiates, then answers requests one at a time until either side closes the connection.
 pub(super) async fn serve(connection: &Connection, reader: Reader) -> io::Result<()> {
     let mut input = Input { reader, buffer: BytesMut::new() };
-    let Some(compression) = negotiate(connection, &mut input).await else { return Ok(()) };
+    let Some(compression) = negotiate(connection, &mut input).await else {
+        wrong_version::report(&connection.shared, &input.buffer);
+        return Ok(());
+    };
     let mut session = Session::default();
     loop {
         let frame = input.next(connection, connection.shared.options.idle_timeout).await;

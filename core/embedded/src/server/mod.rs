@@ -8,5 +8,6 @@ mod outbox;
 mod stream;
 mod switch;
 mod text;
+mod wrong_version;
 
 pub(crate) use broker::{end, launch, listen, take_down};

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::connection::{Connection, Next, READ, Reader};
 use super::framing::Framing;
-use super::stream;
+use super::{stream, wrong_version};
 use crate::clock::Clock;
 use crate::commands::Session;
 use crate::commands::incoming::{self, Incoming};
@@ -37,7 +37,10 @@ pub(super) async fn serve(connection: &Connection, mut reader: Reader) -> io::Re
             () = drain.cancelled() => return Ok(()),
             body = next_frame(&connection.shared.clock, &mut reader, &mut buffer, idle) => body?,
         };
-        let Some(body) = body else { return Ok(()) };
+        let Some(body) = body else {
+            wrong_version::report(&connection.shared, &buffer);
+            return Ok(());
+        };
         // A request with the wrong compression closes the connection.
         let body = match connection.shared.read(|state| state.access.compression) {
             Compression::None => body,

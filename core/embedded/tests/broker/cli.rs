@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Stdio;
 
 use cursus_net::{Network, Tcp};
+use cursus_wire::frame::encode_text;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{Child, Command};
@@ -139,4 +140,37 @@ async fn wrong_arguments_are_explained() {
         assert!(output.contains(explanation), "{arguments:?}: {output}");
         assert_eq!(within_timeout(child.wait()).await.unwrap().code(), Some(2), "{arguments:?}");
     }
+}
+
+/// Sends each request on a connection of its own, and returns the program's standard error.
+async fn log_after(wire_version: &str, requests: &[&[u8]]) -> String {
+    let mut child = embedded(&["--brokers", "1", "--wire-version", wire_version]);
+    let address = ready(&mut child).await[0].parse().unwrap();
+    for request in requests {
+        let mut client = Client::to(&Tcp, address).await.unwrap();
+        client.send(request).await;
+        assert_eq!(client.receive().await, None);
+    }
+    child.start_kill().unwrap();
+    String::from_utf8(within_timeout(child.wait_with_output()).await.unwrap().stderr).unwrap()
+}
+
+#[tokio::test]
+async fn a_client_of_the_other_wire_version_is_logged_once() {
+    let command = encode_text("CREATE topic=orders partitions=6 idempotent=false").unwrap();
+    let start_of_batch = [&b"\0\x01\0\0\xba\x7c\0\x01t"[..], &[0; 64]].concat();
+    for (cluster, client, request) in [("2", 1, &command[..]), ("2", 1, &start_of_batch[..]), ("1", 2, &b"CRS2"[..])] {
+        let log = log_after(cluster, &[request, request]).await;
+        assert_eq!(log.lines().count(), 1, "{log}");
+        assert!(log.contains(&format!("start the cluster with wire version {client}")), "{log}");
+    }
+}
+
+#[tokio::test]
+async fn version_detection_and_other_protocols_are_not_logged() {
+    let negotiate = encode_text("NEGOTIATE version=1 features=structured_errors_v1").unwrap();
+    let authenticate = encode_text("AUTH principal=billing token=a-long-secret").unwrap();
+    let http = b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    assert_eq!(log_after("2", &[&negotiate, &authenticate, http]).await, "");
+    assert_eq!(log_after("1", &[http]).await, "");
 }
