@@ -8,19 +8,17 @@ TEST_JOBS ?= 6
 # The oldest and the newest supported Node. They run the tests of record memory and async context, whose rules differ between versions.
 NODES := $(foreach version,20.0.0 26.10.0,target/node/$(version)/node_modules/node/bin/node)
 
-test: dev $(VENV)/.test $(NODES) ## Run every test; RELEASE=1 tests the optimised packages, and TEST_JOBS=6 sets the concurrency
+test: dev $(VENV)/.test $(NODES) ## Run the tests of every language; RELEASE=1 tests the optimised packages, and TEST_JOBS=6 sets the concurrency
 	scripts/run_tests.sh
 
-test-core: test-rust test-simulation ## Run the Rust tests
+test-core: test-rust test-simulation ## Run the Rust tests and the simulation sample
 
 CARGO_TEST := cargo test $(WORKSPACE) --exclude cursus-simulation --no-fail-fast
-SIMULATION_TEST := cargo test $(WORKSPACE) --config .cargo/simulation.toml --no-fail-fast --test seeds --test scenes
 # These modules of core/consumer/tests/cluster run once, in polling mode.
 SINGLE_MODE := addresses bounds front_example leaderless mapped_ports queries reachability readme redelivery released_api credential_files wire_v2
 
 build-rust-tests:
 	$(CARGO_TEST) --no-run
-	$(SIMULATION_TEST) --no-run
 
 # Tests against a real broker keep the default of one thread per core.
 test-rust:
@@ -31,8 +29,8 @@ test-rust:
 		CURSUS_TEST_MODE=$$mode $(CARGO_TEST) --test cluster --test real_broker -- $(SINGLE_MODE:%=--skip %::) || failed=1; \
 	done; exit $$failed
 
-test-simulation:
-	$(SIMULATION_TEST)
+test-simulation: ## Run a sample of the simulation, which needs an optimised build of the engine
+	cargo test $(WORKSPACE) --config .cargo/simulation.toml --no-fail-fast --test seeds --test scenes
 
 # Hundreds of tests start an interpreter. Without a bytecode cache, each would compile its imports, because pip does not.
 test-python: dev $(VENV)/.test ## Run the Python tests

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # The schedule of `make test`, which has already built the packages. A failed suite does not stop the others.
 #
-# Suites that depend on timers run one after another, each with several tests at a time. The CPU-bound work, which is to compile
-# the later suites and to simulate, runs meanwhile at a lower priority. At the lowest, it would starve on a busy machine.
+# Suites that depend on timers run one after another, each with several tests at a time. The later suites are compiled
+# meanwhile, at a lower priority. At the lowest, that would starve on a busy machine.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 logs=$(mktemp -d)
@@ -14,8 +14,7 @@ make=(make --no-print-directory --keep-going --assume-old=dev --assume-old=dev-{
 
 nice -n 5 "${make[@]}" build-c-tests >"$logs/c" 2>&1 &
 c_build=$!
-nice -n 5 "${make[@]}" build-rust-tests test-simulation >"$logs/simulation" 2>&1 &
-simulation=$!
+nice -n 5 "${make[@]}" build-rust-tests >/dev/null 2>&1 &
 
 failed=0
 "${make[@]}" test-python test-node || failed=1
@@ -27,9 +26,7 @@ else
     failed=1
 fi
 
-# Cargo's lock makes this wait for a build in the background.
+# If the build in the background has failed, this run repeats its errors.
+wait
 "${make[@]}" test-rust || failed=1
-
-wait "$simulation" || failed=1
-cat "$logs/simulation"
 exit "$failed"
