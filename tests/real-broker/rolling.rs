@@ -2,6 +2,7 @@
 //! and serves its outdated copies of their logs.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -78,15 +79,33 @@ impl Round {
     /// Keeps replacing a group's only member, and returns what the group has received.
     async fn replace_members(&self, index: usize) -> Seen {
         let (group, mut seen) = (unique("rolling"), Seen::default());
+        let mut committed = BTreeMap::new();
         sleep(MEMBER_LIFETIME * index as u32 / GROUPS as u32).await;
         while !self.is_over.get() {
             let member = self.consumer(index, group.as_str().into(), false);
-            timeout(MEMBER_LIFETIME, read_all(&member, &mut seen)).await.expect_err("a member does not end");
+            let reading = self.read_and_commit(&member, &mut seen, &mut committed);
+            timeout(MEMBER_LIFETIME, reading).await.expect_err("a member does not end");
             self.close(&member).await;
             self.members.update(|count| count + 1);
         }
         self.run_job(&self.consumer(index, group.as_str().into(), true), &mut seen).await;
         seen
+    }
+
+    /// Commits each batch. A record may be repeated only if no commit has been acknowledged for it.
+    async fn read_and_commit(&self, member: &Consumer, seen: &mut Seen, committed: &mut BTreeMap<u32, u64>) {
+        let mut batches = member.batches();
+        while let Some(batch) = batches.next().await.unwrap() {
+            seen.add(&batch);
+            let ends = Vec::from_iter(batch.iter().map(|record| (record.partition().partition, record.offset() + 1)));
+            let repeats = ends.iter().filter(|(partition, end)| Some(end) <= committed.get(partition)).count();
+            if repeats > 0 {
+                self.problems.borrow_mut().push(format!("{repeats} committed records were repeated"));
+            }
+            if member.commit(&batch, None).await.is_ok() {
+                committed.extend(ends);
+            }
+        }
     }
 
     async fn run_job(&self, job: &Consumer, seen: &mut Seen) {
