@@ -22,7 +22,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// When an outage or a bad deploy begins. The other incidents last from the start.
 const ONSET: Duration = Duration::from_secs(2);
 
-/// What goes wrong.
+/// The failure to simulate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Incident {
     /// Nothing.

@@ -17,7 +17,7 @@ use crate::record::{cursus_batch_t, cursus_record_t};
 pub struct cursus_call_t {
     pub(crate) source: CallSource,
     given: Mutex<GivenFailure>,
-    /// What the current call redrives, in place of its dead letters.
+    /// The original records of the current call's dead letters, during a redrive.
     original: Mutex<Option<Box<Batch>>>,
 }
 

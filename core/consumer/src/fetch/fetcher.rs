@@ -168,7 +168,7 @@ impl Fetcher {
     }
 
     /// Waits until the partition may buffer `bytes` more. If the connection is `lost` first, the fetcher must restart to
-    /// check the log, because the application goes on committing the records that it has.
+    /// check the log, because the application keeps committing the records that it has.
     pub(super) fn reserve(
         &self,
         bytes: u64,

@@ -1,4 +1,4 @@
-//! Where reading continues in a truncated log, and what the application is told about it.
+//! Chooses the offset at which reading resumes in a truncated log, and reports the truncation.
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::{context::Context, replay_command::replay_command, settings::Reset, types::TopicPartition};

@@ -72,7 +72,7 @@ impl QueryClient {
         positions: &OffsetMap,
     ) -> Result<BTreeMap<TopicPartition, Exhausted>, RequestError> {
         let logs = self.raw_watermarks(positions.keys().map(|name| name.partition).collect()).await?;
-        // Commits go on until the fetcher learns of a short log, so no further request may delay that.
+        // Commits continue until the fetcher learns of a short log, so no further request may delay that.
         let short = BTreeMap::from_iter(positions.iter().filter_map(|(name, position)| {
             let log = logs.get(&name.partition).filter(|log| (1..*position).contains(&log.bounds.log_end))?;
             Some((name.clone(), Exhausted::Short { leader: log.leader.clone(), end: log.bounds.log_end }))

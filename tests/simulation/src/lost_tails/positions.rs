@@ -13,7 +13,7 @@ pub(super) struct Rewind {
     pub(super) commits: usize,
 }
 
-/// What is known about one member's reading of one partition.
+/// The oracle's state for one member and partition.
 #[derive(Default)]
 pub(super) struct Position {
     /// The committed offset that the member first learned, or its own last stored commit. Reading below it is a replay.

@@ -1,4 +1,4 @@
-//! What each incident may cost a service with key ordering, in simulated time.
+//! Limits on the cost of each incident for a service with key ordering, in simulated time.
 
 use std::sync::LazyLock;
 use std::time::Duration;
