@@ -16,6 +16,8 @@ from cursus_consumer import AsyncConsumer, Batch, Consumer, Record, handler_cont
 # An empty poll of this length fails the benchmark.
 POLL_TIMEOUT = 10.0
 CONCURRENCY, DELAY = 256, 0.01
+# The workload that is compared with a thread pool.
+THREADS, SHORT_DELAY = 64, 0.001
 # The options of each handler that parses JSON.
 HANDLERS: dict[str, Any] = {
     "handler": {},
@@ -28,7 +30,7 @@ SETTINGS: dict[str, Any] = {
     "iterate": {"enable_auto_commit": True},
     "parse": {"enable_auto_commit": True},
     "ack": {"commit_mode": "ack"},
-    **{name: {"commit_mode": "ack"} for name in [*HANDLERS, "batch-handler", "slow"]},
+    **{name: {"commit_mode": "ack"} for name in [*HANDLERS, "batch-handler", "slow", "wait"]},
 }
 
 
@@ -143,6 +145,19 @@ def handler(options: Any, consumer: Consumer, records: int) -> None:
             consumer.stop()
 
     consumer.run(handle, **options)
+
+
+def waiting_handler(consumer: Consumer, records: int) -> None:
+    """Run a keyed handler that parses the value and waits, as for a database."""
+    countdown = itertools.count(records - 1, -1)
+
+    def handle(record: Record) -> None:
+        json.loads(record.value)
+        time.sleep(SHORT_DELAY)
+        if not next(countdown):
+            consumer.stop()
+
+    consumer.run(handle, ordering="key", concurrency=THREADS)
 
 
 def bad_records(retries: int, consumer: Consumer, records: int) -> None:
@@ -293,6 +308,7 @@ PROGRAMS: dict[str, Callable[[Consumer, int], None]] = {
     "ack": ack,
     "parse": parse,
     "batch-handler": batch_handler,
+    "wait": waiting_handler,
     "bad": partial(bad_records, 0),
     "bad-retries": partial(bad_records, 3),
     **{name: partial(handler, options) for name, options in HANDLERS.items()},

@@ -20,6 +20,7 @@ HANDLERS = {
     f"batch {HANDLER}": "batch-handler",
 }
 WITH_METRICS = f"{HANDLER}, metrics"
+WAITING = f"{HANDLER} and waits 1 ms, by key"
 # These need the embedded cluster's dead-letter topic.
 BAD_RECORDS = {f"{HANDLER}, by key, 2 % bad": "bad", f"{HANDLER}, by key, 2 % bad, 3 retries": "bad-retries"}
 
@@ -34,6 +35,7 @@ PYTHON = {
     "record by record": "records",
     **WORKLOADS,
     **BAD_RECORDS,
+    WAITING: "wait",
 }
 NODE = {
     "batches": "batches",
@@ -46,6 +48,8 @@ LANGUAGES = ("Rust", "C", "Python", "asyncio", "Node")
 
 # Parsing is slow, so the programs that parse read a smaller topic: `--records` divided by this number.
 PARSING_DIVISORS = {"Rust": 4, "C": 4, "Python": 10, "asyncio": 10, "Node": 4}
+# By default, that leaves as many records as the Kafka clients read.
+WAITING_DIVISOR = 40
 
 # Kafka clients read 100-byte records from librdkafka's mock cluster, up to its retention limit.
 RDKAFKA = HERE / "rdkafka"
@@ -77,6 +81,7 @@ PAIRS = [
         for name in (PARSING_LOOP, *HANDLERS)
     ),
     *((name, f"{NODE_RDKAFKA}, record loop") for name in ("Node, record by record", "Node, record loop")),
+    (f"Python, {WAITING}", f"{CONFLUENT}, {WAITING}"),
     ("Node, record loop", "plain JavaScript"),
     *((f"engine, precompressed, {name}", "engine, precompressed, snappy") for name in ("gzip", "lz4", "broker-lz4")),
 ]
@@ -133,6 +138,8 @@ def beside(tree: Path, binaries: Path) -> list[Program]:
 
 def divisor(program: Program) -> int:
     """Return the number that `--records` is divided by for a program."""
+    if program.name.endswith(WAITING):
+        return WAITING_DIVISOR
     return PARSING_DIVISORS.get(program.name.partition(",")[0], 1) if "parses JSON" in program.name else 1
 
 
@@ -169,6 +176,7 @@ def rdkafka(source: list[str], records: int) -> Iterator[list[Program]]:
     clients = {
         f"{CONFLUENT}, record loop": [*confluent, "iterate"],
         f"{CONFLUENT}, {PARSING_LOOP}": [*confluent, "parse"],
+        f"{CONFLUENT}, {WAITING}": [*confluent, "wait"],
         f"{NODE_RDKAFKA}, record loop": ["node", str(RDKAFKA / "poll.cjs")],
     }
     if importlib.util.find_spec("confluent_kafka") is None:

@@ -2,33 +2,68 @@
 
 import json
 import sys
+import time
+from collections.abc import Iterator
 from pathlib import Path
+from queue import SimpleQueue
+from threading import Thread
 from typing import Any
 
 from confluent_kafka import Consumer
 
 sys.path.append(str(Path(__file__).parent.parent))
 
-from poll import Meter, parsed
+from poll import SHORT_DELAY, THREADS, Meter, parsed
 
 
-def iterate(batch: list[Any]) -> None:
+def batches(consumer: Consumer, records: int) -> Iterator[list[Any]]:
+    """Take this many records, a thousand at a time."""
+    while records > 0:
+        batch = consumer.consume(min(records, 1000), 10.0)
+        records -= len(batch)
+        yield batch
+
+
+def iterate(consumer: Consumer, records: int) -> None:
     """Read every value."""
-    for record in batch:
-        record.value()
+    for batch in batches(consumer, records):
+        for record in batch:
+            record.value()
 
 
-def parse(batch: list[Any]) -> None:
+def parse(consumer: Consumer, records: int) -> None:
     """Parse every value."""
-    for record in batch:
-        json.loads(record.value())
+    for batch in batches(consumer, records):
+        for record in batch:
+            json.loads(record.value())
 
 
-PROGRAMS = {"iterate": iterate, "parse": parse}
+def thread_pool(consumer: Consumer, records: int) -> None:
+    """Parse every value and wait. Each key belongs to one thread, whose queue has no limit."""
+
+    def work(queue: SimpleQueue[Any]) -> None:
+        while (record := queue.get()) is not None:
+            json.loads(record.value())
+            time.sleep(SHORT_DELAY)
+
+    queues: list[SimpleQueue[Any]] = [SimpleQueue() for _ in range(THREADS)]
+    threads = [Thread(target=work, args=(queue,), daemon=True) for queue in queues]
+    for thread in threads:
+        thread.start()
+    for batch in batches(consumer, records):
+        for record in batch:
+            queues[hash(record.key()) % THREADS].put(record)
+    for queue in queues:
+        queue.put(None)
+    for thread in threads:
+        thread.join()
+
+
+PROGRAMS = {"iterate": iterate, "parse": parse, "wait": thread_pool}
 
 
 def main() -> None:
-    """Read or parse every record's value, a thousand records at a time."""
+    """Measure one program."""
     arguments = parsed(PROGRAMS)
     consumer = Consumer(
         {
@@ -39,16 +74,11 @@ def main() -> None:
         }
     )
     consumer.subscribe([arguments.topic])
-    left, meter, first = arguments.records, None, 0
-    while left > 0:
-        batch = consumer.consume(min(left, 1000), 10.0)
-        PROGRAMS[arguments.program](batch)
-        left -= len(batch)
-        # Start after the first batch, which is not counted.
-        if meter is None and left < arguments.records:
-            meter, first = Meter(), left
-    assert meter is not None
-    print(json.dumps(meter.stop(first)))
+    # Start after the first batch, which is not counted.
+    left = arguments.records - len(next(filter(None, batches(consumer, arguments.records))))
+    meter = Meter()
+    PROGRAMS[arguments.program](consumer, left)
+    print(json.dumps(meter.stop(left)))
 
 
 if __name__ == "__main__":
