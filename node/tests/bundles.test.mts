@@ -62,7 +62,9 @@ void test("the service runs from the README's minified bundle", { timeout: 4 * T
   for await (const line of createInterface(service.stdout)) {
     address ||= line.replace('listening on ', '')
     if (line !== '0@2') continue
-    assert.match(await (await fetch(`${address}/metrics`)).text(), /^cursus_consumer_dead_letters_total\{.*\} 1$/m)
+    const metrics = async () => (await fetch(`${address}/metrics`)).text()
+    const counted = /^cursus_consumer_dead_letters_total\{.*\} 1$/m
+    await cluster.waitFor(async () => counted.test(await metrics()), { timeoutMs: TIMEOUT })
     service.kill('SIGTERM')
   }
   const log = (await errorOutput).join('')

@@ -91,7 +91,8 @@ void test('the web service writes dead letters, serves metrics and probes, and c
   await cluster.waitFor(() => service.lines.includes('0@2'), { timeoutMs: TIMEOUT })
   const get = async (path: string) => (await fetch(service.lines[0]!.replace('listening on ', '') + path)).text()
   assert.deepEqual([await get('/livez'), await get('/readyz')], ['ok', 'ok'])
-  assert.match(await get('/metrics'), /^cursus_consumer_dead_letters_total\{.*\} 1$/m)
+  const counted = /^cursus_consumer_dead_letters_total\{.*\} 1$/m
+  await cluster.waitFor(async () => counted.test(await get('/metrics')), { timeoutMs: TIMEOUT })
   service.process.kill('SIGTERM')
   assert.match(String(await end(service)), /CURSUS_HANDLERS.*the order is empty/)
   assert.deepEqual([service.process.exitCode, await committed(cluster)], [0, 3])

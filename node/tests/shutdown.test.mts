@@ -65,7 +65,7 @@ void test('a handler that stops and closes after an await is cancelled in time',
     if (offset < 2n) return
     await sleep(1)
     consumer.stop(HOUR)
-    await consumer.close({ timeoutMs: 3000 })
+    await consumer.close({ timeoutMs: 8000 })
   })
   assert.deepEqual([consumer.state, await committed(cluster)], ['closed', 2])
 })

@@ -110,22 +110,27 @@ def test_redis_outage(fault):
         assert is_network_error(error_of(client.get, "key"))
 
 
+def connect_timeout(url):
+    """Only the scripted servers hang. The real one listens on a Unix socket."""
+    return 2 if "127.0.0.1" in url else int(TIMEOUT)
+
+
 def with_psycopg(url, statement, parameters=None):
     psycopg = pytest.importorskip("psycopg")
-    with psycopg.connect(url, connect_timeout=2) as connection:
+    with psycopg.connect(url, connect_timeout=connect_timeout(url)) as connection:
         connection.execute(statement, parameters)
 
 
 def with_psycopg2(url, statement):
     psycopg2 = pytest.importorskip("psycopg2")
-    with closing(psycopg2.connect(url, connect_timeout=2)) as connection, connection:
+    with closing(psycopg2.connect(url, connect_timeout=connect_timeout(url))) as connection, connection:
         connection.cursor().execute(statement)
 
 
 async def with_asyncpg(url, statement):
     import asyncpg
 
-    connection = await asyncpg.connect(url, timeout=2)
+    connection = await asyncpg.connect(url, timeout=connect_timeout(url))
     try:
         async with connection.transaction():
             await connection.execute(statement)
@@ -137,7 +142,9 @@ def with_sqlalchemy(url, statement):
     from sqlalchemy import NullPool, create_engine
 
     pytest.importorskip("psycopg")
-    engine = create_engine(url.replace(":", "+psycopg:", 1), poolclass=NullPool, connect_args={"connect_timeout": 2})
+    engine = create_engine(
+        url.replace(":", "+psycopg:", 1), poolclass=NullPool, connect_args={"connect_timeout": connect_timeout(url)}
+    )
     with engine.begin() as connection:
         connection.exec_driver_sql(statement)
 
