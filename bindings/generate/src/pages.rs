@@ -25,7 +25,7 @@ pub(crate) fn settings() -> String {
         "The table lists every consumer setting by its name in Rust, Python and C. Node uses camelCase, such as `groupId`. \
          Creating a consumer fails for an unknown name, an invalid value or conflicting settings. Numbers and booleans \
          are also accepted as strings, as read from environment variables: `\"500\"`, `\"true\"`, `\"false\"`. \
-         Python and Node also accept the [run options](run-options.md#settings-and-environment-variables) as settings.",
+         The [run options](run-options.md#settings-and-environment-variables) can be given as settings too.",
     );
     page.push_str("\n| Setting | Values | Default | Description |\n| --- | --- | --- | --- |\n");
     for row in SETTINGS {

@@ -86,7 +86,7 @@ impl Consumer {
         match operation {
             Op::Coordinator(_) | Op::Membership(_) | Op::StartOffsets(_) | Op::Commits(_) | Op::Position(_) => true,
             Op::DeadLetters(..) => true,
-            // A fetcher that is paused or under backpressure does not retry, so its failure may be outdated.
+            // A partition that is paused or has buffered records does not need its leader yet.
             Op::Partition(partition) => {
                 let state = self.shared().delivery.assignment.get(partition);
                 state.is_some_and(|state| !state.is_parked && state.buffered == 0)
