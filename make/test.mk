@@ -1,6 +1,6 @@
 # The tests.
 
-.PHONY: test test-core test-rust test-simulation test-python test-node test-c build-rust-tests build-c-tests
+.PHONY: test test-core test-rust test-simulation test-variants test-fetch-modes test-node-versions test-python test-node test-c build-rust-tests build-c-tests
 
 # How many Python, Rust or C tests run at a time. Most of them wait on timers, so this may exceed the number of cores.
 TEST_JOBS ?= 6
@@ -8,10 +8,12 @@ TEST_JOBS ?= 6
 # The oldest and the newest supported Node. They run the tests of record memory and async context, whose rules differ between versions.
 NODES := $(foreach version,20.0.0 26.10.0,target/node/$(version)/node_modules/node/bin/node)
 
-test: dev $(VENV)/.test $(NODES) ## Run the tests of every language; RELEASE=1 tests the optimised packages, and TEST_JOBS=6 sets the concurrency
+test: dev $(VENV)/.test ## Run the tests of every language; RELEASE=1 tests the optimised packages, and TEST_JOBS=6 sets the concurrency
 	scripts/run_tests.sh
 
-test-core: test-rust test-simulation ## Run the Rust tests and the simulation sample
+test-variants: test-fetch-modes test-node-versions ## Repeat tests in the other fetch modes, and on the oldest and newest Node
+
+test-core: test-rust test-fetch-modes test-simulation ## Run the Rust tests in every fetch mode, and the simulation sample
 
 CARGO_TEST := cargo test $(WORKSPACE) --exclude cursus-simulation --no-fail-fast
 # These modules of core/consumer/tests/cluster run once, in polling mode.
@@ -21,9 +23,13 @@ build-rust-tests:
 	$(CARGO_TEST) --no-run
 
 # Tests against a real broker keep the default of one thread per core.
+RUST_THREADS := $(if $(filter CURSUS_BROKER%,$(.VARIABLES)),,export RUST_TEST_THREADS=$${RUST_TEST_THREADS:-$(TEST_JOBS)};)
+
 test-rust:
-	@$(if $(filter CURSUS_BROKER%,$(.VARIABLES)),,export RUST_TEST_THREADS=$${RUST_TEST_THREADS:-$(TEST_JOBS)};) failed=0; \
-	$(CARGO_TEST) || failed=1; \
+	@$(RUST_THREADS) $(CARGO_TEST)
+
+test-fetch-modes:
+	@$(RUST_THREADS) failed=0; \
 	for mode in streaming auto; do \
 		echo "Fetch mode: $$mode"; \
 		CURSUS_TEST_MODE=$$mode $(CARGO_TEST) --test cluster --test real_broker -- $(SINGLE_MODE:%=--skip %::) || failed=1; \
@@ -37,8 +43,11 @@ test-python: dev $(VENV)/.test ## Run the Python tests
 	PYTHONDONTWRITEBYTECODE= PYTHONPYCACHEPREFIX='$(CURDIR)/target/pycache' \
 		$(BIN)/python -m pytest -c python/pyproject.toml --numprocesses $(TEST_JOBS) python/tests
 
-test-node: dev-node $(NODES) ## Run the Node tests
+test-node: dev-node ## Run the Node tests
 	cd node && npm test
+
+test-node-versions: dev-node $(NODES)
+	cd node && node_modules/.bin/tsc --project tests --noCheck
 	cd node && for node in $(NODES); do ../$$node --test --test-reporter=spec build/buffers.test.mjs build/context.test.mjs build/records.test.mjs || exit 1; done
 
 build-c-tests: dev-c $(VENV)/.test

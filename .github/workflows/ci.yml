@@ -25,6 +25,7 @@ jobs:
         with: { persist-credentials: false }
       - uses: ./.github/actions/setup
       - run: make test
+      - run: make test-variants
       - run: make test-simulation
 
   windows:

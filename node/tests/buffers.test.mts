@@ -1,4 +1,4 @@
-/** Ownership of record memory. `make test` also runs this file on the oldest and the newest supported Node. */
+/** Ownership of record memory. CI also runs this file on the oldest and the newest supported Node. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

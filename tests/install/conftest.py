@@ -21,7 +21,7 @@ def application_folder(tmp_path, monkeypatch):
 
 @pytest.fixture(params=["10.9.11", "11.19.1", "12.2.3"])
 def each_npm(request, monkeypatch):
-    """Put a version of npm on PATH, with a Node that all of them support. That npm installs it as `make test` would."""
+    """Put a version of npm on PATH, with a Node that all of them support. That npm installs it as CI would."""
     subprocess.run(["npm", "install", "--no-audit", "--prefix=npm", f"npm@{request.param}"], check=True)
     monkeypatch.setenv("PATH", str(Path("npm/node_modules/.bin").resolve()), prepend=os.pathsep)
     node = Path("target/node/26.10.0/node_modules/node/bin/node")
