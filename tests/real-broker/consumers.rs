@@ -208,6 +208,8 @@ pub(crate) async fn read_and_commit_all(fixture: &Fixture, consumer: &Consumer, 
             match consumer.commit(Commit::All, Some(TIMEOUT)).await {
                 // `Commit::All` keeps failing until a poll has reported the rebalance.
                 Err(error) if error.kind() == ErrorKind::Rebalancing => drop(poll(consumer, seen).await),
+                // A coordinator that was paused may expire the member while a commit is unanswered.
+                Err(error) if error.kind() == ErrorKind::CommitOutcomeUnknown => drop(poll(consumer, seen).await),
                 other => return other.unwrap(),
             }
         }
