@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, Value};
+use cursus_wire::command::Metadata;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
+use crate::client::ask;
 use crate::consumers::{Seen, within_timeout};
 use crate::fixture::{Fixture, mode, unique};
 
@@ -56,9 +58,17 @@ impl Round {
             }
             sleep(2 * MEMBER_LIFETIME).await;
             cluster.heal(broker).await;
+            within_timeout("the broker to know the topic", self.recovery(broker)).await;
             sleep(5 * MEMBER_LIFETIME).await;
         }
         self.is_over.set(true);
+    }
+
+    /// A Wire v1 broker answers while it replays its Raft log, which takes longer with each round.
+    async fn recovery(&self, broker: &str) {
+        while ask(broker, &Metadata { topic: self.fixture.topic.clone() }).await.is_err() {
+            sleep(Duration::from_millis(100)).await;
+        }
     }
 
     /// Returns a consumer that asks the broker with this index first.
