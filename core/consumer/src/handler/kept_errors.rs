@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::item::{Failed, KeptError};
+use super::item::KeptError;
 use super::{Failure, Job};
 
 /// The errors of one run's failed calls.
@@ -25,8 +25,7 @@ struct Errors<E> {
 impl<E> KeptErrors<E> {
     /// Like [`Job::fail`], and keeps `error` for [`take`](Self::take). Returns the [unused](Self::take_unused) errors.
     pub fn fail(&self, job: &mut Job, failure: &Failure, error: E) -> Vec<E> {
-        let kept = Some(self.keep(error));
-        job.report_failure(Arc::new(Failed { kept, ..job.describe(failure) }));
+        job.report_failure(failure, Some(self.keep(error)));
         self.take_unused()
     }
 

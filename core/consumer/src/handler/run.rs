@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::scheduler::{Event, Outcome, Scheduler, Work};
 use super::slots::{CancelReason, Cancellation};
-use super::{Action, Failure, Ordering, Policy, item::Failed, letters::Write, reports};
+use super::{Action, Failure, Ordering, Policy, item::Failed, item::KeptError, letters::Write, reports};
 use crate::batch::{Batch, Record, RecordId};
 use crate::dead_letters::{Letters, loop_error};
 use crate::delivery::{EngineRequests, HandlerView, Lease, PollGuard, RunOrder};
@@ -267,17 +267,13 @@ impl Job {
     #[cold]
     #[expect(clippy::needless_pass_by_value, reason = "the signature is released")]
     pub fn fail(&mut self, failure: Failure) -> Action {
-        self.report_failure(Arc::new(self.describe(&failure)))
+        self.report_failure(&failure, None)
     }
 
-    pub(super) fn describe(&self, failure: &Failure) -> Failed {
-        match self.leased() {
-            Some((lease, index)) => Failed::new(failure, std::iter::once(lease.record(index).value())),
-            None => Failed::new(failure, self.work.item.records().map(|record| record.value)),
-        }
-    }
-
-    pub(super) fn report_failure(&mut self, failed: Arc<Failed>) -> Action {
+    pub(super) fn report_failure(&mut self, failure: &Failure, kept: Option<KeptError>) -> Action {
+        let batch = self.batch();
+        let values = batch.iter().map(|record| record.value());
+        let failed = Arc::new(Failed { kept, ..Failed::new(failure, values) });
         self.last_failure = Arc::downgrade(&failed);
         self.report(Outcome::Failed(failed))
     }

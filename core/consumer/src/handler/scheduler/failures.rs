@@ -24,19 +24,16 @@ impl Scheduler {
         let failure = Failure::unlocated(reports::timeout_message(&self.policy, &self.shared.settings));
         let failed = Failed { is_timeout: true, ..Failed::new(&failure, std::iter::empty()) };
         view.activity().handler_timeouts += 1;
-        // The call's job is cancelled, so another one must take the item.
-        let report = self.on_failure(item, Arc::new(failed), took, view);
-        self.reports.extend(report);
+        self.on_failure(item, Arc::new(failed), took, view);
     }
 
-    /// Handles a failed call. Returns the item if its job must run the failure callback or fail the run.
     pub(super) fn on_failure(
         &mut self,
         mut item: Item,
         failed: Arc<Failed>,
         took: Duration,
         view: &mut HandlerView<'_>,
-    ) -> Option<Item> {
+    ) {
         let is_callback = item.action == Action::Report;
         let previous = item.failed.replace(failed);
         self.gate.on_failure(self.now);
@@ -51,14 +48,11 @@ impl Scheduler {
         self.set_timer(TimerKind::Log, self.log.summary_at(), view);
         view.activity().handler_failures += u64::from(!is_callback);
 
-        let is_discarded = !self.queues.contains_key(&item.epoch()) || !item.retain_valid(view);
-        if is_discarded && self.policy.profile == Profile::Standard {
-            self.put_back(item, None, view);
-            return None;
+        if self.policy.profile == Profile::Standard && self.queue_for_rest(&mut item, view).is_none() {
+            return;
         }
         if let Some(reason) = reason {
-            self.wait(item, reason, took, view);
-            return None;
+            return self.wait(item, reason, took, view);
         }
         if is_callback {
             let handler_cause = previous.map(|failed| failed.cause.clone()).unwrap_or_default();
@@ -66,17 +60,12 @@ impl Scheduler {
         }
         if item.is_given_up {
             item.action = Action::Report;
-            return Some(item);
+            return self.reports.push_back(item);
         }
         if let Some(queue) = self.queues.get_mut(&item.epoch()) {
             queue.history.waits.remove(&item.offset());
         }
-        let item = self.try_again(item, view)?;
-        if !self.policy.can_give_up() && (self.budget.is_none() || item.is_permanent()) {
-            return self.end_run(item, Ending::NoRetryLeft, view);
-        }
-        self.queues.get_mut(&item.epoch())?.add_exhausted(item);
-        None
+        self.spend_attempt(item, view);
     }
 
     /// Requeues a failed item without spending an attempt.
@@ -179,8 +168,8 @@ impl Scheduler {
         }
     }
 
-    /// Requeues an item whose handler has failed. Returns it instead if that was its last attempt.
-    fn try_again(&mut self, mut item: Item, view: &mut HandlerView<'_>) -> Option<Item> {
+    /// Requeues an item whose handler has failed, or decides what follows its last attempt.
+    fn spend_attempt(&mut self, mut item: Item, view: &mut HandlerView<'_>) {
         if let Some(delay) = self.policy.retry_delay(&item, &*self.shared.environment.randomness) {
             item.attempt = item.attempt.saturating_add(1);
             self.put_back(item.again(), Some(delay), view);
@@ -191,10 +180,11 @@ impl Scheduler {
             }
         } else if self.policy.splits(&item) {
             self.put_back(item.split(), None, view);
-        } else {
-            return Some(item);
+        } else if !self.policy.can_give_up() && (self.budget.is_none() || item.is_permanent()) {
+            self.end_run(item, Ending::NoRetryLeft, view);
+        } else if let Some(queue) = self.queues.get_mut(&item.epoch()) {
+            queue.add_exhausted(item);
         }
-        None
     }
 
     /// Gives up on the exhausted items at the front of a partition, in offset order, and writes the letters that are ready.
@@ -221,8 +211,7 @@ impl Scheduler {
         let Some(queue) = self.queues.get_mut(&item.epoch()) else { return };
         let limit = self.policy.options.max_consecutive_failures;
         if let Some(limit) = limit.filter(|limit| queue.failures_before(&item) >= *limit) {
-            let last = self.end_run(item, Ending::Limit(limit), view);
-            return self.reports.extend(last);
+            return self.end_run(item, Ending::Limit(limit), view);
         }
         if let Some(budget) = self.budget.as_mut().filter(|_| self.policy.is_budgeted(&item)) {
             budget.earn(queue.window.pass(item.offset()));
@@ -249,15 +238,14 @@ impl Scheduler {
         }
     }
 
-    /// Returns the item for a job to fail the run with, unless the run already has a result.
-    fn end_run(&mut self, mut item: Item, ending: Ending, view: &mut HandlerView<'_>) -> Option<Item> {
+    /// Queues the item for the next job to fail the run with, unless the run already has a result.
+    fn end_run(&mut self, mut item: Item, ending: Ending, view: &mut HandlerView<'_>) {
         item.action = Action::Fail;
         item.ending = Some(Box::new(ending));
         if self.result.is_none() {
-            return Some(item);
+            return self.reports.push_front(item);
         }
         self.put_back(item, None, view);
-        None
     }
 
     /// Ends the run because of an item whose action is `Fail`.

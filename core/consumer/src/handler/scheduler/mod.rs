@@ -575,14 +575,13 @@ impl Scheduler {
             (Some(reason), _) if was_called => Outcome::Cancelled(reason),
             (_, outcome) => outcome,
         };
-        if let Some(failed) = self.settle(slot.item, outcome, turn.took, view) {
-            return Some(self.start(slot.job, slot.cancellation, failed, 0, view));
-        }
+        self.settle(slot.item, outcome, turn.took, view);
         self.advance(epoch, view);
 
         // End the job if a rebalance callback is due, because the application may have no other thread to run that
         // callback.
-        if cancelled.is_some() || was_called && view.has_runnable_callback() {
+        let ends_run = self.reports.front().is_some_and(|item| item.action == Action::Fail);
+        if cancelled.is_some() || was_called && view.has_runnable_callback() && !ends_run {
             return None;
         }
         // A partition keeps its turn until it has had a call. Otherwise jobs that yield after each call would pass over
@@ -612,8 +611,8 @@ impl Scheduler {
         claimed
     }
 
-    /// Applies the outcome of a call to its record or batch. Returns the item if its job must report the failure at once.
-    fn settle(&mut self, mut item: Item, outcome: Outcome, took: Duration, view: &mut HandlerView<'_>) -> Option<Item> {
+    /// Applies the outcome of a call to its record or batch.
+    fn settle(&mut self, mut item: Item, outcome: Outcome, took: Duration, view: &mut HandlerView<'_>) {
         if !self.is_current(&item) {
             // The partition's queue may be waiting for this call to end, so force a `reconcile`, which unblocks it.
             self.version = None;
@@ -642,9 +641,8 @@ impl Scheduler {
                 self.fail(Error::new(ErrorKind::InvalidState, message), view);
                 self.put_back(item, None, view);
             }
-            Outcome::Failed(failed) => return self.on_failure(item, failed, took, view),
+            Outcome::Failed(failed) => self.on_failure(item, failed, took, view),
         }
-        None
     }
 
     /// Requeues an unfinished record or batch, for a retry after `delay` if that is given.
