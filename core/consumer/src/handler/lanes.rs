@@ -64,7 +64,7 @@ pub(super) struct Lanes {
     lanes: FxHashMap<u64, Lane>,
     /// With key ordering, the records that are in no lane yet. The first can start, because its key has no lane. Most
     /// records thus start from here, and a key has a lane only while it is busy. Batches form in lanes, so this is empty.
-    unsorted: VecDeque<Slice>,
+    unsorted: Lane,
     /// The id of the lane that the first record of `unsorted` will occupy.
     unsorted_lane: u64,
     /// The lanes and retries that can start, by the offset of their first record. The lowest offset goes first, which
@@ -85,7 +85,7 @@ impl Lanes {
             batching: policy.batching.unwrap_or(Batching { max_records: 1, max_wait: Duration::ZERO }),
             lane_count: policy.batching.map(|_| policy.options.concurrency as u64),
             lanes: FxHashMap::default(),
-            unsorted: VecDeque::new(),
+            unsorted: Lane::default(),
             unsorted_lane: 0,
             ready: BTreeMap::new(),
             filling: BTreeSet::new(),
@@ -103,30 +103,22 @@ impl Lanes {
         if self.ordering != Ordering::Key {
             return self.push_to(0, slice, now);
         }
-        self.unsorted.push_back(slice);
+        self.unsorted.len += slice.records.len();
+        self.unsorted.queue.push_back((slice, now));
         self.sort(now);
     }
 
     /// Moves unsorted records into their lanes, up to the first that can start without one.
     fn sort(&mut self, now: Instant) {
-        while let Some(front) = self.unsorted.front() {
+        while let Some((front, _)) = self.unsorted.queue.front() {
             self.unsorted_lane = self.lane_of(front);
             if self.batching.max_records == 1 && !self.lanes.contains_key(&self.unsorted_lane) {
                 return;
             }
-            if let Some(record) = self.pop_unsorted() {
+            if let Some(record) = self.unsorted.pop(1, u64::MAX) {
                 self.push_to(self.unsorted_lane, record, now);
             }
         }
-    }
-
-    fn pop_unsorted(&mut self) -> Option<Slice> {
-        let front = self.unsorted.front_mut()?;
-        if front.records.len() == 1 {
-            return self.unsorted.pop_front();
-        }
-        front.records.start += 1;
-        Some(front.with_records(front.records.start - 1..front.records.start))
     }
 
     fn lane_of(&self, record: &Slice) -> u64 {
@@ -167,11 +159,11 @@ impl Lanes {
     }
 
     pub(super) fn has_ready(&self) -> bool {
-        !self.ready.is_empty() || !self.unsorted.is_empty()
+        !self.ready.is_empty() || self.unsorted.len > 0
     }
 
     pub(super) fn first_ready(&self) -> Option<u64> {
-        self.ready.keys().next().copied().or_else(|| self.unsorted.front().map(Slice::first_offset))
+        self.ready.keys().next().copied().or_else(|| self.unsorted.queue.front().map(|(it, _)| it.first_offset()))
     }
 
     pub(super) fn has_incomplete_batch(&self) -> bool {
@@ -191,7 +183,7 @@ impl Lanes {
             }
             Some((_, Ready::Again(item))) => Some(*item),
             None => {
-                let item = Item::new(self.unsorted_lane, Arc::new([self.pop_unsorted()?]));
+                let item = Item::new(self.unsorted_lane, Arc::new([self.unsorted.pop(1, u64::MAX)?]));
                 self.lanes.insert(item.lane, Lane { is_scheduled: true, ..Lane::default() });
                 self.sort(now);
                 Some(item)
@@ -242,7 +234,7 @@ impl Lanes {
     /// Discards all records that wait for their first call, and the requeued items that `keep` rejects. The lanes of
     /// running calls and kept items stay occupied.
     pub(super) fn discard_queued(&mut self, keep: impl Fn(&mut Item) -> bool) {
-        self.unsorted.clear();
+        self.unsorted = Lane::default();
         let mut idle: Vec<_> = std::mem::take(&mut self.filling).into_iter().map(|(_, id)| id).collect();
         idle.extend(self.retries.extract_if(.., |_, item| !keep(item)).map(|(_, item)| item.lane));
         idle.extend(self.waiting.extract_if(.., |_, item| !keep(item)).map(|(_, item)| item.lane));

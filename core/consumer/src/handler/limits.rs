@@ -94,18 +94,14 @@ impl ConsecutiveFailures {
         Self { count, ..Self::default() }
     }
 
-    pub(super) fn count(&self) -> u32 {
-        self.count
-    }
-
     /// How many failures directly precede this record.
     pub(super) fn before(&self, record: u64) -> u32 {
         if record == self.next { self.count } else { 0 }
     }
 
-    /// Counts one record or batch. They must be added in the order of their first records.
-    pub(super) fn add(&mut self, records: &[Range<u64>]) {
-        let Some(first) = records.first() else { return };
+    /// Counts one record or batch, and returns the new count. They must be added in the order of their first records.
+    pub(super) fn add(&mut self, records: &[Range<u64>]) -> u32 {
+        let Some(first) = records.first() else { return self.count };
         self.count = self.before(first.start).saturating_add(1);
         self.next = first.start;
         self.ahead = self.ahead.split_off(&first.start);
@@ -113,6 +109,7 @@ impl ConsecutiveFailures {
         while let Some(end) = self.ahead.remove(&self.next) {
             self.next = end;
         }
+        self.count
     }
 }
 

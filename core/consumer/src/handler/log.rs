@@ -10,7 +10,7 @@ use super::{RunOptions, limits::MINUTE, redaction, reports, waiting::BRIEF};
 use crate::{health::Health, settings::Settings, types::TopicPartition};
 
 /// The time that a summary covers. Other repeated messages are at least this far apart too.
-const INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const INTERVAL: Duration = Duration::from_secs(10);
 
 /// The most kinds of failure that are logged between two summaries. An error's text may make each failure a new kind.
 const MAX_NEW_KINDS: usize = 10;
@@ -39,7 +39,6 @@ impl Period {
 /// The events since the last summary.
 #[derive(Default)]
 struct Summary {
-    due: Option<Instant>,
     new_kinds: usize,
     unlogged: u64,
     last_unlogged: String,
@@ -76,7 +75,6 @@ impl FailureLog {
         if self.kinds_period.restart_if_over(KIND_MEMORY, now) {
             self.kinds.clear();
         }
-        self.summary.due.get_or_insert(now + INTERVAL);
         let is_brief = item.is_unavailable() && item.waited() < BRIEF;
         if !is_brief && self.summary.new_kinds < MAX_NEW_KINDS && self.kinds.insert(kind_of(item)) {
             self.summary.new_kinds += 1;
@@ -88,14 +86,8 @@ impl FailureLog {
     }
 
     /// Counts records that the dead-letter topic or the failure callback has finished.
-    pub(super) fn given_up(&mut self, records: usize, now: Instant) {
-        self.summary.due.get_or_insert(now + INTERVAL);
+    pub(super) fn given_up(&mut self, records: usize) {
         self.summary.given_up += records;
-    }
-
-    /// When to call [`summarise`](Self::summarise).
-    pub(super) fn summary_at(&self) -> Option<Instant> {
-        self.summary.due
     }
 
     pub(super) fn summarise(&mut self, options: &RunOptions, settings: &Settings) {
@@ -232,15 +224,15 @@ mod tests {
         }
         let message = |cause| format!("the handler failed at offset 7 of t-0, on attempt 1: {cause}");
         assert_eq!(lines(&mut log), ["OSError", "KeyError: x", "KeyError: z"].map(message));
-        log.given_up(10, now);
-        assert_eq!(log.summary_at(), Some(now + INTERVAL));
+        log.given_up(10);
         let settings = Settings::builder().brokers("127.0.0.1:9000").topic("t").build().unwrap();
         log.summarise(&RunOptions::default().dead_letter_topic("dead"), &settings);
         let failures = format!("unlogged failed calls in the last 10s: 1. Most recently, {}", message("KeyError: y"));
         let letters = "records that went to the dead-letter topic \"dead\" in the last 10s: 10. If an outage or a bug is \
                        the cause, set max_failure_ratio to make records wait instead";
         assert_eq!(lines(&mut log), [&failures, letters]);
-        assert_eq!(log.summary_at(), None);
+        log.summarise(&RunOptions::default(), &settings);
+        assert!(lines(&mut log).is_empty());
     }
 
     #[test]

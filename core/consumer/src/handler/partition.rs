@@ -235,9 +235,8 @@ impl PartitionQueue {
     pub(super) fn count_failure(&mut self, item: &Item) {
         self.window.pass(item.slices[0].next_offset());
         let records: Vec<_> = item.slices.iter().filter_map(|slice| self.window.sequence_of(slice)).collect();
-        self.consecutive_failures.add(&records);
-        self.history.consecutive =
-            item.slices.last().map(|last| (last.next_offset(), self.consecutive_failures.count()));
+        let count = self.consecutive_failures.add(&records);
+        self.history.consecutive = item.slices.last().map(|last| (last.next_offset(), count));
     }
 
     /// The records after `item` that its job may take without locking: at most `max`, and none after a retry or during a

@@ -3,9 +3,8 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::{Arc, Weak};
 
-use crate::batch::{Frame, Slice};
+use crate::batch::Slice;
 
 /// The most records that are taken from the delivery buffer at a time.
 const MAX_STEP: usize = 250;
@@ -26,8 +25,6 @@ struct Step {
 pub(super) struct Window {
     /// Oldest first.
     steps: VecDeque<Step>,
-    /// The frame that the newest step keeps in memory, if its records were not copied.
-    frame: Weak<Frame>,
     taken: u64,
     /// The number of records that [`pass`](Self::pass) has counted.
     passed: u64,
@@ -88,17 +85,14 @@ impl Window {
             frame_bytes: 0,
         };
         let frame_bytes = slice.frame.bytes() as usize;
-        let is_counted = std::ptr::eq(self.frame.as_ptr(), Arc::as_ptr(&slice.frame));
-        if let Some(previous) = self.steps.back_mut().filter(|_| is_counted) {
+        if let Some(previous) = self.steps.back_mut().filter(|previous| previous.slice.shares_frame(&slice)) {
             step.frame_bytes = std::mem::take(&mut previous.frame_bytes);
             self.bytes -= step.frame_bytes;
         } else if self.bytes + frame_bytes <= self.max_bytes - self.max_bytes / 4 || records == slice.frame.batch.len()
         {
             step.frame_bytes = frame_bytes;
-            self.frame = Arc::downgrade(&slice.frame);
         } else {
             step.bytes += size;
-            self.frame = Weak::new();
             slice = slice.detach();
             step.slice = slice.clone();
         }

@@ -10,7 +10,7 @@ use crate::delivery::HandlerView;
 use crate::error::Result;
 use crate::handler::item::{Action, Ending, Failed, Item};
 use crate::handler::waiting::{BRIEF, Wait, WaitReason, WaitingRecords};
-use crate::handler::{Failure, Ordering, failure::Retry, letters::Write, limits::MINUTE};
+use crate::handler::{Failure, Ordering, failure::Retry, letters::Write, limits::MINUTE, log};
 use crate::handler::{partition::PartitionQueue, policy::Profile, reports, timers::TimerKind};
 
 /// How often the log, the gauge and readiness are updated while records wait.
@@ -45,7 +45,7 @@ impl Scheduler {
         let is_over_budget = item.wait.as_ref().is_some_and(|wait| wait.reason == WaitReason::OverBudget);
         item.is_waiting = reason.is_some() || item.is_waiting && is_over_budget;
         self.log.failed(&item, self.now);
-        self.set_timer(TimerKind::Log, self.log.summary_at(), view);
+        self.set_timer(TimerKind::Log, Some(self.now + log::INTERVAL), view);
         view.activity().handler_failures += u64::from(!is_callback);
 
         if self.policy.profile == Profile::Standard && self.queue_for_rest(&mut item, view).is_none() {
@@ -276,8 +276,8 @@ impl Scheduler {
     fn on_given_up(&mut self, records: usize, view: &mut HandlerView<'_>) {
         view.activity().dead_letters += records as u64;
         view.commit_soon();
-        self.log.given_up(records, self.now);
-        self.set_timer(TimerKind::Log, self.log.summary_at(), view);
+        self.log.given_up(records);
+        self.set_timer(TimerKind::Log, Some(self.now + log::INTERVAL), view);
     }
 
     pub(in crate::handler) fn take_writes(&mut self) -> Vec<Write> {
