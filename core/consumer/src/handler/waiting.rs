@@ -47,8 +47,8 @@ impl WaitingRecords {
         Self { count: 0, needs_review: false, reports: 0, last_success: now, last_recovery: None, next_retry: now }
     }
 
-    /// Why the item must wait after its failed call, if it must.
-    pub(super) fn reason_for(&self, item: &Item) -> Option<WaitReason> {
+    /// Why the item must wait after its failed call, if it must. `waits` are those of the whole run.
+    pub(super) fn reason_for<'a>(&self, item: &Item, waits: impl Iterator<Item = &'a Wait>) -> Option<WaitReason> {
         if item.is_unavailable() {
             return Some(WaitReason::Unavailable);
         }
@@ -56,9 +56,13 @@ impl WaitingRecords {
         // A dependency that is down may hang for any length of time, while the records that the handler ignores succeed.
         let is_still_down = wait.is_some_and(|wait| wait.was_ever_unavailable && self.last_recovery < Some(wait.since));
         let hangs = item.has_timed_out() && (self.reports > 1 || do_others_wait && is_still_down);
-        // Other errors get the benefit of the doubt only once.
-        let is_first = !item.is_given_up && wait.is_none_or(|wait| wait.reason == WaitReason::Unavailable);
-        let is_stray = do_others_wait && self.reports > 0 && is_first && !item.is_permanent();
+        // Other errors get the benefit of the doubt once, and then only if more than one item is down and none recovers.
+        let is_doubtful = match wait.filter(|wait| wait.reason != WaitReason::Unavailable) {
+            None => do_others_wait,
+            Some(wait) if self.last_recovery >= Some(wait.due) => false,
+            Some(_) => waits.filter(|other| other.reason == WaitReason::Unavailable).nth(1).is_some(),
+        };
+        let is_stray = is_doubtful && (self.reports > 0 || is_still_down) && !item.is_given_up && !item.is_permanent();
         (hangs || is_stray).then_some(WaitReason::Suspected)
     }
 

@@ -41,7 +41,8 @@ impl Scheduler {
             let [charged, used] = [wait.call_time, took].map(|time| self.gate.retry_interval(time));
             self.waiting.retry_sooner(charged.saturating_sub(used));
         }
-        let reason = self.waiting.reason_for(&item);
+        let waits = self.queues.values().filter(|it| !it.is_paused).flat_map(|it| it.history.waits.values());
+        let reason = self.waiting.reason_for(&item, waits.map(Arc::as_ref));
         let is_over_budget = item.wait.as_ref().is_some_and(|wait| wait.reason == WaitReason::OverBudget);
         item.is_waiting = reason.is_some() || item.is_waiting && is_over_budget;
         self.log.failed(&item, self.now);

@@ -100,6 +100,41 @@ fn stray_unclassified_errors_of_an_outage_cause_no_letter() {
 }
 
 #[test]
+fn records_whose_errors_are_never_classified_wait_out_a_total_outage() {
+    for ordering in [Ordering::Key, Ordering::None] {
+        with_records(3, 300, async |scene| {
+            let began = Instant::now();
+            Service::start(scene.consumer(&[]), options().ordering(ordering), move |offset| match offset % 5 {
+                _ if began.elapsed() > 300 * SECOND => None,
+                0 | 1 => Some(Failure::new("pool timeout")),
+                _ => Some(Failure::unavailable("down")),
+            });
+            sleep(330 * SECOND).await;
+            assert_eq!(letters_and_committed(scene), (0, 900), "{ordering:?}");
+        });
+    }
+}
+
+#[test]
+fn keys_that_stay_down_do_not_protect_a_bad_record() {
+    for (keys_down, has_traffic) in [(1, false), (5, true)] {
+        with_records(1, 50, async |scene| {
+            Service::start(scene.consumer(&[]), options(), move |offset| match offset {
+                0 => Some(Failure::new("bad")),
+                _ => (offset <= keys_down).then(|| Failure::unavailable("down")),
+            });
+            for _ in 0..60 {
+                sleep(SECOND).await;
+                if has_traffic {
+                    scene.cluster.produce("t", 0, [("working", "v")]).unwrap();
+                }
+            }
+            assert_eq!(letters_and_committed(scene), (1, 1), "{keys_down} keys");
+        });
+    }
+}
+
+#[test]
 fn a_handler_gives_up_on_all_queued_records_of_a_key_after_one_wait() {
     with_records(1, 30_000, async |scene| {
         let consumer = spawn(scene, options().max_failure_ratio(0.02), |offset| async move {
@@ -211,12 +246,12 @@ fn many_recoveries_give_a_bad_record_only_three_more_calls() {
         let began = Instant::now();
         let service = Service::start(scene.consumer(&[]), options(), move |offset| match offset {
             49 => Some(Failure::new("bad")),
+            _ if began.elapsed() < SECOND * 5 => Some(Failure::retry_after(5 * SECOND, "early")),
             _ => (began.elapsed() < SECOND * (10 + offset as u32)).then(|| Failure::unavailable("down")),
         });
         sleep(80 * SECOND).await;
         assert_eq!(letters_and_committed(scene), (1, 50));
-        // Its first failure is blamed on the outage.
-        assert_eq!(service.take_calls().iter().filter(|offset| **offset == 49).count(), 1 + 4 + 3);
+        assert_eq!(service.take_calls().iter().filter(|offset| **offset == 49).count(), 4 + 3);
     });
 }
 
