@@ -143,12 +143,12 @@ impl TransactionCoordinator {
 
     /// Sends a request, and retries temporary failures until the deadline.
     pub(super) async fn call<R: Encode>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, CallError> {
-        let (begun, mut pause, mut lost) = (Instant::now(), INITIAL_BACKOFF, false);
+        let (mut reachable_since, mut pause, mut lost) = (Instant::now(), INITIAL_BACKOFF, false);
         loop {
             let last = match self.attempt(request, deadline).await {
                 Ok(reply) => return Ok(reply),
                 Err(AttemptFailure::Refused(error))
-                    if is_retryable(&error, begun, lost) && !self.refuses_acks_all(&error) =>
+                    if is_retryable(&error, reachable_since, lost) && !self.refuses_acks_all(&error) =>
                 {
                     // After a `transaction_*` error the request may be partly applied, unless the transaction is
                     // reported as still open.
@@ -157,8 +157,12 @@ impl TransactionCoordinator {
                     error.to_string()
                 }
                 Err(AttemptFailure::Refused(error)) => return Err(CallError::Refused { error, lost }),
-                Err(AttemptFailure::Unsent(why)) => why,
+                Err(AttemptFailure::Unsent(why)) => {
+                    reachable_since = Instant::now();
+                    why
+                }
                 Err(AttemptFailure::Lost(why) | AttemptFailure::Closed(why)) => {
+                    reachable_since = Instant::now();
                     lost = true;
                     why
                 }
@@ -174,16 +178,16 @@ impl TransactionCoordinator {
 
 /// Whether to retry after an error. `lost` means that an earlier attempt of the same request may have been applied, for
 /// example because its reply was lost.
-fn is_retryable(error: &BrokerError, begun: Instant, lost: bool) -> bool {
+fn is_retryable(error: &BrokerError, reachable_since: Instant, lost: bool) -> bool {
     let reason = error.field("reason").unwrap_or_default();
     match (error.meaning(), error.code.as_str()) {
         (Meaning::Transient | Meaning::NotCoordinator(_), _) => true,
-        (Meaning::TopicNotFound, _) => begun.elapsed() < NEW_TOPIC,
+        (Meaning::TopicNotFound, _) => reachable_since.elapsed() < NEW_TOPIC,
         (Meaning::ProducerFenced, _) => false,
         // The writer has begun this transaction, and may have committed it. A broker that reports it as unknown or
         // aborted is probably still recovering its state after a restart.
-        (_, "transaction_not_found") => begun.elapsed() < CATCHING_UP,
-        (_, "transaction_aborted") => lost && begun.elapsed() < CATCHING_UP,
+        (_, "transaction_not_found") => reachable_since.elapsed() < CATCHING_UP,
+        (_, "transaction_aborted") => lost && reachable_since.elapsed() < CATCHING_UP,
         // The coordinator is still committing an earlier transaction with this transactional id, possibly from this
         // program's previous run. INIT_PRODUCER_ID can succeed once that is complete.
         (_, "init_producer_failed") => {
@@ -191,7 +195,7 @@ fn is_retryable(error: &BrokerError, begun: Instant, lost: bool) -> bool {
         }
         _ => {
             let denied = reason.ends_with(" not found") || reason.contains("is not initialized");
-            reason.starts_with("transaction ") && denied && begun.elapsed() < CATCHING_UP
+            reason.starts_with("transaction ") && denied && reachable_since.elapsed() < CATCHING_UP
         }
     }
 }

@@ -485,3 +485,19 @@ async fn a_standalone_broker_is_used_at_its_bootstrap_address() {
     writer.commit().await.unwrap();
     assert_eq!(values(&cluster, 0).await, ["v"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_coordinator_gets_time_to_recover_however_long_it_was_down() {
+    let cluster = with_topic(3, 1).await;
+    cluster.move_coordinator("txn:x", 1).unwrap();
+    let mut writer = begun(&cluster).await;
+    writer.publish("t", "", "v", Some(0)).await.unwrap();
+    cluster.kill_broker(1).await.unwrap();
+    cluster.fail_next("END_TXN", 4, "transaction_not_found reason=\"transaction x not found\"").unwrap();
+    let committing = tokio::spawn(async move { writer.commit().await });
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert!(!committing.is_finished());
+    cluster.restart_broker(1).await.unwrap();
+    within_timeout(committing).await.unwrap().unwrap();
+    assert_eq!(values(&cluster, 0).await, ["v"]);
+}
