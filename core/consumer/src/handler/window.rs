@@ -12,7 +12,6 @@ const MAX_STEP: usize = 250;
 /// Records that were taken from the buffer together.
 struct Step {
     slice: Slice,
-    next_offset: u64,
     /// The number of records that the window had taken before these.
     sequence: u64,
     /// The bookkeeping for the records, and their size if they were copied out of their frame.
@@ -28,7 +27,6 @@ pub(super) struct Window {
     taken: u64,
     /// The number of records that [`pass`](Self::pass) has counted.
     passed: u64,
-    records: usize,
     bytes: usize,
     max_records: usize,
     max_bytes: usize,
@@ -55,7 +53,8 @@ impl Window {
 
     /// Whether the next records must wait for earlier ones to finish.
     pub(super) fn is_full(&self) -> bool {
-        !self.is_empty() && (self.records + self.step_records > self.max_records || !self.has_room())
+        let Some(first) = self.steps.front() else { return false };
+        (self.taken - first.sequence) as usize + self.step_records > self.max_records || !self.has_room()
     }
 
     /// Notes the size of the partition's next record, and returns whether it fits.
@@ -77,13 +76,8 @@ impl Window {
     /// Counts records, and returns them. They are copied if keeping their whole frame in memory would crowd the window.
     pub(super) fn add(&mut self, mut slice: Slice) -> Slice {
         let (records, size) = (slice.records.len(), slice.frame.batch.encoded_length(slice.records.clone()));
-        let mut step = Step {
-            slice: slice.clone(),
-            next_offset: slice.next_offset(),
-            sequence: self.taken,
-            bytes: records * self.overhead,
-            frame_bytes: 0,
-        };
+        let mut step =
+            Step { slice: slice.clone(), sequence: self.taken, bytes: records * self.overhead, frame_bytes: 0 };
         let frame_bytes = slice.frame.bytes() as usize;
         if let Some(previous) = self.steps.back_mut().filter(|previous| previous.slice.shares_frame(&slice)) {
             step.frame_bytes = std::mem::take(&mut previous.frame_bytes);
@@ -97,7 +91,6 @@ impl Window {
             step.slice = slice.clone();
         }
         self.taken += records as u64;
-        self.records += records;
         self.bytes += step.bytes + step.frame_bytes;
         self.steps.push_back(step);
         slice.frame.mark_delivered();
@@ -106,7 +99,7 @@ impl Window {
 
     /// The sequence numbers of records in the window. Unlike offsets, they have no gaps.
     pub(super) fn sequence_of(&self, slice: &Slice) -> Option<Range<u64>> {
-        let index = self.steps.partition_point(|step| step.next_offset <= slice.first_offset());
+        let index = self.steps.partition_point(|step| step.slice.next_offset() <= slice.first_offset());
         let step = self.steps.get(index).filter(|step| step.slice.shares_frame(slice))?;
         let first = step.sequence + slice.records.start.checked_sub(step.slice.records.start)? as u64;
         Some(first..first + slice.records.len() as u64)
@@ -114,7 +107,7 @@ impl Window {
 
     /// Returns how many records below `offset` no earlier call has counted.
     pub(super) fn pass(&mut self, offset: u64) -> u64 {
-        let step = self.steps.iter().find(|step| offset < step.next_offset);
+        let step = self.steps.iter().find(|step| offset < step.slice.next_offset());
         let below = step.map_or(self.taken, |Step { slice, sequence, .. }| {
             sequence + slice.frame.batch.position_of(offset).saturating_sub(slice.records.start) as u64
         });
@@ -125,8 +118,7 @@ impl Window {
 
     /// Stops counting the records that were taken together and all lie below `offset`.
     pub(super) fn release_below(&mut self, offset: u64) {
-        while let Some(step) = self.steps.front().filter(|step| step.next_offset <= offset) {
-            self.records -= step.slice.records.len();
+        while let Some(step) = self.steps.front().filter(|step| step.slice.next_offset() <= offset) {
             self.bytes -= step.bytes + step.frame_bytes;
             self.steps.pop_front();
         }
@@ -135,10 +127,12 @@ impl Window {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use cursus_wire::Topic;
 
     use super::*;
-    use crate::batch::{AssignmentEpoch, tests::frame};
+    use crate::batch::{AssignmentEpoch, Frame, tests::frame};
     use crate::types::TopicPartition;
 
     fn fetched(offsets: Range<u64>) -> Slice {
@@ -168,7 +162,7 @@ mod tests {
         window.release_below(10);
         assert_eq!(window.bytes, size + 100);
         window.release_below(20);
-        assert_eq!((window.bytes, window.records), (0, 0));
+        assert_eq!((window.bytes, window.is_empty()), (0, true));
     }
 
     #[test]
