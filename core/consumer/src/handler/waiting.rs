@@ -28,25 +28,24 @@ pub(super) struct Wait {
     pub(super) message: String,
 }
 
+#[derive(Default)]
 pub(super) struct WaitingRecords {
     /// The number of items that waited at the scheduler's last review.
     pub(super) count: usize,
     pub(super) needs_review: bool,
     /// How many calls have reported an unavailable dependency since `last_success`.
     pub(super) reports: usize,
+    /// Since the last such report, no success has shown that the outage is partial.
+    pub(super) may_be_total: bool,
     /// It is updated only while records wait.
-    pub(super) last_success: Instant,
+    pub(super) last_success: Option<Instant>,
     /// When a waiting item last succeeded.
     pub(super) last_recovery: Option<Instant>,
     /// No waiting item is retried before this time.
-    pub(super) next_retry: Instant,
+    pub(super) next_retry: Option<Instant>,
 }
 
 impl WaitingRecords {
-    pub(super) fn new(now: Instant) -> Self {
-        Self { count: 0, needs_review: false, reports: 0, last_success: now, last_recovery: None, next_retry: now }
-    }
-
     /// Why the item must wait after its failed call, if it must. `waits` are those of the whole run.
     pub(super) fn reason_for<'a>(&self, item: &Item, waits: impl Iterator<Item = &'a Wait>) -> Option<WaitReason> {
         if item.is_unavailable() {
@@ -56,13 +55,12 @@ impl WaitingRecords {
         // A dependency that is down may hang for any length of time, while the records that the handler ignores succeed.
         let is_still_down = wait.is_some_and(|wait| wait.was_ever_unavailable && self.last_recovery < Some(wait.since));
         let hangs = item.has_timed_out() && (self.reports > 1 || do_others_wait && is_still_down);
-        // Other errors get the benefit of the doubt once, and then only if more than one item is down and none recovers.
-        let is_doubtful = match wait.filter(|wait| wait.reason != WaitReason::Unavailable) {
-            None => do_others_wait,
-            Some(wait) if self.last_recovery >= Some(wait.due) => false,
-            Some(_) => waits.filter(|other| other.reason == WaitReason::Unavailable).nth(1).is_some(),
-        };
-        let is_stray = is_doubtful && (self.reports > 0 || is_still_down) && !item.is_given_up && !item.is_permanent();
+        // Other errors get the benefit of the doubt once, or for as long as several items are down and none recovers.
+        let is_first = do_others_wait && self.reports > 0 && wait.is_none_or(|it| it.reason == WaitReason::Unavailable);
+        let is_outage = self.may_be_total
+            && wait.is_none_or(|wait| wait.reason != WaitReason::OverBudget && self.last_recovery < Some(wait.due))
+            && waits.filter(|other| other.reason == WaitReason::Unavailable).nth(1).is_some();
+        let is_stray = (is_first || is_outage) && !item.is_given_up && !item.is_permanent();
         (hangs || is_stray).then_some(WaitReason::Suspected)
     }
 
@@ -72,6 +70,6 @@ impl WaitingRecords {
     }
 
     pub(super) fn retry_sooner(&mut self, time: Duration) {
-        self.next_retry = self.next_retry.checked_sub(time).unwrap_or(self.next_retry);
+        self.next_retry = self.next_retry.and_then(|next| next.checked_sub(time));
     }
 }

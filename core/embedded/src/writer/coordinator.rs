@@ -154,6 +154,9 @@ impl TransactionCoordinator {
                     // reported as still open.
                     lost |= error.code.starts_with("transaction_") && error.field("state") != Some("open")
                         || error.field("outcome") == Some("unknown");
+                    if matches!(error.meaning(), Meaning::Transient | Meaning::NotCoordinator(_)) {
+                        reachable_since = Instant::now();
+                    }
                     error.to_string()
                 }
                 Err(AttemptFailure::Refused(error)) => return Err(CallError::Refused { error, lost }),

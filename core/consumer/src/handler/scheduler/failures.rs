@@ -89,6 +89,7 @@ impl Scheduler {
             self.version = None;
         }
         self.waiting.reports += usize::from(reason == WaitReason::Unavailable);
+        self.waiting.may_be_total |= reason == WaitReason::Unavailable;
         self.waiting.needs_review = true;
         item.is_waiting = true;
         let was_ever_unavailable =
@@ -101,10 +102,14 @@ impl Scheduler {
     /// Notes a successful call while records wait.
     #[cold]
     pub(super) fn on_success(&mut self, item: &Item, view: &mut HandlerView<'_>) {
+        // Only a ratio says that handled records justify letters. Without it, they may be ones that the handler ignores.
+        if item.is_waiting || self.policy.options.max_failure_ratio.is_some() {
+            self.waiting.may_be_total = false;
+        }
         // With that many waiting records, the other successes may be those of records that the handler ignores.
         if item.is_waiting || !self.gate.is_backing_off() {
             self.waiting.reports = 0;
-            self.waiting.last_success = self.now;
+            self.waiting.last_success = Some(self.now);
             view.activity().is_failing = false;
         }
         let Some(wait) = item.wait.as_ref().filter(|_| item.is_waiting) else { return };
@@ -133,7 +138,7 @@ impl Scheduler {
         if count > 0 || view.is_settled() {
             self.waiting.count = count;
             if count == 0 {
-                self.waiting = WaitingRecords::new(now);
+                self.waiting = WaitingRecords::default();
             }
             self.gate.set_waiting(count, now);
             self.gate.held_until.take_if(|until| count == 0 || *until <= now);
@@ -146,7 +151,8 @@ impl Scheduler {
             if message.is_some() || !is_backing_off && view.is_settled() {
                 self.log.waiting(message.as_ref(), now);
             }
-            view.activity().is_failing = oldest.is_some() && self.waiting.last_success + BRIEF <= now;
+            view.activity().is_failing =
+                oldest.is_some() && self.waiting.last_success.is_none_or(|it| it + BRIEF <= now);
             view.activity().backoff = oldest.map(|wait| wait.since).zip(message);
         }
         self.set_timer(TimerKind::Waiting, (self.waiting.count > 0).then(|| now + REVIEW_INTERVAL), view);
@@ -159,12 +165,12 @@ impl Scheduler {
             let queues = self.queues.iter_mut().filter(|(_, queue)| !queue.is_paused);
             let waiting = queues.filter_map(|(epoch, queue)| Some((queue.lanes.next_waiting()?, *epoch, queue)));
             let Some((due, epoch, queue)) = waiting.min_by_key(|(due, ..)| *due) else { return };
-            let start = due.max(self.waiting.next_retry);
+            let start = self.waiting.next_retry.map_or(due, |next| next.max(due));
             if self.now < start {
                 return self.set_timer(TimerKind::Waiting, Some(start), view);
             }
-            self.waiting.next_retry =
-                start + self.gate.retry_interval(queue.lanes.release_waiting().unwrap_or_default());
+            let call_time = queue.lanes.release_waiting().unwrap_or_default();
+            self.waiting.next_retry = Some(start + self.gate.retry_interval(call_time));
             self.advance(epoch, view);
         }
     }
@@ -244,7 +250,8 @@ impl Scheduler {
         item.action = Action::Fail;
         item.ending = Some(Box::new(ending));
         if self.result.is_none() {
-            return self.reports.push_front(item);
+            let earlier_endings = self.reports.partition_point(|it| it.action == Action::Fail);
+            return self.reports.insert(earlier_endings, item);
         }
         self.put_back(item, None, view);
     }

@@ -106,7 +106,7 @@ impl Scheduler {
             shared,
             gate: Gate::new(&policy, now),
             budget: policy.options.max_failures_per_minute.map(|limit| FailureBudget::new(limit, ratio)),
-            waiting: WaitingRecords::new(now),
+            waiting: WaitingRecords::default(),
             policy,
             now,
             version: None,

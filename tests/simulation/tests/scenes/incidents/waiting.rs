@@ -101,35 +101,54 @@ fn stray_unclassified_errors_of_an_outage_cause_no_letter() {
 
 #[test]
 fn records_whose_errors_are_never_classified_wait_out_a_total_outage() {
-    for ordering in [Ordering::Key, Ordering::None] {
+    for (options, ignores_records) in
+        [(options(), false), (options(), true), (options().max_failure_ratio(0.02), false)]
+    {
         with_records(3, 300, async |scene| {
             let began = Instant::now();
-            Service::start(scene.consumer(&[]), options().ordering(ordering), move |offset| match offset % 5 {
+            Service::start(scene.consumer(&[]), options, move |offset| match offset % 10 {
                 _ if began.elapsed() > 300 * SECOND => None,
                 0 | 1 => Some(Failure::new("pool timeout")),
+                3.. if ignores_records => None,
                 _ => Some(Failure::unavailable("down")),
             });
-            sleep(330 * SECOND).await;
-            assert_eq!(letters_and_committed(scene), (0, 900), "{ordering:?}");
+            for _ in 0..300 {
+                sleep(SECOND / 20).await;
+                scene.cluster.produce("t", 0, [("late", "v")]).unwrap();
+            }
+            sleep(320 * SECOND).await;
+            assert_eq!(letters_and_committed(scene), (0, 1_200));
         });
     }
 }
 
 #[test]
-fn keys_that_stay_down_do_not_protect_a_bad_record() {
-    for (keys_down, has_traffic) in [(1, false), (5, true)] {
+fn one_key_that_stays_down_does_not_protect_a_bad_record() {
+    with_records(1, 2, async |scene| {
+        Service::start(scene.consumer(&[]), options(), |offset| {
+            Some(if offset == 0 { Failure::new("bad") } else { Failure::unavailable("down") })
+        });
+        sleep(10 * SECOND).await;
+        assert_eq!(letters_and_committed(scene), (1, 1));
+    });
+}
+
+#[test]
+fn with_a_ratio_several_keys_that_stay_down_do_not_protect_a_bad_record() {
+    // With one slot, the run backs off.
+    for concurrency in [1, 64] {
         with_records(1, 50, async |scene| {
-            Service::start(scene.consumer(&[]), options(), move |offset| match offset {
+            let options = options().max_failure_ratio(0.02).concurrency(concurrency);
+            Service::start(scene.consumer(&[]), options, |offset| match offset {
+                0 if waited().is_zero() => Some(Failure::unavailable("reset")),
                 0 => Some(Failure::new("bad")),
-                _ => (offset <= keys_down).then(|| Failure::unavailable("down")),
+                _ => (offset <= 5).then(|| Failure::unavailable("down")),
             });
-            for _ in 0..60 {
-                sleep(SECOND).await;
-                if has_traffic {
-                    scene.cluster.produce("t", 0, [("working", "v")]).unwrap();
-                }
+            for _ in 0..600 {
+                sleep(SECOND / 10).await;
+                scene.cluster.produce("t", 0, [("working", "v")]).unwrap();
             }
-            assert_eq!(letters_and_committed(scene), (1, 1), "{keys_down} keys");
+            assert_eq!(letters_and_committed(scene), (1, 1), "{concurrency} slots");
         });
     }
 }
