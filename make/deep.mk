@@ -47,7 +47,7 @@ deep: ## Run all of the long test suites; takes most of a day
 	$(MAKE) soak
 	$(MAKE) mutants
 
-release-check: ## Run a sample of each long suite on Wire v2, and print a summary; takes about an hour on two cores
+release-check: ## Run a sample of each long suite on Wire v2, and print a summary
 	scripts/release_check.sh
 
 target/c/metrics: c/examples/metrics.c c/examples/probes.h dev-c
