@@ -211,7 +211,8 @@ def test_service_reports_dead_letters_and_stops_on_sigterm(cluster: EmbeddedClus
             return response.read().decode()
 
     assert get("/livez") == get("/readyz") == "ok"
-    assert re.search(r"cursus_consumer_dead_letters_total\{.*\} 1.0\n", get("/metrics"))
+    counted = re.compile(r"cursus_consumer_dead_letters_total\{.*\} 1.0\n")
+    until(lambda: counted.search(get("/metrics")), "the dead letter is counted")
     program.terminate()
     assert (program.communicate(timeout=TIMEOUT)[1], program.returncode) == ("", 0)
     assert (cluster.committed(group, "orders"), cluster.end_offsets("dead")) == ({0: 3}, {0: 1})

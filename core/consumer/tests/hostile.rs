@@ -230,10 +230,13 @@ async fn read_all(name: &str, consumer: &Consumer) {
 
 /// Retries a commit until it succeeds, and checks that the cluster has stored it.
 async fn commit_all(name: &str, cluster: &Cluster, consumer: &Consumer) {
+    let all = BTreeMap::from([(0, 50), (1, 50)]);
     let committing = async {
         loop {
             match consumer.commit(Commit::All, Some(Duration::from_secs(1))).await {
                 Ok(()) => break,
+                // An earlier attempt with an unknown outcome was stored, so nothing will be redelivered.
+                Err(error) if error.kind() == ErrorKind::Rebalancing && cluster.committed("g", "t") == all => break,
                 // After a rebalance, the uncommitted records are redelivered.
                 Err(error) if error.kind() == ErrorKind::Rebalancing => read_all(name, consumer).await,
                 Err(_) => {}
@@ -241,7 +244,7 @@ async fn commit_all(name: &str, cluster: &Cluster, consumer: &Consumer) {
         }
     };
     assert!(timeout(Duration::from_secs(30), committing).await.is_ok(), "{name}: no commit in 30 s");
-    assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(0, 50), (1, 50)]), "{name}");
+    assert_eq!(cluster.committed("g", "t"), all, "{name}");
 }
 
 /// Runs each attack separately. Several run in parallel, because they mostly wait.
