@@ -29,6 +29,7 @@ export declare abstract class ClusterCommands {
     fill(topic: string, count: number | bigint, valueSize: number): Promise<void>;
     deleteRecords(topic: string, partition: number, earliest: number | bigint): Promise<void>;
     compact(topic: string, partition: number): Promise<void>;
+    holdWatermark(topic: string, partition: number, offset: number | bigint): Promise<void>;
     loseTail(topic: string, partition: number, end: number | bigint): Promise<void>;
     endOffsets(topic: string): Promise<Map<number, bigint>>;
     moveLeader(topic: string, partition: number, broker: number): Promise<void>;

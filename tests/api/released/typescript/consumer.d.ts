@@ -49,6 +49,7 @@ export declare class Consumer<K = Buffer, V = Buffer> extends EventEmitter<Consu
     prependOnceListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this;
     get state(): State;
     get fatalError(): CursusError | undefined;
+    get reachedEnd(): boolean;
     start(options?: WaitOptions): Promise<void>;
     poll(options?: PollOptions): Promise<Batch<K, V>>;
     commit(what?: Records | Offsets, options?: TimeoutOptions): Promise<void>;

@@ -6,7 +6,7 @@ export declare class PermanentError extends Error {
 export declare class RetryAfterError extends Error {
     name: string;
     readonly delayMs: number;
-    constructor(delayMs: number, message?: string, options?: {
+    constructor(delayMs: number | null | undefined, message?: string, options?: {
         readonly cause?: unknown;
     });
 }
@@ -14,7 +14,7 @@ export declare class UnavailableError extends Error {
     name: string;
     readonly delayMs: number | undefined;
     constructor(message?: string, options?: {
-        readonly delayMs?: number | undefined;
+        readonly delayMs?: number | null | undefined;
         readonly cause?: unknown;
     });
 }

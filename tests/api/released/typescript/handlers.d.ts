@@ -3,6 +3,7 @@ import { type BatchOptions, type StopOptions } from './options.js';
 import { type BatchHandlerOptions, type HandlerOptions } from './run-options.js';
 export interface HandlerContext {
     readonly attempt: number;
+    readonly waitedMs?: number;
     readonly signal: AbortSignal;
 }
 export type Handler<T> = (item: T, context: HandlerContext) => unknown;

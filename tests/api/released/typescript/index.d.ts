@@ -8,6 +8,7 @@ export type { GroupDescription, GroupMember, GroupMetadata, PartitionDescription
 export type { Handler, HandlerContext, RunBatchesOptions, RunOptions } from './handlers.js';
 export { type Logger, type LogLevel, setLogger } from './logs.js';
 export type { Health, Histogram, MetricFamily, Sample } from './monitoring.js';
+export { isNetworkError } from './network-errors.js';
 export type { BatchOptions, StopOptions } from './options.js';
 export { type Offset, type Offsets, type Partition, type PartitionStart, TopicPartition } from './partition.js';
 export { Batch, type DeadLetter, Record, type RecordFields } from './records.js';

@@ -11,6 +11,7 @@ export interface HandlerOptions {
     readonly maxConsecutiveFailures?: number | undefined;
     readonly maxFailuresPerMinute?: number | undefined;
     readonly maxCallsPerSecond?: number | undefined;
+    readonly maxFailureRatio?: number | undefined;
 }
 export interface BatchHandlerOptions {
     readonly splitOnFailure?: boolean | undefined;

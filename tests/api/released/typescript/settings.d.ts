@@ -57,4 +57,5 @@ export interface ConsumerSettings {
     readonly splitOnFailure?: boolean | null | undefined;
     readonly maxFailuresPerMinute?: number | null | undefined;
     readonly maxCallsPerSecond?: number | null | undefined;
+    readonly maxFailureRatio?: number | null | undefined;
 }

@@ -9,10 +9,13 @@ from cursus_consumer.errors import InvalidArgumentError
 @final
 class HandlerCall:
     ...
-    def __init__(self, *, attempt: int=1, cancelled: bool=False) -> None:
+    def __init__(self, *, attempt: int=1, cancelled: bool=False, waited: float | timedelta=0.0) -> None:
         ...
     @property
     def attempt(self) -> int:
+        ...
+    @property
+    def waited(self) -> float:
         ...
     @property
     def cancelled(self) -> bool:

@@ -16,7 +16,7 @@ from cursus_consumer._statistics import Statistics
 from cursus_consumer._typing import ErrorTypes, Partitions, Timeout
 from cursus_consumer.errors import CursusError
 __version__: str
-__all__ = ['Admin', 'AsyncCalls', 'AsyncResult', 'BaseConsumer', 'Batch', 'BatchIterator', 'Batches', 'Columns', 'Consumer', 'EmbeddedCluster', 'Hold', 'Job', 'PendingCommit', 'Poller', 'RebalanceEvent', 'Record', 'Records', 'Runner', 'TopicPartition', 'Transaction', 'TransactionalWriter', '__version__', '_error_table', '_raise_error', '_read_setting', '_setting_names', '_shutdown', '_statistic_names', '_stop_logging', '_unpack_batch', '_unpack_record']
+__all__ = ['Admin', 'AsyncCalls', 'AsyncResult', 'BaseConsumer', 'Batch', 'BatchIterator', 'Batches', 'Columns', 'Consumer', 'EmbeddedCluster', 'Hold', 'Job', 'PendingCommit', 'Poller', 'RebalanceEvent', 'Record', 'Records', 'Runner', 'TopicPartition', 'Transaction', 'TransactionalWriter', '__version__', '_error_table', '_raise_error', '_read_setting', '_read_variable', '_setting_names', '_shutdown', '_statistic_names', '_stop_logging', '_unpack_batch', '_unpack_record']
 _K = TypeVar('_K', default=bytes)
 ...
 _V = TypeVar('_V', default=bytes)
@@ -163,6 +163,9 @@ class BaseConsumer(Generic[_K, _V]):
         ...
     @property
     def state(self) -> State:
+        ...
+    @property
+    def reached_end(self) -> bool:
         ...
     @property
     def fatal_error(self) -> CursusError | None:
@@ -326,6 +329,9 @@ class Poller(Generic[_T]):
 @final
 class Runner:
     ...
+    @property
+    def consumer_id(self) -> int:
+        ...
     def next_job(self, consumer: BaseConsumer[Any, Any]) -> Job | None:
         ...
     def watch_event_loop(self) -> None:
@@ -353,6 +359,9 @@ class Job:
         ...
     @property
     def attempt(self) -> int:
+        ...
+    @property
+    def waited(self) -> float:
         ...
     @property
     def cancelled(self) -> bool:
@@ -506,6 +515,8 @@ def _stop_logging() -> None:
 def _error_table() -> list[tuple[int, str, str, bool, bool]]:
     ...
 def _raise_error(number: int, message: str) -> None:
+    ...
+def _read_variable(variable: str, object: Any, /) -> str | None:
     ...
 def _read_setting(name: str, object: Any, /) -> Any:
     ...

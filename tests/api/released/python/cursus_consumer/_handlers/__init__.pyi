@@ -9,14 +9,17 @@ class CallState(Protocol):
     def attempt(self) -> int:
         ...
     @property
+    def waited(self) -> float:
+        ...
+    @property
     def cancelled(self) -> bool:
         ...
     def wait_cancelled(self, timeout: Timeout, /) -> bool:
         ...
 current_job: ContextVar[CallState] = ContextVar('cursus_consumer_job')
-is_dispatching: ContextVar[bool] = ContextVar('cursus_consumer_dispatching', default=False)
+enclosing_runs: ContextVar[tuple[int, ...]] = ContextVar('cursus_consumer_runs', default=())
 ...
-def is_inside_run() -> bool:
+def is_inside_run(consumer_id: int) -> bool:
     ...
 @final
 class HandlerContext:
@@ -26,6 +29,9 @@ class HandlerContext:
         ...
     @property
     def attempt(self) -> int:
+        ...
+    @property
+    def waited(self) -> float:
         ...
     @property
     def cancelled(self) -> bool:

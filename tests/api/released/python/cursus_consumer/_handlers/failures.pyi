@@ -1,10 +1,12 @@
 ...
 import builtins
 from collections import OrderedDict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from enum import IntEnum
 from threading import Lock
 from typing import Any, Generic, NamedTuple, TypeVar
+from cursus_consumer._delays import delay_seconds
+from cursus_consumer._handlers.matching import Matcher
 from cursus_consumer._handlers.tracebacks import format_location, format_traceback, frames_of
 from cursus_consumer._native import Batch
 from cursus_consumer._typing import ErrorTypes
@@ -39,8 +41,6 @@ class Classifier:
         ...
     def _is_excepted(self, error: Exception) -> bool:
         ...
-def _error_types(name: str, given: object) -> tuple[type, ...]:
-    ...
 def _paths(error: Any) -> Iterator[tuple[Exception, ...]]:
     ...
 def _delay(error: Exception) -> float | None:

@@ -5,7 +5,7 @@ from contextvars import Context
 from inspect import iscoroutinefunction
 from queue import SimpleQueue
 from threading import Thread
-from cursus_consumer._handlers import is_dispatching
+from cursus_consumer._handlers import enclosing_runs
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._native import Job

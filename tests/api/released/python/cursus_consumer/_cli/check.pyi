@@ -1,6 +1,0 @@
-...
-from cursus_consumer._cli.arguments import Arguments
-from cursus_consumer._cli.clients import open_admin, settings
-from cursus_consumer._cli.output import CommandError, table
-def run(args: Arguments) -> None:
-    ...

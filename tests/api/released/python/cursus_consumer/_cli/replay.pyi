@@ -1,9 +1,0 @@
-...
-from cursus_consumer._cli.arguments import Arguments
-from cursus_consumer._cli.clients import group_topics, open_admin, open_consumer, settings
-from cursus_consumer._cli.output import CommandError, report, table
-from cursus_consumer._cli.positions import Offsets, start_offsets
-def run(args: Arguments, name: str) -> None:
-    ...
-def copy_offsets(args: Arguments, begins: Offsets) -> Offsets:
-    ...

@@ -1,0 +1,1 @@
+export declare function isNetworkError(error: unknown): boolean;
