@@ -727,8 +727,8 @@ class AsyncCalls(Generic[_K, _V]):
 class AsyncResult(Generic[_T]):
     """A consumer operation, such as a commit, that runs in the background while asyncio awaits its result.
 
-    Entering `with` returns a file descriptor that becomes readable on completion or, on Windows, the number that
-    `_next_completed` returns then. Leaving the block cancels the wait.
+    Entering `with` returns the number that a `CompletionPipe` or, on Windows, `_next_completed` reports on
+    completion. Leaving the block cancels the wait.
     """
 
     def __enter__(self) -> int: ...
@@ -741,6 +741,15 @@ class AsyncResult(Generic[_T]):
 
 if sys.platform == "win32":
     def _next_completed() -> list[int]: ...
+
+else:
+    @final
+    class CompletionPipe:
+        """Reports completed operations to one event loop."""
+
+        def fileno(self) -> int: ...
+        def watch(self, operation: AsyncResult[_T]) -> None: ...
+        def take(self) -> list[int]: ...
 
 @final
 class Poller(Generic[_T]):

@@ -3,6 +3,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cursus_bindings_common::FdFuture;
+use cursus_bindings_common::future::completion;
 use cursus_consumer::{Error, ErrorKind, Result};
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
@@ -15,8 +16,8 @@ type Converter = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
 
 /// A consumer operation, such as a commit, that runs in the background while asyncio awaits its result.
 ///
-/// Entering `with` returns a file descriptor that becomes readable on completion or, on Windows, the number that
-/// `_next_completed` returns then. Leaving the block cancels the wait.
+/// Entering `with` returns the number that a `CompletionPipe` or, on Windows, `_next_completed` reports on
+/// completion. Leaving the block cancels the wait.
 #[pyclass(frozen, generic, module = "cursus_consumer._native")]
 pub(crate) struct AsyncResult(Mutex<Option<FdFuture<Converter>>>);
 
@@ -47,7 +48,7 @@ impl AsyncResult {
 #[pymethods]
 impl AsyncResult {
     fn __enter__(&self, py: Python<'_>) -> PyResult<i64> {
-        self.with_future(py, |future| Ok(future.descriptor()))
+        self.with_future(py, |future| Ok(future.number()))
     }
 
     #[pyo3(signature = (*_exception), text_signature = "($self, *exception)")]
@@ -68,12 +69,41 @@ impl AsyncResult {
     }
 }
 
+/// Reports completed operations to one event loop.
+#[cfg(unix)]
+#[pyclass(frozen, module = "cursus_consumer._native")]
+pub(crate) struct CompletionPipe(std::sync::Arc<completion::CompletionPipe>);
+
+#[cfg(unix)]
+#[pymethods]
+impl CompletionPipe {
+    #[new]
+    fn new(py: Python<'_>) -> PyResult<Self> {
+        Ok(Self(completion::CompletionPipe::new().or_raise(py)?.into()))
+    }
+
+    fn fileno(&self) -> i32 {
+        self.0.descriptor()
+    }
+
+    fn watch(&self, py: Python<'_>, operation: &AsyncResult) -> PyResult<()> {
+        operation.with_future(py, |future| {
+            future.report_to(&self.0);
+            Ok(())
+        })
+    }
+
+    fn take(&self) -> Vec<i64> {
+        self.0.take()
+    }
+}
+
 /// Block until operations have completed, and return their numbers.
 #[cfg(windows)]
 #[pyfunction]
 #[pyo3(name = "_next_completed")]
 pub(crate) fn next_completed(py: Python<'_>) -> Vec<i64> {
-    py.detach(cursus_bindings_common::future::completion::next_completed)
+    py.detach(completion::next_completed)
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -51,6 +51,9 @@ mod _native {
     use pyo3::prelude::*;
     use pyo3::types::{PyMapping, PySequence};
 
+    #[cfg(unix)]
+    #[pymodule_export]
+    use crate::async_result::CompletionPipe;
     #[cfg(windows)]
     #[pymodule_export]
     use crate::async_result::next_completed;

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cursus_wire::{Group, Topic, WireVersion};
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant};
 
 use crate::histogram::Histogram;
 use crate::outage::Outage;
@@ -14,6 +14,8 @@ use crate::types::TopicPartition;
 
 /// How many entries `Status::repeats` keeps. A long-lived consumer can go through any number of revocations.
 const MAX_REPEATS: usize = 1_000;
+
+const DESCRIPTOR_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Identifies an activity of the consumer that can fail. The health status keeps one ongoing failure for each.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,6 +91,7 @@ pub(crate) struct Status {
     pub(crate) corrupt_frames: u64,
     /// When an established connection was last lost.
     last_disconnect: Option<Instant>,
+    last_descriptor_warning: Option<Instant>,
     pub(crate) commits: u64,
     pub(crate) overtaken_commits: u64,
     pub(crate) commit_failures: u64,
@@ -138,6 +141,16 @@ impl Health {
     /// Counts a connection that could not be opened, or was lost with requests in flight.
     pub(crate) fn reconnect(&self) {
         self.status().reconnects += 1;
+    }
+
+    /// Warns that a connection could not be opened for lack of descriptors. The outage warning would miss that while
+    /// the open connections work.
+    pub(crate) fn out_of_descriptors(&self, reason: &str) {
+        let mut status = self.status();
+        if status.last_descriptor_warning.is_none_or(|last| last.elapsed() >= DESCRIPTOR_WARNING_INTERVAL) {
+            status.last_descriptor_warning = Some(Instant::now());
+            tracing::warn!(target: "cursus_consumer::stalled", "cannot connect: {reason}; the consumer keeps retrying");
+        }
     }
 
     /// Records the loss of an established connection.

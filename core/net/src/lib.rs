@@ -10,4 +10,4 @@ mod tcp;
 
 pub use network::{BoxFuture, Listener, Network, PortReservation, Socket};
 pub use randomness::{Randomness, SplitMix, SystemRandomness};
-pub use tcp::Tcp;
+pub use tcp::{Tcp, is_out_of_descriptors};

@@ -24,7 +24,7 @@ impl Network for Tcp {
             if let Ok(address) = host.parse() {
                 return Ok(vec![SocketAddr::new(address, port)]);
             }
-            Ok(tokio::net::lookup_host((host, port)).await?.collect())
+            Ok(tokio::net::lookup_host((host, port)).await.map_err(cause_of_failed_lookup)?.collect())
         })
     }
 
@@ -42,6 +42,20 @@ impl Network for Tcp {
             Ok(Box::new(TcpAcceptor { listener, reservation: reservation.map(Arc::new) }) as Box<dyn Listener>)
         })
     }
+}
+
+/// Whether the error says that the process or the system has reached its limit of open files.
+pub fn is_out_of_descriptors(error: &io::Error) -> bool {
+    #[cfg(unix)]
+    let codes = [rustix::io::Errno::MFILE.raw_os_error(), rustix::io::Errno::NFILE.raw_os_error()];
+    #[cfg(not(unix))]
+    let codes = [10024]; // WSAEMFILE
+    error.raw_os_error().is_some_and(|code| codes.contains(&code))
+}
+
+/// A resolver that cannot open its files may report an unknown name, so this checks for a free descriptor.
+fn cause_of_failed_lookup(reported: io::Error) -> io::Error {
+    TcpSocket::new_v4().err().filter(is_out_of_descriptors).unwrap_or(reported)
 }
 
 /// Binds a socket that never listens. The kernel skips its port when it chooses a free one.

@@ -1,96 +1,113 @@
-//! How a background task tells an event loop that it has finished: through a pipe of its own or, on Windows, whose
-//! event loops cannot watch pipes, through a queue that all tasks share.
+//! How a background task tells an event loop that it has finished: through a pipe that the loop's tasks share or, on
+//! Windows, whose event loops cannot watch pipes, through a queue that all tasks share.
+
+use std::sync::atomic::{AtomicI64, Ordering};
 
 #[cfg(unix)]
-pub(super) use pipe::{Receiver, Sender, channel};
+pub use pipe::CompletionPipe;
 #[cfg(windows)]
 pub use queue::next_completed;
-#[cfg(windows)]
-pub(super) use queue::{Receiver, Sender, channel};
+
+/// Identifies a task, and reports its completion.
+#[derive(Debug)]
+pub(super) struct Completion {
+    pub(super) number: i64,
+    #[cfg(unix)]
+    pub(super) pipe: std::sync::OnceLock<std::sync::Arc<CompletionPipe>>,
+}
+
+impl Completion {
+    pub(super) fn new() -> Self {
+        static NEXT: AtomicI64 = AtomicI64::new(0);
+        Self {
+            number: NEXT.fetch_add(1, Ordering::Relaxed),
+            #[cfg(unix)]
+            pipe: std::sync::OnceLock::new(),
+        }
+    }
+
+    pub(super) fn report(&self) {
+        #[cfg(unix)]
+        if let Some(pipe) = self.pipe.get() {
+            pipe.push(self.number);
+        }
+        #[cfg(windows)]
+        queue::push(self.number);
+    }
+}
 
 #[cfg(unix)]
 mod pipe {
-    use std::io::{self, PipeReader, PipeWriter, Write as _};
-    use std::os::fd::AsRawFd as _;
-    use std::sync::Arc;
+    use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
+    use std::mem;
+    use std::os::fd::{AsRawFd as _, RawFd};
+    use std::sync::{Mutex, PoisonError};
 
+    use cursus_consumer::Result;
+
+    use crate::{fork, runtime};
+
+    /// The finished tasks of one event loop. The pipe holds one byte while there are any, so it never blocks.
     #[derive(Debug)]
-    pub(crate) struct Receiver(Arc<PipeReader>);
-
-    pub(crate) struct Sender {
+    pub struct CompletionPipe {
+        reader: PipeReader,
         writer: PipeWriter,
-        /// Keeps the read end open until after the write, to avoid SIGPIPE.
-        _reader: Arc<PipeReader>,
+        completed: Mutex<Vec<i64>>,
+        process: u32,
     }
 
-    pub(crate) fn channel() -> io::Result<(Sender, Receiver)> {
-        let (reader, writer) = io::pipe()?;
-        let reader = Arc::new(reader);
-        Ok((Sender { writer, _reader: Arc::clone(&reader) }, Receiver(reader)))
-    }
-
-    impl Sender {
-        pub(crate) fn send(mut self) {
-            // Write a byte instead of closing the pipe: a forked child may hold a copy of the write end, and the reader
-            // would then see no end of file.
-            let _ = self.writer.write_all(&[1]);
-        }
-    }
-
-    impl Receiver {
-        pub(crate) fn descriptor(&self) -> i64 {
-            self.0.as_raw_fd().into()
+    impl CompletionPipe {
+        /// Opens the pipe, which fails if the process has no free descriptors.
+        pub fn new() -> Result<Self> {
+            let (reader, writer) = io::pipe().map_err(|error| runtime::resource_exhausted("files", &error))?;
+            Ok(Self { reader, writer, completed: Mutex::default(), process: fork::process_id() })
         }
 
-        #[cfg(test)]
-        pub(crate) fn wait(&self) {
-            io::Read::read_exact(&mut &*self.0, &mut [0]).unwrap();
+        /// Returns a descriptor that is readable while [`take`](Self::take) has something to return.
+        pub fn descriptor(&self) -> RawFd {
+            self.reader.as_raw_fd()
+        }
+
+        /// Returns the numbers of the tasks that have finished since the last call.
+        pub fn take(&self) -> Vec<i64> {
+            // A forked child must leave the byte to its parent.
+            if self.process != fork::process_id() {
+                return Vec::new();
+            }
+            let mut completed = self.completed.lock().unwrap_or_else(PoisonError::into_inner);
+            if !completed.is_empty() {
+                let _ = (&self.reader).read_exact(&mut [0]);
+            }
+            mem::take(&mut completed)
+        }
+
+        pub(super) fn push(&self, number: i64) {
+            let mut completed = self.completed.lock().unwrap_or_else(PoisonError::into_inner);
+            if completed.is_empty() {
+                let _ = (&self.writer).write_all(&[1]);
+            }
+            completed.push(number);
         }
     }
 }
 
 #[cfg(windows)]
 mod queue {
-    use std::sync::atomic::{AtomicI64, Ordering};
+    use std::mem;
     use std::sync::{Condvar, Mutex, PoisonError};
-    use std::{io, mem};
 
     static COMPLETED: Mutex<Vec<i64>> = Mutex::new(Vec::new());
     static ARRIVED: Condvar = Condvar::new();
 
-    #[derive(Debug)]
-    pub(crate) struct Receiver(i64);
-
-    pub(crate) struct Sender(i64);
-
-    pub(crate) fn channel() -> io::Result<(Sender, Receiver)> {
-        static NEXT: AtomicI64 = AtomicI64::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        Ok((Sender(number), Receiver(number)))
-    }
-
-    /// Blocks until tasks have finished, and returns their descriptors. Only one thread may call this.
+    /// Blocks until tasks have finished, and returns their numbers. Only one thread may call this.
     pub fn next_completed() -> Vec<i64> {
         let completed = COMPLETED.lock().unwrap_or_else(PoisonError::into_inner);
         let mut completed = ARRIVED.wait_while(completed, |all| all.is_empty()).unwrap_or_else(PoisonError::into_inner);
         mem::take(&mut completed)
     }
 
-    impl Sender {
-        pub(crate) fn send(self) {
-            COMPLETED.lock().unwrap_or_else(PoisonError::into_inner).push(self.0);
-            ARRIVED.notify_one();
-        }
-    }
-
-    impl Receiver {
-        pub(crate) fn descriptor(&self) -> i64 {
-            self.0
-        }
-
-        #[cfg(test)]
-        pub(crate) fn wait(&self) {
-            while !next_completed().contains(&self.0) {}
-        }
+    pub(super) fn push(number: i64) {
+        COMPLETED.lock().unwrap_or_else(PoisonError::into_inner).push(number);
+        ARRIVED.notify_one();
     }
 }

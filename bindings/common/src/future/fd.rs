@@ -7,45 +7,52 @@ use cursus_consumer::{Error, ErrorKind, Result};
 use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
 
-use super::completion::{Receiver, Sender, channel};
+use super::completion::Completion;
 use crate::fork::ForkGuard;
 use crate::panic::guard_async;
 use crate::runtime;
 
-/// A spawned future with a descriptor that signals its completion. Dropping it cancels the future.
+/// A spawned future that reports its completion to an event loop. Dropping it cancels the future.
 #[derive(Debug)]
 pub struct FdFuture<T> {
-    receiver: Receiver,
+    completion: Arc<Completion>,
     result: Arc<Mutex<Option<Result<T>>>>,
     task: ForkGuard<AbortHandle>,
 }
 
 impl<T: Send + 'static> FdFuture<T> {
-    /// Spawns the future that `begin` returns. If the descriptor cannot be created, `begin` is not called.
+    /// Spawns the future that `begin` returns.
     pub fn spawn<F>(begin: impl FnOnce() -> Result<F>) -> Result<Self>
     where
         F: Future<Output = Result<T>> + Send + 'static,
     {
-        let (sender, receiver) = channel().map_err(|error| runtime::resource_exhausted("files", &error))?;
-        Self::spawn_boxed(Box::pin(begin()?), sender, receiver)
+        Self::spawn_boxed(Box::pin(begin()?))
     }
 
     /// The future is boxed so that the task's code is compiled once instead of once per operation.
-    fn spawn_boxed(future: BoxFuture<'static, Result<T>>, sender: Sender, receiver: Receiver) -> Result<Self> {
+    fn spawn_boxed(future: BoxFuture<'static, Result<T>>) -> Result<Self> {
+        let completion = Arc::new(Completion::new());
+        let reporter = Arc::clone(&completion);
         let result = Arc::new(Mutex::new(None));
         let slot = Arc::clone(&result);
         let task = runtime::handle()?.spawn(async move {
             let output = guard_async(future).await;
             *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(output);
-            sender.send();
+            reporter.report();
         });
-        Ok(Self { receiver, result, task: ForkGuard::new(task.abort_handle()) })
+        Ok(Self { completion, result, task: ForkGuard::new(task.abort_handle()) })
     }
 
-    /// Returns a file descriptor that becomes readable on completion or, on Windows, the number that
-    /// `completion::next_completed` returns then.
-    pub fn descriptor(&self) -> i64 {
-        self.receiver.descriptor()
+    /// Returns the number that is reported on completion.
+    pub fn number(&self) -> i64 {
+        self.completion.number
+    }
+
+    /// Selects the pipe that gets the report. Check [`is_done`](Self::is_done) afterwards, because an earlier
+    /// completion is not reported. Only the first call has an effect.
+    #[cfg(unix)]
+    pub fn report_to(&self, pipe: &Arc<super::completion::CompletionPipe>) {
+        self.completion.pipe.get_or_init(|| Arc::clone(pipe));
     }
 
     /// Returns true if the result is ready to be taken.
@@ -72,18 +79,24 @@ impl<T> Drop for FdFuture<T> {
 mod tests {
     use std::sync::mpsc::channel;
 
-    use tokio::sync::oneshot;
-
     use super::*;
 
+    #[cfg(unix)]
     #[test]
     fn descriptor_signals_completion_and_result_is_taken_once() {
-        let (send, receive) = oneshot::channel();
+        let (send, receive) = tokio::sync::oneshot::channel();
         let task = FdFuture::spawn(|| Ok(async move { Ok(receive.await.unwrap()) })).unwrap();
         assert_eq!(task.result().unwrap_err().kind(), ErrorKind::InvalidState);
         assert!(!task.is_done());
+        let pipe = Arc::new(super::super::completion::CompletionPipe::new().unwrap());
+        task.report_to(&pipe);
         send.send(7).unwrap();
-        task.receiver.wait();
+        runtime::handle().unwrap().block_on(async {
+            let descriptor = tokio::io::unix::AsyncFd::new(pipe.descriptor()).unwrap();
+            descriptor.readable().await.unwrap().retain_ready();
+        });
+        assert_eq!(pipe.take(), [task.number()]);
+        assert!(pipe.take().is_empty());
         assert!(task.is_done());
         assert_eq!(task.result().unwrap(), 7);
         assert_eq!(task.result().unwrap_err().kind(), ErrorKind::InvalidState);

@@ -1,5 +1,6 @@
 //! Opens connections: DNS, TCP and TLS here, then the protocol handshake through a [`Connector`].
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -36,6 +37,15 @@ pub(crate) struct TransportContext {
 }
 
 impl TransportContext {
+    /// Describes a failure to resolve or connect, and warns if the cause is a lack of descriptors.
+    fn dial_failed(&self, error: &io::Error) -> String {
+        let reason = describe(error);
+        if cursus_net::is_out_of_descriptors(error) {
+            self.health.out_of_descriptors(&reason);
+        }
+        reason
+    }
+
     /// Redacts an error response, and records it if it is an authentication failure.
     pub(super) fn on_error(&self, address: &Address, error: BrokerError) -> RequestError {
         self.handshake.on_error(address, &error);
@@ -81,7 +91,8 @@ impl Dialer<'_> {
     /// Connects, and starts TLS if it is configured.
     pub(crate) async fn dial(&self, codec: impl Codec + 'static) -> Result<FramedSocket, HandshakeError> {
         let secured = async {
-            let socket = self.context.network.connect(self.address).await.map_err(|error| describe(&error))?;
+            let socket =
+                self.context.network.connect(self.address).await.map_err(|error| self.context.dial_failed(&error))?;
             self.handshake().secure(socket, self.host, self.address).await
         };
         let socket = timeout(self.timeout, secured).await.map_err(|_| "timed out connecting".to_owned())??;
@@ -125,7 +136,9 @@ pub(super) async fn try_addresses(
     let resolved = timeout_at(deadline, context.network.resolve(&target.host, target.port));
     let addresses = match resolved.await {
         Err(_) => return Err("the host name was not resolved in time".to_owned().into()),
-        Ok(Err(error)) => return Err(format!("the host name can't be resolved: {error}").into()),
+        Ok(Err(error)) => {
+            return Err(format!("the host name can't be resolved: {}", context.dial_failed(&error)).into());
+        }
         Ok(Ok(addresses)) if addresses.is_empty() => return Err("the host name has no address".to_owned().into()),
         Ok(Ok(addresses)) => addresses,
     };

@@ -47,6 +47,9 @@ pub(super) fn describe(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => "the broker closed the connection".to_owned(),
         io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
+        _ if cursus_net::is_out_of_descriptors(error) => {
+            format!("the process has run out of file descriptors: {error}. Raise its limit with `ulimit -n`")
+        }
         _ => error.to_string(),
     }
 }
