@@ -5,8 +5,8 @@
 mod peer;
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -249,6 +249,9 @@ async fn commit_all(name: &str, cluster: &Cluster, consumer: &Consumer) {
 
 /// Runs each attack separately. Several run in parallel, because they mostly wait.
 fn each(mode: &'static str, run: impl AsyncFn(&'static Attack, &'static str, &'static str) + Sync) {
+    // An attack needs about 30 descriptors. The tests take turns, so that their total does not grow with the cores.
+    static TURN: Mutex<()> = Mutex::new(());
+    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let is_read = |command: &str| READS.contains(&command);
     let cases = ATTACKS.iter().flat_map(|attack| attack.on.iter().map(move |command| (attack, *command)));
     let is_asked = |command: &str| match mode {
