@@ -61,6 +61,8 @@ class Toolchain:
             self._provide_libnode()
         else:
             self.environment["MACOSX_DEPLOYMENT_TARGET"] = MACOS
+            # As in .cargo/config.toml, whose flags an inherited RUSTFLAGS would replace.
+            self.environment["RUSTFLAGS"] = "-C strip=none"
             link_options = self._link_frameworks()
         name = target.replace("-", "_")
         linker = self._wrap("linker", self.cc, *link_options, prelude=PASS_EXPORTS if system == "windows" else "")

@@ -47,6 +47,8 @@ const target = process.env.CARGO_BUILD_TARGET ?? hostTarget()
 const env = { ...process.env, NAPI_TYPE_DEF_TMP_FOLDER: TYPES }
 // musl targets link statically by default, which rules out a shared library.
 if (target.includes('musl')) env.RUSTFLAGS = `${env.RUSTFLAGS ?? ''} -Ctarget-feature=-crt-static`
+// RUSTFLAGS replaces the flags in .cargo/config.toml.
+if (target.includes('apple') && 'RUSTFLAGS' in env) env.RUSTFLAGS += ' -Cstrip=none'
 
 mkdirSync(TYPES, { recursive: true })
 const cargo = spawn('cargo', BUILD, { env, stdio: ['ignore', 'pipe', 'inherit'] })
