@@ -56,7 +56,7 @@ for check in "${@:?name the checks to run}"; do
         ;;
     thread)
         instrumented thread tsan
-        TSAN_OPTIONS="suppressions=$root/c/tests/thread.supp" EXCEPT="|$forks" run thread
+        TSAN_OPTIONS="suppressions='$root/c/tests/thread.supp'" EXCEPT="|$forks" run thread
         ;;
     undefined)
         build undefined "$root/target/c" -DCMAKE_CXX_FLAGS="-fsanitize=undefined -fno-sanitize-recover=all"

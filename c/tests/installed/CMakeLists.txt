@@ -14,22 +14,26 @@ add_test(NAME examples.cmake COMMAND ${CMAKE_CTEST_COMMAND} --build-and-test ${e
   --build-generator ${CMAKE_GENERATOR}
   --build-options -DCMAKE_PREFIX_PATH=${CMAKE_PREFIX_PATH} -DCMAKE_C_FLAGS=${strict} -DCMAKE_CXX_FLAGS=${strict})
 
-set(shared "$(${PKG_CONFIG} --cflags --libs cursus-consumer)")
+# pkg-config escapes the spaces in paths, so these commands evaluate its output. They leave the flags in "$@".
+set(flags "'${PKG_CONFIG}' --cflags --libs")
+set(shared "eval set -- \"$(${flags} cursus-consumer)\"")
+set(fully_static "eval set -- \"$(${flags} --static cursus-consumer)\"")
 # Name the archive, because -l prefers the shared library.
-set(static "$(${PKG_CONFIG} --cflags --libs --static cursus-consumer | sed 's|-lcursus_consumer|${folder}/libcursus_consumer.a|')")
+set(static "eval set -- \"$(${flags} --static cursus-consumer | sed 's|-lcursus_consumer|\"${folder}/libcursus_consumer.a\"|')\"")
 # Linking statically is slow, so only the shared build covers every supported standard.
 set(shared_c "c99 c11 c17")
 set(shared_cxx "c++20 c++17")
 set(static_c c17)
 set(static_cxx c++17)
 foreach(kind shared static)
-  add_test(NAME examples.${kind} COMMAND sh -ec "mkdir -p ${built}/${kind} && cd ${built}/${kind}
+  add_test(NAME examples.${kind} COMMAND sh -ec "mkdir -p ${kind} && cd ${kind}
+    ${${kind}}
     for standard in ${${kind}_c}; do
-      ${CMAKE_C_COMPILER} -std=$standard ${strict} ${examples}/poll.c ${${kind}} -o poll
-      [ $(uname) != Linux ] || ${CMAKE_C_COMPILER} -std=$standard ${strict} ${examples}/epoll.c ${${kind}} -o epoll
+      '${CMAKE_C_COMPILER}' -std=$standard ${strict} '${examples}'/poll.c \"$@\" -o poll
+      [ $(uname) != Linux ] || '${CMAKE_C_COMPILER}' -std=$standard ${strict} '${examples}'/epoll.c \"$@\" -o epoll
     done
     for standard in ${${kind}_cxx}; do
-      ${CMAKE_CXX_COMPILER} -std=$standard ${strict} -pthread ${examples}/service.cpp ${${kind}} -o service
+      '${CMAKE_CXX_COMPILER}' -std=$standard ${strict} -pthread '${examples}'/service.cpp \"$@\" -o service
     done")
   set_tests_properties(examples.${kind} PROPERTIES ENVIRONMENT PKG_CONFIG_PATH=${folder}/pkgconfig)
 endforeach()

@@ -1,23 +1,26 @@
 # The static library in a fully static program, beside another Rust library, and inside a plugin. ELF only.
-set(cc ${CMAKE_C_COMPILER})
-set(here ${CMAKE_CURRENT_LIST_DIR})
-set(run $<TARGET_FILE:run_example>)
+set(cc "'${CMAKE_C_COMPILER}'")
+set(here "'${CMAKE_CURRENT_LIST_DIR}'")
+set(run "'$<TARGET_FILE:run_example>'")
 
 add_test(NAME static.pkg_config COMMAND sh -ec "
-  ${cc} -static ${examples}/poll.c $(${PKG_CONFIG} --cflags --libs --static cursus-consumer) -o fully-static
+  ${fully_static}
+  ${cc} -static '${examples}'/poll.c \"$@\" -o fully-static
   ${run} ./fully-static")
 
 add_test(NAME static.beside_another_rust_library COMMAND sh -ec "
+  ${static}
   rustc --edition 2024 --crate-type staticlib -C lto ${here}/other_library.rs -o libother.a
-  ${cc} ${examples}/poll.c ${here}/other_library.c libother.a ${static} -o other-first
-  ${cc} ${examples}/poll.c ${here}/other_library.c ${static} libother.a -o other-last
+  ${cc} '${examples}'/poll.c ${here}/other_library.c libother.a \"$@\" -o other-first
+  ${cc} '${examples}'/poll.c ${here}/other_library.c \"$@\" libother.a -o other-last
   ${run} ./other-first
   ${run} ./other-last")
 
 add_test(NAME static.plugin_exports_only_the_api COMMAND sh -ec "
-  ${cc} -shared -Wl,--undefined=cursus_version ${static} -o plugin.so
-  ${CMAKE_NM} -DP --defined-only plugin.so | cut -d' ' -f1 >plugin.symbols
-  ${CMAKE_NM} -DP --defined-only ${library} | cut -d' ' -f1 | grep ^cursus_ >api.symbols
+  ${static}
+  ${cc} -shared -Wl,--undefined=cursus_version \"$@\" -o plugin.so
+  '${CMAKE_NM}' -DP --defined-only plugin.so | cut -d' ' -f1 >plugin.symbols
+  '${CMAKE_NM}' -DP --defined-only '${library}' | cut -d' ' -f1 | grep ^cursus_ >api.symbols
   diff api.symbols plugin.symbols")
 
 add_executable(static_poll ${examples}/poll.c)
