@@ -1,8 +1,18 @@
-# Needs Rust, Python 3.10+ with venv, Node 20+ with npm, a C++17 compiler and CMake. `make help` lists the targets.
+# Needs Rust, Python 3.10+ with venv, Node 20.17+ with npm, a C++17 compiler and CMake 3.20+. `make help` lists the targets.
 
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
+
+# Where cargo builds, which CARGO_TARGET_DIR or build.target-dir may change. It may contain spaces. Our own output is always in target/.
+CARGO_OUTPUT = $(shell cargo metadata --no-deps --format-version=1 | sed 's/.*"target_directory":"\([^"]*\)".*/\1/')
+
+# RUSTFLAGS replaces the flags in .cargo/config.toml.
+ifeq ($(shell uname -s) $(origin RUSTFLAGS),Darwin environment)
+ifeq ($(filter strip=none,$(RUSTFLAGS)),)
+export RUSTFLAGS += -C strip=none
+endif
+endif
 
 # Download tools while cargo compiles.
 ifeq ($(filter-out demo dev test,$(MAKECMDGOALS)),)

@@ -37,7 +37,7 @@ docs-c: docs-pages
 
 docs-rust: docs-pages
 	cargo doc --no-deps --locked -p cursus-consumer -p cursus-embedded
-	cp -R target/doc $(SITE)/api/rust
+	cp -R '$(CARGO_OUTPUT)/doc' $(SITE)/api/rust
 
 $(DOCS_VENV)/.ready: docs/site/requirements.txt
 	$(PYTHON) -m venv --clear $(DOCS_VENV)

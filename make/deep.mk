@@ -1,6 +1,6 @@
 # Benchmarks, and the test suites that are too slow for CI.
 
-.PHONY: bench instructions deep release-check check-monitoring simulate explore pythons faults sanitize fuzz soak mutants
+.PHONY: bench instructions deep release-check check-fresh-clone check-monitoring simulate explore pythons faults sanitize fuzz soak mutants
 
 target/c/bench-json.o: bench/json.cpp $(VENV)/.test
 	@mkdir -p $(@D)
@@ -49,6 +49,9 @@ deep: ## Run all of the long test suites; takes most of a day
 
 release-check: ## Run a sample of each long suite on Wire v2, and print a summary
 	scripts/release_check.sh
+
+check-fresh-clone: ## Run `make demo` and `make test` on the last commit, with a new user's home, paths and limits
+	scripts/check_fresh_clone.sh
 
 target/c/metrics: c/examples/metrics.c c/examples/probes.h dev-c
 	@$(call CC_WITH_CURSUS,-pthread $<,$@)

@@ -14,12 +14,12 @@ PYO3 := PYO3_BUILD_EXTENSION_MODULE=1 PYO3_PYTHON='$(CURDIR)/$(BIN)/python'
 
 ifeq ($(MAKECMDGOALS),demo)
 BUILD_FLAGS := --locked --profile demo -p cursus-consumer-python -p cursus-consumer-node -p cursus-consumer-c -p cursus-embedded-c
-BUILT := target/demo
+BUILT = $(CARGO_OUTPUT)/demo
 TSC_FLAGS := --noCheck
 STATIC_LIBRARY := OFF
 else
 BUILD_FLAGS := $(WORKSPACE) $(TEST_LIBRARIES:%=--exclude %)
-BUILT := target/debug
+BUILT = $(CARGO_OUTPUT)/debug
 TSC_FLAGS :=
 STATIC_LIBRARY := ON
 endif
@@ -38,16 +38,16 @@ dev-node: node
 dev-c: c
 else
 dev-libraries: $(VENV)/pyvenv.cfg
-	@mkdir -p $(BUILT)/napi-types
-	$(PYO3) NAPI_TYPE_DEF_TMP_FOLDER='$(CURDIR)/$(BUILT)/napi-types' cargo build $(BUILD_FLAGS) --lib
+	@mkdir -p '$(BUILT)/napi-types'
+	$(PYO3) NAPI_TYPE_DEF_TMP_FOLDER='$(BUILT)/napi-types' cargo build $(BUILD_FLAGS) --lib
 
 dev-python: dev-libraries $(VENV)/.build
 	@echo "Installing the Python package into $(VENV)"
-	@$(BIN)/python scripts/install_dev_wheel.py $(BUILT)/lib_native.$(SHARED)
+	@$(BIN)/python scripts/install_dev_wheel.py '$(BUILT)/lib_native.$(SHARED)'
 
 dev-node: dev-libraries $(NODE_TOOLS)
 	@echo "Building the Node package in node/"
-	@node node/scripts/package-addon.mjs $(BUILT)/libcursus_consumer_node.$(SHARED) $(BUILT)/napi-types
+	@node node/scripts/package-addon.mjs '$(BUILT)/libcursus_consumer_node.$(SHARED)' '$(BUILT)/napi-types'
 	@cd node && npm run --silent build -- $(TSC_FLAGS)
 
 dev-c: dev-libraries
@@ -57,4 +57,4 @@ endif
 
 generate: ## Regenerate package types, C headers and reference pages from the engine's tables
 	cargo build $(WORKSPACE) --bin cursus-generate
-	target/debug/cursus-generate
+	'$(CARGO_OUTPUT)/debug/cursus-generate'

@@ -13,22 +13,25 @@ python: $(VENV)/.build ## Build the optimised Python package and install it into
 node: $(NODE_TOOLS) ## Build the optimised Node package in node/
 	cd node && npm run --silent addon && npm run --silent build
 
+# The copies in target/release let `make install` work without cargo and its configuration.
 BUILD_C = cargo build --release --locked --target $(HOST) -p cursus-consumer-c -p cursus-embedded-c && \
-	ln -f target/$(HOST)/release/libcursus_*_c.* target/release
+	mkdir -p target/release && rm -f target/release/libcursus_*_c.* && \
+	cp '$(CARGO_OUTPUT)/$(HOST)'/release/libcursus_*_c.* target/release
 
 # Installs the libraries in folder $(1) under prefix $(2), with LIBDIR $(3) and DESTDIR $(4).
 INSTALL_C = folder=$$(mktemp -d) && trap 'rm -rf "$$folder"' EXIT && \
-	{ cmake -S c -B "$$folder" -DCURSUS_STATIC=$(STATIC_LIBRARY) -DCURSUS_BUILT='$(CURDIR)/$(1)' -DCMAKE_INSTALL_PREFIX='$(2)' $(if $(3),-DCMAKE_INSTALL_LIBDIR='$(3)') && \
+	{ cmake -S c -B "$$folder" -DCURSUS_STATIC=$(STATIC_LIBRARY) -DCURSUS_BUILT='$(1)' -DCMAKE_INSTALL_PREFIX='$(2)' $(if $(3),-DCMAKE_INSTALL_LIBDIR='$(3)') && \
 		DESTDIR='$(4)' cmake --install "$$folder"; } >"$$folder/log" || { cat "$$folder/log"; exit 1; }
 INSTALL_C_LOCALLY = $(call INSTALL_C,$(1),$(CURDIR)/target/c,,)
 
 c: ## Build the optimised C libraries and install them into target/c
+	@scripts/check_prerequisites.sh rust c cmake
 	$(BUILD_C)
-	@$(call INSTALL_C_LOCALLY,target/release)
+	@$(call INSTALL_C_LOCALLY,$(CURDIR)/target/release)
 
 # Builds only if the libraries are missing, because under sudo there may be no Rust.
 install: target/release/libcursus_consumer_c.a ## Install the C libraries and headers that `make c` builds; PREFIX=/usr/local LIBDIR=lib DESTDIR=
-	@$(call INSTALL_C,target/release,$(or $(PREFIX),/usr/local),$(LIBDIR),$(DESTDIR))
+	@$(call INSTALL_C,$(CURDIR)/target/release,$(or $(PREFIX),/usr/local),$(LIBDIR),$(DESTDIR))
 
 target/release/libcursus_consumer_c.a:
 	$(BUILD_C)

@@ -5,6 +5,9 @@
 # How many Python, Rust or C tests run at a time. Most of them wait on timers, so this may exceed the number of cores.
 TEST_JOBS ?= 6
 
+# A test process holds both ends of its clusters' connections, which exceeds macOS's default of 256 descriptors. Node raises its own limit.
+DESCRIPTORS := [ $$(ulimit -Sn) = unlimited ] || [ $$(ulimit -Sn) -ge 1024 ] || ulimit -Sn 1024;
+
 # The oldest and the newest supported Node. They run the tests of record memory and async context, whose rules differ between versions.
 NODES := $(foreach version,20.0.0 26.10.0,target/node/$(version)/node_modules/node/bin/node)
 
@@ -26,10 +29,10 @@ build-rust-tests:
 RUST_THREADS := $(if $(filter CURSUS_BROKER%,$(.VARIABLES)),,export RUST_TEST_THREADS=$${RUST_TEST_THREADS:-$(TEST_JOBS)};)
 
 test-rust:
-	@$(RUST_THREADS) $(CARGO_TEST)
+	@$(DESCRIPTORS) $(RUST_THREADS) $(CARGO_TEST)
 
 test-fetch-modes:
-	@$(RUST_THREADS) failed=0; \
+	@$(DESCRIPTORS) $(RUST_THREADS) failed=0; \
 	for mode in streaming auto; do \
 		echo "Fetch mode: $$mode"; \
 		CURSUS_TEST_MODE=$$mode $(CARGO_TEST) --test cluster --test real_broker -- $(SINGLE_MODE:%=--skip %::) || failed=1; \
@@ -40,7 +43,7 @@ test-simulation: ## Run a sample of the simulation, which needs an optimised bui
 
 # Hundreds of tests start an interpreter. Without a bytecode cache, each would compile its imports, because pip does not.
 test-python: dev $(VENV)/.test ## Run the Python tests
-	PYTHONDONTWRITEBYTECODE= PYTHONPYCACHEPREFIX='$(CURDIR)/target/pycache' \
+	@$(DESCRIPTORS) PYTHONDONTWRITEBYTECODE= PYTHONPYCACHEPREFIX='$(CURDIR)/target/pycache' \
 		$(BIN)/python -m pytest -c python/pyproject.toml --numprocesses $(TEST_JOBS) python/tests
 
 test-node: dev-node ## Run the Node tests
@@ -56,4 +59,4 @@ build-c-tests: dev-c $(VENV)/.test
 	MAKEFLAGS=--no-print-directory cmake --build target/c-tests --parallel 2
 
 test-c: build-c-tests ## Run the C and C++ tests
-	ctest --test-dir target/c-tests --output-on-failure --parallel $(TEST_JOBS)
+	@$(DESCRIPTORS) ctest --test-dir target/c-tests --output-on-failure --parallel $(TEST_JOBS)

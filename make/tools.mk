@@ -1,17 +1,31 @@
 # Installs pinned tools on first use, and again when their list changes.
 
-PIP := $(BIN)/pip install --quiet --disable-pip-version-check --no-compile
+PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
 NPM_FLAGS := --loglevel=error --no-audit --no-fund
 
-# Recreate the environment if PYTHON is set and names a different interpreter.
-INTERPRETER = $(shell $(1) -c 'import sys; print(sys.base_prefix, sys.version)')
-ifneq ($(and $(filter-out file,$(origin PYTHON)),$(wildcard $(BIN)/python)),)
+# Recreate the environment if it is outdated or broken, or if PYTHON is set and names a different interpreter.
+INTERPRETER = $(shell $(1) -c 'import sys; print(sys.base_prefix, sys.version)' 2>/dev/null)
+KEEP_VENV := $(shell $(BIN)/python -c 'import pip, sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null && echo yes)
+ifneq ($(origin PYTHON),file)
 ifneq ($(call INTERPRETER,$(PYTHON)),$(call INTERPRETER,$(BIN)/python))
+KEEP_VENV :=
+endif
+endif
+ifeq ($(KEEP_VENV),)
 .PHONY: $(VENV)/pyvenv.cfg
 endif
+
+# Everything that these goals compile or download waits for one check of all their prerequisites.
+ifneq ($(filter demo dev test,$(MAKECMDGOALS)),)
+PREREQUISITES := rust node cmake c $(if $(filter test,$(MAKECMDGOALS)),c++)
+node_modules/.ready node/node_modules/.ready c: | prerequisites
 endif
 
-$(VENV)/pyvenv.cfg:
+.PHONY: prerequisites
+prerequisites:
+	@PYTHON="$(PYTHON)" scripts/check_prerequisites.sh $(if $(KEEP_VENV),,python) $(PREREQUISITES)
+
+$(VENV)/pyvenv.cfg: | prerequisites
 	$(PYTHON) -m venv --clear $(VENV)
 
 $(addprefix $(VENV)/.,build demo test lint dist): $(VENV)/.%: python/requirements/%.txt $(VENV)/pyvenv.cfg

@@ -5,28 +5,33 @@
 # meanwhile, at a lower priority. At the lowest, that would starve on a busy machine.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-logs=$(mktemp -d)
+log=$(mktemp)
 # Background jobs ignore Ctrl-C.
-trap 'kill $(jobs -p) 2>/dev/null || true; rm -rf "$logs"' EXIT
+trap 'kill $(jobs -p) 2>/dev/null || true; rm -f "$log"' EXIT
 
 # The runs below must not reinstall the packages under each other.
-make=(make --no-print-directory --keep-going --assume-old=dev --assume-old=dev-{python,node,c})
+make=(make --no-print-directory --keep-going --assume-old=prerequisites --assume-old=dev --assume-old=dev-{python,node,c})
 
-nice -n 5 "${make[@]}" build-c-tests >"$logs/c" 2>&1 &
+nice -n 5 "${make[@]}" build-c-tests >/dev/null 2>&1 &
 c_build=$!
 nice -n 5 "${make[@]}" build-rust-tests >/dev/null 2>&1 &
 
-failed=0
-"${make[@]}" test-python test-node || failed=1
+result=passed
+run() {
+    "${make[@]}" "$@" 2>&1 | tee -a "$log" || result=FAILED
+}
 
+run test-python test-node
+
+# If a build in the background has failed, the suite repeats it and shows its errors.
 if wait "$c_build"; then
-    "${make[@]}" --assume-old=build-c-tests test-c || failed=1
+    run --assume-old=build-c-tests test-c
 else
-    cat "$logs/c"
-    failed=1
+    run test-c
 fi
-
-# If the build in the background has failed, this run repeats its errors.
 wait
-"${make[@]}" test-rust || failed=1
-exit "$failed"
+run test-rust
+
+scripts/summarize_tests.sh "$log"
+echo "make test: $result"
+[ $result = passed ]

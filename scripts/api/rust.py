@@ -18,6 +18,12 @@ ITEM_PATH = re.compile(r"cursus_\w+(?:::\w+)*")
 IGNORED = re.compile(r"^impl.*(!\w+|Freeze|UnsafeUnpin|StructuralPartialEq|TrivialClone) for |cursus_consumer::admin")
 
 
+def cargo_output(checkout: Path) -> Path:
+    """Return the folder that cargo is configured to build in."""
+    metadata = subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=checkout)
+    return Path(json.loads(metadata)["target_directory"])
+
+
 def snapshot(checkout: Path, folder: Path) -> None:
     """Write one list of declarations per crate."""
     subprocess.run(["cargo", "build", "--locked", "--workspace", "--bin", "cursus-list-api"], cwd=ROOT, check=True)
@@ -29,15 +35,16 @@ def snapshot(checkout: Path, folder: Path) -> None:
     packages = [f"--package={crate.replace('_', '-')}" for crate in CRATES]
     command = ["cargo", "doc", "--locked", "--no-deps", "--lib", *packages]
     subprocess.run(command, cwd=checkout, env=os.environ | rustdoc, check=True)
+    documents = cargo_output(checkout) / "doc"
     for crate in CRATES:
-        lines = {line for line in declarations(checkout / f"target/doc/{crate}.json") if not IGNORED.match(line)}
+        lines = {line for line in declarations(documents / f"{crate}.json") if not IGNORED.match(line)}
         (folder / f"{crate}.txt").write_text("".join(f"{line}\n" for line in sorted(lines)))
 
 
 def declarations(rustdoc_json: Path) -> Iterator[str]:
     """List a crate's items. Types in signatures lose their module path, which may be private."""
     index = json.loads(rustdoc_json.read_bytes())["index"]
-    listing = subprocess.check_output([ROOT / "target/debug/cursus-list-api", rustdoc_json], text=True)
+    listing = subprocess.check_output([cargo_output(ROOT) / "debug/cursus-list-api", rustdoc_json], text=True)
     names = defaultdict(set)
     for line in listing.splitlines():
         item_id, parent_id, text = line.split("\t")

@@ -1,0 +1,76 @@
+"""What `make demo` and `make test` report: missing prerequisites first, and a summary last."""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="requires make and bash")
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    """The files that make reads before it compiles anything."""
+    folder = tmp_path / "My Projects"
+    for name in ("make", "scripts", "python/requirements", "demo"):
+        shutil.copytree(ROOT / name, folder / name)
+    for name in ("Makefile", "Cargo.toml", "docs/docs.mk", "package-lock.json", "node/package-lock.json"):
+        (folder / name).parent.mkdir(exist_ok=True)
+        shutil.copy(ROOT / name, folder / name)
+    return folder
+
+
+def write_program(path, script):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(f"#!/bin/sh\n{script}\n")
+    path.chmod(0o755)
+
+
+def make(checkout, target):
+    environment = {name: value for name, value in os.environ.items() if name not in ("PYTHON", "RELEASE")}
+    environment["PATH"] = f"{checkout / 'bin'}:{environment['PATH']}"
+    command = ["make", "--no-print-directory", target]
+    return subprocess.run(command, cwd=checkout, env=environment, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize("target", ["demo", "test"])
+def test_one_message_names_every_prerequisite_before_anything_runs(checkout, target):
+    write_program(checkout / "bin/python3", "echo Python 3.9.6")
+    write_program(checkout / "bin/node", "echo v18.19.0")
+    write_program(checkout / "bin/cmake", "exit 127")
+    result = make(checkout, target)
+    assert (result.returncode, result.stdout) == (2, "")
+    assert "Python 3.10 or later is needed, but python3 is 3.9: install" in result.stderr
+    assert "Node 20.17 or later is needed, but node is 18.19: install" in result.stderr
+    assert "CMake 3.20 or later is needed, but `cmake --version` does not run: install" in result.stderr
+    assert "Rust" not in result.stderr
+
+
+@pytest.mark.parametrize("is_usable", [True, False])
+def test_only_an_unusable_environment_is_replaced(checkout, is_usable):
+    write_program(checkout / ".venv/bin/python", "exit 0" if is_usable else "exit 1")
+    (checkout / ".venv/pyvenv.cfg").touch()
+    write_program(checkout / "bin/python3", "echo Python 3.13.0")
+    result = make(checkout, ".venv/pyvenv.cfg")
+    assert result.returncode == 0, result.stderr
+    assert ("venv --clear" in result.stdout) != is_usable
+
+
+def test_output_ends_with_the_failures_of_an_early_suite(checkout):
+    (checkout / "Makefile").write_text(
+        "test: ; @scripts/run_tests.sh\n"
+        "build-c-tests build-rust-tests test-node test-rust: ; @seq 100\n"
+        "test-python: ; @echo 'FAILED test_a.py::test_b'; echo '== 1 failed, 2 passed =='; false\n"
+        "test-c: ; @echo '100% tests passed, 0 tests failed out of 4'\n"
+    )
+    result = make(checkout, "test")
+    summary = result.stdout.partition("\nSummary\n")[2].splitlines()
+    assert result.returncode == 2
+    assert summary[:2] == ["pytest: == 1 failed, 2 passed ==", "ctest: 100% tests passed, 0 tests failed out of 4"]
+    assert "FAILED test_a.py::test_b" in summary
+    assert summary[-1] == "make test: FAILED"
