@@ -38,28 +38,26 @@ nav:
       - Python: python/README.md
       - Node: node/README.md
       - C and C++: c/README.md
-  - Guides:
-      - docs/consuming.md
-      - docs/producing.md
-      - docs/handlers.md
-      - docs/failures.md
-      - docs/classifying-errors.md
-      - docs/dead-letters.md
-      - docs/redrive.md
+  - docs/consuming.md
+  - docs/handlers.md
+  - docs/failures.md
+  - Developing:
       - docs/offsets.md
       - docs/groups.md
+      - docs/dead-letters.md
       - Transactions: docs/transactions.md
       - docs/testing.md
+      - docs/languages.md
+  - Production:
       - docs/operations.md
       - docs/monitoring.md
       - docs/incidents.md
       - docs/security.md
+  - Choosing this client:
+      - docs/compatibility.md
+      - docs/performance.md
       - docs/migrating.md
-  - docs/compatibility.md
-  - docs/languages.md
-  - docs/performance.md
-  - docs/failure-costs.md
-  - Exact behaviour:
+  - Guarantees:
       - Lifecycle and fetching: docs/behaviour/consuming.md
       - Handlers: docs/behaviour/handlers.md
       - Commits and positions: docs/behaviour/offsets.md
@@ -71,16 +69,18 @@ nav:
       - Errors: docs/errors.md
       - Statistics: docs/statistics.md
       - docs/command-line.md
-      - Embedded cluster: docs/embedded.md
-      - docs/control-commands.md
-      - docs/abi.md
   - Internals:
       - docs/internals/architecture.md
+      - docs/internals/scheduler.md
       - docs/internals/wire-protocols.md
       - docs/internals/subscription-groups.md
       - docs/internals/bindings.md
+      - docs/internals/abi.md
+      - Embedded cluster: docs/internals/embedded.md
+      - docs/internals/control-commands.md
       - docs/internals/test-suites.md
       - docs/internals/real-broker.md
+      - docs/internals/benchmarks.md
       - tests/cases/README.md
       - tests/golden/README.md
   - Project:

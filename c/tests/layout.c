@@ -1,4 +1,4 @@
-/* Compile-time checks of struct layouts and constants. A change here breaks the ABI: see docs/abi.md. */
+/* Compile-time checks of struct layouts and constants. A change here breaks the ABI: see docs/internals/abi.md. */
 
 #include <assert.h>
 

@@ -30,7 +30,7 @@ const blocks = Array.from(pages.join('').matchAll(/(?<!-->\n)```js\n([^]*?)```/g
 const isProgram = (block: string) => block.startsWith('import') && !/\/(prometheus|opentelemetry)'/.test(block)
 
 /** The manual's complete programs for the local cluster. Each prints the partition and offset of every record. */
-const programs = blocks.filter((block) => /127\.0\.0\.1:9000|loadSettings\(\)/.test(block) && !readme.includes(block))
+const programs = blocks.filter((block) => block.includes('127.0.0.1:9000') && !readme.includes(block))
 
 function exampleWith(text: string): string {
   const found = blocks.filter((block) => block.includes(text) && !programs.includes(block))
@@ -71,7 +71,6 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
     'print(consumer.state)',
     /^0\nclosed\n$/,
   ],
-  ['run(work, { unavailableOn: isNetworkError', '', '', /^0\n$/],
   [
     'function deliver',
     "work = () => Promise.reject(Object.assign(new Error(), { code: 'ECONNRESET' }))",
@@ -134,7 +133,14 @@ for (const [text, before, after, output] of FRAGMENTS) {
   })
 }
 
-const TESTED_SEPARATELY = ['billing-redrive', 'tlsCaFile', 'shippingUrl', 'serviceUrl', 'databaseUrl']
+const TESTED_SEPARATELY = [
+  'maxFailureRatio',
+  'billing-redrive',
+  'tlsCaFile',
+  'shippingUrl',
+  'serviceUrl',
+  'databaseUrl',
+]
 
 void test('every fragment has a test', () => {
   const tested = [...FRAGMENTS.map(([text]) => text), ...TESTED_SEPARATELY].map(exampleWith)
@@ -188,13 +194,13 @@ void test('the dead-letter example writes and commits the failed record', async 
   const cluster = await startOrders(t)
   await cluster.createTopic('orders.failed', 1)
   await cluster.produce('orders', [{ key: 'customer-2', value: '' }], 0)
-  const program = programs.find((block) => block.includes('unavailableOn'))!
+  const setup = `work = async () => {}
+    setInterval(() => consumer.stats().deadLetters > 0 && consumer.stop(), 10)\n`
   const read = `const reader = new Consumer({ brokers: process.argv[1], topic: 'orders.failed' })
     reader.assign({ 0: 0n })
     for (const letter of await reader.poll()) console.log('letter', String(letter.key), letter.deadLetter().attempts)
     await reader.close()`
-  const source = program.replace("['127.0.0.1:9000']", 'process.argv[1], stopAtEnd: true') + read
-  const { code, out } = await runNode(source, cluster.brokers[0]!)
+  const { code, out } = await runFragment(cluster, setup + exampleWith('maxFailureRatio') + read)
   assert.equal(code, 0, out)
   assert.deepEqual(out.match(/^letter .*/gm), ['letter customer-2 1'])
   assert.equal((await cluster.committed('billing', 'orders')).get(0), 11n)
@@ -292,16 +298,9 @@ void test('the PostgreSQL recipe leaves a read-only server, and gives up only on
 for (const [i, program] of programs.entries()) {
   void test(`program ${i} of the manual prints and commits every record`, { timeout: 4 * TIMEOUT }, async (t) => {
     const cluster = await startOrders(t)
-    await cluster.createTopic('orders.failed', 1)
     const address = cluster.brokers[0]!
-    const env = {
-      ...process.env,
-      CURSUS_CONSUMER_BROKERS: address,
-      CURSUS_CONSUMER_TOPIC: 'orders',
-      CURSUS_CONSUMER_GROUP_ID: 'billing',
-    }
     const flags = ['--input-type=module', '--eval', program.replace('127.0.0.1:9000', address)]
-    const child = spawn(process.execPath, flags, { cwd: PACKAGE, env, stdio: ['ignore', 'pipe', 'inherit'] })
+    const child = spawn(process.execPath, flags, { cwd: PACKAGE, stdio: ['ignore', 'pipe', 'inherit'] })
     t.after(() => child.kill('SIGKILL'))
     const closed = once(child, 'close')
     for await (const line of createInterface(child.stdout)) {
@@ -329,7 +328,7 @@ void test("the README's program prints a record", async (t) => {
 })
 
 void test('the examples of tests and of the embedded cluster run', async () => {
-  for (const name of ['orders are read', 'an empty order is dead-lettered', 'a retry is described']) {
+  for (const name of ['an empty order is dead-lettered', 'a retry is described']) {
     const tested = await runNode(exampleWith(`test('${name}'`))
     assert.equal(tested.code, 0, tested.out)
     assert.match(tested.out, /pass 1\n/)

@@ -36,11 +36,10 @@ ADDRESS = "127.0.0.1:9000"
 BLOCKS = {
     f"{page.stem}-{number}": block
     for page in sorted((REPOSITORY / "docs").rglob("*.md"))
-    # test_error_recipes.py runs the examples of classifying-errors.md.
-    if "site" not in page.relative_to(REPOSITORY).parts and page.stem != "classifying-errors"
+    if "site" not in page.relative_to(REPOSITORY).parts
     for number, block in enumerate(python_blocks(page))
 }
-PROGRAMS = {name: block for name, block in BLOCKS.items() if ADDRESS in block or "load_settings())" in block}
+PROGRAMS = {name: block for name, block in BLOCKS.items() if ADDRESS in block}
 """The complete programs for the local cluster. Each prints the partition and offset of every record."""
 EXAMPLES = {name: block for name, block in BLOCKS.items() if name not in PROGRAMS}
 
@@ -75,16 +74,9 @@ def test_the_first_example_reads(begun: list[Consumer], capfd: pytest.CaptureFix
 
 
 @pytest.mark.parametrize("name", PROGRAMS)
-def test_program_prints_and_commits_every_record(
-    cluster: EmbeddedCluster, monkeypatch: pytest.MonkeyPatch, name: str
-) -> None:
-    cluster.create_topic("orders.failed", 1)
+def test_program_prints_and_commits_every_record(cluster: EmbeddedCluster, name: str) -> None:
     cluster.fill("orders", 40, 30)
-    for setting, value in {"BROKERS": cluster.brokers[0], "TOPIC": "orders", "GROUP_ID": "billing"}.items():
-        monkeypatch.setenv(f"CURSUS_CONSUMER_{setting}", value)
-    # The log goes to stdout too, so that stderr has only errors.
-    source = "sys.stderr = sys.stdout\n" * ("logging" in PROGRAMS[name]) + PROGRAMS[name]
-    program = start_python(source.replace(ADDRESS, cluster.brokers[0]))
+    program = start_python(PROGRAMS[name].replace(ADDRESS, cluster.brokers[0]))
     try:
         unseen = {(str(partition), str(offset)) for partition in range(4) for offset in range(10)}
         while unseen:
@@ -119,6 +111,7 @@ TESTED_SEPARATELY = re.compile(
     "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|executor.map|commit_revoked"
     "|register_metrics|health|port=9000|def test_|multi_topic|fail_next|show_letter"
     "|logged_exception|def find|billing-redrive|source_offset|json.dumps"
+    "|Retry-After|database_url|waited"  # in test_error_recipes.py
 )
 
 
@@ -231,16 +224,15 @@ def test_handler_example_commits(cluster, make_consumer, text):
     assert cluster.committed("billing", "orders") == {0: 1}
 
 
-def test_dead_letter_example_does_not_retry_an_empty_order(cluster: EmbeddedCluster) -> None:
+def test_dead_letter_example_does_not_retry_an_empty_order(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer
+) -> None:
     cluster.create_topic("orders.failed", 1)
     cluster.produce("orders", ["", "two apples"], partition=0)
-    source = PROGRAMS["failures-0"].replace(f'["{ADDRESS}"]', f"{cluster.brokers}, stop_at_end=True")
-    program = start_python(source + "print(consumer.stats().handler_retries)")
-    try:
-        retries, errors = program.communicate(timeout=TIMEOUT)
-    finally:
-        program.kill()
-    assert (program.returncode, retries) == (0, "0\n"), errors
+    consumer = make_consumer(group_id="billing", stop_at_end=True)
+    processed: list[Record] = []
+    run_example(example_with("max_failure_ratio"), consumer=consumer, process=processed.append)
+    assert ([record.offset for record in processed], consumer.stats().handler_retries) == ([1], 0)
     assert (cluster.committed("billing", "orders"), cluster.end_offsets("orders.failed")) == ({0: 2}, {0: 1})
 
 
@@ -306,7 +298,7 @@ def test_local_cluster_example_runs_until_enter() -> None:
 def test_loading_example_applies_the_run_options(
     cluster: EmbeddedCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    [settings] = re.findall(r"```toml\n(.*?)```", (REPOSITORY / "docs/handlers.md").read_text(), re.DOTALL)
+    settings = re.findall(r"```toml\n(.*?)```", (REPOSITORY / "docs/operations.md").read_text(), re.DOTALL)[0]
     (tmp_path / "service.toml").write_text(settings)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", ",".join(cluster.brokers))

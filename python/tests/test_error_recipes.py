@@ -1,7 +1,6 @@
-"""Runs the examples of docs/classifying-errors.md against failing dependencies."""
+"""Runs the recipes of docs/failures.md against failing dependencies."""
 
 import time
-from functools import partial
 from importlib import import_module
 from types import SimpleNamespace
 
@@ -16,7 +15,7 @@ pytestmark = pytest.mark.xdist_group("client libraries")
 
 
 def recipe(text, **given):
-    [block] = [block for block in python_blocks(REPOSITORY / "docs/classifying-errors.md") if text in block]
+    [block] = [block for block in python_blocks(REPOSITORY / "docs/failures.md") if text in block]
     return run_example(block, **given)
 
 
@@ -29,8 +28,13 @@ def job(cluster, make_consumer):
 def given_up(job, process):
     """Run the page's first example, and return the values that it gives up."""
     values = []
-    run = partial(job.run, on_failure=lambda record, _: values.append(record.value))
-    recipe("consumer.run", consumer=SimpleNamespace(run=run), process=process)
+
+    def run(handler, **options):
+        # Retries would hide an outage that is not classified.
+        options |= {"max_retries": 0, "dead_letter_topic": None}
+        job.run(handler, **options, on_failure=lambda record, _: values.append(record.value))
+
+    recipe("max_failure_ratio", consumer=SimpleNamespace(run=run), process=process)
     return values
 
 

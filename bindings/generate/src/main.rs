@@ -42,7 +42,7 @@ const FILES: [(&str, Generator); 27] = [
     ("bindings/c/consumer/src/generated/setters.rs", |_| c::setters()),
     ("bindings/c/consumer/src/generated/statistics.rs", |_| c::statistics()),
     ("docs/settings.md", |_| pages::settings()),
-    ("docs/control-commands.md", |_| pages::control_commands()),
+    ("docs/internals/control-commands.md", |_| pages::control_commands()),
     ("docs/errors.md", |_| pages::errors()),
     ("docs/statistics.md", |_| pages::statistics()),
     ("node/src/cluster.ts", |_| cluster::node()),

@@ -300,7 +300,7 @@ inline void set_option(cursus::run_options &options, const std::string &name, co
 pub(crate) fn reference() -> String {
     let mut page = page(
         "Run options",
-        "These are the options of `run` and `run_batches`. [Handlers](handlers.md#options) has examples.\n\n\
+        "These are the options of `run` and `run_batches`. [Handlers](handlers.md) has examples.\n\n\
          | Language | Example |\n| --- | --- |\n\
          | Python | `handler_timeout=30`, in seconds or as a `timedelta` |\n\
          | Node | `handlerTimeoutMs: 30_000` |\n\
@@ -328,11 +328,11 @@ pub(crate) fn reference() -> String {
     }
     page.push_str(
         "\nPython and C++ also have `unavailable_on` and `permanent_on`, and Node has `unavailableOn` and \
-         `permanentOn`. They [classify errors](classifying-errors.md) as an outage to wait for, or as a bad record \
+         `permanentOn`. They [classify errors](failures.md#classifying-errors) as an outage to wait for, or as a bad record \
          that gets no retry. They take code, so they are not settings.\n\n\
          ## Settings and environment variables\n\n\
          Each option is also a setting of the consumer, which its runs use \
-         [unless they pass the option](handlers.md#options-from-the-environment-or-a-file). Node's settings are in \
+         [unless they pass the option](operations.md#configuration). Node's settings are in \
          camelCase. Durations are whole milliseconds. The setting `retry_backoff_ms` is not among them: it applies to \
          requests to the brokers.\n\n\
          | Option | Setting, and key in a settings file | Environment variable |\n| --- | --- | --- |\n",

@@ -137,7 +137,7 @@ macro_rules! waiting {
     };
 }
 
-/// All control commands, in the order of `docs/control-commands.md`.
+/// All control commands, in the order of `docs/internals/control-commands.md`.
 pub const TABLE: &[Command] = &[
     Command {
         name: "commands",
