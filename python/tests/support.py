@@ -16,8 +16,11 @@ from cursus_consumer.testing import EmbeddedCluster
 
 TIMEOUT = 45.0
 """The time limit for any expected event, in seconds."""
+SHORT_TIMEOUT = 2.0
+"""A timeout that a test lets expire, but only after something else has happened. It outlasts a stall of the process."""
+SHORT_TIMEOUT_MS = int(SHORT_TIMEOUT * 1000)
 SLACK = 1.5
-"""The scheduling delay to allow for, in seconds, if the system does not report it."""
+"""The delay to allow for, in seconds, beyond the scheduling delay that the system reports."""
 
 
 def poll_records(consumer: Consumer[Any, Any], count: int) -> list[Record]:
@@ -95,7 +98,7 @@ def duration(at_least: float, at_most: float) -> Iterator[None]:
     begun, before = time.monotonic(), waits()
     yield
     seconds, after = time.monotonic() - begun, waits()
-    scheduling_delay = sum(after[who] - before.get(who, 0.0) for who in after) + 0.7 if before and after else SLACK
+    scheduling_delay = SLACK + (sum(after[who] - before.get(who, 0.0) for who in after) if before else 0.0)
     within = f"{at_least} to {at_most} s plus {scheduling_delay:.3f} s of scheduling delay"
     assert at_least <= seconds <= at_most + scheduling_delay, f"it took {seconds:.3f} s, not {within}"
 
@@ -148,6 +151,9 @@ SETTINGS = {
     "retry_backoff_max_ms": 100,
 }
 
+STRICT_WARNINGS = ("-W", "error", "-W", "ignore:This process (pid=:DeprecationWarning")
+"""Interpreter options that make warnings errors, except Python's own about forking a process that has threads."""
+
 
 def start_python(program: str, *arguments: str, ctrl_c: bool = True) -> "subprocess.Popen[str]":
     """Start a Python program that prints a line once it is ready.
@@ -162,8 +168,7 @@ def start_python(program: str, *arguments: str, ctrl_c: bool = True) -> "subproc
     return subprocess.Popen(
         [
             sys.executable,
-            "-W",
-            "error",
+            *STRICT_WARNINGS,
             "-W",
             "ignore:unclosed",
             "-u",

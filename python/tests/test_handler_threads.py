@@ -101,8 +101,6 @@ def test_stuck_handler_does_not_block_exit(brokers: str, stuck: str, ending: str
 @pytest.mark.parametrize("loop", ["consumer.run(handle)", "for record in consumer: handle(record)"])
 def test_forked_child_gets_no_further_records(cluster: EmbeddedCluster, brokers: str, loop: str) -> None:
     program = f"""
-        import warnings
-        warnings.simplefilter("ignore", DeprecationWarning)
         def handle(record):
             print(record.offset)
             if record.offset == 1 and (child := os.fork()):

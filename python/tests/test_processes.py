@@ -9,14 +9,11 @@ from pathlib import Path
 
 import pytest
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT, line_of, run_python, start_python
+from support import STRICT_WARNINGS, TIMEOUT, line_of, run_python, start_python
 
 forks = pytest.mark.skipif(not hasattr(os, "fork"), reason="requires fork")
 
 CHILD = """
-import warnings
-warnings.simplefilter("ignore", DeprecationWarning)  # Newer Pythons warn about forking with threads.
-
 def in_child(run):
     sys.stdout.flush()
     child = os.fork()
@@ -100,9 +97,7 @@ print("well")
 def test_child_can_exit_an_inherited_with_block(cluster: EmbeddedCluster) -> None:
     output = run_python(
         """
-import warnings
 from cursus_consumer.testing import EmbeddedCluster
-warnings.simplefilter("ignore", DeprecationWarning)
 consumer = Consumer(brokers=sys.argv[1].split(","), **SETTINGS)
 with EmbeddedCluster(brokers=1, wire_version=2) as cluster, cluster.hold("LIST"), consumer:
     child = os.fork()
@@ -335,9 +330,8 @@ print("well")
 
 
 MULTIPROCESSING = """
-import multiprocessing, sys, warnings
+import multiprocessing, sys
 from cursus_consumer import Consumer
-warnings.simplefilter("ignore", DeprecationWarning)
 
 def read(brokers, group):
     seen = set()
@@ -361,7 +355,7 @@ def test_workers_of_a_pool(cluster: EmbeddedCluster, tmp_path: Path, method: str
     cluster.fill("orders", 40, 10)
     program = tmp_path / "program.py"
     program.write_text(MULTIPROCESSING)
-    command = [sys.executable, "-W", "error", str(program), ",".join(cluster.brokers), method]
+    command = [sys.executable, *STRICT_WARNINGS, str(program), ",".join(cluster.brokers), method]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT * 2, check=False)
     assert (ended.stderr, ended.returncode, ended.stdout.strip()) == ("", 0, "[40, 40, 40, 40]")
 
@@ -401,11 +395,10 @@ with EmbeddedCluster(wire_version=2) as cluster:
 
 
 WORKERS = """
-import multiprocessing, sys, warnings
+import multiprocessing, sys
 from concurrent.futures import ProcessPoolExecutor
 from cursus_consumer import Batch, Consumer, InvalidArgumentError, RebalancingError, Record
 from cursus_consumer.testing import EmbeddedCluster
-warnings.simplefilter("ignore", DeprecationWarning)
 SETTINGS = {"topic": "orders", "enable_auto_commit": False, "heartbeat_interval_ms": 50, "fetch_wait_ms": 100}
 
 def work(record):
@@ -461,7 +454,7 @@ def test_records_returned_from_a_pool_are_committable_until_a_rebalance(tmp_path
         pytest.skip(f"the start method {method} is unavailable")
     program = tmp_path / "program.py"
     program.write_text(WORKERS)
-    command = [sys.executable, "-W", "error", str(program), method]
+    command = [sys.executable, *STRICT_WARNINGS, str(program), method]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT * 2, check=False)
     assert (ended.stderr, ended.returncode, ended.stdout.strip()) == ("", 0, "well")
 

@@ -227,8 +227,7 @@ def test_ctrl_c_ends_a_wait_in_the_child_of_a_thread_that_was_not_the_main_one(c
         pytest.skip("requires fork")
     process = start_python(
         """
-        import threading, warnings
-        warnings.simplefilter("ignore", DeprecationWarning)
+        import threading
         brokers = sys.argv[1].split(",")
         def fork():
             Consumer(brokers=brokers, **SETTINGS).start(timeout=10)

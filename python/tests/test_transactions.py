@@ -24,7 +24,7 @@ from cursus_consumer import (
     TopicPartition,
 )
 from cursus_consumer.testing import EmbeddedCluster, FencedError, TransactionalWriter
-from support import TIMEOUT, Background, line_of, poll_records, run_python, start_python
+from support import SHORT_TIMEOUT, TIMEOUT, Background, line_of, poll_records, run_python, start_python
 
 
 @pytest.fixture(params=[1, 2], ids=["v1", "v2"])
@@ -161,7 +161,7 @@ def test_wrong_arguments_are_rejected_by_name(cluster: EmbeddedCluster, writer: 
 
 
 def test_calls_time_out(cluster: EmbeddedCluster) -> None:
-    writer = TransactionalWriter(cluster.brokers, "billing", timeout=0.3)
+    writer = TransactionalWriter(cluster.brokers, "billing", timeout=SHORT_TIMEOUT)
     writer.begin()
     writer.publish("orders", "x", partition=0)
     cluster.fail_next("TXN_PUBLISH", 1000, "coordinator_not_available")
@@ -250,9 +250,7 @@ def test_interrupted_publish_prevents_the_commit(cluster: EmbeddedCluster) -> No
 def test_a_child_cannot_use_a_writer_that_it_inherited(cluster: EmbeddedCluster) -> None:
     run_python(
         """
-        import warnings
         from cursus_consumer.testing import TransactionalWriter
-        warnings.simplefilter("ignore", DeprecationWarning)
         writer = TransactionalWriter(sys.argv[1].split(","), "billing")
         writer.begin()
         child = os.fork()
