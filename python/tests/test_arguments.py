@@ -10,7 +10,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import Consumer, InvalidArgumentError, InvalidSettingError, TimedOutError, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
-from support import duration
+from support import TIMEOUT, duration
 
 NEEDED: dict[str, Any] = {"brokers": ["127.0.0.1:9000"], "topic": "orders", "group_id": "billing"}
 
@@ -73,9 +73,13 @@ def test_missing_required_settings_are_reported() -> None:
         make("127.0.0.1:9000")
 
 
-def test_brokers_accepts_a_list_tuple_or_string() -> None:
-    for brokers in (["a:1", "b:2"], ("a:1", "b:2"), "a:1, b:2"):
-        Consumer(brokers=brokers, topic="orders", group_id="billing")
+def test_brokers_accepts_a_list_tuple_or_string(cluster: EmbeddedCluster) -> None:
+    cluster.produce("orders", ["x"], partition=0)
+    cluster.kill_broker(2)
+    down, up = cluster.brokers[2], cluster.brokers[0]
+    for brokers in ([down, up], (down, up), f"{down}, {up}"):
+        with Consumer(brokers=brokers, topic="orders") as consumer:
+            assert consumer.end_offsets([0], timeout=TIMEOUT) == {TopicPartition("orders", 0): 1}
 
 
 TIMED: dict[str, Callable[[Consumer, Any], object]] = {

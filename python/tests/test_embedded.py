@@ -155,11 +155,13 @@ def test_wait_for_accepts_conditions_outside_the_cluster(cluster: EmbeddedCluste
     timer.join()
 
 
-def test_faults_can_be_cleared(cluster: EmbeddedCluster, consumer: Consumer) -> None:
-    cluster.produce("orders", ["x"])
+def test_faults_can_be_cleared(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
+    cluster.produce("orders", ["x"], partition=0)
     cluster.fail_next("BATCH_COMMIT", 1_000, "disk_full")
     cluster.clear_faults()
     consumer.commit(poll_records(consumer, 1)[-1])
+    assert cluster.committed(group, "orders") == {0: 1}
+    assert [request.command for request in cluster.requests()].count("BATCH_COMMIT") == 1
 
 
 def test_paused_broker_stalls_and_loses_leadership(cluster: EmbeddedCluster, consumer: Consumer) -> None:

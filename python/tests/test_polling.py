@@ -52,6 +52,9 @@ def test_settings_can_be_passed_as_a_typed_dict(cluster: EmbeddedCluster) -> Non
     settings: ConsumerSettings = {"brokers": cluster.brokers, "topic": "orders", "group_id": "typed"}
     with Consumer(**settings) as consumer:
         consumer.start(timeout=10.0)
+        assert consumer.subscription() == ["orders"]
+        group = cluster.group("typed")
+        assert group is not None and list(group.members) == [consumer.stats().member]
 
 
 def test_poll_returns_at_most_max_poll_records(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
