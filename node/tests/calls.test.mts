@@ -8,7 +8,7 @@ import { DataPointType, MeterProvider, MetricReader } from '@opentelemetry/sdk-m
 import { UnavailableError } from 'cursus-consumer'
 import { instrument } from 'cursus-consumer/opentelemetry'
 
-import { committed, consume, startCluster } from './support.mjs'
+import { committed, consume, SHORT_TIMEOUT, startCluster } from './support.mjs'
 
 void test('the error of a predicate names its option', async (t) => {
   const consumer = consume(await startCluster(t, { records: 1 }))
@@ -28,7 +28,7 @@ void test('an UnavailableError after the timeout spends no attempt', async (t) =
       await once(signal, 'abort')
       throw new UnavailableError('down', { delayMs: 1 })
     },
-    { handlerTimeoutMs: 200, maxRetries: 0 },
+    { handlerTimeoutMs: SHORT_TIMEOUT, maxRetries: 0 },
   )
   assert.deepEqual([attempts, await committed(cluster)], [[1, 1], 1])
 })

@@ -8,7 +8,17 @@ import { runInNewContext } from 'node:vm'
 
 import * as cursus from 'cursus-consumer'
 
-import { committed, consume, deferred, failureOf, range, runNode, startCluster, TIMEOUT } from './support.mjs'
+import {
+  committed,
+  consume,
+  deferred,
+  failureOf,
+  range,
+  runNode,
+  SHORT_TIMEOUT,
+  startCluster,
+  TIMEOUT,
+} from './support.mjs'
 
 const AUTO = { enableAutoCommit: true }
 
@@ -281,20 +291,24 @@ void test('a blocked event loop is named, and only a call that hangs times out',
   const run = consumer.run(
     async ({ offset }, { signal }) => {
       if (offset === 15n) {
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 800)
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SHORT_TIMEOUT + 100)
         unblocked.resolve()
       }
       await unblocked.promise
       await sleep(offset === 16n ? TIMEOUT : 30, undefined, { signal })
     },
-    { ordering: 'none', handlerTimeoutMs: 500, unavailableOn: () => assert.fail('asked about a cancelled call') },
+    {
+      ordering: 'none',
+      handlerTimeoutMs: SHORT_TIMEOUT,
+      unavailableOn: () => assert.fail('asked about a cancelled call'),
+    },
   )
   assert.deepEqual([(await failureOf(run)).record?.offset, consumer.stats().handlerTimeouts], [16n, 1])
   await cluster.waitFor(() => warnings.some((line) => line.includes('the event loop was blocked for')))
 })
 
 void test('a hung call times out while a backlog of synchronous work keeps the event loop busy', async (t) => {
-  const [workMs, handlerTimeoutMs] = [20, 1000]
+  const [workMs, handlerTimeoutMs] = [20, SHORT_TIMEOUT]
   const consumer = consume(await startCluster(t, { records: 400 }), AUTO)
   // A slow machine finishes fewer calls in the same time, so their number is a safe clock.
   let [finished, finishedAtTimeout] = [0, Infinity]

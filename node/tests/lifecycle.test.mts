@@ -6,7 +6,7 @@ import { test } from 'node:test'
 
 import { ClosedError, Consumer, InvalidStateError, setLogger, type State } from 'cursus-consumer'
 
-import { consume, killBrokers, produce, startCluster, TIMEOUT } from './support.mjs'
+import { consume, killBrokers, produce, SHORT_TIMEOUT, startCluster, TIMEOUT } from './support.mjs'
 
 void test('each state change is emitted', async (t) => {
   const cluster = await startCluster(t, { records: 1 })
@@ -125,6 +125,7 @@ void test('unreachable brokers are reported without failing a poll', async (t) =
   assert.equal((await consumer.poll({ timeoutMs: 300 })).length, 0)
   const took = performance.now() - begun
   assert.ok(took > 298 && took < TIMEOUT / 3, `a poll of 300 ms took ${took}`)
+  await cluster.waitFor(() => consumer.stats().lastError !== undefined)
   assert.match(String(consumer.stats().lastError), /connect|refused|reach/i)
   await assert.rejects(consumer.start({ timeoutMs: 50 }), { code: 'ERR_UNREACHABLE', retryable: true })
 })
@@ -168,11 +169,11 @@ void test('a logger receives messages only while it is set', async (t) => {
 })
 
 void test('a blocked event loop does not stop heartbeats', async (t) => {
-  const cluster = await startCluster(t, { records: 3, sessionTimeoutMs: 600, expiryCheckMs: 50 })
+  const cluster = await startCluster(t, { records: 3, sessionTimeoutMs: SHORT_TIMEOUT, expiryCheckMs: 50 })
   const consumer = consume(cluster, { heartbeatIntervalMs: 50 })
   const batch = await consumer.poll()
   // Block the event loop.
-  for (const begun = performance.now(); performance.now() - begun < 1500;);
+  for (const begun = performance.now(); performance.now() - begun < 1.5 * SHORT_TIMEOUT;);
   await consumer.commit(batch)
   assert.equal((await cluster.group('g'))!.generation, 1)
 })

@@ -6,7 +6,7 @@ import { test } from 'node:test'
 
 import { InvalidStateError, MaxPollIntervalError } from 'cursus-consumer'
 
-import { consume, TIMEOUT, produce, startCluster } from './support.mjs'
+import { consume, TIMEOUT, produce, SHORT_TIMEOUT, startCluster } from './support.mjs'
 
 void test('a poll that is aborted loses nothing', async (t) => {
   const cluster = await startCluster(t)
@@ -148,13 +148,13 @@ void test('a stream applies backpressure', async (t) => {
 
 void test('exceeding the poll interval rejects once', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
-  const consumer = consume(cluster, { maxPollIntervalMs: 200, heartbeatIntervalMs: 50 })
+  const consumer = consume(cluster, { maxPollIntervalMs: SHORT_TIMEOUT, heartbeatIntervalMs: 50 })
   const batch = await consumer.poll()
   await cluster.waitForMembers('g', 0, TIMEOUT)
   await assert.rejects(consumer.commit(batch))
   await assert.rejects(consumer.poll(), (error: Error) => {
     assert.ok(error instanceof MaxPollIntervalError)
-    assert.match(error.message, /maxPollIntervalMs=200/)
+    assert.match(error.message, new RegExp(`maxPollIntervalMs=${SHORT_TIMEOUT}`))
     return String(error.stale) === 't-0'
   })
   assert.equal((await consumer.poll()).length, 3)

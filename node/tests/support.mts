@@ -14,6 +14,9 @@ export const PACKAGE = fileURLToPath(new URL('..', import.meta.url))
 /** The time limit for any expected event, in milliseconds. */
 export const TIMEOUT = 30_000
 
+/** A timeout that a test lets expire, but only after something else has happened. It outlasts a stall of the process. */
+export const SHORT_TIMEOUT = 2000
+
 /** The consumers of a cluster, which are closed before it ends. */
 const consumers = new WeakMap<EmbeddedCluster, Consumer<unknown, unknown>[]>()
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from cursus_consumer import Consumer
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT
+from support import SHORT_TIMEOUT_MS, TIMEOUT
 
 pytest_plugins = ["pytester"]
 
@@ -88,8 +88,8 @@ def make_consumer(request: pytest.FixtureRequest, group: str, consumer_class: Ma
             "heartbeat_interval_ms": 50,
             "fetch_wait_ms": 100,
             "retry_backoff_max_ms": 100,
-            "connect_timeout_ms": 1000,
-            "request_timeout_ms": 2000,
+            "connect_timeout_ms": SHORT_TIMEOUT_MS,
+            "request_timeout_ms": SHORT_TIMEOUT_MS,
         }
         consumer = consumer_class(**{**quick, **settings})
         consumers.append(consumer)

@@ -18,7 +18,18 @@ from cursus_consumer import (
     TopicPartition,
 )
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT, Background, duration, fetched, partitions, poll_records, positions, rebalanced, until
+from support import (
+    SHORT_TIMEOUT_MS,
+    TIMEOUT,
+    Background,
+    duration,
+    fetched,
+    partitions,
+    poll_records,
+    positions,
+    rebalanced,
+    until,
+)
 
 ALL = partitions(0, 1, 2, 3)
 Events = list[tuple[str, list[TopicPartition]]]
@@ -336,7 +347,7 @@ def test_new_callback_replaces_the_previous_one(consumer: Consumer) -> None:
 def test_on_revoked_runs_before_the_poll_interval_error(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
 ) -> None:
-    consumer = make_consumer(enable_auto_commit=False, max_poll_interval_ms=200)
+    consumer = make_consumer(enable_auto_commit=False, max_poll_interval_ms=SHORT_TIMEOUT_MS)
     events: list[object] = []
 
     @consumer.on_assigned

@@ -14,7 +14,7 @@ from cursus_consumer import (
     TopicPartition,
 )
 from cursus_consumer.testing import EmbeddedCluster
-from support import Background, duration, poll_records, until
+from support import SHORT_TIMEOUT, Background, duration, poll_records, until
 
 
 @pytest.fixture
@@ -99,9 +99,14 @@ def test_commit_that_times_out_before_sending_is_cancelled(cluster: EmbeddedClus
     assert isinstance(caught.value, TimeoutError) and caught.value.retryable
 
 
-def test_unanswered_commit_has_an_unknown_outcome(cluster: EmbeddedCluster, read: Consumer, group: str) -> None:
-    with cluster.hold("BATCH_COMMIT"), duration(0.2, 0.6), pytest.raises(CommitOutcomeUnknownError):
-        read.commit({0: 5}, timeout=0.2)
+def test_unanswered_commit_has_an_unknown_outcome(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
+) -> None:
+    cluster.produce("orders", ["x"] * 5, partition=0)
+    consumer = make_consumer(enable_auto_commit=False, request_timeout_ms=60_000, expected_session_timeout_ms=60_000)
+    poll_records(consumer, 5)
+    with cluster.hold("BATCH_COMMIT"), duration(SHORT_TIMEOUT, SHORT_TIMEOUT), pytest.raises(CommitOutcomeUnknownError):
+        consumer.commit({0: 5}, timeout=SHORT_TIMEOUT)
     cluster.wait_for(lambda: cluster.committed(group, "orders") == {0: 5})
 
 

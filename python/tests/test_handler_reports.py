@@ -23,7 +23,7 @@ from cursus_consumer import (
     logged_exception,
 )
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT, Background, poll_records, until
+from support import SHORT_TIMEOUT, TIMEOUT, Background, poll_records, until
 
 both_consumers = pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
 
@@ -97,7 +97,7 @@ def test_outage_that_is_reported_after_the_timeout_spends_no_attempt(cluster, co
             raise ConnectionError
         consumer.stop()
 
-    consumer.run(handle, handler_timeout=0.2, unavailable_on=ConnectionError)
+    consumer.run(handle, handler_timeout=SHORT_TIMEOUT, unavailable_on=ConnectionError)
     assert attempts == [1, 1]
 
 
@@ -170,7 +170,7 @@ def test_blocked_event_loop_is_named_and_not_charged(
 
         async def handle(record: Record) -> None:
             if record.offset == 15:
-                time.sleep(0.8)
+                time.sleep(SHORT_TIMEOUT + 0.1)
                 unblocked.set()
             await unblocked.wait()
             await asyncio.sleep(TIMEOUT if record.offset == 16 else 0.03)
@@ -178,7 +178,7 @@ def test_blocked_event_loop_is_named_and_not_charged(
 
         async with AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id="g") as consumer:
             with pytest.raises(HandlerFailedError, match="offset 16"):
-                await consumer.run(handle, ordering="none", handler_timeout=0.5)
+                await consumer.run(handle, ordering="none", handler_timeout=SHORT_TIMEOUT)
             assert (sorted(handled), consumer.stats().handler_timeouts) == (list(range(16)), 1)
 
     run(main())
@@ -227,7 +227,7 @@ def test_rebalance_callback_delays_timeouts_only_while_it_blocks(cluster: Embedd
 
         async def on_assigned(_: object, partitions: list[TopicPartition]) -> None:
             if TopicPartition("other", 0) in partitions:
-                time.sleep(1.2)
+                time.sleep(SHORT_TIMEOUT + 0.1)
                 unblocked.set()
                 await cancelled.wait()
 
@@ -245,7 +245,7 @@ def test_rebalance_callback_delays_timeouts_only_while_it_blocks(cluster: Embedd
             brokers=cluster.brokers, topic="orders", group_id="g", group_template="{group}.{topic}"
         ) as consumer:
             consumer.on_assigned(on_assigned)
-            await consumer.run(handle, handler_timeout=1, on_failure=lambda *_: consumer.stop())
+            await consumer.run(handle, handler_timeout=SHORT_TIMEOUT, on_failure=lambda *_: consumer.stop())
             assert (resumed.is_set(), consumer.stats().handler_timeouts) == (True, 1)
 
     run(main())

@@ -11,7 +11,7 @@ from conftest import Run
 from cursus_consumer import AsyncConsumer, HandlerFailedError, Record, TimedOutError, handler_context
 from cursus_consumer._handlers import turns
 from cursus_consumer.testing import EmbeddedCluster
-from support import SETTINGS, run_python
+from support import SETTINGS, SHORT_TIMEOUT, run_python
 
 
 @pytest.fixture
@@ -187,7 +187,7 @@ def test_timeouts_apply_during_a_callback(cluster: EmbeddedCluster, run: Run) ->
         finally:
             cancelled.set()
 
-    run(consumer.run(handle, handler_timeout=0.5, on_failure=lambda *_: None))
+    run(consumer.run(handle, handler_timeout=SHORT_TIMEOUT, on_failure=lambda *_: None))
     assert cancelled.is_set() and consumer.state == "closed"
 
 

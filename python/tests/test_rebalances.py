@@ -7,7 +7,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import Consumer, MaxPollIntervalError, RebalancingError, State, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
-from support import Background, poll_records, positions, rebalanced, until
+from support import SHORT_TIMEOUT_MS, Background, poll_records, positions, rebalanced, until
 
 ALL = [TopicPartition("orders", partition) for partition in range(4)]
 
@@ -153,10 +153,10 @@ def test_exceeding_the_poll_interval_leaves_the_group_and_raises_once(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
 ) -> None:
     cluster.produce("orders", ["x"], partition=0)
-    consumer = make_consumer(enable_auto_commit=False, max_poll_interval_ms=200)
+    consumer = make_consumer(enable_auto_commit=False, max_poll_interval_ms=SHORT_TIMEOUT_MS)
     [record] = poll_records(consumer, 1)
     cluster.wait_for(lambda: (found := cluster.group(group)) is not None and not found.members)
-    with pytest.raises(MaxPollIntervalError, match="max_poll_interval_ms=200") as caught:
+    with pytest.raises(MaxPollIntervalError, match=f"max_poll_interval_ms={SHORT_TIMEOUT_MS}") as caught:
         consumer.poll(timeout=10.0)
     assert caught.value.stale == ALL and caught.value.retryable and not caught.value.fatal
     with pytest.raises(RebalancingError):
@@ -169,7 +169,7 @@ def test_iteration_raises_the_poll_interval_error_once_and_continues(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str, iterate: Callable[[Consumer], Iterator[object]]
 ) -> None:
     cluster.produce("orders", ["x"], partition=0)
-    consumer = make_consumer(max_poll_interval_ms=200)
+    consumer = make_consumer(max_poll_interval_ms=SHORT_TIMEOUT_MS)
     iteration = iterate(consumer)
     next(iteration)
     cluster.wait_for(lambda: (found := cluster.group(group)) is not None and not found.members)
@@ -183,11 +183,11 @@ def test_iteration_raises_the_poll_interval_error_once_and_continues(
 def test_an_iteration_may_wait_for_longer_than_the_poll_interval(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, iterate: Callable[[Consumer], Iterator[object]]
 ) -> None:
-    consumer = make_consumer(max_poll_interval_ms=200)
+    consumer = make_consumer(max_poll_interval_ms=SHORT_TIMEOUT_MS)
     consumer.start(timeout=10.0)
     waiting = Background(lambda: next(iterate(consumer)))
-    # Twenty heartbeats of 50 ms are five times the poll interval.
-    cluster.wait_for(lambda: sum(request.command == "HEARTBEAT" for request in cluster.requests()) >= 20)
+    # Sixty heartbeats of 50 ms outlast the poll interval.
+    cluster.wait_for(lambda: sum(request.command == "HEARTBEAT" for request in cluster.requests()) >= 60)
     cluster.produce("orders", ["x"], partition=0)
     waiting.result()
     assert consumer.stats().rebalances == 0

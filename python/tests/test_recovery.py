@@ -64,9 +64,16 @@ def gone(make_cluster: MakeCluster) -> EmbeddedCluster:
     return cluster
 
 
+def wait_for_a_failure(consumer: Consumer) -> None:
+    """Start the consumer, and wait until an attempt to connect has failed."""
+    consumer.poll(timeout=0)
+    until(lambda: consumer.stats().last_error, "a connection has failed")
+
+
 def test_recovers_when_a_broker_becomes_reachable(make_cluster: MakeCluster, make_consumer: MakeConsumer) -> None:
     cluster = gone(make_cluster)
     consumer = make_consumer(brokers=cluster.brokers)
+    wait_for_a_failure(consumer)
     with duration(0.5, 0.7), pytest.raises(UnreachableError, match=cluster.brokers[0]) as caught:
         consumer.start(timeout=0.5)
     assert isinstance(caught.value, ConnectionError) and caught.value.retryable and not caught.value.fatal
@@ -93,6 +100,7 @@ def test_poll_keeps_its_timeout_while_the_cluster_dies(cluster: EmbeddedCluster,
 
 def test_a_name_that_does_not_resolve(make_consumer: MakeConsumer) -> None:
     consumer = make_consumer(brokers=["no-such-host.invalid:9000"])
+    wait_for_a_failure(consumer)
     with pytest.raises(UnreachableError, match=r"no-such-host\.invalid:9000"):
         consumer.start(timeout=0.5)
     with duration(0.2, 0.4):

@@ -113,7 +113,7 @@ def test_async_loops_neither_skip_nor_commit_a_failed_record(cluster: EmbeddedCl
 def test_a_forgotten_ack_is_reported_without_configuration(cluster: EmbeddedCluster) -> None:
     cluster.produce("orders", ["v"] * 10, 2)
     program = """
-        with Consumer(brokers=sys.argv[1], commit_mode="ack", max_poll_interval_ms=1000, **SETTINGS) as consumer:
+        with Consumer(brokers=sys.argv[1], commit_mode="ack", max_poll_interval_ms=2000, **SETTINGS) as consumer:
             for record in consumer:
                 if record.offset != 7:
                     consumer.ack(record)

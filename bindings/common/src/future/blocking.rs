@@ -158,13 +158,15 @@ mod tests {
 
     #[test]
     fn future_resumes_after_a_timeout() {
+        let (sender, receiver) = tokio::sync::oneshot::channel();
         let mut sleep = pin!(async {
             tokio::time::sleep(Duration::from_millis(60)).await;
-            7
+            receiver.await.unwrap()
         });
         let started = Instant::now();
         assert_eq!(block_for(sleep.as_mut(), Duration::ZERO), None);
         assert_eq!(block_for(sleep.as_mut(), Duration::from_millis(5)), None);
+        sender.send(7).unwrap();
         assert_eq!(block_for(sleep.as_mut(), Duration::from_secs(10)), Some(7));
         assert!(started.elapsed() >= Duration::from_millis(60));
     }

@@ -339,14 +339,14 @@ mod tests {
 
     #[test]
     fn armed_waker_suspends_the_poll_interval() {
-        let interval = Duration::from_millis(400);
+        let interval = Duration::from_secs(2);
         let (cluster, client) = client(0, &[("max_poll_interval_ms", (interval.as_millis() as u64).into())]);
         block(client.consumer().unwrap().start(None)).unwrap();
         let (called, calls) = channel();
         let wake_up = client.driver().unwrap().wake_up(move || called.send(()).unwrap());
         // The state has not changed since the waker was created, so only a record can trigger it.
         wake_up.arm();
-        assert!(calls.recv_timeout(4 * interval).is_err(), "an idle consumer causes no wakeup");
+        assert!(calls.recv_timeout(interval * 3 / 2).is_err(), "an idle consumer causes no wakeup");
         assert_eq!(cluster.group("g").unwrap().members.len(), 1, "the consumer is still a member");
         cluster.fill("t", 1, 10).unwrap();
         calls.recv_timeout(TIMEOUT).expect("a record triggers the waker");

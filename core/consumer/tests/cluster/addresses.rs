@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use crate::common::*;
 use cursus_consumer::{Consumer, Environment};
@@ -77,7 +76,7 @@ async fn stale_broker_addresses_are_forgotten() {
     names.leading.lock().unwrap().clear();
     cluster.cut_connections(None).unwrap();
     names.take_asked();
-    consumer.end_offsets(&[tp(0)], Some(Duration::from_millis(500))).await.expect_err("the broker is down");
+    consumer.end_offsets(&[tp(0)], Some(SHORT_TIMEOUT)).await.expect_err("the broker is down");
     let known: std::collections::BTreeSet<_> = names.take_asked().into_iter().collect();
     assert!(known.len() <= 6 && known.contains("broker-0"), "{} are known: {known:?}", known.len());
     // Make a bootstrap name resolve again.

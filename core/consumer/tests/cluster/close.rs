@@ -62,6 +62,9 @@ async fn close_meets_its_deadline_without_brokers_and_reports_abandoned_work() {
             .await;
         }
         let commit = consumer.commit_async((&batch).into(), None).unwrap();
+        if silent {
+            within_timeout("the commit to arrive", holds[0].reached()).await;
+        }
         within_timeout("close to reach its deadline", consumer.close(Some(Duration::from_millis(300)))).await;
         assert_eq!(consumer.state(), State::Closed);
         let error = within_timeout("the commit", commit).await.expect_err("it was never answered");

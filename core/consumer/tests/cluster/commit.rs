@@ -195,7 +195,8 @@ async fn replication_failure_gives_an_unknown_commit_outcome() {
     // Each attempt loses the Raft leader during replication, but the next leader applies the commit.
     let refusal = "raft_batch_apply_failed reason=\"raft apply failed: leadership lost while committing log\"";
     cluster.fail_reply("BATCH_COMMIT", 1_000, refusal).unwrap();
-    let error = consumer.commit(&batch, Some(Duration::from_millis(300))).await.expect_err("replication failed");
+    let commit = consumer.commit(&batch, Some(SHORT_TIMEOUT));
+    let error = expire_after(&cluster, "BATCH_COMMIT", 2, commit).await.expect_err("replication failed");
     assert_eq!((error.kind(), cluster.committed("g", "t")[&0]), (ErrorKind::CommitOutcomeUnknown, 10), "{error}");
     cluster.clear_faults();
     consumer.commit(&batch, Some(TIMEOUT)).await.unwrap();
@@ -260,6 +261,7 @@ async fn pending_commits_resolve_at_the_close_deadline() {
         let record = within_timeout("a record", records.next()).await.unwrap().unwrap();
         pending.push(consumer.commit_async((&record).into(), None).unwrap());
     }
+    within_timeout("the first commit to arrive", hold.reached()).await;
     within_timeout("close", consumer.close(Some(Duration::from_secs(1)))).await;
     let mut kinds = BTreeMap::new();
     for commit in pending {
@@ -304,11 +306,12 @@ async fn once_a_commit_was_fenced_no_poll_returns_a_record_of_the_old_assignment
 async fn a_commit_that_times_out_reports_whether_it_was_sent() {
     let (cluster, consumer, first, second) = two_batches(20).await;
     let hold = cluster.hold("BATCH_COMMIT");
-    let sent = consumer.commit_async((&first).into(), Some(Duration::from_millis(300))).unwrap();
+    let sent = consumer.commit_async((&first).into(), Some(SHORT_TIMEOUT)).unwrap();
     within_timeout("the commit to arrive", hold.reached()).await;
     let unsent = consumer.commit_async((&second).into(), Some(Duration::from_millis(50))).unwrap();
     let error = within_timeout("the second commit to time out", unsent).await.expect_err("it can't be sent");
     assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");
+    skip_time(SHORT_TIMEOUT).await;
     let error = within_timeout("the first commit to time out", sent).await.expect_err("it is not answered");
     assert_eq!(error.kind(), ErrorKind::CommitOutcomeUnknown, "{error}");
     hold.release();
@@ -406,10 +409,10 @@ async fn commit_is_retried_with_backoff_after_connection_failures() {
     let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
     cluster.lose_reply("BATCH_COMMIT", 1000).unwrap();
     cluster.clear_requests();
-    let error = consumer.commit(&batch, Some(Duration::from_millis(500))).await.expect_err("it is never answered");
+    let error = consumer.commit(&batch, Some(SHORT_TIMEOUT)).await.expect_err("it is never answered");
     assert_eq!(error.kind(), ErrorKind::CommitOutcomeUnknown);
     // The backoff is 10 to 100 ms in this test.
-    assert!(received(&cluster, "BATCH_COMMIT") < 40, "{} tries", received(&cluster, "BATCH_COMMIT"));
+    assert!(received(&cluster, "BATCH_COMMIT") < 80, "{} tries", received(&cluster, "BATCH_COMMIT"));
     closed(&consumer).await;
 }
 
@@ -497,7 +500,8 @@ async fn failed_retry_of_an_unknown_commit_is_still_unknown() {
     let (generation, member) = (statistics.generation.unwrap(), statistics.member.unwrap());
     let undecided = "raft_batch_apply_failed reason=\"raft apply failed: leadership lost while committing log\"";
     cluster.fail_reply("BATCH_COMMIT", usize::MAX, undecided).unwrap();
-    let error = consumer.commit(&batch, Some(Duration::from_millis(100))).await.expect_err("replication failed");
+    let commit = consumer.commit(&batch, Some(SHORT_TIMEOUT));
+    let error = expire_after(&cluster, "BATCH_COMMIT", 2, commit).await.expect_err("replication failed");
     assert_eq!((error.kind(), cluster.committed("g", "t")[&0]), (ErrorKind::CommitOutcomeUnknown, 10), "{error}");
     cluster.clear_faults();
     let refusal = format!("GEN_MISMATCH current={} requested={generation} group=g member={member}", generation + 1);
@@ -688,12 +692,13 @@ async fn pending_commit_reports_the_consumers_fatal_error() {
 #[tokio::test]
 async fn an_applied_commit_succeeds_although_its_assignment_ended_before_the_response() {
     let cluster = cluster_with(1, 1, 1).await;
-    let settings = [("max_poll_interval_ms", 1_500u64.into()), ("request_timeout_ms", 30_000u64.into())];
+    let settings = [("max_poll_interval_ms", SHORT_TIMEOUT_MS.into()), ("request_timeout_ms", 30_000u64.into())];
     let consumer = consumer_with(&cluster, &settings);
     let batch = within_timeout("a record", consumer.poll(None)).await.unwrap();
     let (commit, leave) = (cluster.hold("BATCH_COMMIT"), cluster.hold("LEAVE_GROUP"));
     let sent = consumer.commit_async((&batch).into(), None).unwrap();
     within_timeout("the commit to arrive", commit.reached()).await;
+    skip_time(SHORT_TIMEOUT).await;
     wait_until("the poll timeout", &consumer, |c| c.assignment().is_empty()).await;
     drop(commit);
     within_timeout("the response", sent).await.unwrap();

@@ -14,6 +14,10 @@ use tokio::time::timeout;
 /// The timeout for expected events. It is generous so that slow machines do not cause failures.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A timeout that a test lets expire, but only after something else has happened. It outlasts a stall of the process.
+pub const SHORT_TIMEOUT: Duration = Duration::from_millis(SHORT_TIMEOUT_MS);
+pub const SHORT_TIMEOUT_MS: u64 = 2_000;
+
 /// Options whose sessions are long enough that nothing expires by itself.
 pub fn cluster_options(brokers: usize) -> Options {
     Options {
@@ -105,6 +109,22 @@ pub async fn within_timeout<T>(what: &str, future: impl Future<Output = T>) -> T
         Ok(value) => value,
         Err(_) => panic!("still waiting after {TIMEOUT:?}: {what}"),
     }
+}
+
+/// Moves the clock of the consumers and the cluster forward. It needs a single-threaded runtime.
+pub async fn skip_time(duration: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(duration).await;
+    tokio::time::resume();
+}
+
+/// Awaits a call that has the [`SHORT_TIMEOUT`], and skips that time once `command` has been received `count` times.
+pub async fn expire_after<T>(cluster: &Cluster, command: &str, count: usize, call: impl Future<Output = T>) -> T {
+    let expire = async {
+        cluster.wait_for(command, |cluster| received(cluster, command) >= count).await;
+        skip_time(SHORT_TIMEOUT).await;
+    };
+    within_timeout("the call to time out", async { tokio::join!(call, expire).0 }).await
 }
 
 /// Waits until a condition on the consumer holds. Panics with `what` if it times out.

@@ -294,9 +294,7 @@ async fn half_open_connections_are_replaced() {
     cluster.fill("t", 30, 10).unwrap();
     if streams() {
         // Skip ahead past the stream's silence timeout.
-        tokio::time::pause();
-        tokio::time::advance(Duration::from_secs(16)).await;
-        tokio::time::resume();
+        skip_time(Duration::from_secs(16)).await;
     }
     read(&consumer, &mut seen, 60).await;
     consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();

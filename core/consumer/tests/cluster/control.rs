@@ -87,9 +87,9 @@ async fn seek_is_honoured_below_an_unconfirmed_committed_offset() {
         // The commit is applied but its reply is lost, so the consumer's committed offset is stale.
         cluster.lose_reply("BATCH_COMMIT", 1).unwrap();
         let hold = cluster.hold("JOIN_GROUP");
-        let commit = consumer.commit_async((&batch).into(), Some(Duration::from_millis(200))).unwrap();
+        let commit = consumer.commit_async((&batch).into(), Some(SHORT_TIMEOUT)).unwrap();
         assert_eq!(
-            within_timeout("the commit", commit).await.expect_err("unanswered").kind(),
+            expire_after(&cluster, "BATCH_COMMIT", 1, commit).await.expect_err("unanswered").kind(),
             ErrorKind::CommitOutcomeUnknown
         );
         assert_eq!(cluster.committed("g", "t")[&0], batch.len() as u64);
@@ -297,8 +297,9 @@ async fn a_spare_member_idles_without_an_error_and_takes_over() {
 #[tokio::test]
 async fn poll_timeout_leaves_the_group_reports_once_and_rejoins() {
     let cluster = cluster_with(1, 1, 20).await;
-    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", 200u64.into())]);
+    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())]);
     let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
+    skip_time(SHORT_TIMEOUT).await;
     within_timeout(
         "the member to leave",
         cluster.wait_for("no member", |c| c.group("g").is_some_and(|g| g.members.is_empty())),
@@ -307,7 +308,7 @@ async fn poll_timeout_leaves_the_group_reports_once_and_rejoins() {
     assert_eq!(consumer.commit(&batch, None).await.expect_err("stale").kind(), ErrorKind::Rebalancing);
     let error = consumer.poll(Some(Duration::ZERO)).await.expect_err("reported once");
     assert_eq!((error.kind(), error.stale()), (ErrorKind::MaxPollInterval, &[tp(0)][..]));
-    assert!(error.to_string().contains("max_poll_interval_ms=200"), "{error}");
+    assert!(error.to_string().contains(&format!("max_poll_interval_ms={SHORT_TIMEOUT_MS}")), "{error}");
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
     assert_eq!(offsets(&seen, 0), (0..20).collect::<Vec<_>>(), "uncommitted records are redelivered");
@@ -317,11 +318,12 @@ async fn poll_timeout_leaves_the_group_reports_once_and_rejoins() {
 #[tokio::test]
 async fn a_waiting_poll_and_slow_processing_within_the_poll_interval_keep_the_membership() {
     let cluster = cluster_with(1, 1, 0).await;
-    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", 100u64.into())]);
+    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())]);
     started(&consumer).await;
     let member = consumer.statistics().member;
-    assert!(consumer.poll(Some(Duration::from_millis(400))).await.unwrap().is_empty(), "an open poll never expires");
-    let waiting = tokio::time::timeout(Duration::from_millis(300), consumer.records().next()).await;
+    let longer = SHORT_TIMEOUT * 3 / 2;
+    assert!(consumer.poll(Some(longer)).await.unwrap().is_empty(), "an open poll never expires");
+    let waiting = tokio::time::timeout(longer, consumer.records().next()).await;
     assert!(waiting.is_err(), "a waiting iterator never expires");
     cluster.fill("t", 1, 10).unwrap();
     assert_eq!(within_timeout("the record", consumer.poll(None)).await.unwrap().len(), 1);
@@ -332,8 +334,9 @@ async fn a_waiting_poll_and_slow_processing_within_the_poll_interval_keep_the_me
 #[tokio::test]
 async fn start_after_a_poll_timeout_reports_it_and_rejoins() {
     let cluster = cluster_with(1, 1, 20).await;
-    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", 100u64.into())]);
+    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())]);
     started(&consumer).await;
+    skip_time(SHORT_TIMEOUT).await;
     within_timeout(
         "the member to leave",
         cluster.wait_for("no member", |c| c.group("g").is_some_and(|g| g.members.is_empty())),
@@ -380,8 +383,9 @@ async fn poll_timeout_commits_processed_records_before_leaving() {
 #[tokio::test]
 async fn close_completes_after_a_poll_timeout() {
     let cluster = cluster_with(1, 1, 20).await;
-    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", 100u64.into())]);
+    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())]);
     started(&consumer).await;
+    skip_time(SHORT_TIMEOUT).await;
     within_timeout(
         "the member to leave",
         cluster.wait_for("no member", |c| c.group("g").is_some_and(|g| g.members.is_empty())),

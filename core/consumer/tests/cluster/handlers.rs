@@ -195,7 +195,7 @@ async fn a_rebalance_ends_the_old_handlers_before_a_record_of_the_new_assignment
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_handler_exceeds_the_poll_interval_and_rejoins() {
     let cluster = cluster_with(1, 1, 3).await;
-    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", 200u64.into())]);
+    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())]);
     let tries = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&tries);
     let running = run(&consumer, move |record| {

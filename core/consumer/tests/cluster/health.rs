@@ -10,7 +10,7 @@ use crate::common::*;
 #[tokio::test]
 async fn stuck_handlers_end_liveness_across_a_rejoin_until_a_call_returns() {
     let cluster = cluster_with(1, 1, 1).await;
-    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", 300u64.into())]);
+    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())]);
     let (release, (called, mut calls)) = (CancellationToken::new(), tokio::sync::mpsc::unbounded_channel());
     let released = release.clone();
     let run = consumer.run(move |_| {
@@ -22,11 +22,11 @@ async fn stuck_handlers_end_liveness_across_a_rejoin_until_a_call_returns() {
         }
     });
     let check = async {
-        for _ in 0..2 {
-            within_timeout("a handler call", calls.recv()).await;
-        }
+        within_timeout("the first call", calls.recv()).await;
+        skip_time(SHORT_TIMEOUT).await;
+        within_timeout("the call after the rejoin", calls.recv()).await;
         let health = consumer.health();
-        assert!(!health.live && health.reason.unwrap().contains("max_poll_interval_ms=300"));
+        assert!(!health.live && health.reason.unwrap().contains(&format!("max_poll_interval_ms={SHORT_TIMEOUT_MS}")));
         release.cancel();
         wait_until("readiness", &consumer, |consumer| consumer.health().ready).await;
         closed(&consumer).await;

@@ -108,7 +108,7 @@ async fn broker_restart_resets_the_missing_topic_timer() {
 async fn topic_unknown_only_to_its_leader_times_out_with_the_cause() {
     let (cluster, consumer) = at_the_end(V2, 1, &[("topic_missing_timeout_ms", 1u64.into())]).await;
     cluster.fail_next("LIST_OFFSETS", 100_000, DENIED).unwrap();
-    let asked: Result<_> = consumer.lag(Some(Duration::from_millis(500))).await;
+    let asked: Result<_> = consumer.lag(Some(SHORT_TIMEOUT)).await;
     let error = asked.expect_err("the leader does not know the topic");
     assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");
     assert!(error.to_string().contains("topic_not_found"), "the cause must be included: {error}");

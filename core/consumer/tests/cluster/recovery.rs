@@ -24,6 +24,8 @@ async fn unknown_topic_is_fatal_after_the_timeout() {
 async fn start_distinguishes_unreachable_from_timed_out() {
     let cluster = cluster(1).await;
     let consumer = consumer(&cluster);
+    consumer.start_nowait().unwrap();
+    wait_until("the broker's reply", &consumer, |c| c.statistics().last_error.is_some()).await;
     let error =
         within_timeout("start", consumer.start(Some(Duration::from_millis(300)))).await.expect_err("no such topic yet");
     assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");

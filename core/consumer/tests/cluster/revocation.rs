@@ -75,7 +75,7 @@ async fn revocation_from_an_expired_membership_does_not_affect_the_new_one() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn in_flight_commit_for_a_deleted_topic_has_an_unknown_outcome() {
-    let cluster = with_revocation_timeout(Duration::from_millis(400)).await;
+    let cluster = with_revocation_timeout(2 * SHORT_TIMEOUT).await;
     cluster.fill("t", 20, 10).unwrap();
     cluster.create_topic("u", 1).unwrap();
     let consumer = subscriber(&cluster, &["t", "u"], &[]);
@@ -149,7 +149,7 @@ async fn close_leaves_after_an_unanswered_join() {
 async fn rejoining_with_an_empty_assignment_clears_the_failure() {
     let cluster = with_revocation_timeout(Duration::from_secs(30)).await;
     cluster.create_topic("u", 1).unwrap();
-    let first = subscriber(&cluster, &["u"], &[("max_poll_interval_ms", 300u64.into())]);
+    let first = subscriber(&cluster, &["u"], &[("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())]);
     wait_until("the partition", &first, has(1)).await;
     let second = subscriber(&cluster, &["u"], &[]);
     wait_until("the handover", &second, has(1)).await;

@@ -97,9 +97,7 @@ async fn stream_is_reopened_after_three_missed_keepalives() {
     // Half-open: nothing is answered and nothing closed.
     cluster.freeze_connections(Some(0)).unwrap();
     cluster.fill("t", 10, 10).unwrap();
-    tokio::time::pause();
-    tokio::time::advance(Duration::from_secs(16)).await;
-    tokio::time::resume();
+    skip_time(Duration::from_secs(16)).await;
     read(&consumer, &mut seen, 20).await;
     seen.assert_exactly_in_order();
     assert!(streams(&cluster).len() > opened);

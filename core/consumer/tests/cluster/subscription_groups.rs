@@ -149,7 +149,7 @@ async fn expired_member_drops_its_partitions_and_rejoins() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn poll_timeout_leaves_the_group_and_the_next_poll_rejoins() {
     let cluster = with_topics(&["t", "u"], SubscriptionGroups::default()).await;
-    let consumer = subscriber(&cluster, &["t", "u"], &[("max_poll_interval_ms", 300u64.into())]).await;
+    let consumer = subscriber(&cluster, &["t", "u"], &[("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())]).await;
     let left = |c: &Cluster| c.subscription_group("g").unwrap().members.is_empty();
     within_timeout("the member to leave", cluster.wait_for("an empty group", left)).await;
     let error = within_timeout("the error", consumer.poll(None)).await.unwrap_err();

@@ -59,8 +59,9 @@ async fn the_commit_after_a_poll_timeout_follows_a_moving_coordinator() {
     for (protocol, command) in
         [("classic", "COMMIT_OFFSET"), ("cooperative", "COMMIT_OFFSET"), ("multi_topic", "BATCH_COMMIT")]
     {
-        let (cluster, consumer) = uncommitted(protocol, &[("max_poll_interval_ms", 1_000u64.into())]).await;
+        let (cluster, consumer) = uncommitted(protocol, &[("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())]).await;
         let commit = cluster.hold(command);
+        skip_time(SHORT_TIMEOUT).await;
         within_timeout("the poll timeout", commit.reached()).await;
         cluster.move_coordinator("g", (cluster.coordinator("g") + 1) % 3).unwrap();
         commit.release();
