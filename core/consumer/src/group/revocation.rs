@@ -9,16 +9,16 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{context::Spawner, delivery::Delivery, types::TopicPartition};
 
-/// The share of a revocation's time after which it commits the finished records even if others are unfinished. A commit
-/// at the deadline would be too late.
-const COMMIT_SHARE: f64 = 0.95;
+/// The shares of a revocation's time after which it commits the finished records even if others are unfinished. A commit
+/// at the deadline would be too late, and a brief stall of the process can delay the last one until then.
+const COMMIT_SHARES: [f64; 2] = [0.5, 0.95];
 
 /// An event of the revocation with this id.
 #[derive(Clone, Copy)]
 pub(crate) enum Response {
     /// Its partitions have no fetchers and no records in progress left, or its deadline has passed.
     Drained(u64),
-    /// Its deadline is near.
+    /// One of the [`COMMIT_SHARES`] of its time has passed.
     CommitDue(u64),
 }
 
@@ -52,7 +52,9 @@ impl Revocations {
         let (id, delivery) = (self.last_id, Arc::clone(&self.delivery));
         self.pending.insert(id, Revocation { partitions: partitions.clone(), deadline, is_drained: false });
         delivery.assignment.set_release_time(&partitions, deadline);
-        self.spawner.after(deadline.duration_since(Instant::now()).mul_f64(COMMIT_SHARE), Response::CommitDue(id));
+        for share in COMMIT_SHARES {
+            self.spawner.after(deadline.duration_since(Instant::now()).mul_f64(share), Response::CommitDue(id));
+        }
         let drained = async move {
             stopped.await;
             delivery.assignment.drained(&partitions).await;

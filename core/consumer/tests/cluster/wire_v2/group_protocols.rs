@@ -91,7 +91,7 @@ async fn a_poll_timeout_commits_the_processed_offsets_and_the_next_poll_rejoins(
     join_all(on_v2.into_iter().chain([(wire_v1, "subscription", "UNSUBSCRIBE")]).map(
         async |(config, protocol, leave)| {
             let cluster = start(config, 1, 3).await;
-            let given = [("group_protocol", protocol.into()), ("max_poll_interval_ms", 500u64.into())];
+            let given = [("group_protocol", protocol.into()), ("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())];
             let consumer = with_one_stored_offset(&cluster, &given).await;
             within_timeout("the poll timeout", wait_for_requests(&cluster, leave, 1)).await;
             assert_eq!(cluster.committed("g", "t"), [(0, 1)].into(), "{protocol}");
@@ -165,6 +165,36 @@ async fn close_commits_the_processed_offsets_after_a_rebalance() {
             cluster.stop().await;
         }
     }
+}
+
+#[tokio::test]
+async fn an_unfinished_revocation_commits_halfway_and_shortly_before_its_deadline() {
+    let mut config = cooperative_options();
+    config.options.session_timeout = Duration::from_secs(3_600);
+    let cluster = start(config, 1, 3).await;
+    cluster.create_topic("u", 1).unwrap();
+    let given = [
+        ("group_protocol", "cooperative".into()),
+        ("group_template", "{group}.{topic}".into()),
+        ("commit_mode", "ack".into()),
+        ("auto_commit_interval_ms", 3_600_000u64.into()),
+        ("expected_session_timeout_ms", 3_600_000u64.into()),
+        ("revocation_timeout_ms", 200_000u64.into()),
+    ];
+    let consumer = consumer_with(&cluster, &given);
+    fetched(&cluster, &consumer).await;
+    let batch = within_timeout("the records", consumer.poll(None)).await.unwrap();
+    let records: Vec<_> = (0..3).map(|i| batch.get(i).unwrap()).collect();
+    consumer.subscribe(["u"]).unwrap();
+    wait_until("the other topic", &consumer, |c| c.assignment() == [named("u", 0)]).await;
+    for (record, seconds) in records.iter().zip([100, 90]) {
+        consumer.ack(record).unwrap();
+        skip_time(Duration::from_secs(seconds)).await;
+        let is_committed = |c: &Cluster| c.committed("g.t", "t") == [(0, record.offset() + 1)].into();
+        within_timeout("the commit", cluster.wait_for("the commit", is_committed)).await;
+    }
+    consumer.ack(&records[2]).expect("the partition is not released yet");
+    finish(&cluster, &[consumer]).await;
 }
 
 #[tokio::test]
