@@ -53,10 +53,7 @@ static int serve(void) {
   return server;
 }
 
-/*
- * Creates a descriptor for SIGINT and SIGTERM. Call it before creating the consumer, whose threads inherit the signal
- * mask.
- */
+/* Creates a descriptor for SIGINT and SIGTERM. */
 static int signals(void) {
   sigset_t set;
   sigemptyset(&set);

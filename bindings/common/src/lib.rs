@@ -16,6 +16,7 @@ pub mod panic;
 pub mod poll;
 pub mod run;
 pub mod runtime;
+pub mod signals;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod timeout;

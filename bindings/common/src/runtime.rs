@@ -1,6 +1,7 @@
 //! The Tokio runtime that all consumers and clusters of a process share. It is created on first use and never dropped.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use std::{io, mem, thread};
 
 use arc_swap::ArcSwapOption;
@@ -8,6 +9,7 @@ use cursus_consumer::{Environment, Error, ErrorKind, Result};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::fork;
+use crate::signals::{block_signals, with_signals_blocked};
 
 /// Two threads are enough for network I/O and decoding, and leave the other cores to the application.
 const WORKERS: usize = 2;
@@ -28,7 +30,7 @@ pub fn handle() -> Result<Handle> {
         if let Some(slot) = found.as_ref().filter(|slot| slot.process == fork::process_id()) {
             return Ok(slot.runtime.handle().clone());
         }
-        let created = Arc::new(ProcessRuntime { process: fork::process_id(), runtime: build()? });
+        let created = Arc::new(ProcessRuntime { process: fork::process_id(), runtime: with_signals_blocked(build)? });
         let before = SLOT.compare_and_swap(&found, Some(Arc::clone(&created)));
         let installed = match (before.as_ref(), found.as_ref()) {
             (None, None) => true,
@@ -58,6 +60,10 @@ fn build() -> Result<Runtime> {
     Builder::new_multi_thread()
         .worker_threads(WORKERS)
         .thread_name("cursus")
+        // A thread for name lookups and file reads inherits the mask of whichever thread first needs it.
+        .on_thread_start(block_signals)
+        // Keep those threads. Tokio joins the last one to exit only at shutdown, which ThreadSanitizer reports as a leak.
+        .thread_keep_alive(Duration::MAX)
         .enable_all()
         .build()
         .map_err(|error| resource_exhausted("files", &error))
@@ -102,7 +108,7 @@ mod tests {
     fn tasks_run_on_named_threads() {
         let name = handle().unwrap().spawn(async { thread::current().name().map(str::to_owned) });
         let name = std::pin::pin!(name);
-        let name = crate::future::blocking::block_for(name, std::time::Duration::from_secs(10)).expect("it ends");
+        let name = crate::future::blocking::block_for(name, Duration::from_secs(10)).expect("it ends");
         assert_eq!(name.unwrap().as_deref(), Some("cursus"));
     }
 }

@@ -9,6 +9,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use cursus_bindings_common::logging::{ListenerGuard, LogMessage, listen};
+use cursus_bindings_common::signals::with_signals_blocked;
 use cursus_bindings_common::{ForkGuard, fork};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -70,7 +71,9 @@ pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
     let started = Arc::new(Barrier::new(2));
     let starting = Arc::clone(&started);
     // If no thread can be spawned, continue without logging.
-    let worker = thread::Builder::new().name("cursus-logs".to_owned()).spawn(move || run(&starting, lines));
+    let worker = with_signals_blocked(|| {
+        thread::Builder::new().name("cursus-logs".to_owned()).spawn(move || run(&starting, lines))
+    });
     let Ok(worker) = worker else { return Ok(()) };
     // Keep the GIL while registering the listener, so that no other Python thread can fork in the meantime.
     let listening = enter(py, || listen("debug", enqueue))?;

@@ -9,6 +9,7 @@ use std::thread;
 use arc_swap::ArcSwapOption;
 use cursus_bindings_common::fork;
 use cursus_bindings_common::logging::{ListenerGuard, LogMessage, listen};
+use cursus_bindings_common::signals::with_signals_blocked;
 use cursus_c_pointers::{Text, UserData, text};
 use tokio::sync::Notify;
 
@@ -62,8 +63,8 @@ pub(crate) fn install_default() {
     let listening = listen("warn", |line| {
         if line.is_shown_by_default() && !IS_CONFIGURED.load(Ordering::Relaxed) {
             // Write on a new thread, because stderr may be a full pipe, which would block the engine.
-            let _ = thread::Builder::new()
-                .spawn(move || io::stderr().write_all(format!("cursus: {}\n", line.text).as_bytes()));
+            let write = move || io::stderr().write_all(format!("cursus: {}\n", line.text).as_bytes());
+            let _ = with_signals_blocked(|| thread::Builder::new().spawn(write));
         }
     });
     std::mem::forget(listening);
