@@ -193,7 +193,7 @@ impl FetchManager {
                 );
                 return Err(Error::new(ErrorKind::OffsetGap, message));
             }
-            tracing::warn!(target: "cursus_consumer::reading", %partition, position, "{cause}; reading from offset 0");
+            tracing::warn!(target: "cursus_consumer::stalled", %partition, position, "{cause}; reading from offset 0");
             self.cx.delivery.flow.reset(&partition, state.epoch, state.fetch_epoch, 0);
             self.restart(&partition, state.epoch);
         }
@@ -301,7 +301,7 @@ impl FetchManager {
             Step::Reset { fetch_epoch, .. } if fetch_epoch != state.fetch_epoch => Retry::Now,
             Step::Reset { offset, .. } if offset == state.fetched => Retry::AfterBackoff,
             Step::Reset { fetch_epoch, offset } => {
-                tracing::warn!(target: "cursus_consumer::reading", %partition, from = state.fetched, to = offset, "offset out of range; resetting the position according to auto_offset_reset");
+                report_reset(&self.cx, &partition, state.fetched, offset);
                 delivery.flow.reset(&partition, epoch, fetch_epoch, offset);
                 self.cx.health.offset_reset(offset.saturating_sub(state.fetched));
                 event = Some(Event::Reset(partition.clone()));
@@ -417,4 +417,17 @@ mod tests {
         assert_eq!(reason(1), "no broker leads t-1");
         assert_eq!(reason(2), "there is no t-2 yet: topic t has 2 partitions");
     }
+}
+
+/// Warns that a position was not in the log, and has moved according to `auto_offset_reset`.
+fn report_reset(cx: &Context, partition: &TopicPartition, from: u64, to: u64) {
+    let policy = cx.settings.spelled("auto_offset_reset");
+    let problem = match to.checked_sub(from) {
+        Some(skipped) => format!("has been deleted, probably by retention, so {skipped} unread offsets are skipped"),
+        None => "is past the end of the log".to_owned(),
+    };
+    tracing::warn!(
+        target: "cursus_consumer::stalled",
+        "offset {from} of {partition} {problem}. Reading continues at offset {to}. To fail instead, set {policy} to error"
+    );
 }

@@ -76,7 +76,17 @@ impl StartLookup {
         // A committed 0 stands for the beginning of the log, even if retention has since deleted offset 0.
         let zero =
             starts.iter().filter(|(_, start)| start.committed == Some(0)).map(|(name, _)| name.partition).collect();
-        starts.extend(self.resolver.earliest(&zero, Some(0)).await);
+        for (partition, start) in self.resolver.earliest(&zero, Some(0)).await {
+            if start.position > 0 {
+                tracing::warn!(
+                    target: "cursus_consumer::stalled",
+                    "the committed offset 0 of {partition} has been deleted, probably by retention, so {0} unread offsets \
+                     are skipped. Reading continues at offset {0}",
+                    start.position
+                );
+            }
+            starts.insert(partition, start);
+        }
         let (resolved, mut unresolved) =
             if self.defers_reset { (Starts::new(), uncommitted) } else { self.resolver.initial(&uncommitted).await? };
         starts.extend(resolved);
