@@ -173,3 +173,15 @@ TEST(partitions_are_listed_and_moved_to_their_ends) {
   consumer.seek_to_end({1});
   CHECK(consumer.position(0) == 0u && consumer.position(1) == 10u);
 }
+
+TEST(a_wait_for_a_commit_does_not_count_towards_the_poll_interval) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::settings settings = cluster.settings();
+  settings.set("commit_mode", "manual").set("max_poll_interval_ms", 3000);
+  cursus::consumer consumer(settings);
+  cursus::check(cursus_embedded_lose_reply(cluster, "BATCH_COMMIT", 1'000'000));
+  FAILS(CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN, "", consumer.commit(polled(consumer), 4s));
+  cursus::check(cursus_embedded_clear_faults(cluster));
+  CHECK(consumer.poll(0s).empty());
+}

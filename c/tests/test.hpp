@@ -59,6 +59,7 @@ void fails(const char *file, int line, cursus_code_t code, const char *word, Cal
   try {
     call();
   } catch (const cursus::error &error) {
+    EQUAL(dynamic_cast<const cursus::retryable_error *>(&error) != nullptr, error.is_retryable());
     if (error.code() == code && std::string(error.what()).find(word) != std::string::npos) return;
     fail(file, line, std::string(error.name()) + ": " + error.what());
   }

@@ -9,6 +9,7 @@
 #include <new>
 #include <optional>
 #include <stdexcept>
+#include <type_traits>
 #include <utility>
 #include <vector>
 
@@ -29,7 +30,7 @@ public:
   bool is_retryable() const noexcept { return cursus_error_is_retryable(get()); }
   bool is_fatal() const noexcept { return cursus_error_is_fatal(get()); }
 
-  /** The revoked partitions. Discard any unprocessed records from them. */
+  /** The revoked partitions. Only they are delivered again, so keep any unprocessed records of the others. */
   std::vector<topic_partition> stale() const { return partitions(cursus_error_stale); }
   /** For a `rebalancing_error`, partitions that were not revoked. After a commit, only those of that commit. */
   std::vector<topic_partition> owned() const { return partitions(cursus_error_owned); }
@@ -48,10 +49,28 @@ private:
   std::shared_ptr<cursus_error_t> error_;
 };
 
+/** The base class of the errors for which `is_retryable` is true. Poll again to survive rebalances and outages. */
+class retryable_error : public error {
+  using error::error;
+};
+
+namespace detail {
+
+constexpr bool is_retryable(cursus_code_t code) {
+  return code == CURSUS_ERR_REBALANCING || code == CURSUS_ERR_TIMED_OUT || code == CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN ||
+         code == CURSUS_ERR_UNREACHABLE || code == CURSUS_ERR_PROTOCOL || code == CURSUS_ERR_MAX_POLL_INTERVAL;
+}
+
+template <cursus_code_t Code>
+using error_base = std::conditional_t<is_retryable(Code), retryable_error, error>;
+
+}  // namespace detail
+
 /** The exception class for one error code. */
 template <cursus_code_t Code>
-class error_of : public error {
-  using error::error;
+class error_of : public detail::error_base<Code> {
+public:
+  explicit error_of(cursus_error_t *source) : detail::error_base<Code>(source) {}
 };
 
 using invalid_setting_error = error_of<CURSUS_ERR_INVALID_SETTING>;
@@ -129,6 +148,7 @@ inline void check(cursus_error_t *source) {
     case CURSUS_ERR_UNSUPPORTED: throw unsupported_error(source);
     case CURSUS_ERR_HANDLER_FAILED: throw handler_failed_error(source);
   }
+  if (cursus_error_is_retryable(source)) throw retryable_error(source);
   throw error(source);
 }
 

@@ -24,10 +24,9 @@ export interface CursusErrorOptions {
   readonly cause?: unknown
 }
 
-/** An error class's stable number, and whether its errors are retryable or fatal. @internal */
+/** An error class's stable number, and whether its errors are fatal. @internal */
 export interface Traits {
   readonly number: number
-  readonly retryable?: true
   readonly fatal?: true
 }
 
@@ -60,7 +59,7 @@ export class CursusError extends Error {
 
   /** True if retrying the call may succeed. */
   get retryable(): boolean {
-    return (this.constructor as typeof CursusError).traits.retryable ?? false
+    return false
   }
 
   /** True if the error closes the consumer. */

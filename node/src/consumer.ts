@@ -289,7 +289,7 @@ export class Consumer<K = Buffer, V = Buffer>
    * `CommitOutcomeUnknownError` if it timed out after it was sent.
    */
   async commit(what?: Records | Offsets, options: TimeoutOptions = {}): Promise<void> {
-    await this.#keepAlive.wait(this.#commit(what, options))
+    await awaitCommit(this.#native, this.#keepAlive.wait(this.#commit(what, options)))
   }
 
   #commit(what: Records | Offsets | undefined, options: TimeoutOptions): number {
@@ -320,7 +320,7 @@ export class Consumer<K = Buffer, V = Buffer>
    * waits for the commit.
    */
   commitAsync(what?: Records | Offsets, options: TimeoutOptions = {}): PendingCommit {
-    return pending(this.#keepAlive.wait(this.#commit(what, options)) as Promise<void>)
+    return pending(new WeakRef(this.#native), this.#keepAlive.wait(this.#commit(what, options)) as Promise<void>)
   }
 
   /**
@@ -822,7 +822,17 @@ async function watch(consumer: WeakRef<Consumer<unknown, unknown>>, keepAlive: K
   keepAlive.release()
 }
 
-function pending(outcome: Promise<void>): PendingCommit {
+/** Waits for a commit, with the `maxPollIntervalMs` timer paused. */
+async function awaitCommit(consumer: native.Consumer | undefined, outcome: Promise<unknown>): Promise<void> {
+  consumer?.pausePollTimer()
+  try {
+    await outcome
+  } finally {
+    consumer?.resumePollTimer()
+  }
+}
+
+function pending(consumer: WeakRef<native.Consumer>, outcome: Promise<void>): PendingCommit {
   let done = false
   const note = () => {
     done = true
@@ -832,7 +842,11 @@ function pending(outcome: Promise<void>): PendingCommit {
     get done() {
       return done
     },
-    result: (options) => withTimeout(outcome, options, 'the commit is still in progress: call result() again'),
+    result: (options) =>
+      awaitCommit(
+        consumer.deref(),
+        withTimeout(outcome, options, 'the commit is still in progress: call result() again'),
+      ),
   }
 }
 

@@ -41,7 +41,9 @@ export function registerError(name: string, error: ErrorClass): void {
       const brand = (Object.getPrototypeOf(Object(value)) as { [BRAND]?: string } | null)?.[BRAND]
       // An application's subclass inherits this method. Skip the match by name for it (`this !== error`), or every
       // error of the parent class would count as an instance of the subclass.
-      return this === error && brand !== undefined && (brand === name || error === errors.CursusError)
+      if (this !== error || brand === undefined) return false
+      if (error === errors.RetryableError) return (value as errors.CursusError).retryable
+      return brand === name || error === errors.CursusError
     },
   })
 }

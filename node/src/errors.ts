@@ -9,6 +9,17 @@ import type { TopicPartition } from './partition.js'
 
 export * from './base-errors.js'
 
+/**
+ * The base class of the errors after which the consumer is still usable, and a retry may succeed. A loop that polls
+ * again after these errors survives rebalances and broker outages.
+ */
+export class RetryableError extends CursusError {
+  /** Always true. The type also lets TypeScript tell this class from its base. */
+  override get retryable(): true {
+    return true
+  }
+}
+
 /** The call is not allowed in the consumer's current state. */
 export class InvalidStateError extends CursusError {
   /** @internal */
@@ -38,13 +49,14 @@ export interface StaleErrorOptions extends CursusErrorOptions {
  * their partition was revoked, and then commits nothing. Calls such as `seek` and `pause` fail with it for a partition
  * that was just revoked.
  */
-export class RebalancingError extends CursusError {
+export class RebalancingError extends RetryableError {
   /** @internal */
-  static override readonly traits: Traits = { number: 5, retryable: true }
+  static override readonly traits: Traits = { number: 5 }
   override readonly code = 'ERR_REBALANCING'
   /**
    * The revoked partitions, including any that were assigned to this consumer again. Records that were read from them
-   * before the rebalance cannot be committed.
+   * before the rebalance cannot be committed. Only these partitions are delivered again, so keep any unprocessed
+   * records of the others.
    */
   readonly stale: readonly TopicPartition[]
   /**
@@ -61,9 +73,9 @@ export class RebalancingError extends CursusError {
 }
 
 /** The call timed out. For `commit`, nothing was sent. For `start`, the consumer keeps retrying in the background. */
-export class TimedOutError extends CursusError {
+export class TimedOutError extends RetryableError {
   /** @internal */
-  static override readonly traits: Traits = { number: 6, retryable: true }
+  static override readonly traits: Traits = { number: 6 }
   override readonly code = 'ERR_TIMED_OUT'
 }
 
@@ -71,9 +83,9 @@ export class TimedOutError extends CursusError {
  * The broker did not respond to this commit, or to an earlier commit of the same offsets. The offsets may have been
  * committed fully, partly or not at all.
  */
-export class CommitOutcomeUnknownError extends CursusError {
+export class CommitOutcomeUnknownError extends RetryableError {
   /** @internal */
-  static override readonly traits: Traits = { number: 7, retryable: true }
+  static override readonly traits: Traits = { number: 7 }
   override readonly code = 'ERR_COMMIT_OUTCOME_UNKNOWN'
 }
 
@@ -85,9 +97,9 @@ export class OffsetRegressionError extends CursusError {
 }
 
 /** No broker could be reached. */
-export class UnreachableError extends CursusError {
+export class UnreachableError extends RetryableError {
   /** @internal */
-  static override readonly traits: Traits = { number: 9, retryable: true }
+  static override readonly traits: Traits = { number: 9 }
   override readonly code = 'ERR_UNREACHABLE'
 }
 
@@ -134,9 +146,9 @@ export class BrokerResponseError extends CursusError {
 }
 
 /** The broker sent a response that violates the protocol. */
-export class ProtocolError extends CursusError {
+export class ProtocolError extends RetryableError {
   /** @internal */
-  static override readonly traits: Traits = { number: 16, retryable: true }
+  static override readonly traits: Traits = { number: 16 }
   override readonly code = 'ERR_PROTOCOL'
 }
 
@@ -159,9 +171,9 @@ export class InternalError extends CursusError {
  *
  * This error is thrown once, by `poll` or an iteration. Poll again to rejoin.
  */
-export class MaxPollIntervalError extends CursusError {
+export class MaxPollIntervalError extends RetryableError {
   /** @internal */
-  static override readonly traits: Traits = { number: 19, retryable: true }
+  static override readonly traits: Traits = { number: 19 }
   override readonly code = 'ERR_MAX_POLL_INTERVAL'
   /** The partitions that the consumer lost. Their uncommitted records are redelivered. */
   readonly stale: readonly TopicPartition[]

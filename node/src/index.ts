@@ -48,6 +48,7 @@ export {
   ProtocolError,
   RebalancingError,
   RecordTooLargeError,
+  RetryableError,
   type StaleErrorOptions,
   TimedOutError,
   TlsError,

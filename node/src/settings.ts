@@ -74,9 +74,10 @@ export interface ConsumerSettings {
    */
   readonly expectedSessionTimeoutMs?: number | null | undefined
   /**
-   * The maximum time between polls, in milliseconds, excluding time spent waiting in a poll. If it is exceeded, the consumer
-   * leaves the group; the next poll raises an error once and rejoins. A record that waits for its handler or acknowledgement for
-   * this long causes a warning, and makes the consumer not ready. 300000 by default; from 100 to 604800000.
+   * The maximum time between polls, in milliseconds, excluding time spent waiting in a poll, a commit or a query. If it is
+   * exceeded, the consumer leaves the group; the next poll raises an error once and rejoins. A record that waits for its handler
+   * or acknowledgement for this long causes a warning, and makes the consumer not ready. 300000 by default; from 100 to
+   * 604800000.
    */
   readonly maxPollIntervalMs?: number | null | undefined
   /** The maximum number of records that one poll returns. 500 by default; from 1 to 1000000. */

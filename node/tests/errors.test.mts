@@ -33,12 +33,15 @@ void test('each row of the table is a class with its code, number and traits, th
     ] as cursus.CursusError[]
     for (const error of caught) {
       assert.ok(error instanceof made && error instanceof cursus.CursusError && error instanceof Error)
+      assert.equal(error instanceof cursus.RetryableError, retryable)
       const found: unknown[] = [error.number, error.code, error.name, error.retryable, error.fatal, error.message]
       assert.deepEqual(found, [number, code, name, retryable, fatal, 'message'])
       assert.match(inspect(error), new RegExp(`^${name}: message[^]*code: '${code}'`))
     }
   }
-  const errors = Object.values(cursus).filter((it) => it.prototype instanceof cursus.CursusError)
+  const errors = Object.values(cursus).filter(
+    (it) => it !== cursus.RetryableError && it.prototype instanceof cursus.CursusError,
+  )
   assert.equal(errors.length, table.length, 'the package has errors missing from the table')
 })
 

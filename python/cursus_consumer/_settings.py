@@ -76,9 +76,9 @@ class OptionalSettings(TypedDict, total=False):
     10000 by default; from 100 to 3600000.
     """
     max_poll_interval_ms: int | None
-    """The maximum time between polls, in milliseconds, excluding time spent waiting in a poll. If it is exceeded, the
-    consumer leaves the group; the next poll raises an error once and rejoins. A record that waits for its handler or
-    acknowledgement for this long causes a warning, and makes the consumer not ready.
+    """The maximum time between polls, in milliseconds, excluding time spent waiting in a poll, a commit or a query. If
+    it is exceeded, the consumer leaves the group; the next poll raises an error once and rejoins. A record that waits
+    for its handler or acknowledgement for this long causes a warning, and makes the consumer not ready.
     300000 by default; from 100 to 604800000.
     """
     max_poll_records: int | None

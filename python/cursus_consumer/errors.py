@@ -37,6 +37,7 @@ __all__ = [
     "RebalancingError",
     "RecordTooLargeError",
     "RetryAfterError",
+    "RetryableError",
     "TimedOutError",
     "TlsError",
     "UnavailableError",
@@ -80,6 +81,15 @@ class CursusError(Exception):
         self.broker = broker
 
 
+class RetryableError(CursusError):
+    """The base class of the errors after which the consumer is still usable, and a retry may succeed.
+
+    A loop that polls again after these errors survives rebalances and broker outages.
+    """
+
+    retryable = True
+
+
 class InvalidSettingError(CursusError, ValueError):
     """A setting is unknown or has an invalid value. The message lists the valid choices."""
 
@@ -108,7 +118,7 @@ class ClosedError(CursusError):
     number = 4
 
 
-class RebalancingError(CursusError):
+class RebalancingError(RetryableError):
     """The partitions were revoked, or a rebalance is in progress. Poll again to continue.
 
     `poll` raises this error once after each rebalance. `commit` raises it for records that were read before their
@@ -118,12 +128,12 @@ class RebalancingError(CursusError):
 
     code = "ERR_REBALANCING"
     number = 5
-    retryable = True
 
     stale: list["TopicPartition"]
     """The revoked partitions, including any that were assigned to this consumer again.
 
-    Records that were read from them before the rebalance cannot be committed.
+    Records that were read from them before the rebalance cannot be committed. Only these partitions are delivered
+    again, so keep any unprocessed records of the others.
     """
     owned: list["TopicPartition"]
     """Partitions that were not revoked: for `poll`, all of them, and for a call such as `commit`, those that it named.
@@ -144,7 +154,7 @@ class RebalancingError(CursusError):
         self.owned = list(owned)
 
 
-class TimedOutError(CursusError, TimeoutError):
+class TimedOutError(RetryableError, TimeoutError):
     """The call timed out.
 
     After `commit`, this means that the commit was not sent. After `start`, the consumer keeps trying in the background.
@@ -152,10 +162,9 @@ class TimedOutError(CursusError, TimeoutError):
 
     code = "ERR_TIMED_OUT"
     number = 6
-    retryable = True
 
 
-class CommitOutcomeUnknownError(CursusError):
+class CommitOutcomeUnknownError(RetryableError):
     """A commit, or an earlier one of the same offsets, got no response.
 
     The broker may have stored all, some or none of the offsets.
@@ -163,7 +172,6 @@ class CommitOutcomeUnknownError(CursusError):
 
     code = "ERR_COMMIT_OUTCOME_UNKNOWN"
     number = 7
-    retryable = True
 
 
 class OffsetRegressionError(CursusError):
@@ -173,12 +181,11 @@ class OffsetRegressionError(CursusError):
     number = 8
 
 
-class UnreachableError(CursusError, ConnectionError):
+class UnreachableError(RetryableError, ConnectionError):
     """No broker could be reached."""
 
     code = "ERR_UNREACHABLE"
     number = 9
-    retryable = True
 
 
 class UnknownTopicError(CursusError):
@@ -228,12 +235,11 @@ class BrokerResponseError(CursusError):
     number = 15
 
 
-class ProtocolError(CursusError):
+class ProtocolError(RetryableError):
     """The broker sent a response that violates the protocol."""
 
     code = "ERR_PROTOCOL"
     number = 16
-    retryable = True
 
 
 class ForkedError(CursusError):
@@ -250,7 +256,7 @@ class InternalError(CursusError):
     number = 18
 
 
-class MaxPollIntervalError(CursusError):
+class MaxPollIntervalError(RetryableError):
     """The application did not poll within `max_poll_interval_ms`, so the consumer left its group.
 
     This error is raised once, by `poll` or an iteration. Poll again to rejoin.
@@ -258,7 +264,6 @@ class MaxPollIntervalError(CursusError):
 
     code = "ERR_MAX_POLL_INTERVAL"
     number = 19
-    retryable = True
 
     stale: list["TopicPartition"]
     """The partitions that the consumer lost. Their uncommitted records are redelivered."""

@@ -237,7 +237,7 @@ def test_with_auto_commit_polls_may_not_overlap(cluster: EmbeddedCluster, make_c
         try:
             consumer.poll(timeout=0)
         except InvalidStateError as error:
-            assert "set enable_auto_commit to false" in str(error)
+            assert "set commit_mode to ack" in str(error)
             return True
         return False
 

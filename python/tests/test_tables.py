@@ -34,6 +34,7 @@ def test_every_error_has_its_class(number: int, code: str, name: str, retryable:
     assert issubclass(error_class, CursusError)
     assert (error_class.number, error_class.code) == (number, code)
     assert (error_class.retryable, error_class.fatal) == (retryable, fatal)
+    assert issubclass(error_class, cursus_consumer.RetryableError) == retryable
     assert error_class.__doc__
     assert getattr(cursus_consumer, name) is error_class
     assert name in errors.__all__ and name in cursus_consumer.__all__
@@ -45,7 +46,7 @@ def test_every_error_has_its_class(number: int, code: str, name: str, retryable:
 
 def test_every_error_class_is_in_the_table() -> None:
     classes = {cls.__name__ for cls in vars(errors).values() if isinstance(cls, type) and issubclass(cls, CursusError)}
-    assert classes - {"CursusError"} == {row[2] for row in TABLE}
+    assert classes - {"CursusError", "RetryableError"} == {row[2] for row in TABLE}
 
 
 def test_a_panic_is_an_ordinary_exception(capfd: pytest.CaptureFixture[str]) -> None:

@@ -174,6 +174,11 @@ impl Client {
         Err(consumer.fatal_error().unwrap_or_else(closed))
     }
 
+    /// Like [`open`](Self::open), but the error tells how to commit before a stop closes the consumer.
+    fn open_for_commit(&self) -> Result<&Consumer> {
+        self.driver()?.check_open_for_commit().and(self.consumer())
+    }
+
     /// Waits until the consumer's lifecycle state differs from `known`, and returns the new state. A short-lived state
     /// may be missed. This wait does not suspend the `max_poll_interval_ms` timer.
     pub fn state_after(&self, known: State) -> Result<impl Future<Output = State> + Send + 'static + use<>> {
@@ -287,7 +292,7 @@ impl Client {
         timeout: Timeout,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         guard(|| {
-            let consumer = self.open()?;
+            let consumer = self.open_for_commit()?;
             let undelivered = if matches!(target, CommitTarget::All) { self.undelivered() } else { Vec::new() };
             if !undelivered.is_empty() {
                 return Ok(Either::Left(self.driver()?.commit_async_except(&undelivered, timeout.limit())?));
@@ -316,12 +321,12 @@ impl Client {
     /// Marks a record as processed.
     pub fn ack(&self, record: &Record) -> Result<()> {
         // `open` locks the delivery state, which most acknowledgements do not need.
-        guard(|| self.consumer()?.ack(record).or_else(|error| self.open().and(Err(error))))
+        guard(|| self.consumer()?.ack(record).or_else(|error| self.open_for_commit().and(Err(error))))
     }
 
     /// Acknowledges every record of a batch.
     pub fn ack_batch(&self, batch: &Batch) -> Result<()> {
-        guard(|| self.open()?.ack_batch(batch))
+        guard(|| self.open_for_commit()?.ack_batch(batch))
     }
 
     /// Marks a record as failed, so that it and all later records of its batch are delivered again.
@@ -336,7 +341,7 @@ impl Client {
 
     /// Returns the records of a batch that can still be committed, because their partitions have not been revoked.
     pub fn owned(&self, batch: &Batch) -> Result<Batch> {
-        guard(|| Ok(self.open()?.owned(batch)))
+        guard(|| Ok(self.open_for_commit()?.owned(batch)))
     }
 
     /// Sets the next offset to read from a partition.

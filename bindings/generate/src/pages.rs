@@ -53,6 +53,7 @@ pub(crate) fn errors() -> String {
     let mut page = page(
         "Errors",
         "Each error has a stable code and a number that is never reused. *Retryable* means that repeating the call may succeed. \
+         Those errors derive from `RetryableError`, or `retryable_error` in C++. C has `cursus_error_is_retryable`, and Rust `is_retryable`. \
          *Fatal* means that the error closes the consumer. C codes have the form `CURSUS_ERR_REBALANCING`, and C++ classes the form `rebalancing_error`.",
     );
     page.push_str("\n| Number | Code | Python, Node | Rust | Retryable | Fatal | Cause |\n");

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use cursus_bindings_common::client::{CommitTarget, Offsets};
 use cursus_bindings_common::{Client, Poller as CommonPoller, Timeout};
+use cursus_consumer::driver::PollTimerPause;
 use cursus_consumer::{Batch, Error, Result, State};
 use futures_util::FutureExt as _;
 use futures_util::future::{Either, select};
@@ -28,6 +29,8 @@ pub struct Consumer {
     /// Dropping this ends the task that `watch` spawned, which would otherwise keep a garbage-collected consumer
     /// running.
     alive: Option<oneshot::Sender<()>>,
+    /// One for each wait for a commit.
+    pauses: Vec<PollTimerPause>,
 }
 
 impl Consumer {
@@ -52,7 +55,11 @@ impl Consumer {
     #[napi(constructor)]
     pub fn new(env: &Env, input: Object<'_>) -> napi::Result<Self> {
         let settings = settings(env, &input)?;
-        enter(env, || Client::new(settings)).map(|client| Self { client: Arc::new(client), alive: None })
+        enter(env, || Client::new(settings)).map(|client| Self {
+            client: Arc::new(client),
+            alive: None,
+            pauses: Vec::new(),
+        })
     }
 
     #[napi(getter)]
@@ -221,6 +228,18 @@ impl Consumer {
         timeout_ms: Option<f64>,
     ) -> napi::Result<f64> {
         self.spawn(env, |client| client.commit(CommitTarget::Offsets(offsets(&partitions)?), timeout(timeout_ms)?))
+    }
+
+    /// Pauses the `maxPollIntervalMs` timer until a matching call of `resume_poll_timer`.
+    #[napi]
+    pub fn pause_poll_timer(&mut self, env: &Env) -> napi::Result<()> {
+        self.pauses.push(enter(env, || Ok(self.client.driver()?.poll_timer().pause()))?);
+        Ok(())
+    }
+
+    #[napi]
+    pub fn resume_poll_timer(&mut self) {
+        self.pauses.pop();
     }
 
     /// Returns, for each record, whether it can still be committed.

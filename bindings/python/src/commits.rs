@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use cursus_bindings_common::client::{CommitTarget, PartitionRef};
 use cursus_bindings_common::{Client, ForkGuard, SharedFuture};
+use cursus_consumer::driver::PollTimer;
 use cursus_consumer::{Error, ErrorKind, Result};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
@@ -77,7 +78,7 @@ impl CommitArg<'_> {
             }
             Self::Offsets(offsets) => client.commit(CommitTarget::Offsets(offsets), timeout.0),
         };
-        PendingCommit::spawn(commit?)
+        PendingCommit::spawn(commit?, client.driver()?.poll_timer())
     }
 }
 
@@ -130,12 +131,24 @@ impl Drop for Outcome {
 /// A failure is raised by `result` or `await`. If you use neither, it is logged as a warning when this object is
 /// discarded. Uncommitted records are redelivered after a rebalance or a restart.
 #[pyclass(frozen, weakref, module = "cursus_consumer")]
-pub(crate) struct PendingCommit(ForkGuard<SharedFuture<Arc<Outcome>>>);
+pub(crate) struct PendingCommit {
+    outcome: ForkGuard<SharedFuture<Arc<Outcome>>>,
+    poll_timer: PollTimer,
+}
 
 impl PendingCommit {
-    fn spawn(commit: impl Future<Output = Result<()>> + Send + 'static) -> Result<Self> {
+    fn spawn(commit: impl Future<Output = Result<()>> + Send + 'static, poll_timer: PollTimer) -> Result<Self> {
         let outcome = async { Ok(Arc::new(Outcome { result: ForkGuard::new(commit.await), retrieved: false.into() })) };
-        Ok(Self(ForkGuard::new(SharedFuture::spawn(outcome)?)))
+        Ok(Self { outcome: ForkGuard::new(SharedFuture::spawn(outcome)?), poll_timer })
+    }
+
+    /// Waits for the outcome, with the poll-interval timer paused.
+    fn completion(&self) -> Result<impl Future<Output = Result<Arc<Outcome>>> + Send + use<>> {
+        let (done, pause) = (self.outcome.get()?.done(), ForkGuard::new(self.poll_timer.pause()));
+        Ok(async move {
+            let _pause = pause;
+            done.await
+        })
     }
 
     /// Calls `begin` to get a `PendingCommit`, and returns an `AsyncResult` through which asyncio awaits it.
@@ -143,7 +156,7 @@ impl PendingCommit {
         py: Python<'_>,
         begin: impl FnOnce() -> Result<P>,
     ) -> PyResult<AsyncResult> {
-        let done = || Ok(begin()?.borrow().0.get()?.done());
+        let done = || begin()?.borrow().completion();
         AsyncResult::spawn(py, done, |py, outcome| outcome.retrieve().map(|()| py.None()).or_raise(py))
     }
 }
@@ -152,7 +165,7 @@ impl PendingCommit {
 impl PendingCommit {
     /// Return True if the commit has succeeded or failed. Does not block.
     fn done(&self, py: Python<'_>) -> PyResult<bool> {
-        Ok(self.0.get().or_raise(py)?.result().is_some())
+        Ok(self.outcome.get().or_raise(py)?.result().is_some())
     }
 
     /// Wait for the commit to complete. Raises the same errors as `Consumer.commit`.
@@ -161,8 +174,7 @@ impl PendingCommit {
     /// from several threads.
     #[pyo3(signature = (timeout=Seconds::NEVER), text_signature = "($self, timeout=None)")]
     pub(crate) fn result(&self, py: Python<'_>, timeout: Seconds) -> PyResult<()> {
-        let pending = self.0.get().or_raise(py)?;
-        match wait(py, pending.done(), timeout.0.deadline())? {
+        match wait(py, self.completion().or_raise(py)?, timeout.0.deadline())? {
             Some(outcome) => outcome.and_then(|outcome| outcome.retrieve()).or_raise(py),
             None => {
                 let message = "the wait timed out, and the commit is still in progress: call result() again";
@@ -179,7 +191,7 @@ impl PendingCommit {
     }
 
     fn __repr__(&self) -> String {
-        let result = self.0.get().map(|pending| pending.result().map(|outcome| outcome?.result.get()?.clone()));
+        let result = self.outcome.get().map(|pending| pending.result().map(|outcome| outcome?.result.get()?.clone()));
         match result {
             Err(_) => "<PendingCommit of another process>".to_owned(),
             Ok(None) => "<PendingCommit, in progress>".to_owned(),

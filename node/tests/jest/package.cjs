@@ -1,6 +1,14 @@
 // Run by values.test.mts, with fake timers installed before the package is loaded.
 
-const { ClosedError, Consumer, CursusError, InvalidSettingError, Record, TimedOutError } = require('../..')
+const {
+  ClosedError,
+  Consumer,
+  CursusError,
+  InvalidSettingError,
+  Record,
+  RetryableError,
+  TimedOutError,
+} = require('../..')
 const { EmbeddedCluster } = require('../../dist/testing.js')
 
 let cluster, consumer
@@ -40,10 +48,10 @@ test('records are compared by content', async () => {
 })
 
 test('errors keep their identity after the package is loaded again', () => {
-  jest.isolateModules(() => require('../..'))
+  jest.isolateModules(() => expect(new (require('../..').TimedOutError)()).toBeInstanceOf(RetryableError))
   class OwnError extends InvalidSettingError {}
   const fail = () => new Consumer({})
   for (const type of [InvalidSettingError, CursusError, Error]) expect(fail).toThrow(type)
-  for (const type of [ClosedError, OwnError]) expect(fail).not.toThrow(type)
+  for (const type of [ClosedError, RetryableError, OwnError]) expect(fail).not.toThrow(type)
   expect(new OwnError().name).toBe('OwnError')
 })

@@ -13,6 +13,7 @@ use crate::record::cursus_batch_t;
 /// Starts a commit and blocks until it completes.
 fn commit(consumer: Option<&cursus_consumer_t>, target: Result<CommitTarget<'_>>, timeout_ms: i64) -> Result<()> {
     let (consumer, timeout) = (consumer.required("consumer")?, timeout(timeout_ms)?);
+    let _pause = consumer.client().driver()?.poll_timer().pause();
     block_on(consumer.client().commit(target?, timeout)?)
 }
 

@@ -10,6 +10,7 @@ use super::{Consumer, deadline};
 use crate::batch::{BY_HAND, Batch, FencedOffsets, FramePart, Record, Slice};
 use crate::engine::{CommitRequest, Message};
 use crate::error::{Error, ErrorKind, Result};
+use crate::settings::Spelling;
 use crate::types::{State, TopicPartition};
 
 /// Selects the offsets to commit.
@@ -56,6 +57,7 @@ impl<'a> From<&'a BTreeMap<TopicPartition, u64>> for Commit<'a> {
 
 impl Consumer {
     /// Commits offsets and waits for the coordinator to confirm them. A timeout of `None` waits indefinitely.
+    /// The wait does not count towards `max_poll_interval_ms`.
     ///
     /// The committed offset is the next offset to read. A commit is atomic for up to 1,024 partitions of one topic, or
     /// 64 in a cooperative group. It stops before a record that was passed to [`nack`](Self::nack), and with
@@ -84,6 +86,7 @@ impl Consumer {
     /// # Ok(()) }
     /// ```
     pub async fn commit<'a>(&self, what: impl Into<Commit<'a>>, timeout: Option<Duration>) -> Result<()> {
+        let _pause = self.shared().delivery.polls.timer().pause();
         self.commit_async(what.into(), timeout)?.await
     }
 
@@ -145,7 +148,24 @@ impl Consumer {
 
     fn check_can_commit(&self) -> Result<()> {
         self.check_group("a commit")?;
-        if matches!(self.state(), State::Closing | State::Closed) { Err(self.ended()) } else { Ok(()) }
+        self.check_open_for_commit()
+    }
+
+    pub(super) fn check_open_for_commit(&self) -> Result<()> {
+        if !matches!(self.state(), State::Closing | State::Closed) {
+            return Ok(());
+        }
+        let delivery = &self.shared().delivery;
+        if delivery.stop.deadline().is_none() || self.fatal_error().is_some() {
+            return Err(self.ended());
+        }
+        delivery.end.on_late_commit();
+        let message = format!(
+            "the consumer is closed, because a stop closes it before its loop ends, so uncommitted records will be \
+             delivered again. {}",
+            sink_remedy(self.settings().spelling())
+        );
+        Err(Error::new(ErrorKind::Closed, message))
     }
 
     fn fenced_offsets(&self, what: Commit<'_>) -> Result<FencedOffsets> {
@@ -211,7 +231,8 @@ impl Consumer {
 
     fn acknowledge(&self, slices: &[Slice]) -> Result<()> {
         let check_group = || self.check_group("an acknowledgement");
-        self.refetch(self.0.shared.delivery.offsets.acknowledge(slices, check_group)?);
+        let skipped = self.0.shared.delivery.offsets.acknowledge(slices, check_group);
+        self.refetch(skipped.or_else(|error| self.check_open_for_commit().and(Err(error)))?);
         Ok(())
     }
 
@@ -244,5 +265,19 @@ impl Consumer {
             batch.consumer == self.0.shared.delivery.consumer_id
                 && self.0.shared.delivery.offsets.is_current(partition, epoch)
         })
+    }
+}
+
+/// Tells an application that collects records how to commit the last ones.
+pub(super) fn sink_remedy(spelling: Spelling) -> &'static str {
+    match spelling {
+        Spelling::Snake => {
+            "To write records in chunks, set commit_mode to manual, and either commit each batch of \
+             batches(max_records, max_wait), or flush and commit your buffer in on_revoked too"
+        }
+        Spelling::Camel => {
+            "To write records in chunks, set commitMode to manual, and either commit each batch of \
+             batches({ maxRecords, maxWaitMs }), or flush and commit your buffer in a 'revoked' listener too"
+        }
     }
 }

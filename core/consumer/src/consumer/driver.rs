@@ -16,7 +16,7 @@ use crate::handler::{Policy, RunOptions};
 use crate::types::Iteration;
 
 pub use crate::batch::{FramePart, Origin, RecordId, RecordLayout};
-pub use crate::delivery::{Changed, IteratorState, Lease, RebalanceEvent, WakeUp};
+pub use crate::delivery::{Changed, IteratorState, Lease, PollTimer, PollTimerPause, RebalanceEvent, WakeUp};
 pub use crate::handler::{Action, Job, KeptErrors, Run, RunEvent};
 pub use cursus_wire::batch::SMALLEST_RECORD;
 pub use tokio_util::sync::CancellationToken;
@@ -113,6 +113,21 @@ impl Driver {
     /// Suspends the `max_poll_interval_ms` timer until the guard is dropped. Hold it while you wait for records.
     pub fn begin_wait(&self) -> WaitGuard {
         WaitGuard(self.0.0.shared.delivery.polls.begin_wait())
+    }
+
+    /// Returns the `max_poll_interval_ms` timer. Pause it while the application waits for the result of
+    /// [`Consumer::commit_async`].
+    pub fn poll_timer(&self) -> PollTimer {
+        self.0.shared().delivery.polls.timer()
+    }
+
+    /// Checks that it is not too late for a commit or an acknowledgement.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Closed`], or the fatal error that closed the consumer.
+    pub fn check_open_for_commit(&self) -> Result<()> {
+        self.0.check_open_for_commit()
     }
 
     /// Starts queueing assignment changes for [`next_rebalance`](Self::next_rebalance), to implement rebalance

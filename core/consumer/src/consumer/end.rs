@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tokio::time::{Duration, Instant, sleep};
 
+use super::commit::sink_remedy;
 use super::peer_wait::{PeerWait, log_unfinished};
 use super::{CLOSE_TIMEOUT, Commit, Consumer, close_deadline, stop::close_when_settled};
 use crate::delivery::EndStatus;
@@ -23,6 +24,9 @@ const PROBE_DELAY: Duration = Duration::from_millis(100);
 
 /// How long a high watermark may stay below the end offset. A hung follower can hold it back for this long.
 const WATERMARK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a job may wait at its end without any acknowledgement before it warns.
+const ACK_WARNING_DELAY: Duration = Duration::from_secs(5);
 
 impl Consumer {
     /// Whether `stop_at_end` has stopped the consumer because its partitions are finished. It is false if a
@@ -67,25 +71,35 @@ struct EndWatch {
     /// Since when the last records of these partitions have been out of reach.
     exhausted_since: BTreeMap<TopicPartition, Instant>,
     peer_wait: Option<PeerWait>,
+    has_warned_of_acks: bool,
 }
 
 impl EndWatch {
     fn new(consumer: &Consumer, status: EndStatus) -> Self {
         let now = Instant::now();
-        let next_request = if matches!(status, EndStatus::Fetching(_)) { now + PROBE_DELAY } else { now };
+        let next_request = match status {
+            EndStatus::Fetching(_) => now + PROBE_DELAY,
+            EndStatus::Unacknowledged(_) => now + ACK_WARNING_DELAY,
+            EndStatus::Busy | EndStatus::Finished { .. } => now,
+        };
         Self {
             status,
             next_request,
             backoff: consumer.shared().backoff(),
             exhausted_since: BTreeMap::new(),
             peer_wait: None,
+            has_warned_of_acks: false,
         }
     }
 
     async fn check(&mut self, consumer: &Consumer) -> Result<()> {
         let status = consumer.shared().delivery.end.status(consumer.settings().group_id().is_some());
         if status != self.status {
-            *self = Self { peer_wait: self.peer_wait.take(), ..Self::new(consumer, status.clone()) };
+            *self = Self {
+                peer_wait: self.peer_wait.take(),
+                has_warned_of_acks: self.has_warned_of_acks,
+                ..Self::new(consumer, status.clone())
+            };
         }
         if Instant::now() < self.next_request {
             return Ok(());
@@ -93,10 +107,25 @@ impl EndWatch {
         let result = match status {
             EndStatus::Fetching(positions) if !positions.is_empty() => self.probe(consumer, &positions).await,
             EndStatus::Fetching(_) | EndStatus::Busy => return Ok(()),
+            EndStatus::Unacknowledged(count) => {
+                self.warn_of_acks(consumer, count);
+                return Ok(());
+            }
             EndStatus::Finished { version } => self.commit_and_stop(consumer, version).await,
         };
         self.next_request = Instant::now() + self.backoff.next();
         result
+    }
+
+    fn warn_of_acks(&mut self, consumer: &Consumer, count: u64) {
+        if !std::mem::replace(&mut self.has_warned_of_acks, true) {
+            tracing::warn!(
+                target: "cursus_consumer::stalled",
+                "the job has delivered its last record, and its loop ends only when all are acknowledged \
+                 (unacknowledged for {ACK_WARNING_DELAY:?}: {count}). {}",
+                sink_remedy(consumer.settings().spelling())
+            );
+        }
     }
 
     async fn commit_and_stop(&mut self, consumer: &Consumer, version: u64) -> Result<()> {
@@ -106,14 +135,16 @@ impl EndWatch {
             // The close would commit too, but it gives up during an outage, and reports no error.
             let offsets = end.uncommitted();
             if !offsets.is_empty() {
-                consumer.commit(Commit::Offsets(&offsets), Some(settings.request_timeout())).await?;
+                consumer.commit_async(Commit::Offsets(&offsets), Some(settings.request_timeout()))?.await?;
             }
         }
         let Some(peers) = self.settled_peers(consumer, version).await? else { return Ok(()) };
         if peers.values().any(|holder| *holder == Holder::Nobody) {
             end.set_incomplete();
         }
-        let deadline = close_deadline(end.acks_follow_stop().then(|| settings.max_poll_interval().max(CLOSE_TIMEOUT)));
+        // The application gets three quarters of a stop's timeout.
+        let flush_timeout = (settings.max_poll_interval() / 3 * 4).max(CLOSE_TIMEOUT);
+        let deadline = close_deadline(end.may_flush_in_stop().then_some(flush_timeout));
         if end.begin_stop(&self.status, has_group, deadline) {
             log_unfinished(&peers);
             tracing::info!(target: "cursus_consumer::reading", "stopping, because every partition has reached its end");
@@ -127,7 +158,7 @@ impl EndWatch {
         // After a failed query the wait starts again, because no member expires while the coordinator is down.
         let wait = self.peer_wait.take().filter(|wait| wait.version == version);
         let peers = consumer
-            .query(Query::Peers, Some(query_timeout(consumer)), "the coordinator did not list the members")
+            .background_query(Query::Peers, Some(query_timeout(consumer)), "the coordinator did not list the members")
             .await?;
         let wait = self.peer_wait.insert(wait.unwrap_or_else(|| PeerWait::new(version)));
         Ok(wait.is_over(consumer.shared(), &peers).then_some(peers))
@@ -137,8 +168,9 @@ impl EndWatch {
     async fn probe(&mut self, consumer: &Consumer, positions: &OffsetMap) -> Result<()> {
         let (shared, earlier) = (consumer.shared(), std::mem::take(&mut self.exhausted_since));
         let query = |responder| Query::Exhausted(positions.clone(), responder);
-        for (partition, cause) in
-            consumer.query(query, Some(query_timeout(consumer)), "the leaders did not return their end offsets").await?
+        for (partition, cause) in consumer
+            .background_query(query, Some(query_timeout(consumer)), "the leaders did not return their end offsets")
+            .await?
         {
             let position = positions[&partition];
             // If records are out of reach, their leader gets some time to recover.

@@ -70,7 +70,7 @@ pub(super) fn close_when_settled(consumer: &Consumer, deadline: Instant, drains:
     let shared = consumer.shared();
     let (consumer, close_at) = (consumer.clone(), stop_work_at(deadline, Instant::now()));
     shared.environment.runtime.spawn(async move {
-        let stop = &consumer.shared().delivery.stop;
+        let (stop, end) = (&consumer.shared().delivery.stop, &consumer.shared().delivery.end);
         let finished = async {
             if drains {
                 stop.idle().await;
@@ -80,12 +80,19 @@ pub(super) fn close_when_settled(consumer: &Consumer, deadline: Instant, drains:
             stop.settled(drains && consumer.settings().group_id().is_some()).await;
         };
         if timeout_at(close_at, finished).await.is_err() {
+            let remedy = match end.is_reached() {
+                true => format!("raise {} or the timeout of your stop", consumer.settings().spelled("max_poll_interval_ms")),
+                false => "pass a longer timeout".to_owned(),
+            };
+            end.set_incomplete();
             tracing::warn!(
                 target: "cursus_consumer::stalled",
                 "closing before the application has finished its records or callbacks, because the stop or close timeout is nearly over. \
-                 Uncommitted records will be redelivered; pass a longer timeout to avoid that"
+                 Uncommitted records will be redelivered; {remedy} to avoid that"
             );
         }
-        consumer.begin_close(deadline);
+        // A job's long timeout is for its last records, and not for leaving the group.
+        let is_job_done = end.is_reached() && end.uncommitted().is_empty();
+        consumer.begin_close(if is_job_done { deadline.min(close_deadline(None)) } else { deadline });
     });
 }

@@ -14,6 +14,8 @@ pub(crate) enum EndStatus {
     Busy,
     /// The application needs more records of these partitions, whose fetch positions have not reached their ends.
     Fetching(OffsetMap),
+    /// The application has every record and waits for more, but has not acknowledged this many.
+    Unacknowledged(u64),
     /// Every record is finished. `version` changes with the assignment, and on every seek.
     Finished { version: u64 },
 }
@@ -66,8 +68,10 @@ impl End {
         });
     }
 
-    pub(crate) fn acks_follow_stop(&self) -> bool {
-        self.0.lock_keeping_leases().ends.acks_follow_stop
+    /// Whether the application may write its last records during the stop, in a pipeline or a revocation callback.
+    pub(crate) fn may_flush_in_stop(&self) -> bool {
+        let inner = self.0.lock_keeping_leases();
+        inner.ends.acks_follow_stop || inner.events.are_enabled()
     }
 
     pub(crate) fn set_acks_follow_stop(&self, follow: bool) {
@@ -83,12 +87,19 @@ impl End {
         self.0.lock_keeping_leases().ends.is_incomplete = true;
     }
 
-    /// Notes, as a group member begins to close, whether acknowledgements that were to follow the stop are missing.
+    /// Notes, as a group member begins to close, whether that interrupts the flush of its last records.
     pub(crate) fn on_close(&self) {
         let mut inner = self.0.lock();
         if inner.ends.are_reached && !inner.is_closing() {
-            inner.ends.is_incomplete |= inner.buffer.values().any(|state| inner.awaits_acks(state));
+            inner.ends.is_incomplete |= inner.buffer.values().any(|state| inner.is_flushing(state));
         }
+    }
+
+    /// Notes that the application tried to commit after the close, so it does not store its offsets elsewhere.
+    pub(crate) fn on_late_commit(&self) {
+        let mut inner = self.0.lock();
+        inner.ends.is_incomplete |= inner.ends.has_left_open_records
+            || inner.buffer.values().any(|state| state.progress.first_open().is_some());
     }
 
     pub(crate) fn status(&self, has_group: bool) -> EndStatus {
@@ -148,6 +159,8 @@ fn status(inner: &mut Inner, has_group: bool) -> EndStatus {
     };
     if inner.buffer.values().all(is_finished) {
         EndStatus::Finished { version: inner.buffer.version() }
+    } else if awaits_open_records && inner.buffer.values().any(|state| inner.awaits_acks(state)) {
+        EndStatus::Unacknowledged(inner.buffer.values().map(|state| state.progress.open_count()).sum())
     } else {
         EndStatus::Busy
     }

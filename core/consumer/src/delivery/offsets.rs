@@ -23,6 +23,10 @@ impl Offsets {
                 state.commits.submit(*offset);
             }
         }
+        // Without a commit mode, only this shows that the application commits instead of acknowledging.
+        if inner.rule() == FinishRule::CommitUntilAck {
+            inner.polls.overlap.report(self.0.config.spelling);
+        }
         Ok(())
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::{Duration, Instant, sleep_until};
 
+use super::PollTimer;
 use super::state::{FinishRule, Grant, Holder, Inner, IteratorState, Lease, Monitor, concurrent_use};
 use crate::batch::{Batch, Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
@@ -26,15 +27,23 @@ impl Polls {
         if is_exclusive {
             take_over(&mut inner);
         }
+        inner.polls.overlap.on_poll_begun();
+        if inner.rule() == FinishRule::Commit {
+            inner.polls.overlap.report(self.0.config.spelling);
+        }
         self.0.notify_if(inner.polls.begin_wait(), inner);
-        Ok(PollGuard { monitor: self.0.clone(), is_exclusive })
+        Ok(PollGuard { monitor: self.0.clone(), is_poll: true })
+    }
+
+    pub(crate) fn timer(&self) -> PollTimer {
+        PollTimer(Arc::downgrade(&self.0))
     }
 
     /// Suspends the poll-interval timer without starting a poll.
     pub(crate) fn begin_wait(&self) -> PollGuard {
         let mut inner = self.0.lock();
         self.0.notify_if(inner.polls.begin_wait(), inner);
-        PollGuard { monitor: self.0.clone(), is_exclusive: false }
+        PollGuard { monitor: self.0.clone(), is_poll: false }
     }
 
     /// The time since the last poll. `None` while the application waits for records or has no assignment.
@@ -269,13 +278,16 @@ fn take_poll_error(inner: &mut Inner) -> Error {
 /// Suspends the `max_poll_interval_ms` timer until this guard is dropped.
 pub(crate) struct PollGuard {
     monitor: Arc<Monitor>,
-    is_exclusive: bool,
+    is_poll: bool,
 }
 
 impl Drop for PollGuard {
     fn drop(&mut self) {
         let polls = &mut self.monitor.lock().polls;
-        polls.is_exclusive &= !self.is_exclusive;
+        if self.is_poll {
+            polls.is_exclusive = false;
+            polls.overlap.on_poll_ended();
+        }
         polls.end_wait();
     }
 }

@@ -19,6 +19,7 @@ mod budget;
 mod events;
 mod flow;
 mod iterators;
+mod poll_timer;
 mod progress;
 mod requeue;
 mod revocation;

@@ -21,6 +21,8 @@ pub(crate) struct Ends {
     pub(crate) are_reached: bool,
     /// The consumer had to leave records below the end offsets unread or uncommitted.
     pub(crate) is_incomplete: bool,
+    /// Delivered records were left uncommitted, which is fine if the application stores its offsets elsewhere.
+    pub(crate) has_left_open_records: bool,
 }
 
 /// The end of one assigned partition.

@@ -181,6 +181,11 @@ impl Inner {
         self.run.is_none() && self.mode_rule.reports_each_record() && state.progress.first_open().is_some()
     }
 
+    /// Whether a stopping application may still acknowledge records of this partition, or commit them in a callback.
+    pub(crate) fn is_flushing(&self, state: &PartitionState) -> bool {
+        self.awaits_acks(state) || self.events.has_callback() && state.progress.first_open().is_some()
+    }
+
     /// Describes the work on a partition that its next owner will repeat, if there is any.
     pub(crate) fn describe_repeats(&self, partition: &TopicPartition, state: &PartitionState) -> Option<String> {
         let progress = &state.progress;
@@ -312,7 +317,17 @@ impl Inner {
         if !lost.is_empty() {
             self.events.push(Rebalance::Revoked(lost));
         }
+        removed.values().for_each(|state| self.check_job_finished(state));
         removed
+    }
+
+    /// Marks a job as incomplete if it gives up a partition whose last records the application meant to commit.
+    fn check_job_finished(&mut self, removed: &PartitionState) {
+        if self.ends.are_reached && removed.progress.first_open().is_some() {
+            let has_commit_failed = removed.commits.submitted() > removed.commits.committed().unwrap_or(0);
+            self.ends.is_incomplete |= has_commit_failed || !self.is_closing() && self.is_flushing(removed);
+            self.ends.has_left_open_records = true;
+        }
     }
 
     /// Whether the next poll returns a rebalancing or poll-timeout error. A rebalancing error is delayed while other

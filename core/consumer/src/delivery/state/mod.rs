@@ -14,6 +14,7 @@ mod leases;
 mod log_end;
 mod loops;
 mod monitor;
+mod overlap;
 mod partition;
 mod poll_state;
 mod progress;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use tokio::time::{Duration, Instant};
 
+use super::overlap::{self, Overlap};
 use crate::batch::Slice;
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::Spelling;
@@ -12,6 +13,7 @@ use crate::types::TopicPartition;
 pub(crate) struct PollState {
     /// A poll with auto-commit is in progress, so a concurrent poll fails.
     pub(crate) is_exclusive: bool,
+    pub(crate) overlap: Overlap,
     /// With auto-commit, the partitions of the last poll's records, which the next poll finishes.
     polled: Vec<TopicPartition>,
     /// The number of polls, iterators and armed wake-ups that wait for records. They suspend the poll-interval timer.
@@ -26,6 +28,8 @@ pub(crate) struct PollState {
     /// records.
     awaited: BTreeSet<TopicPartition>,
     last_activity: Instant,
+    /// The number of the application's calls that wait for a broker, and since when there has been one.
+    pauses: Option<(u32, Instant)>,
     /// Why the last run failed. The next poll, loop or run clears it.
     pub(crate) failed_run: Option<String>,
 }
@@ -35,6 +39,7 @@ impl PollState {
         let (awaited, last_activity) = (BTreeSet::new(), Instant::now());
         Self {
             is_exclusive: false,
+            overlap: Overlap::default(),
             polled: Vec::new(),
             waiting: 0,
             handling: 0,
@@ -42,6 +47,7 @@ impl PollState {
             found_nothing: false,
             awaited,
             last_activity,
+            pauses: None,
             failed_run: None,
         }
     }
@@ -69,7 +75,20 @@ impl PollState {
 
     /// The time since the last poll, or `None` while the timer is suspended.
     pub(crate) fn elapsed(&self) -> Option<Duration> {
-        (self.waiting == 0 || self.handling > 0).then(|| self.last_activity.elapsed())
+        let until = self.pauses.map_or_else(Instant::now, |(_, since)| since);
+        (self.waiting == 0 || self.handling > 0).then(|| until.duration_since(self.last_activity))
+    }
+
+    pub(crate) fn pause_timer(&mut self) {
+        self.pauses.get_or_insert((0, Instant::now())).0 += 1;
+    }
+
+    /// The timer continues where it was paused. If it restarted, another thread's commits would hide a stuck loop.
+    pub(crate) fn resume_timer(&mut self) {
+        match self.pauses.take() {
+            Some((1, since)) => self.last_activity += since.max(self.last_activity).elapsed(),
+            pauses => self.pauses = pauses.map(|(count, since)| (count - 1, since)),
+        }
     }
 
     /// Records the start of a poll. Returns true if a revocation was waiting for it.
@@ -130,7 +149,8 @@ pub(crate) fn concurrent_use(condition: &str, spelling: Spelling) -> Error {
     let setting = spelling.spell("enable_auto_commit");
     let message = format!(
         "{condition}: with {setting} each poll marks the previous records as processed, so polls can't overlap. \
-         Poll from one thread, or set {setting} to false"
+         {}",
+        overlap::remedy(spelling)
     );
     Error::new(ErrorKind::InvalidState, message)
 }

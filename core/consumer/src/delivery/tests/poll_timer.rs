@@ -1,0 +1,34 @@
+//! Waits for a broker pause the poll-interval timer.
+
+use tokio::time::{Duration, advance};
+
+use super::{delivery, install};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[tokio::test(start_paused = true)]
+async fn the_timer_continues_where_it_was_once_the_last_pause_ends() {
+    let delivery = delivery(1 << 20, false);
+    install(&delivery, &[(0, 0)]);
+    advance(SECOND).await;
+    for pause in [delivery.polls.timer().pause(), delivery.polls.timer().pause()] {
+        advance(400 * SECOND).await;
+        assert_eq!(delivery.polls.idle_time(), Some(SECOND));
+        drop(pause);
+    }
+    advance(SECOND).await;
+    assert_eq!(delivery.polls.idle_time(), Some(2 * SECOND));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_poll_during_a_pause_earns_no_extra_time() {
+    let delivery = delivery(1 << 20, false);
+    install(&delivery, &[(0, 0)]);
+    let pause = delivery.polls.timer().pause();
+    advance(400 * SECOND).await;
+    drop(delivery.polls.begin().unwrap());
+    advance(400 * SECOND).await;
+    drop(pause);
+    advance(SECOND).await;
+    assert_eq!(delivery.polls.idle_time(), Some(SECOND));
+}

@@ -1,0 +1,68 @@
+/** Long waits for commits, overlapping polls, and the last commit of a job. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+
+import { MaxPollIntervalError } from 'cursus-consumer'
+
+import { committed, consume, runNode, startCluster, TIMEOUT } from './support.mjs'
+
+for (const call of ['commit', 'result']) {
+  void test(`a wait in ${call} does not count towards the poll interval`, async (t) => {
+    const cluster = await startCluster(t, { records: 1 })
+    const consumer = consume(cluster, { maxPollIntervalMs: 3000 })
+    await cluster.loseReply('BATCH_COMMIT', 1_000_000)
+    const batch = await consumer.poll()
+    const waiting = call === 'commit' ? consumer.commit(batch) : consumer.commitAsync(batch).result()
+    await Promise.all([waiting, sleep(4000).then(() => cluster.clearFaults())])
+    assert.equal((await consumer.poll({ timeoutMs: 0 })).length, 0)
+  })
+}
+
+void test('a commit that is no longer awaited does not hide a stuck program', { timeout: TIMEOUT }, async (t) => {
+  const cluster = await startCluster(t, { records: 1 })
+  const consumer = consume(cluster, { maxPollIntervalMs: 2000 })
+  await cluster.loseReply('BATCH_COMMIT', 1_000_000)
+  await assert.rejects(consumer.commitAsync(await consumer.poll()).result({ timeoutMs: 1 }))
+  while (consumer.assignment().length > 0) await sleep(10)
+  await assert.rejects(consumer.poll(), MaxPollIntervalError)
+})
+
+void test('with auto-commit, a poll after a lost race advises a timeout or signal', async (t) => {
+  const consumer = consume(await startCluster(t), { enableAutoCommit: true })
+  await Promise.race([consumer.poll(), consumer.start()])
+  await assert.rejects(consumer.poll(), { code: 'ERR_INVALID_STATE', message: /timeoutMs or signal/ })
+})
+
+const RACE = 'Promise.race([consumer.poll(), sleep(20)])'
+for (const [settings, poll, warnings] of [
+  ["commitMode: 'manual'", RACE, 1],
+  ['enableAutoCommit: false', RACE, 1],
+  ["commitMode: 'ack'", RACE, 0],
+  ["commitMode: 'manual'", 'consumer.poll({ timeoutMs: 20 })', 0],
+  ["commitMode: 'manual'", 'consumer.poll({ signal: AbortSignal.timeout(20) }).catch(() => {})', 0],
+] as const) {
+  void test(`with ${settings}, ${poll} warns ${warnings ? 'once' : 'of nothing'}`, async (t) => {
+    const cluster = await startCluster(t, { records: 1 })
+    const { code, out } = await runNode(`
+      import { setTimeout as sleep } from 'node:timers/promises'
+      import { Consumer } from 'cursus-consumer'
+      const consumer = new Consumer({ brokers: '${cluster.brokers.join()}', topic: 't', groupId: 'g', ${settings} })
+      const batch = await consumer.poll()
+      for (let i = 0; i < 4; i++) await ${poll}
+      await consumer.commit(batch)
+      await consumer.close()`)
+    assert.deepEqual([code, out.split('timeoutMs or signal').length - 1], [0, warnings], out)
+  })
+}
+
+void test("a job's revoked listener may outlast the default stop timeout", async (t) => {
+  const cluster = await startCluster(t, { records: 5 })
+  const job = consume(cluster, { commitMode: 'manual', stopAtEnd: true })
+  job.on('revoked', () => sleep(9000).then(() => job.commit()))
+  const chunk = []
+  for await (const record of job) chunk.push(record)
+  await assert.rejects(job.commit(chunk), { code: 'ERR_CLOSED', message: /maxWaitMs.*'revoked' listener/ })
+  assert.deepEqual([job.reachedEnd, await committed(cluster)], [true, 5])
+})
