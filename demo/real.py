@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import time
 
-from cursus_consumer import Consumer, CursusError, RebalancingError
+from cursus_consumer import Consumer, CursusError, RebalancingError, RetryableError
 from output import console, log, table
 
 #: The time without new records after which the consumer counts as caught up.
@@ -68,8 +68,8 @@ def read_in_group(brokers: str, topic: str, group: str, read: dict[int, int]) ->
         follow(consumer, read)
         try:
             consumer.commit()
-        except RebalancingError as error:
-            log(f"The commit failed, so the new owners will read these records again: {error}")
+        except RetryableError as error:
+            log(f"The commit failed, so the group may read these records again: {error}")
         positions = [(tp.partition, consumer.position(tp), consumer.committed(tp)) for tp in consumer.assignment()]
     log("Left the group.")
     rows = [[p, read.get(p, 0), position, "none" if done is None else done] for p, position, done in positions]

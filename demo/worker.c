@@ -41,16 +41,16 @@ static void assigned(const cursus_partition_t *partitions, size_t count, void *c
   cursus_partitions_free(list);
 }
 
-/* Reports a rebalancing error as an event, and exits on any other error. */
+/* Reports a rebalancing error as an event, and exits on an error that is not retryable. */
 static void check(const char *event, cursus_error_t *error, size_t records) {
   if (!error) return;
-  if (cursus_error_code(error) != CURSUS_ERR_REBALANCING) {
+  if (!cursus_error_is_retryable(error)) {
     fprintf(stderr, "%s\n", cursus_error_message(error));
     exit(1);
   }
   size_t count;
   const cursus_partition_t *stale = cursus_error_stale(error, &count);
-  emit_partitions(event, stale, count, records);
+  if (cursus_error_code(error) == CURSUS_ERR_REBALANCING) emit_partitions(event, stale, count, records);
   cursus_error_free(error);
 }
 

@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 
-import { ClosedError, Consumer, RebalancingError } from '../node/index.mjs'
+import { ClosedError, Consumer, RebalancingError, RetryableError } from '../node/index.mjs'
 
 const options = { brokers: {}, topic: {}, group: {}, 'work-ms': { default: '0' } }
 for (const option of Object.values(options)) option.type = 'string'
@@ -44,8 +44,8 @@ for (;;) {
     })
   } catch (error) {
     if (error instanceof ClosedError) break
-    if (!(error instanceof RebalancingError)) throw error
-    emit('rebalanced', { partitions: numbers(error.stale) })
+    if (!(error instanceof RetryableError)) throw error
+    if (error instanceof RebalancingError) emit('rebalanced', { partitions: numbers(error.stale) })
   }
 }
 await consumer.close()

@@ -12,7 +12,7 @@ import sys
 import threading
 import time
 
-from cursus_consumer import Batch, ClosedError, Consumer, RebalancingError
+from cursus_consumer import Batch, ClosedError, Consumer, RebalancingError, RetryableError
 
 
 def emit(event: str, **fields: object) -> None:
@@ -69,6 +69,8 @@ def work(consumer: Consumer, seconds: float) -> None:
             commit(consumer, batch)
         except RebalancingError as error:
             emit("rebalanced", partitions=sorted(tp.partition for tp in error.stale))
+        except RetryableError:
+            continue
         except ClosedError:
             return
 

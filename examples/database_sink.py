@@ -10,12 +10,13 @@
 - You can kill and restart the program at any time, and run several instances.
 """
 
+import signal
 import sqlite3
 import sys
 from contextlib import closing, suppress
 from typing import Any
 
-from cursus_consumer import Batch, Consumer, MaxPollIntervalError, RebalancingError, TopicPartition
+from cursus_consumer import Batch, Consumer, RebalancingError, RetryableError, TopicPartition
 
 TABLES = [
     """create table if not exists orders
@@ -99,14 +100,17 @@ def main(brokers: str, topic: str, group: str, database: str) -> None:
                         stored[partition] = part[-1].offset + 1
                         print(f"{partition}: {len(part)} records up to {part[-1].offset}", flush=True)
                     else:
-                        # Another member wrote these records. The seek raises if the partition was revoked.
-                        seek_to_stored(partition)
-            except (RebalancingError, MaxPollIntervalError):
+                        # Another member wrote these records. If the partition was revoked, the seek raises,
+                        # but the rest of the batch must still be stored: it may not be delivered again.
+                        with suppress(RebalancingError):
+                            seek_to_stored(partition)
+            except RetryableError:
                 continue
 
 
 if __name__ == "__main__":
     if len(sys.argv) != 5:
         sys.exit("usage: database_sink.py BROKERS TOPIC GROUP DATABASE")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     with suppress(KeyboardInterrupt):
         main(*sys.argv[1:])

@@ -12,15 +12,17 @@ same arguments.
   a new owner.
 - A rejected batch needs no seek. All later batches of its generation are rejected too, and the next generation starts
   at the committed offsets.
-- Any other error ends the program, including an unknown commit outcome. Restart it to recover.
+- After a retryable error of the writer, such as an unknown commit outcome, it starts over: it fences, and joins again.
+- Any other error ends the program. Restart it to recover.
 
 Use one transactional id per process, because processes that share one fence each other. See docs/transactions.md.
 """
 
+import signal
 import sys
 from contextlib import suppress
 
-from cursus_consumer import Batch, BrokerResponseError, Consumer, MaxPollIntervalError, RebalancingError, Record
+from cursus_consumer import Batch, BrokerResponseError, Consumer, Record, RetryableError
 from cursus_consumer.testing import TransactionalWriter
 
 
@@ -57,7 +59,7 @@ def transact(writer: TransactionalWriter, batch: Batch, output: str) -> None:
         print(f"{len(batch)} records of generation {member.generation}", flush=True)
 
 
-def main(brokers: str, topic: str, output: str, group: str, transactional_id: str) -> None:
+def consume(brokers: str, topic: str, output: str, group: str, transactional_id: str) -> None:
     """Process records until the program is killed or an error requires a restart."""
     writer = TransactionalWriter(brokers.split(","), transactional_id)
     writer.begin()
@@ -74,13 +76,23 @@ def main(brokers: str, topic: str, output: str, group: str, transactional_id: st
         while True:
             try:
                 batch = consumer.poll()
-            except (RebalancingError, MaxPollIntervalError):
+            except RetryableError:
                 continue
             transact(writer, batch, output)
+
+
+def main(*arguments: str) -> None:
+    """Consume until interrupted, starting over after each outage."""
+    while True:
+        try:
+            consume(*arguments)
+        except RetryableError as error:
+            print(f"starting over: {error}", file=sys.stderr)
 
 
 if __name__ == "__main__":
     if len(sys.argv) != 6:
         sys.exit("usage: exactly_once.py BROKERS INPUT OUTPUT GROUP TRANSACTIONAL_ID")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     with suppress(KeyboardInterrupt):
         main(*sys.argv[1:])

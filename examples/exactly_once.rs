@@ -11,17 +11,19 @@
 //!   generation, whose partitions may have a new owner.
 //! - **A rejected batch needs no seek.** All later batches of its generation are rejected too, and the next generation
 //!   starts at the committed offsets.
-//! - **Any other error ends the program,** including an unknown commit outcome. Restart it to recover.
+//! - **After an outage of the writer, it starts over,** because a commit's outcome may be unknown: it fences, and joins
+//!   again. Any other error ends the program. Restart it to recover.
 //!
 //! Use one transactional id per process, because processes that share one fence each other. See docs/transactions.md.
 #![forbid(unsafe_code)]
-#![allow(clippy::print_stdout)]
+#![allow(clippy::print_stdout, clippy::print_stderr)]
 
 use std::env;
 use std::error::Error;
 
-use cursus_consumer::{Batch, Consumer, Environment, ErrorKind, RecordView, Settings};
+use cursus_consumer::{Batch, Consumer, Environment, RecordView, Settings};
 use cursus_embedded::{GroupMetadata, Meaning, TransactionalWriter, WriterError};
+use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -29,9 +31,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let [brokers, input, output, group, transactional_id] = &arguments[..] else {
         return Err("usage: exactly_once BROKERS INPUT OUTPUT GROUP TRANSACTIONAL_ID".into());
     };
-    let mut writer = TransactionalWriter::new(brokers.split(','), transactional_id)?;
-    writer.begin().await?;
-    writer.abort().await?;
     let settings = Settings::from_values([
         ("brokers", brokers.as_str().into()),
         ("topic", input.as_str().into()),
@@ -42,11 +41,34 @@ async fn main() -> Result<(), Box<dyn Error>> {
         // Detect rebalances quickly, because transactions fail until then.
         ("heartbeat_interval_ms", 500u64.into()),
     ])?;
-    let consumer = Consumer::new(settings, Environment::current());
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    loop {
+        let writer = TransactionalWriter::new(brokers.split(','), transactional_id)?;
+        let consumer = Consumer::new(settings.clone(), Environment::current());
+        let result = tokio::select! {
+            result = consume(&consumer, writer, output) => result,
+            _ = interrupt.recv() => Ok(()),
+            _ = terminate.recv() => Ok(()),
+        };
+        consumer.close(None).await;
+        match result {
+            Err(error) if error.downcast_ref().is_some_and(is_outage) => eprintln!("starting over: {error}"),
+            result => return result,
+        }
+    }
+}
+
+fn is_outage(error: &WriterError) -> bool {
+    matches!(error, WriterError::Unavailable { .. } | WriterError::OutcomeUnknown { .. })
+}
+
+async fn consume(consumer: &Consumer, mut writer: TransactionalWriter, output: &str) -> Result<(), Box<dyn Error>> {
+    writer.begin().await?;
+    writer.abort().await?;
     loop {
         let batch = match consumer.poll(None).await {
             Ok(batch) => batch,
-            Err(error) if matches!(error.kind(), ErrorKind::Rebalancing | ErrorKind::MaxPollInterval) => continue,
+            Err(error) if error.is_retryable() => continue,
             Err(error) => return Err(error.into()),
         };
         let Some(member) = batch.group_metadata() else { continue };

@@ -10,10 +10,11 @@
 - Database queries and requests made by `process` become child spans.
 """
 
+import signal
 import sys
 from contextlib import suppress
 
-from cursus_consumer import Batch, Consumer, MaxPollIntervalError, RebalancingError, Record, TopicPartition
+from cursus_consumer import Batch, Consumer, Record, RetryableError, TopicPartition
 from opentelemetry import trace
 from opentelemetry.trace import SpanKind, StatusCode
 
@@ -55,15 +56,18 @@ def main(brokers: str, topic: str, group: str) -> None:
     with Consumer(brokers=brokers, topic=topic, group_id=group, commit_mode="manual") as consumer:
         while True:
             try:
-                for partition, batch in consumer.poll().by_partition().items():
-                    process_all(group, partition, batch)
-                    consumer.commit_async(batch)
-            except (RebalancingError, MaxPollIntervalError):
+                batch = consumer.poll()
+                # Finish the whole batch before a call that can raise: only revoked partitions are delivered again.
+                for partition, part in batch.by_partition().items():
+                    process_all(group, partition, part)
+                consumer.commit_async(batch.owned())
+            except RetryableError:
                 continue
 
 
 if __name__ == "__main__":
     if len(sys.argv) != 4:
         sys.exit("usage: tracing.py BROKERS TOPIC GROUP")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     with suppress(KeyboardInterrupt):
         main(*sys.argv[1:])

@@ -54,8 +54,8 @@ static bool run(void) {
       return true;
     }
     /*
-     * After a retryable error such as a rebalance, poll again. Revoked partitions restart at their last commit, so
-     * discard any records that you still hold from them.
+     * After a retryable error such as a rebalance, poll again. Only the revoked partitions, in cursus_error_stale,
+     * restart at their last commit, so keep any records that you still hold from the others.
      */
     bool retry = cursus_error_is_retryable(error);
     if (failed(error) && !retry) return false;

@@ -19,7 +19,7 @@ import { type ExitResult, PACKAGE, run, runNode, startCluster, TIMEOUT } from '.
 const DOCS = join(PACKAGE, '../docs')
 const IMPORTS =
   "import { Readable } from 'node:stream'\nimport { pipeline } from 'node:stream/promises'\n" +
-  "import { Batch, ClosedError, Consumer, isNetworkError, loadSettings, MaxPollIntervalError, PermanentError, RebalancingError, Record, setLogger, UnavailableError } from 'cursus-consumer'\n"
+  "import { Batch, ClosedError, Consumer, isNetworkError, loadSettings, MaxPollIntervalError, PermanentError, RebalancingError, Record, RetryableError, setLogger, UnavailableError } from 'cursus-consumer'\n"
 
 const readme = await readFile(join(PACKAGE, 'README.md'), 'utf8')
 const behaviour = (await readdir(join(DOCS, 'behaviour'))).map((name) => join('behaviour', name))
@@ -295,7 +295,8 @@ void test('the PostgreSQL recipe leaves a read-only server, and gives up only on
   assert.deepEqual([ended, writes], [{ code: 0, out: '4 23514\n' }, 10])
 })
 
-for (const [i, program] of programs.entries()) {
+// python/tests/test_sinks.py runs the sinks.
+for (const [i, program] of programs.filter((block) => !block.includes('warehouse')).entries()) {
   void test(`program ${i} of the manual prints and commits every record`, { timeout: 4 * TIMEOUT }, async (t) => {
     const cluster = await startOrders(t)
     const address = cluster.brokers[0]!
@@ -304,7 +305,7 @@ for (const [i, program] of programs.entries()) {
     t.after(() => child.kill('SIGKILL'))
     const closed = once(child, 'close')
     for await (const line of createInterface(child.stdout)) {
-      if (line.startsWith('0 9')) child.kill('SIGINT')
+      if (line.startsWith('0 9')) child.kill('SIGTERM')
     }
     assert.deepEqual(await closed, [0, null], program)
     assert.equal((await cluster.committed('billing', 'orders')).get(0), 10n, program)

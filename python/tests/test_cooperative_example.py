@@ -1,5 +1,7 @@
 """Runs the manual's example of a cooperative group."""
 
+from contextlib import suppress
+
 from conftest import MakeCluster
 from cursus_consumer import Record
 from test_documentation import Enough, example_with, run_example
@@ -14,5 +16,5 @@ def test_close_commits_the_processed_records_in_on_revoked(make_cluster: MakeClu
         if record.offset == 7:
             raise Enough
 
-    run_example(example_with("def commit_revoked"), brokers=cluster.brokers, process=process)
+    run_example(example_with("def commit_revoked"), brokers=cluster.brokers, process=process, suppress=suppress)
     assert cluster.committed("billing", "orders") == {0: 7}

@@ -9,7 +9,6 @@ from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
-from signal import SIGINT
 from types import SimpleNamespace
 from typing import Any
 
@@ -38,6 +37,7 @@ BLOCKS = {
     for page in sorted((REPOSITORY / "docs").rglob("*.md"))
     if "site" not in page.relative_to(REPOSITORY).parts
     for number, block in enumerate(python_blocks(page))
+    if "warehouse" not in block  # test_sinks.py runs those.
 }
 PROGRAMS = {name: block for name, block in BLOCKS.items() if ADDRESS in block}
 """The complete programs for the local cluster. Each prints the partition and offset of every record."""
@@ -75,13 +75,14 @@ def test_the_first_example_reads(begun: list[Consumer], capfd: pytest.CaptureFix
 
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_program_prints_and_commits_every_record(cluster: EmbeddedCluster, name: str) -> None:
-    cluster.fill("orders", 40, 30)
+    for partition in range(4):
+        cluster.produce("orders", [b"\xff"] * 10, partition)
     program = start_python(PROGRAMS[name].replace(ADDRESS, cluster.brokers[0]))
     try:
         unseen = {(str(partition), str(offset)) for partition in range(4) for offset in range(10)}
         while unseen:
             unseen -= {tuple(line_of(program).split()[:2])}
-        program.send_signal(SIGINT)
+        program.terminate()
         _, errors = program.communicate(timeout=TIMEOUT)
     finally:
         program.kill()
@@ -277,7 +278,8 @@ def test_producing_example_writes_json_in_key_order(cluster: EmbeddedCluster, co
     assert {(record.key, record.partition) for record in records} == {(b"ada", records[0].partition)}
 
 
-def test_the_readmes_handler_commits(cluster: EmbeddedCluster, capfd: pytest.CaptureFixture[str]) -> None:
+def test_the_readmes_handler_commits(cluster, capfd, monkeypatch):
+    monkeypatch.setattr("signal.signal", lambda *_: None)
     cluster.create_topic("orders.failed", 1)
     cluster.produce("orders", ["hello"], partition=0)
     [example] = [block for block in python_blocks(REPOSITORY / "README.md") if "consumer.run" in block]

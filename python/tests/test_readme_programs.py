@@ -81,14 +81,14 @@ def test_the_poll_program_prints_its_state_and_survives_a_second_member(
     pipe = subprocess.PIPE
     with subprocess.Popen(arguments, cwd=ROOT / "node", text=True, stdout=pipe, stderr=pipe) as program:
         try:
-            assert re.fullmatch("running .*before", line_of(program))
+            assert re.fullmatch("running .*before'?", line_of(program))
             until(lambda: cluster.committed("billing", "orders") == {0: 1}, "the first record is committed")
             with Consumer(brokers=cluster.brokers, topic="orders", group_id="billing") as second:
                 second.start(timeout=TIMEOUT)
-                assert line_of(program) == "the group rebalanced"
+                assert line_of(program).startswith("the group rebalanced: ")
                 for partition in range(4):
                     cluster.produce("orders", ["after"], partition)
-                assert re.fullmatch("running .*after", line_of(program))
+                assert re.fullmatch("running .*after'?", line_of(program))
                 until(lambda: sum(cluster.committed("billing", "orders").values()) == 3, "its half is committed")
                 program.send_signal(signal.SIGINT)
                 _, errors = program.communicate(timeout=TIMEOUT)

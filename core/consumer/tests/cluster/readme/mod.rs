@@ -1,4 +1,4 @@
-//! Runs the README's Rust program in a child process, and stops it with SIGINT as a user would.
+//! Runs the README's Rust program in a child process, and stops it with a signal as a user would.
 #![cfg(unix)]
 #![allow(clippy::print_stdout)]
 
@@ -32,15 +32,16 @@ fn program_runs_on_both_wire_versions() {
         return main().unwrap();
     }
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    for version in WireVersion::ALL {
-        runtime.block_on(within_timeout("the program to finish", run(version)));
+    for (version, signal) in WireVersion::ALL.into_iter().zip(["INT", "TERM"]) {
+        runtime.block_on(within_timeout("the program to finish", run(version, signal)));
     }
 }
 
-async fn run(version: WireVersion) {
+async fn run(version: WireVersion, signal: &str) {
     let cluster = Cluster::start_with(Options::default().with_wire_version(version)).await.unwrap();
     cluster.create_topic("orders", 1).unwrap();
     cluster.fill("orders", 5, 30).unwrap();
+    cluster.lose_reply("BATCH_COMMIT", 1_000_000).unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "readme::program_runs_on_both_wire_versions", "--nocapture"])
         .env("README_BROKERS", cluster.brokers().join(","))
@@ -49,19 +50,24 @@ async fn run(version: WireVersion) {
         .spawn()
         .unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    let mut offset = 0;
-    while offset < 5 {
-        let line = lines.next_line().await.unwrap().expect("the program exited early");
-        if line.starts_with("orders") {
-            assert_eq!(line, format!("orders-0@{offset}: 30 bytes"));
-            offset += 1;
-        }
-    }
+    let mut expect = async |start: &str| {
+        while !lines.next_line().await.unwrap().expect("the program exited early").starts_with(start) {}
+    };
+    expect("running orders-0 4 ").await;
 
-    let interrupt = format!("kill -INT {}", child.id().unwrap());
+    // The commit is stored but never confirmed, and a rebalance ends its retries.
+    cluster.wait_for("the commit", |cluster| !cluster.committed("billing", "orders").is_empty()).await;
+    let member = cluster.group("billing").unwrap().members.into_keys().next().unwrap();
+    cluster.expire_member("billing", &member).unwrap();
+    expect("continuing: ").await;
+    expect("the group rebalanced: ").await;
+    cluster.clear_faults();
+    cluster.fill("orders", 5, 30).unwrap();
+    expect("running orders-0 9 ").await;
+
+    let interrupt = format!("kill -{signal} {}", child.id().unwrap());
     assert!(Command::new("sh").args(["-c", &interrupt]).status().await.unwrap().success());
     assert!(child.wait().await.unwrap().success());
-    // The signal can arrive before the loop marks the last record as processed.
-    assert!(matches!(cluster.committed("billing", "orders")[&0], 4 | 5), "{cluster:?}");
+    assert_eq!(cluster.committed("billing", "orders")[&0], 10, "{cluster:?}");
     assert!(cluster.group("billing").unwrap().members.is_empty(), "{cluster:?}");
 }

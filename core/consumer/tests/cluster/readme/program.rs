@@ -1,22 +1,37 @@
-use cursus_consumer::{Consumer, Environment, Settings};
+use cursus_consumer::{Consumer, Environment, ErrorKind, Settings};
+use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
-async fn main() -> cursus_consumer::Result<()> {
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let settings = Settings::from_values([
         ("brokers", brokers().into()),
         ("topic", "orders".into()),
         ("group_id", "billing".into()),
+        ("commit_mode", "manual".into()),
     ])?;
     let consumer = Consumer::new(settings, Environment::current());
-    let closing = consumer.clone(); // the same one
-    tokio::spawn(async move {
-        if tokio::signal::ctrl_c().await.is_ok() {
-            closing.close(None).await; // ends the loop below, with the last commits made
-        }
-    });
-    let mut records = consumer.records();
-    while let Some(record) = records.next().await? {
-        println!("{}@{}: {} bytes", record.partition(), record.offset(), record.value().len());
+    for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
+        let (mut signals, consumer) = (signal(kind)?, consumer.clone());
+        tokio::spawn(async move { signals.recv().await.map(|()| consumer.stop(None)) });
     }
+    loop {
+        let Err(error) = poll_and_commit(&consumer).await else { continue };
+        match error.kind() {
+            // Only the revoked partitions are delivered again.
+            ErrorKind::Rebalancing => println!("the group rebalanced: {:?}", error.stale()),
+            ErrorKind::Closed => break, // after stop
+            _ if error.is_retryable() => println!("continuing: {error}"),
+            _ => return Err(error.into()),
+        }
+    }
+    consumer.close(None).await;
     Ok(())
+}
+
+async fn poll_and_commit(consumer: &Consumer) -> cursus_consumer::Result<()> {
+    let batch = consumer.poll(None).await?;
+    for record in batch.iter() {
+        println!("{} {} {} {}", consumer.state(), record.partition(), record.offset(), record.value().escape_ascii());
+    }
+    consumer.commit(&batch, None).await
 }
