@@ -407,18 +407,6 @@ fn leaderless(partition: &TopicPartition, count: usize) -> String {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_leaderless_partition_is_distinguished_from_a_missing_one() {
-        let reason = |number| leaderless(&TopicPartition::new(Topic::new("t").unwrap(), number), 2);
-        assert_eq!(reason(1), "no broker leads t-1");
-        assert_eq!(reason(2), "there is no t-2 yet: topic t has 2 partitions");
-    }
-}
-
 /// Warns that a position was not in the log, and has moved according to `auto_offset_reset`.
 fn report_reset(cx: &Context, partition: &TopicPartition, from: u64, to: u64) {
     let policy = cx.settings.spelled("auto_offset_reset");
@@ -430,4 +418,16 @@ fn report_reset(cx: &Context, partition: &TopicPartition, from: u64, to: u64) {
         target: "cursus_consumer::stalled",
         "offset {from} of {partition} {problem}. Reading continues at offset {to}. To fail instead, set {policy} to error"
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leaderless_partition_is_distinguished_from_a_missing_one() {
+        let reason = |number| leaderless(&TopicPartition::new(Topic::new("t").unwrap(), number), 2);
+        assert_eq!(reason(1), "no broker leads t-1");
+        assert_eq!(reason(2), "there is no t-2 yet: topic t has 2 partitions");
+    }
 }
