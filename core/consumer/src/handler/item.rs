@@ -39,7 +39,7 @@ pub(super) enum Ending {
 pub(super) struct Failed {
     pub(super) cause: Arc<str>,
     pub(super) location: Option<Arc<str>>,
-    /// It is rarely logged, so it is not redacted yet.
+    /// Not redacted yet, because few tracebacks are logged.
     pub(super) traceback: Option<Arc<str>>,
     pub(super) retry: Retry,
     pub(super) is_timeout: bool,
@@ -84,11 +84,12 @@ pub(super) struct Item {
     pub(super) is_retry: bool,
     /// The item's last failure made it wait.
     pub(super) is_waiting: bool,
-    /// The item's last wait, even if that is over.
+    /// The item's last wait. It outlasts `is_waiting`, because the handler's context reports when the wait began.
     pub(super) wait: Option<Arc<Wait>>,
     /// The limits have counted the item. If the failure callback reports an outage, the handler is called again, which
     /// gives the callback a new error.
     pub(super) is_given_up: bool,
+    /// How often the item was called again after its last attempt, because a waiting item had succeeded.
     pub(super) extra_calls: u8,
     /// This is the retry of a call that timed out. It may hang again, so a stop or revocation does not start it.
     pub(super) follows_timeout: bool,

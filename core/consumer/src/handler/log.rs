@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::time::{Duration, Instant};
 
 use super::item::Item;
-use super::{RunOptions, limits::MINUTE, redaction, reports, waiting::BRIEF};
+use super::{RunOptions, limits::MINUTE, messages, redaction, waiting::BRIEF};
 use crate::{health::Health, settings::Settings, types::TopicPartition};
 
 /// The time that a summary covers. Other repeated messages are at least this far apart too.
@@ -69,7 +69,7 @@ pub(super) struct FailureReport {
 impl FailureLog {
     /// Notes that the handler or the failure callback has failed on this item.
     pub(super) fn failed(&mut self, item: &Item, now: Instant) {
-        let message = reports::failure_message(item);
+        let message = messages::failure_message(item);
         let report = self.pending.get_or_insert_default();
         report.last_error = Some(message.clone());
         if self.kinds_period.restart_if_over(KIND_MEMORY, now) {
@@ -135,7 +135,7 @@ impl FailureLog {
             self.warn(format!(
                 "the event loop was blocked for {time:.1?}, which delays every handler call and does not count towards \
                  {}: move blocking code to a thread",
-                reports::timeout_name(settings)
+                messages::timeout_name(settings)
             ));
         }
     }

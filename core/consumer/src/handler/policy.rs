@@ -5,7 +5,7 @@ use std::time::Duration;
 use cursus_net::Randomness;
 use cursus_wire::Topic;
 
-use super::{failure::Retry, item::Item, reports::timeout_name};
+use super::{failure::Retry, item::Item, messages::timeout_name};
 use crate::backoff;
 use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};

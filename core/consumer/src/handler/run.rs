@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::scheduler::{Event, Outcome, Scheduler, Work};
 use super::slots::{CancelReason, Cancellation};
-use super::{Action, Failure, Ordering, Policy, item::Failed, item::KeptError, letters::Write, reports};
+use super::{Action, Failure, Ordering, Policy, item::Failed, item::KeptError, letters::Write, messages};
 use crate::batch::{Batch, Record, RecordId};
 use crate::dead_letters::{Letters, loop_error};
 use crate::delivery::{EngineRequests, HandlerView, Lease, PollGuard, RunOrder};
@@ -372,7 +372,7 @@ impl Job {
     pub fn cancellation_error(&self) -> Option<Error> {
         Some(match self.cancellation.reason()? {
             CancelReason::TimedOut => {
-                Error::new(ErrorKind::TimedOut, reports::timeout_message(&self.run.policy, &self.run.shared.settings))
+                Error::new(ErrorKind::TimedOut, messages::timeout_message(&self.run.policy, &self.run.shared.settings))
             }
             CancelReason::PartitionLost => {
                 let partition = self.work.item.partition();

@@ -13,6 +13,7 @@ use super::item::{Action, Failed, Item};
 use super::letters::Write;
 use super::limits::FailureBudget;
 use super::log::{FailureLog, FailureReport};
+use super::outage::OutageEvidence;
 use super::policy::Profile;
 use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots};
 use super::timers::{TimerKind, TimerTable};
@@ -24,7 +25,10 @@ use crate::delivery::{HandlerView, HeldPartition, Lease, Version, stop_work_at};
 use crate::error::{Error, ErrorKind, Result};
 use crate::{shared::Shared, types::TopicPartition};
 
+mod dead_letters;
 mod failures;
+mod readiness;
+mod waits;
 
 /// The run fails if more than this many cancelled calls, plus `concurrency`, have never returned. Each may hold a
 /// thread.
@@ -75,7 +79,7 @@ pub(super) struct Scheduler {
     /// The partition queues that may have a record or batch ready to start, in round-robin order.
     runnable: VecDeque<AssignmentEpoch>,
     /// The items whose action is `Report` or `Fail`, and that wait for a job. They go before all handler calls.
-    reports: VecDeque<Item>,
+    failed_items: VecDeque<Item>,
     slots: Slots,
     gate: Gate,
     timers: TimerTable,
@@ -91,6 +95,7 @@ pub(super) struct Scheduler {
     writes: Vec<Write>,
     budget: Option<FailureBudget>,
     waiting: WaitingRecords,
+    outage: OutageEvidence,
     /// The histories of the partitions that the run has lost, each with the time of that loss.
     lost_histories: BTreeMap<TopicPartition, (Instant, FailureHistory)>,
     /// Only for calls that have a timeout and share an event loop.
@@ -107,12 +112,13 @@ impl Scheduler {
             gate: Gate::new(&policy, now),
             budget: policy.options.max_failures_per_minute.map(|limit| FailureBudget::new(limit, ratio)),
             waiting: WaitingRecords::default(),
+            outage: OutageEvidence::new(policy.options.max_failure_ratio.is_some()),
             policy,
             now,
             version: None,
             queues: BTreeMap::new(),
             runnable: VecDeque::new(),
-            reports: VecDeque::new(),
+            failed_items: VecDeque::new(),
             slots: Slots::default(),
             timers: TimerTable::default(),
             is_awaited: false,
@@ -139,7 +145,7 @@ impl Scheduler {
         self.now = Instant::now();
         self.reconcile(view);
         let result = operation(self, view);
-        if self.waiting.needs_review {
+        if self.waiting.needs_review() {
             self.review_waiting(view);
         }
         self.reconcile(view);
@@ -151,7 +157,7 @@ impl Scheduler {
         {
             self.is_detached = true;
             self.queues.clear();
-            self.reports.clear();
+            self.failed_items.clear();
             self.log.summarise(&self.policy.options, &self.shared.settings);
             view.detach(self.failure.take());
         }
@@ -165,7 +171,7 @@ impl Scheduler {
     /// Whether a new job may find a call to make. If it is too early for that, sets the timer.
     #[inline]
     fn can_start_job(&mut self, view: &mut HandlerView<'_>) -> bool {
-        if !self.reports.is_empty() {
+        if !self.failed_items.is_empty() {
             return self.gate.has_slot(self.slots.len());
         }
         if self.runnable.is_empty() {
@@ -223,11 +229,11 @@ impl Scheduler {
             });
             queue.follow_seek(partition.seek_epoch, view, self.now);
         }
-        for mut item in std::mem::take(&mut self.reports) {
+        for mut item in std::mem::take(&mut self.failed_items) {
             if self.result.is_some() {
                 self.put_back(item, None, view);
             } else if self.queue_for_rest(&mut item, view).is_some() {
-                self.reports.push_back(item);
+                self.failed_items.push_back(item);
             }
         }
 
@@ -494,8 +500,8 @@ impl Scheduler {
         last_turn: Option<Turn>,
         view: &mut HandlerView<'_>,
     ) -> Option<(Item, usize)> {
-        if !self.reports.is_empty() && self.gate.has_slot(self.slots.len()) {
-            return self.reports.pop_front().map(|item| (item, 0));
+        if !self.failed_items.is_empty() && self.gate.has_slot(self.slots.len()) {
+            return self.failed_items.pop_front().map(|item| (item, 0));
         }
         let Admission::Now { lease } = self.gate.admit(self.slots.len(), last_turn, self.now) else { return None };
         loop {
@@ -509,7 +515,9 @@ impl Scheduler {
                 return taken;
             }
             // The item may have been waiting under an earlier assignment.
-            self.waiting.needs_review |= self.waiting.count > 0;
+            if self.waiting.count() > 0 {
+                self.waiting.on_change();
+            }
         }
     }
 
@@ -580,7 +588,7 @@ impl Scheduler {
 
         // End the job if a rebalance callback is due, because the application may have no other thread to run that
         // callback.
-        let ends_run = self.reports.front().is_some_and(|item| item.action == Action::Fail);
+        let ends_run = self.failed_items.front().is_some_and(|item| item.action == Action::Fail);
         if cancelled.is_some() || was_called && view.has_runnable_callback() && !ends_run {
             return None;
         }
@@ -617,12 +625,14 @@ impl Scheduler {
             // The partition's queue may be waiting for this call to end, so force a `reconcile`, which unblocks it.
             self.version = None;
         }
-        self.waiting.needs_review |= item.wait.is_some();
+        if item.wait.is_some() {
+            self.waiting.on_change();
+        }
         match outcome {
             _ if item.action == Action::Fail => self.put_back(item, None, view),
             Outcome::Succeeded if item.action == Action::Report => self.dead_letter(item, view),
             Outcome::Succeeded => {
-                if self.waiting.count > 0 {
+                if self.waiting.count() > 0 {
                     self.on_success(&item, view);
                 }
                 if let Some(queue) = self.queues.get_mut(&item.epoch()) {

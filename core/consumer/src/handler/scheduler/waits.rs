@@ -1,0 +1,131 @@
+//! Makes failed items wait, paces their retries, and tells `OutageEvidence` how the calls end.
+
+use std::sync::Arc;
+
+use tokio::time::Duration;
+
+use super::Scheduler;
+use crate::delivery::HandlerView;
+use crate::handler::outage::{FailedCall, FailureKind};
+use crate::handler::waiting::{Wait, WaitReason};
+use crate::handler::{
+    failure::Retry, item::Item, limits::MINUTE, messages, partition::PartitionQueue, timers::TimerKind,
+};
+
+/// How often the log, the gauge and readiness are updated while records wait.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How often the recovery of other records gives an exhausted item another call.
+const MAX_EXTRA_CALLS: u8 = 3;
+
+impl Scheduler {
+    /// Why an item must wait after its failed call, if an outage is the likely cause.
+    pub(super) fn reason_to_wait(&self, item: &Item) -> Option<WaitReason> {
+        let kind = match item.retry() {
+            Retry::WhenAvailable(_) => FailureKind::Unavailable,
+            Retry::Never => FailureKind::RecordAtFault,
+            _ if item.has_timed_out() => FailureKind::Timeout,
+            _ => FailureKind::Unclassified,
+        };
+        let queues = self.queues.values().filter(|queue| !queue.is_paused);
+        let waits = queues.flat_map(|queue| queue.history.waits.values());
+        self.outage.reason_to_wait(FailedCall {
+            kind,
+            wait: item.wait.as_deref(),
+            is_given_up: item.is_given_up,
+            do_others_wait: self.waiting.count() > usize::from(item.is_waiting),
+            are_several_unavailable: waits.filter(|wait| wait.reason == WaitReason::Unavailable).nth(1).is_some(),
+        })
+    }
+
+    /// Requeues a failed item without spending an attempt.
+    pub(super) fn wait(&mut self, mut item: Item, reason: WaitReason, call_time: Duration, view: &mut HandlerView<'_>) {
+        let Some(queue) = self.queues.get_mut(&item.epoch()) else { return };
+        let (since, failed_retries) = match &item.wait {
+            Some(wait) => (wait.since, wait.failed_retries.saturating_add(1)),
+            None => (queue.history.inherited.remove(&item.offset()).unwrap_or(self.now), 0),
+        };
+        let mut delay = self.policy.wait_delay(&item, failed_retries, &*self.shared.environment.randomness);
+        if reason == WaitReason::OverBudget {
+            // `max_failures_per_minute` allows further dead letters after a minute at most.
+            delay = delay.min(MINUTE);
+        }
+        let (due, message) = (self.now + delay, messages::failure_message(&item));
+        if let Retry::WhenAvailable(Some(_)) = item.retry() {
+            self.gate.held_until = self.gate.held_until.max(Some(due));
+            self.log.held(delay, &message, self.now);
+            view.revoke_leases(None);
+            self.version = None;
+        }
+        if reason == WaitReason::Unavailable {
+            self.outage.on_outage_reported();
+        }
+        self.waiting.on_change();
+        item.is_waiting = true;
+        let was_ever_unavailable =
+            item.is_unavailable() || item.wait.as_ref().is_some_and(|it| it.was_ever_unavailable);
+        item.wait =
+            Some(Arc::new(Wait { reason, was_ever_unavailable, since, due, failed_retries, call_time, message }));
+        self.put_back(item.again(), Some(delay), view);
+    }
+
+    /// Notes a successful call while records wait.
+    #[cold]
+    pub(super) fn on_success(&mut self, item: &Item, view: &mut HandlerView<'_>) {
+        if item.is_waiting {
+            self.outage.on_recovery(self.now);
+        } else {
+            self.outage.on_success(self.gate.is_backing_off(), self.now);
+        }
+        self.restore_readiness(view);
+        let Some(wait) = item.wait.as_ref().filter(|_| item.is_waiting) else { return };
+        // Two further retries may start at once, so a recovery gathers speed.
+        self.waiting.retry_sooner(2 * self.gate.retry_interval(wait.call_time));
+        self.gate.on_recovery();
+
+        // Whatever made this item fail has been repaired. Exhausted items may have failed for the same reason, so call
+        // them again before giving them up.
+        if wait.reason == WaitReason::OverBudget {
+            self.queues.values_mut().for_each(|queue| queue.retry_exhausted(0, |it| self.policy.is_budgeted(it)));
+            self.version = None;
+        } else if let Some(queue) = self.queues.get_mut(&item.epoch()) {
+            queue.retry_exhausted(item.offset(), |it| !it.is_permanent() && it.extra_calls < MAX_EXTRA_CALLS);
+        }
+    }
+
+    /// Counts the waiting items, releases those whose turn has come, and publishes a lasting wait.
+    #[cold]
+    pub(super) fn review_waiting(&mut self, view: &mut HandlerView<'_>) {
+        let now = self.now;
+        self.waiting.on_review();
+        let count = self.queues.values().filter_map(PartitionQueue::waiting).map(|(_, count)| count).sum();
+        // A count of zero during a rebalance is ignored, because the partitions may return with their waiting items.
+        if count > 0 || view.is_settled() {
+            self.waiting.on_counted(count);
+            if count == 0 {
+                self.outage.on_waits_ended();
+            }
+            self.gate.set_waiting(count, now);
+            self.gate.held_until.take_if(|until| count == 0 || *until <= now);
+            self.publish_waits(view);
+        }
+        self.set_timer(TimerKind::Waiting, (self.waiting.count() > 0).then(|| now + REVIEW_INTERVAL), view);
+        self.release_waiting(view);
+    }
+
+    /// Lets waiting items start, in the order in which they are due.
+    fn release_waiting(&mut self, view: &mut HandlerView<'_>) {
+        loop {
+            let queues = self.queues.iter_mut().filter(|(_, queue)| !queue.is_paused);
+            let waiting = queues.filter_map(|(epoch, queue)| Some((queue.lanes.next_waiting()?, *epoch, queue)));
+            let Some((due, epoch, queue)) = waiting.min_by_key(|(due, ..)| *due) else { return };
+            let start = self.waiting.retry_start(due);
+            if self.now < start {
+                return self.set_timer(TimerKind::Waiting, Some(start), view);
+            }
+            let call_time = queue.lanes.release_waiting().unwrap_or_default();
+            self.waiting.on_retry(start, self.gate.retry_interval(call_time));
+            self.advance(epoch, view);
+        }
+    }
+}
