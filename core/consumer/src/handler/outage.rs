@@ -18,7 +18,7 @@ pub(super) enum FailureKind {
     /// The call exceeded `handler_timeout`.
     Timeout,
     Unclassified,
-    /// The handler has named the record as the cause.
+    /// The handler has named the record as the cause: it is bad, or too early.
     RecordAtFault,
 }
 
@@ -111,16 +111,15 @@ impl OutageEvidence {
     /// The item has reported an outage itself, others wait too, and nothing shows that the outage has ended. A dependency
     /// may refuse connections at first and hang later, so that no further reports arrive.
     fn is_still_down(&self, call: FailedCall<'_>) -> bool {
-        call.do_others_wait
+        self.may_be_total
+            && call.do_others_wait
             && call.wait.is_some_and(|wait| wait.was_ever_unavailable && !self.has_recovery_since(wait.since))
     }
 
     /// An outage was reported since the last success, and the item has not been excused since its own last report. This
     /// costs a bad record only one more call.
     fn is_first_stray_error(&self, call: FailedCall<'_>) -> bool {
-        call.do_others_wait
-            && self.reports_since_success > 0
-            && call.wait.is_none_or(|wait| wait.reason == WaitReason::Unavailable)
+        self.reports_since_success > 0 && call.wait.is_none_or(|wait| wait.reason == WaitReason::Unavailable)
     }
 
     /// Several items are unavailable, and nothing has shown that the dependency worked when this call was made. The rule
@@ -145,5 +144,136 @@ impl OutageEvidence {
         let is_isolated = wait.failed_retries == 0 && !self.is_confirmed();
         let end = if is_isolated { now.min(wait.due) } else { now };
         wait.since + BRIEF <= end
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Duration;
+
+    use self::{Event::*, Others::*, Waits::*};
+    use super::FailureKind::{RecordAtFault, Timeout, Unclassified};
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// What precedes the failed call. The `Own` events make its item wait.
+    #[derive(Debug, Clone, Copy)]
+    enum Event {
+        Report,
+        Success,
+        SuccessInBackoff,
+        Recovery,
+        WaitsEnded,
+        OwnReport,
+        OwnStray,
+        OwnOverBudget,
+        GivenUp,
+    }
+
+    #[derive(Debug, Clone, Copy, PartialEq)]
+    enum Others {
+        Alone,
+        OneWaits,
+        SeveralDown,
+    }
+
+    #[derive(Clone, Copy, PartialEq)]
+    enum Waits {
+        Always,
+        WithoutRatio,
+        Never,
+    }
+
+    fn wait_after(previous: Option<&Wait>, reason: WaitReason, now: Instant) -> Wait {
+        Wait {
+            reason,
+            was_ever_unavailable: reason == WaitReason::Unavailable
+                || previous.is_some_and(|it| it.was_ever_unavailable),
+            since: previous.map_or(now, |it| it.since),
+            due: now + SECOND / 2,
+            failed_retries: previous.map_or(0, |it| it.failed_retries + 1),
+            call_time: Duration::ZERO,
+            message: String::new(),
+        }
+    }
+
+    fn judge(events: &[Event], others: Others, kind: FailureKind, has_ratio: bool) -> Option<WaitReason> {
+        let (mut evidence, mut now) = (OutageEvidence::new(has_ratio), Instant::now());
+        let (mut wait, mut is_given_up) = (None, false);
+        for event in events {
+            now += SECOND;
+            match event {
+                Report => evidence.on_outage_reported(),
+                Success => evidence.on_success(false, now),
+                SuccessInBackoff => evidence.on_success(true, now),
+                Recovery => evidence.on_recovery(now),
+                WaitsEnded => evidence.on_waits_ended(),
+                OwnReport => {
+                    evidence.on_outage_reported();
+                    wait = Some(wait_after(wait.as_ref(), WaitReason::Unavailable, now));
+                }
+                OwnStray => wait = Some(wait_after(wait.as_ref(), WaitReason::Suspected, now)),
+                OwnOverBudget => wait = Some(wait_after(wait.as_ref(), WaitReason::OverBudget, now)),
+                GivenUp => is_given_up = true,
+            }
+        }
+        evidence.reason_to_wait(FailedCall {
+            kind,
+            wait: wait.as_ref(),
+            is_given_up,
+            do_others_wait: others != Alone,
+            are_several_unavailable: others == SeveralDown,
+        })
+    }
+
+    #[test]
+    fn a_failure_waits_only_if_a_rule_attributes_it_to_an_outage() {
+        let table: &[(&[Event], Others, FailureKind, Waits)] = &[
+            // No rule applies.
+            (&[], Alone, Unclassified, Never),
+            (&[], Alone, Timeout, Never),
+            (&[Report, Report, WaitsEnded], Alone, Timeout, Never),
+            (&[Report, Report], SeveralDown, RecordAtFault, Never),
+            (&[Report, Report, GivenUp], SeveralDown, Unclassified, Never),
+            // is_confirmed
+            (&[OwnReport, OwnReport, OwnStray], Alone, Timeout, Always),
+            (&[OwnReport, OwnStray], Alone, Timeout, Never),
+            (&[Report, Report, OwnStray, Success], OneWaits, Timeout, Never),
+            (&[Report, Report, OwnStray, SuccessInBackoff], OneWaits, Timeout, Always),
+            // is_still_down
+            (&[Report, Success, OwnReport, OwnStray], OneWaits, Timeout, Always),
+            (&[Report, OwnReport, Success], OneWaits, Timeout, WithoutRatio),
+            (&[OwnReport, OwnStray, Recovery, Report], OneWaits, Timeout, Never),
+            (&[Report, OwnStray], OneWaits, Timeout, Never),
+            // is_first_stray_error
+            (&[Report], OneWaits, Unclassified, Always),
+            (&[OwnReport], Alone, Unclassified, Always),
+            (&[OwnReport], Alone, Timeout, Always),
+            (&[OwnReport, OwnStray], Alone, Unclassified, Never),
+            (&[OwnReport, OwnStray, OwnReport], Alone, Unclassified, Always),
+            (&[Report, Success], OneWaits, Unclassified, Never),
+            // is_total
+            (&[Report, Report, OwnStray], SeveralDown, Unclassified, Always),
+            (&[Report, Report, OwnStray], OneWaits, Unclassified, Never),
+            (&[Report, OwnStray, Success], SeveralDown, Unclassified, WithoutRatio),
+            (&[Report, OwnStray, SuccessInBackoff], SeveralDown, Unclassified, WithoutRatio),
+            (&[Report, OwnStray, Success, Report], SeveralDown, Unclassified, Always),
+            (&[Report, Recovery], SeveralDown, Unclassified, Never),
+            (&[Report, OwnStray, Recovery, Report], SeveralDown, Unclassified, Never),
+            (&[OwnOverBudget, Report, Report], SeveralDown, Unclassified, Never),
+        ];
+        for &(events, others, kind, waits) in table {
+            for has_ratio in [false, true] {
+                let expected =
+                    (waits == Always || waits == WithoutRatio && !has_ratio).then_some(WaitReason::Suspected);
+                assert_eq!(
+                    judge(events, others, kind, has_ratio),
+                    expected,
+                    "{events:?} {others:?} {kind:?} {has_ratio}"
+                );
+                assert_eq!(judge(events, others, FailureKind::Unavailable, has_ratio), Some(WaitReason::Unavailable));
+            }
+        }
     }
 }

@@ -37,6 +37,7 @@ pub(super) struct Wait {
 #[derive(Default)]
 pub(super) struct WaitingRecords {
     count: usize,
+    paused: usize,
     needs_review: bool,
     /// No waiting item is retried before this time.
     next_retry: Option<Instant>,
@@ -46,6 +47,10 @@ impl WaitingRecords {
     /// The number of items that waited at the last review, except in paused partitions.
     pub(super) fn count(&self) -> usize {
         self.count
+    }
+
+    pub(super) fn count_with_paused(&self) -> usize {
+        self.count + self.paused
     }
 
     pub(super) fn needs_review(&self) -> bool {
@@ -61,8 +66,9 @@ impl WaitingRecords {
         self.needs_review = false;
     }
 
-    pub(super) fn on_counted(&mut self, count: usize) {
+    pub(super) fn on_counted(&mut self, count: usize, paused: usize) {
         self.count = count;
+        self.paused = paused;
         if count == 0 {
             self.next_retry = None;
         }

@@ -632,7 +632,7 @@ impl Scheduler {
             _ if item.action == Action::Fail => self.put_back(item, None, view),
             Outcome::Succeeded if item.action == Action::Report => self.dead_letter(item, view),
             Outcome::Succeeded => {
-                if self.waiting.count() > 0 {
+                if self.waiting.count_with_paused() > 0 {
                     self.on_success(&item, view);
                 }
                 if let Some(queue) = self.queues.get_mut(&item.epoch()) {

@@ -15,25 +15,26 @@ use crate::handler::{
 /// How often the log, the gauge and readiness are updated while records wait.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How often the recovery of other records gives an exhausted item another call.
-const MAX_EXTRA_CALLS: u8 = 3;
-
 impl Scheduler {
     /// Why an item must wait after its failed call, if an outage is the likely cause.
     pub(super) fn reason_to_wait(&self, item: &Item) -> Option<WaitReason> {
         let kind = match item.retry() {
             Retry::WhenAvailable(_) => FailureKind::Unavailable,
-            Retry::Never => FailureKind::RecordAtFault,
-            _ if item.has_timed_out() => FailureKind::Timeout,
-            _ => FailureKind::Unclassified,
+            Retry::Never | Retry::After(_) => FailureKind::RecordAtFault,
+            Retry::WithBackoff if item.has_timed_out() => FailureKind::Timeout,
+            Retry::WithBackoff => FailureKind::Unclassified,
         };
-        let queues = self.queues.values().filter(|queue| !queue.is_paused);
+        // A paused partition's items are not retried, so their waits may be out of date. They count only for a call that
+        // was still running when its own partition was paused.
+        let is_paused = self.queues.get(&item.epoch()).is_some_and(|queue| queue.is_paused);
+        let count = if is_paused { self.waiting.count_with_paused() } else { self.waiting.count() };
+        let queues = self.queues.values().filter(|queue| is_paused || !queue.is_paused);
         let waits = queues.flat_map(|queue| queue.history.waits.values());
         self.outage.reason_to_wait(FailedCall {
             kind,
             wait: item.wait.as_deref(),
             is_given_up: item.is_given_up,
-            do_others_wait: self.waiting.count() > usize::from(item.is_waiting),
+            do_others_wait: count > usize::from(item.is_waiting),
             are_several_unavailable: waits.filter(|wait| wait.reason == WaitReason::Unavailable).nth(1).is_some(),
         })
     }
@@ -89,7 +90,7 @@ impl Scheduler {
             self.queues.values_mut().for_each(|queue| queue.retry_exhausted(0, |it| self.policy.is_budgeted(it)));
             self.version = None;
         } else if let Some(queue) = self.queues.get_mut(&item.epoch()) {
-            queue.retry_exhausted(item.offset(), |it| !it.is_permanent() && it.extra_calls < MAX_EXTRA_CALLS);
+            queue.retry_exhausted(item.offset(), |it| !it.is_permanent());
         }
     }
 
@@ -101,8 +102,9 @@ impl Scheduler {
         let count = self.queues.values().filter_map(PartitionQueue::waiting).map(|(_, count)| count).sum();
         // A count of zero during a rebalance is ignored, because the partitions may return with their waiting items.
         if count > 0 || view.is_settled() {
-            self.waiting.on_counted(count);
-            if count == 0 {
+            let paused = self.queues.values().filter(|queue| queue.is_paused);
+            self.waiting.on_counted(count, paused.map(|queue| queue.history.waits.len()).sum());
+            if self.waiting.count_with_paused() == 0 {
                 self.outage.on_waits_ended();
             }
             self.gate.set_waiting(count, now);

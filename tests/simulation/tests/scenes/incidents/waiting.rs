@@ -78,7 +78,9 @@ fn timeouts_after_one_unavailable_failure_spend_attempts() {
                 }
             });
             sleep(15 * SECOND).await;
-            assert_eq!((letters_and_committed(scene), consumer.statistics().handler_timeouts), ((1, 300), 4));
+            // If no call has succeeded since the reset, the first timeout spends no attempt.
+            let timeouts = if ordering == Ordering::Partition { 5 } else { 4 };
+            assert_eq!((letters_and_committed(scene), consumer.statistics().handler_timeouts), ((1, 300), timeouts));
         });
     }
 }
@@ -300,4 +302,122 @@ fn slow_failures_of_several_records_end_readiness_before_their_retries_do() {
         sleep(14 * SECOND).await;
         assert!(consumer.health().reason.unwrap().contains("The oldest has waited 3 s"));
     });
+}
+
+fn with_ratio() -> RunOptions {
+    unbudgeted().max_failure_ratio(0.02)
+}
+
+#[test]
+fn stray_unclassified_errors_cause_no_letter_if_only_one_record_waits() {
+    for retries in [0, 3] {
+        with_records(1, 300, async |scene| {
+            let (began, calls) = (Instant::now(), AtomicU32::new(1));
+            let options = with_ratio().ordering(Ordering::Partition).max_retries(retries);
+            Service::start(scene.consumer(&[]), options, move |_| {
+                let is_stray = calls.fetch_add(1, Relaxed).is_multiple_of(10);
+                let failure = if is_stray { Failure::new("pool timeout") } else { Failure::unavailable("down") };
+                (began.elapsed() < 600 * SECOND).then_some(failure)
+            });
+            sleep(620 * SECOND).await;
+            assert_eq!(letters_and_committed(scene), (0, 300), "{retries} retries");
+        });
+    }
+}
+
+#[test]
+fn two_records_that_hang_after_a_reset_are_given_up_only_if_others_succeed() {
+    for (others, expected) in [(60, (2, 62)), (0, (0, 0))] {
+        with_records(1, 2, async |scene| {
+            spawn(scene, with_ratio().handler_timeout(SECOND), |offset| async move {
+                match offset {
+                    0 | 1 if waited().is_zero() => Err(Failure::unavailable("reset")),
+                    0 | 1 => pending().await,
+                    _ => Ok(()),
+                }
+            });
+            for _ in 0..others {
+                sleep(SECOND / 2).await;
+                scene.cluster.produce("t", 0, [("working", "v")]).unwrap();
+            }
+            sleep(30 * SECOND).await;
+            assert_eq!(letters_and_committed(scene), expected);
+        });
+    }
+}
+
+#[test]
+fn a_record_that_is_too_early_spends_its_attempts_while_other_keys_are_down() {
+    with_records(1, 3, async |scene| {
+        let service = Service::start(scene.consumer(&[]), with_ratio(), |offset| {
+            Some(if offset == 0 { Failure::retry_after(SECOND, "early") } else { Failure::unavailable("down") })
+        });
+        sleep(100 * SECOND).await;
+        assert_eq!(service.take_calls().iter().filter(|offset| **offset == 0).count(), 4);
+        assert_eq!(letters_and_committed(scene), (1, 1));
+    });
+}
+
+#[test]
+fn recoveries_beyond_the_budget_give_a_permanent_failure_only_three_more_calls() {
+    with_records(1, 50, async |scene| {
+        let began = Instant::now();
+        let service = Service::start(scene.consumer(&[]), with_ratio(), move |offset| match offset {
+            49 => Some(Failure::permanent("bad")),
+            _ => (began.elapsed() < SECOND * (5 + offset as u32)).then(|| Failure::new("no schema")),
+        });
+        sleep(50 * SECOND).await;
+        assert_eq!(service.take_calls().iter().filter(|offset| **offset == 49).count(), 1 + 3);
+        sleep(50 * SECOND).await;
+        assert_eq!(letters_and_committed(scene), (11, 50));
+    });
+}
+
+#[test]
+fn pauses_during_an_outage_cause_no_letter() {
+    // The slow calls end while their partition is paused.
+    for call_time in [SECOND / 100, 8 * SECOND] {
+        with_records(1, 4, async |scene| {
+            let began = Instant::now();
+            let consumer = spawn(scene, with_ratio().max_retries(0), move |offset| async move {
+                sleep(call_time).await;
+                match offset {
+                    _ if began.elapsed() > 300 * SECOND => Ok(()),
+                    0 if !waited().is_zero() => Err(Failure::new("pool timeout")),
+                    _ => Err(Failure::unavailable("down")),
+                }
+            });
+            for _ in 0..10 {
+                sleep(13 * SECOND).await;
+                consumer.pause(&consumer.assignment()).unwrap();
+                sleep(15 * SECOND).await;
+                consumer.resume(&consumer.assignment()).unwrap();
+            }
+            sleep(60 * SECOND).await;
+            assert_eq!(letters_and_committed(scene), (0, 4), "{call_time:?}");
+        });
+    }
+}
+
+#[test]
+fn the_outage_of_a_paused_partition_does_not_protect_the_bad_records_of_another() {
+    for options in [options(), with_ratio()] {
+        with_records(2, 0, async |scene| {
+            let began = Instant::now();
+            scene.cluster.produce("t", 0, [("a", "v"), ("b", "v")]).unwrap();
+            let consumer = spawn(scene, options.handler_timeout(SECOND), move |offset| async move {
+                match offset {
+                    _ if began.elapsed() < 10 * SECOND => Err(Failure::unavailable("down")),
+                    0 => Err(Failure::new("bad")),
+                    1 => Ok(()),
+                    _ => pending().await,
+                }
+            });
+            sleep(10 * SECOND).await;
+            consumer.pause(&consumer.assignment()[..1]).unwrap();
+            scene.cluster.produce("t", 1, [("c", "v"); 3]).unwrap();
+            sleep(30 * SECOND).await;
+            assert_eq!(letters_and_committed(scene), (2, 3));
+        });
+    }
 }
