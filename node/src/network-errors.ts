@@ -19,7 +19,6 @@ const CODES = new Set<unknown>([
   'ENETRESET',
   'ENETUNREACH',
   'ENOTFOUND', // The name of a stopped container does not resolve.
-  'EPIPE',
   'ERR_SOCKET_CONNECTION_TIMEOUT',
   'ETIMEDOUT',
   // An invalid server certificate fails every record.
@@ -49,9 +48,25 @@ const CODES = new Set<unknown>([
   '57P02',
   '57P03',
   '57P05',
+  // mysql2.
+  'ER_CON_COUNT_ERROR',
+  'PROTOCOL_CONNECTION_LOST',
 ])
 
-/** Errors that have no code of their own. Only a whole message matches, because others may quote a record. */
+const NAMES = new Set<unknown>([
+  // ioredis.
+  'MaxRetriesPerRequestError',
+  // MongoDB.
+  'MongoNetworkError',
+  'MongoNetworkTimeoutError',
+  'MongoPoolClearedError',
+  'MongoServerSelectionError',
+])
+
+/**
+ * Errors that have no code of their own. Only a whole message matches, because others may quote a record. `Nms` stands
+ * for any number of milliseconds.
+ */
 const MESSAGES = new Set<unknown>([
   // pg.
   'Client has encountered a connection error and is not queryable',
@@ -62,7 +77,19 @@ const MESSAGES = new Set<unknown>([
   'timeout expired',
   // axios.
   'stream has been aborted',
+  // ioredis.
+  'Command timed out',
+  'Connection is closed.',
+  "Stream isn't writeable and enableOfflineQueue options is false",
+  // node-redis.
+  'Command timed out after Nms waiting to be sent',
+  'Socket closed unexpectedly',
+  'The client is offline',
+  // mysql2.
+  "Can't add new command when connection is in closed state",
 ])
+
+const GRPC_UNAVAILABLE = 14
 
 /** Bounds the search, because a getter can make a chain of causes endless. */
 const MAX_ERRORS = 1_000
@@ -72,8 +99,12 @@ interface ErrorFields {
   readonly message?: unknown
   readonly code?: unknown
   readonly syscall?: unknown
+  readonly severity?: unknown
+  readonly fatal?: unknown
+  readonly isAxiosError?: unknown
   readonly cause?: unknown
   readonly errors?: unknown
+  readonly errorResponse?: unknown
   readonly config?: { readonly signal?: AbortSignal }
 }
 
@@ -84,27 +115,38 @@ interface ErrorFields {
  *
  *     await consumer.run(handler, { unavailableOn: isNetworkError })
  *
- * It knows the errors of Node's sockets, `fetch`, axios and pg. It is false for an HTTP status, a malformed URL, an
- * SQL error and a cancelled handler call.
+ * It knows the errors of Node's sockets, `fetch`, axios, gRPC, pg, mysql2, ioredis, node-redis and MongoDB. It is false
+ * for an HTTP status, a malformed URL, an SQL error and a cancelled handler call.
  */
 export function isNetworkError(error: unknown): boolean {
   const errors = new Set([error])
   for (const next of errors) {
     const fields = Object(next) as ErrorFields
-    if (orElse(() => matches(fields), false)) return true
+    if (orElse(() => matches(fields) || isBrokenConnection(fields), false)) return true
     if (errors.size < MAX_ERRORS) for (const cause of orElse(() => causesOf(fields), [])) errors.add(cause)
   }
   return false
 }
 
-function matches({ name, message, code, syscall }: ErrorFields): boolean {
+function matches({ name, message, code, syscall, severity }: ErrorFields): boolean {
   const isSignalTimeout = name === 'TimeoutError' && code === DOMException.TIMEOUT_ERR
   const isMissingUnixSocket = code === 'ENOENT' && syscall === 'connect'
-  return CODES.has(code) || MESSAGES.has(message) || isSignalTimeout || isMissingUnixSocket
+  const isGrpcUnavailable = code === GRPC_UNAVAILABLE && String(message).startsWith('14 UNAVAILABLE')
+  const isPgBouncerOutage = code === '08P01' && severity === 'FATAL'
+  const isListed = CODES.has(code) || NAMES.has(name) || MESSAGES.has(String(message).replace(/ \d+ms /, ' Nms '))
+  return isListed || isSignalTimeout || isMissingUnixSocket || isGrpcUnavailable || isPgBouncerOutage
 }
 
-function causesOf({ code, cause, errors, config }: ErrorFields): unknown[] {
+/** A child process that rejects its input gives the same `EPIPE` as a socket, so a network client must report it. */
+function isBrokenConnection({ message, code, cause, isAxiosError, fatal }: ErrorFields): boolean {
+  if (message === 'fetch failed') return (Object(cause) as ErrorFields).code === 'EPIPE'
+  // mysql2 marks the errors of its socket as fatal.
+  return code === 'EPIPE' && (isAxiosError === true || fatal === true)
+}
+
+function causesOf({ name, code, cause, errors, errorResponse, config }: ErrorFields): unknown[] {
   // axios does not pass on why its signal was aborted.
   if (code === 'ERR_CANCELED') return [cause, config?.signal?.reason]
+  if (name === 'MongoBulkWriteError') return [cause, errorResponse]
   return Array.isArray(errors) ? [cause, ...(errors as unknown[])] : [cause]
 }

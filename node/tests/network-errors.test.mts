@@ -1,6 +1,8 @@
 /** `isNetworkError`, with the errors that real clients raise against local servers. */
 
 import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { createServer as createHttpServer } from 'node:http'
 import { createServer, type Socket } from 'node:net'
@@ -126,6 +128,32 @@ void test('errors that a record can cause are not network errors', async (t) => 
   await assertClassified(false, (await fetch(`${base}200`)).json())
   await assertClassified(false, readFile(join(PACKAGE, 'no such file')))
   assert.equal(isNetworkError(new Error('bad status: timeout expired')), false)
+})
+
+void test('a child process that rejects its input is not a network error', async () => {
+  const child = spawn(process.execPath, ['--version'])
+  const [error] = (await once(child.stdin.end(Buffer.alloc(10_000_000)), 'error')) as [NodeJS.ErrnoException]
+  assert.deepEqual([error.code, isNetworkError(error), isNetworkError({ cause: error })], ['EPIPE', false, false])
+})
+
+void test('the errors of clients that are not installed here are recognised by their fields', () => {
+  const outages = [
+    { code: 14, message: '14 UNAVAILABLE: No connection established' },
+    { name: 'MaxRetriesPerRequestError' },
+    { message: 'Command timed out after 5000ms waiting to be sent' },
+    { code: 'PROTOCOL_CONNECTION_LOST' },
+    { code: 'EPIPE', fatal: true },
+    { code: 'EPIPE', isAxiosError: true },
+    { message: 'fetch failed', cause: { code: 'EPIPE' } },
+    { name: 'MongoBulkWriteError', errorResponse: { name: 'MongoServerSelectionError' } },
+    { code: '08P01', severity: 'FATAL' },
+  ]
+  const others = [
+    { code: 14, message: 'Command failed: convert' },
+    { code: 12, message: '12 UNIMPLEMENTED' },
+    { name: 'MongoBulkWriteError', errorResponse: { code: 11000 } },
+  ]
+  assert.deepEqual([...outages, ...others].filter(isNetworkError), outages)
 })
 
 void test('any thrown value can be classified', () => {

@@ -6,10 +6,12 @@ import errno
 _NETWORK_CLASSES = {
     "aiohttp": {"ClientConnectionError", "ContentLengthError", "TransferEncodingError"},
     "asyncio": {"IncompleteReadError", "TimeoutError"},
+    "botocore": {"ReadTimeoutError"},
     "builtins": {"ConnectionError", "TimeoutError"},
     "concurrent": {"TimeoutError"},
     "http": {"IncompleteRead"},
     "httpx": {"NetworkError", "RemoteProtocolError", "TimeoutException"},
+    "pymongo": {"ConnectionFailure"},
     "redis": {"ConnectionError", "TimeoutError"},
     "requests": {"ChunkedEncodingError", "ConnectionError", "Timeout"},
     "socket": {"gaierror"},
@@ -28,6 +30,10 @@ _NETWORK_ERRNOS = (
 )
 # A connection failure, a shutdown or restart, and too many connections.
 _NETWORK_SQL_STATES = ("08", "57P0", "53300")
+# A statement with the wrong number of parameters causes this state. PgBouncer uses it for outages, which are FATAL.
+_PROTOCOL_VIOLATION = "08P01"
+# The messages of an `InterfaceError` for a lost connection. asyncpg may prefix them with "cannot call METHOD(): ".
+_CLOSED_MESSAGES = ("connection already closed", "connection is closed", "the underlying connection is closed")
 # Bad data, a missing file and an HTTP status. In an `except` block, these are a fallback's own failure.
 _RECORD_CLASSES = {
     "ArithmeticError",
@@ -48,9 +54,9 @@ _RECORD_CLASSES = {
 def is_network_error(error: BaseException) -> bool:
     """Return True if the error or one of its causes is a failed connection or a timeout. Pass it as `unavailable_on`.
 
-    It knows the standard library, httpx, requests, urllib3, aiohttp, redis, psycopg, asyncpg and SQLAlchemy, and looks
-    inside exception groups and wrappers such as tenacity's. An HTTP status, a malformed URL, a rejected SQL statement
-    and a missing file are not network errors.
+    It knows the standard library, httpx, requests, urllib3, aiohttp, botocore, gRPC, redis, pymongo, psycopg, asyncpg
+    and SQLAlchemy, and looks inside exception groups and wrappers such as tenacity's. An HTTP status, a malformed URL,
+    a rejected SQL statement and a missing file are not network errors.
     """
     pending, seen = [error], set()
     while pending:
@@ -71,17 +77,24 @@ def _is_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
     if isinstance(error, OSError):
         return error.errno in _NETWORK_ERRNOS
     if state := _sql_state(error):
-        return state.startswith(_NETWORK_SQL_STATES)
+        return _is_fatal(error) if state == _PROTOCOL_VIOLATION else state.startswith(_NETWORK_SQL_STATES)
+    if ("grpc", "RpcError") in classes:
+        code = getattr(error, "code", None)
+        return callable(code) and getattr(code(), "name", None) == "UNAVAILABLE"
     if classes & {("psycopg", "OperationalError"), ("psycopg2", "OperationalError")}:
         # Without a state, the error is libpq's own: it has no connection, or refuses an oversized statement.
         return "number of parameters" not in str(error)
     if classes & {("psycopg2", "InterfaceError"), ("asyncpg", "InterfaceError")}:
-        return str(error).startswith(("connection already closed", "connection is closed"))
+        return str(error).rpartition("(): ")[2] in _CLOSED_MESSAGES
     return ("sqlalchemy", "DBAPIError") in classes and getattr(error, "connection_invalidated", False)
 
 
 def _sql_state(error: BaseException) -> str:
     return str(getattr(error, "sqlstate", None) or getattr(error, "pgcode", None) or "")
+
+
+def _is_fatal(error: BaseException) -> bool:
+    return getattr(getattr(error, "diag", error), "severity", None) == "FATAL"
 
 
 def _causes(error: BaseException, class_names: set[str]) -> list[BaseException]:

@@ -112,7 +112,7 @@ TESTED_SEPARATELY = re.compile(
     "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|executor.map|commit_revoked"
     "|register_metrics|health|port=9000|def test_|multi_topic|fail_next|show_letter"
     "|logged_exception|def find|billing-redrive|source_offset|json.dumps"
-    "|Retry-After|database_url|waited"  # in test_error_recipes.py
+    "|Retry-After|database_url|django|waited"  # in test_error_recipes.py
 )
 
 

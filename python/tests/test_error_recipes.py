@@ -1,5 +1,6 @@
 """Runs the recipes of docs/failures.md against failing dependencies."""
 
+import sys
 import time
 from importlib import import_module
 from types import SimpleNamespace
@@ -72,6 +73,20 @@ def test_database_recipe_replaces_read_only_connections(job, library):
         finally:
             (names["engine"].dispose if is_engine else names["pool"].close)()
         assert admin.execute("SELECT value FROM orders").fetchall() == [(b"good",), (b"last",)]
+
+
+def test_django_recipe_replaces_a_dead_connection(job, monkeypatch):
+    broken = []
+    monkeypatch.setitem(sys.modules, "django.db", SimpleNamespace(close_old_connections=broken.clear))
+
+    def save_order(_):
+        assert not broken
+        if job.stats().handler_failures == 0:
+            broken.append("connection")
+            raise ConnectionResetError
+
+    assert given_up(job, recipe("django", save_order=save_order)["process"]) == []
+    assert job.stats().handler_failures == 1
 
 
 @pytest.mark.parametrize(("waited", "error"), [(599, ConnectionError), (601, PermanentError)])

@@ -6,6 +6,7 @@ import errno
 import json
 import socket
 from contextlib import closing
+from types import SimpleNamespace
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
 
@@ -181,6 +182,44 @@ def test_a_terminated_session_is_an_outage_and_a_rejected_statement_is_not(execu
 def test_too_many_parameters_are_no_outage(database):
     error = error_of(with_psycopg, database, "SELECT 1" + ",%s" * 66_000, [None] * 66_000)
     assert type(error).__name__ == "OperationalError" and not is_network_error(error)
+
+
+def test_a_missing_parameter_is_no_outage(database):
+    psycopg = pytest.importorskip("psycopg")
+    with psycopg.connect(database) as connection:
+        error = error_of(psycopg.RawCursor(connection).execute, "SELECT $1::int, $2::int", [1])
+    assert error.sqlstate == "08P01" and not is_network_error(error)
+
+
+def test_a_connection_that_closes_between_the_statements_of_a_transaction_is_an_outage(database):
+    import asyncpg
+
+    async def transact():
+        closed = asyncio.Event()
+        async with asyncpg.create_pool(database, min_size=1) as pool, pool.acquire() as session, session.transaction():
+            session.add_termination_listener(lambda _: closed.set())
+            await pool.execute("SELECT pg_terminate_backend($1)", session.get_server_pid())
+            await closed.wait()
+            await session.execute("SELECT 1")
+
+    error = error_of(transact)
+    assert isinstance(error, asyncpg.InterfaceError) and is_network_error(error)
+
+
+@pytest.mark.parametrize(
+    ("module", "name", "fields", "expected"),
+    [
+        ("grpc", "RpcError", {"code": lambda _: SimpleNamespace(name="UNAVAILABLE")}, True),
+        ("grpc", "RpcError", {"code": lambda _: SimpleNamespace(name="INVALID_ARGUMENT")}, False),
+        ("grpc", "RpcError", {}, False),
+        ("pymongo.errors", "ConnectionFailure", {}, True),
+        ("pymongo.errors", "DuplicateKeyError", {}, False),
+        ("botocore.exceptions", "ReadTimeoutError", {}, True),
+        ("psycopg.errors", "ProtocolViolation", {"sqlstate": "08P01", "diag": SimpleNamespace(severity="FATAL")}, True),
+    ],
+)
+def test_imitated_errors_of_clients_and_servers_that_are_not_installed(module, name, fields, expected):
+    assert is_network_error(type(name, (Exception,), {"__module__": module, **fields})()) is expected
 
 
 def test_an_exhausted_pool_is_an_outage_and_a_missing_table_is_not():
