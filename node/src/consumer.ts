@@ -636,9 +636,8 @@ export class Consumer<K = Buffer, V = Buffer>
    * This is idempotent: every call resolves once the consumer is closed. `timeoutMs` defaults to 10 seconds, and work
    * abandoned at the timeout is listed in `stats().givenUp`. A poll in progress rejects with `ClosedError`, and an
    * iteration ends. Handlers are aborted, unless you call {@link Consumer.stop} first: `close` then lets that stop
-   * finish, within the shorter of the two timeouts, or 10 seconds if both are unlimited. In a handler, call either `stop`
-   * or `close`, not both. After its first `await`, a handler that awaits `close` during a stop waits for itself, until
-   * it is cancelled after three quarters of that timeout.
+   * finish, within the shorter of the two timeouts, or 10 seconds if both are unlimited. If one of this consumer's
+   * handlers awaits `close`, it aborts the handlers at once, even after a stop.
    *
    * In a cooperative group the `revoked` listeners run first, and can commit. In other groups they run after the
    * consumer has closed. A listener that is still running at the deadline continues in the background.

@@ -16,6 +16,7 @@ import type { Handler, HandlerContext, RunOptions } from './handlers.js'
 import type { PollDriver } from './poll.js'
 import { type Batch, type Chunk, Record } from './records.js'
 import { complete, DeferredWorkError, mayHoldWork } from './results.js'
+import { StackMarker } from './stack-marker.js'
 
 // The outcome of a job's last handler call, as reported to the addon. These constants match
 // `bindings/node/src/runner.rs`.
@@ -140,6 +141,7 @@ export class Runner<T extends Item> {
   #interruption: { error: unknown } | undefined
   #ended = false
   #isCalling = false
+  readonly #marker = new StackMarker()
 
   constructor(
     private readonly driver: PollDriver,
@@ -152,11 +154,11 @@ export class Runner<T extends Item> {
   }
 
   /**
-   * Whether the caller is a handler that has not awaited anything yet. To follow it further would take an
-   * `AsyncLocalStorage`, which before Node 24 slows every promise in the process.
+   * Whether the caller is one of this run's handlers, or code that one of them awaits. Bun's stacks lack the marker, so
+   * there only the flag applies, which lasts until the handler's first `await`.
    */
   get isCalling(): boolean {
-    return this.#isCalling
+    return this.#isCalling || this.#marker.isOnStack()
   }
 
   async run(): Promise<void> {
@@ -177,7 +179,7 @@ export class Runner<T extends Item> {
 
   readonly #onEvent = (slot: number): void => {
     if (slot < 0) this.#abort(~slot)
-    else this.#makeHandlerCalls(slot).catch(this.#onError)
+    else this.#marker.run(() => this.#makeHandlerCalls(slot)).catch(this.#onError)
   }
 
   readonly #onError = (error: unknown): void => {

@@ -81,6 +81,7 @@ const PROGRAM = `import { Consumer, PermanentError, RetryAfterError, Unavailable
   async function work({ offset }, { attempt }) {
     if (offset === 0n && attempt === 1) throw new RangeError('before an await')
     if (offset === 2n) {
+      await new Promise((resolve) => setTimeout(resolve, 1))
       consumer.stop({ timeoutMs: 3_600_000 })
       await consumer.close({ timeoutMs: 3_600_000 })
     }

@@ -58,14 +58,42 @@ void test('close in a handler still revokes first in a cooperative group', { tim
   assert.deepEqual(states, ['running'])
 })
 
-void test('a handler that stops and closes after an await is cancelled in time', { timeout: TIMEOUT }, async (t) => {
+async function nested(depth: number, work: () => Promise<void>): Promise<void> {
+  await sleep(1)
+  await (depth === 0 ? work() : nested(depth - 1, work))
+}
+
+const CALLERS: Record<string, (close: () => Promise<void>) => Promise<unknown>> = {
+  'after an await': (close) => nested(0, close),
+  'beyond the stack trace limit': (close) => nested(30, close),
+  'in a then callback': (close) => sleep(1).then(close),
+  'in Promise.all': (close) => Promise.all([nested(0, close)]),
+  'in Promise.race': (close) => Promise.race([nested(0, close)]),
+}
+
+for (const [where, call] of Object.entries(CALLERS)) {
+  void test(`a handler that stops and closes ${where} does not wait for itself`, { timeout: TIMEOUT }, async (t) => {
+    const cluster = await startCluster(t, { records: 3 })
+    const [consumer, limit] = [consume(cluster), Error.stackTraceLimit]
+    const close = async () => {
+      consumer.stop(HOUR)
+      await consumer.close(HOUR)
+    }
+    await consumer.run(async ({ offset }) => {
+      if (offset === 2n) await call(close)
+    })
+    assert.deepEqual([consumer.state, await committed(cluster), Error.stackTraceLimit], ['closed', 2, limit])
+    assert.match(new Error('as usual').stack!, /^Error: as usual\n +at /)
+  })
+}
+
+void test('a handler that waits for a close in a timer is cancelled in time', { timeout: TIMEOUT }, async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   const consumer = consume(cluster)
   await consumer.run(async ({ offset }) => {
     if (offset < 2n) return
-    await sleep(1)
     consumer.stop(HOUR)
-    await consumer.close({ timeoutMs: 8000 })
+    await new Promise((resolve) => setTimeout(() => resolve(consumer.close({ timeoutMs: 8000 })), 1))
   })
   assert.deepEqual([consumer.state, await committed(cluster)], ['closed', 2])
 })
@@ -80,6 +108,7 @@ void test('a handler that stops and closes another consumer lets its calls finis
   })
   await started.promise
   await consume(cluster, { groupId: 'control', stopAtEnd: true }).run(async () => {
+    await sleep(1)
     other.stop()
     closing.resolve()
     await other.close()

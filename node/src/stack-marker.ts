@@ -1,0 +1,40 @@
+/**
+ * Tells whether code was called or is awaited by a given piece of work, by looking for a function's name in the async
+ * stack trace. `AsyncLocalStorage` could tell that too, but before Node 24 it slows every promise in the process.
+ *
+ * @module
+ */
+
+import { randomUUID } from 'node:crypto'
+
+export class StackMarker {
+  /** Chosen at run time, so that no minifier changes it and no other marker has it. */
+  readonly #name = `cursus_${randomUUID().replaceAll('-', '')}`
+
+  /** Runs `work` with this marker on its stack. */
+  readonly run = {
+    async [this.#name](work: () => Promise<void>): Promise<void> {
+      await work()
+    },
+  }[this.#name]!
+
+  /** The stack follows `await` and `then`, but not a timer, an event, or a promise that several callers await. */
+  isOnStack(): boolean {
+    const limit = Error.stackTraceLimit
+    const format: unknown = Reflect.get(Error, 'prepareStackTrace')
+    // Unlike an assignment, `Reflect.set` does not throw if `Error` is frozen.
+    Reflect.set(Error, 'stackTraceLimit', Infinity)
+    // The application's formatter, or a source map, could rename the frames.
+    Reflect.set(Error, 'prepareStackTrace', functionNames)
+    try {
+      return String(new Error().stack).includes(this.#name)
+    } finally {
+      Reflect.set(Error, 'stackTraceLimit', limit)
+      Reflect.set(Error, 'prepareStackTrace', format)
+    }
+  }
+}
+
+function functionNames(_: Error, frames: NodeJS.CallSite[]): string {
+  return frames.map((frame) => frame.getFunctionName()).join()
+}
