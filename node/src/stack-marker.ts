@@ -5,11 +5,11 @@
  * @module
  */
 
-import { randomUUID } from 'node:crypto'
+let markers = 0
 
 export class StackMarker {
-  /** Chosen at run time, so that no minifier changes it and no other marker has it. */
-  readonly #name = `cursus_${randomUUID().replaceAll('-', '')}`
+  /** Chosen at run time, so that no minifier changes it. A random name would split an error tracker's groups. */
+  readonly #name = `cursus_${++markers}_marker`
 
   /** Runs `work` with this marker on its stack. */
   readonly run = {

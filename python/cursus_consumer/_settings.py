@@ -281,7 +281,8 @@ class OptionalSettings(TypedDict, total=False):
     max_failure_ratio: float | None
     """The option `max_failure_ratio` of each run that does not pass it. How many records the run may give up for each
     one that it handles, such as 0.02. It saves up at most 1,000 records' worth, and spends that before
-    `max_failures_per_minute`. With this option, permanent failures count too, and failed batches are split.
+    `max_failures_per_minute`. With this option, permanent failures count too, and failed batches are split if the run
+    has a dead-letter topic or a failure callback.
     At most 1. Default: none.
     """
 

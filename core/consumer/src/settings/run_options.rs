@@ -121,7 +121,7 @@ run_options! {
     max_calls_per_second(f64): Option<f64> = None, "no limit", { is_positive: true };
     /// How many records the run may give up for each one that it handles, such as 0.02. It saves up at most 1,000
     /// records' worth, and spends that before `max_failures_per_minute`. With this option, permanent failures count too,
-    /// and failed batches are split.
+    /// and failed batches are split if the run has a dead-letter topic or a failure callback.
     max_failure_ratio(f64): Option<f64> = None, "none", { max: Some(1) };
 }
 
