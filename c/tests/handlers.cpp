@@ -198,11 +198,12 @@ TEST(predicates_match_exception_types) {
   const auto handle = [&](const cursus::record &, const cursus::call &call) {
     attempts += shown(call.attempt());
     if (attempts.size() == 1) throw rejected("down");
-    if (attempts.size() == 2) throw std::runtime_error("busy");
+    if (attempts.size() == 2) throw cursus::retry_after_error(-1ms, "early");
+    if (attempts.size() == 3) throw std::runtime_error("busy");
     throw std::invalid_argument("malformed");
   };
   FAILS(CURSUS_ERR_HANDLER_FAILED, "malformed", consumer.run(handle, options));
-  EQUAL(attempts, "112");
+  EQUAL(attempts, "1123");
 }
 
 TEST(predicate_exception_ends_the_run_and_gives_up_on_nothing) {

@@ -52,7 +52,7 @@ export class RetryAfterError extends Error {
 
   /** @internal */
   [RETRY](): Retry {
-    return Number.isNaN(this.delayMs) ? {} : { retryAfterMs: this.delayMs }
+    return { retryAfterMs: this.delayMs }
   }
 }
 

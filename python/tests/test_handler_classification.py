@@ -126,6 +126,19 @@ def test_an_unusable_delay_selects_the_backoff(cluster, make_consumer):
     assert list(calls.values()) == [(1, True), (2, False)] * len(delays)
 
 
+def test_a_retry_without_a_delay_spends_an_attempt_during_an_outage(cluster, make_consumer):
+    cluster.produce("orders", ["order"], partition=0)
+    errors, attempts = [UnavailableError(), RetryAfterError(None)], []
+
+    def handle(_):
+        attempts.append(handler_context().attempt)
+        if errors:
+            raise errors.pop(0)
+
+    make_consumer(stop_at_end=True).run(handle, max_retries=1, retry_backoff=0.005)
+    assert attempts == [1, 1, 2]
+
+
 def test_a_delay_may_be_a_retry_after_header():
     assert UnavailableError("busy", " 120").delay == RetryAfterError("120").delay == 120
     later = time.time() + 3600

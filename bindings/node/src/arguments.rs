@@ -107,7 +107,8 @@ impl From<FailureArg> for Failure {
             _ if unavailable == Some(true) => Self::unavailable(cause),
             _ if permanent == Some(true) => Self::permanent(cause),
             Some(Ok(delay)) => Self::retry_after(delay, cause),
-            _ => Self::new(cause),
+            Some(Err(_)) => Self::retry_after_backoff(cause),
+            None => Self::new(cause),
         };
         failure.with_location(location).with_traceback(&traceback)
     }

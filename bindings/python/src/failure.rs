@@ -24,6 +24,7 @@ impl From<FailureArg<'_>> for Failure {
             ("unavailable", Some(delay)) => Self::unavailable_for(delay, cause),
             ("unavailable", None) => Self::unavailable(cause),
             (_, Some(delay)) => Self::retry_after(delay, cause),
+            ("retry_after", None) => Self::retry_after_backoff(cause),
             (_, None) => Self::new(cause),
         };
         failure.with_location(given.location.to_string_lossy()).with_traceback(&given.traceback.to_string_lossy())

@@ -26,7 +26,8 @@ class _Kind(IntEnum):
 
     PERMANENT = 0
     RETRYABLE = 1
-    UNAVAILABLE = 2
+    RETRY_AFTER = 2
+    UNAVAILABLE = 3
 
 
 class Failure(NamedTuple):
@@ -70,7 +71,7 @@ class Classifier:
         if matches(PermanentError):
             return _Kind.PERMANENT
         if matches(RetryAfterError):
-            return _Kind.RETRYABLE
+            return _Kind.RETRY_AFTER
         leaf = path[-1]
         if (matches(self._unavailable.types) and not self._is_excepted(leaf)) or self._unavailable.accepts(leaf):
             return _Kind.UNAVAILABLE

@@ -34,6 +34,7 @@ pub(crate) struct GivenFailure {
 enum Retry {
     #[default]
     WithBackoff,
+    AfterBackoff,
     After(Duration),
     Never,
     WhenAvailable(Option<Duration>),
@@ -64,6 +65,7 @@ impl GivenFailure {
         let message = cause.message();
         let failure = match self.retry {
             Retry::WithBackoff => Failure::new(message),
+            Retry::AfterBackoff => Failure::retry_after_backoff(message),
             Retry::After(delay) => Failure::retry_after(delay, message),
             Retry::Never => Failure::permanent(message),
             Retry::WhenAvailable(Some(delay)) => Failure::unavailable_for(delay, message),
@@ -172,7 +174,7 @@ pub extern "C" fn cursus_call_fail_permanently(call: Option<&cursus_call_t>, mes
 /// negative delay selects the backoff. To attach a payload too, call `cursus_call_fail_with` afterwards.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_retry_after(call: Option<&cursus_call_t>, delay_ms: i64, message: Text<'_>) -> bool {
-    set_retry(call, delay_ms.try_into().map(Duration::from_millis).map_or(Retry::WithBackoff, Retry::After));
+    set_retry(call, delay_ms.try_into().map(Duration::from_millis).map_or(Retry::AfterBackoff, Retry::After));
     cursus_call_fail(call, message)
 }
 

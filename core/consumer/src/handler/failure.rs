@@ -9,7 +9,8 @@ use crate::batch::MAX_DURATION;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Retry {
     WithBackoff,
-    After(Duration),
+    /// The record is too early. Without a delay, the backoff applies.
+    After(Option<Duration>),
     Never,
     /// The record waits. A given delay holds every call of the run.
     WhenAvailable(Option<Duration>),
@@ -19,7 +20,7 @@ impl Retry {
     /// The delay that the handler has asked for.
     pub(super) fn delay(self) -> Option<Duration> {
         match self {
-            Self::After(delay) | Self::WhenAvailable(Some(delay)) => Some(delay.min(MAX_DURATION)),
+            Self::After(Some(delay)) | Self::WhenAvailable(Some(delay)) => Some(delay.min(MAX_DURATION)),
             _ => None,
         }
     }
@@ -60,7 +61,14 @@ impl Failure {
     /// A failure that is retried after `delay` instead of the backoff. The retry counts towards `max_retries`.
     #[track_caller]
     pub fn retry_after(delay: Duration, cause: impl fmt::Display) -> Self {
-        Self { retry: Retry::After(delay), ..Self::new(cause) }
+        Self { retry: Retry::After(Some(delay)), ..Self::new(cause) }
+    }
+
+    /// For the bindings: [`retry_after`](Self::retry_after) with the usual backoff, if the given delay is unusable.
+    #[doc(hidden)]
+    #[track_caller]
+    pub fn retry_after_backoff(cause: impl fmt::Display) -> Self {
+        Self { retry: Retry::After(None), ..Self::new(cause) }
     }
 
     /// A dependency is down, and the record is fine. The record is retried with backoff, and holds up only its key or

@@ -105,8 +105,10 @@ impl Policy {
         match item.retry() {
             _ if item.attempt > self.options.max_retries => None,
             // The whole batch has had its retries, so its parts are split at once. Single records get their own.
-            Retry::WithBackoff if item.is_part() && item.len() > 1 => None,
-            Retry::WithBackoff => Some(self.backoff(self.options.retry_backoff, item.attempt - 1, random)),
+            Retry::WithBackoff | Retry::After(None) if item.is_part() && item.len() > 1 => None,
+            Retry::WithBackoff | Retry::After(None) => {
+                Some(self.backoff(self.options.retry_backoff, item.attempt - 1, random))
+            }
             retry => retry.delay(),
         }
     }
