@@ -32,12 +32,12 @@ fn program_runs_on_both_wire_versions() {
         return main().unwrap();
     }
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    for (version, signal) in WireVersion::ALL.into_iter().zip(["INT", "TERM"]) {
-        runtime.block_on(within_timeout("the program to finish", run(version, signal)));
+    for (version, signal, in_outage) in [(WireVersion::V1, "INT", false), (WireVersion::V2, "TERM", true)] {
+        runtime.block_on(within_timeout("the program to finish", run(version, signal, in_outage)));
     }
 }
 
-async fn run(version: WireVersion, signal: &str) {
+async fn run(version: WireVersion, signal: &str, in_outage: bool) {
     let cluster = Cluster::start_with(Options::default().with_wire_version(version)).await.unwrap();
     cluster.create_topic("orders", 1).unwrap();
     cluster.fill("orders", 5, 30).unwrap();
@@ -65,9 +65,15 @@ async fn run(version: WireVersion, signal: &str) {
     cluster.fill("orders", 5, 30).unwrap();
     expect("running orders-0 9 ").await;
 
+    if in_outage {
+        cluster.wait_for("the commit", |cluster| cluster.committed("billing", "orders")[&0] == 10).await;
+        for broker in 0..cluster.brokers().len() {
+            cluster.kill_broker(broker).await.unwrap();
+        }
+    }
     let interrupt = format!("kill -{signal} {}", child.id().unwrap());
     assert!(Command::new("sh").args(["-c", &interrupt]).status().await.unwrap().success());
     assert!(child.wait().await.unwrap().success());
     assert_eq!(cluster.committed("billing", "orders")[&0], 10, "{cluster:?}");
-    assert!(cluster.group("billing").unwrap().members.is_empty(), "{cluster:?}");
+    assert!(in_outage || cluster.group("billing").unwrap().members.is_empty(), "{cluster:?}");
 }
