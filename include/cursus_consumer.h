@@ -654,7 +654,7 @@ void cursus_settings_set_metadata_refresh_ms(cursus_settings_t *settings,
 
 /**
  * How long every reachable broker must report a topic as unknown before it counts as missing, in
- * milliseconds.
+ * milliseconds. Unless you set this, a cluster that seems to be restarting gets up to 15 minutes.
  *
  * From 0 to 3600000. Default: 5000.
  */

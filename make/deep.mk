@@ -35,6 +35,7 @@ deep: ## Run all of the long test suites; takes most of a day
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --lost-tails"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --lost-tails --cooperative"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),100000) ARGS="--keep-going --progress"
+	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --cluster-restart --wire-version 1"
 	$(MAKE) explore
 	$(MAKE) test-node test-node-versions test-c RELEASE=1
 	$(MAKE) pythons

@@ -127,6 +127,7 @@ class OptionalSettings(TypedDict, total=False):
     """
     topic_missing_timeout_ms: int | None
     """How long every reachable broker must report a topic as unknown before it counts as missing, in milliseconds.
+    Unless you set this, a cluster that seems to be restarting gets up to 15 minutes.
     5000 by default; from 0 to 3600000.
     """
     tls: bool | None

@@ -69,6 +69,11 @@ impl Cluster {
         assert!(self.run(verb, number), "{} {verb} {number} failed", self.control);
     }
 
+    /// Restarts a broker without waiting for it, because it cannot recover without a quorum.
+    pub(crate) fn start(&self, broker: &str) {
+        self.repair(Some(self.number(broker)));
+    }
+
     /// Restarts or resumes a broker, and waits until it responds.
     pub(crate) async fn heal(&self, broker: &str) {
         self.repair(Some(self.number(broker)));

@@ -22,6 +22,7 @@ mod rebalancing;
 mod redrive;
 mod restarting;
 mod rolling;
+mod staggered;
 mod starting;
 mod streams;
 mod subscribing;
@@ -45,6 +46,7 @@ fn main() -> ExitCode {
         redrive::tests(),
         restarting::tests(),
         rolling::tests(),
+        staggered::tests(),
         starting::tests(),
         subscribing::tests(),
         truncation::tests(),

@@ -1,6 +1,7 @@
 //! The services that the engine's components share.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio_util::task::TaskTracker;
@@ -8,6 +9,7 @@ use tokio_util::task::TaskTracker;
 use crate::protocol::{LocalScratchGroups, Localities, Negotiator};
 use crate::shared::Shared;
 use crate::transport::{ConnectionPool, ProbeConnections, RecentLeaders};
+use crate::{absence::Absence, sightings::Subject};
 
 pub(crate) struct Context {
     pub(crate) shared: Arc<Shared>,
@@ -17,6 +19,8 @@ pub(crate) struct Context {
     pub(crate) scratch_groups: LocalScratchGroups,
     pub(crate) localities: Localities,
     pub(crate) dead_letter_leaders: RecentLeaders,
+    /// The denials of cooperative groups. They outlive a group session, which may end with each failed join.
+    pub(crate) cooperative_support: Mutex<Absence>,
     /// The fetcher and connection tasks, so that `close` can wait for them.
     pub(crate) tasks: TaskTracker,
 }
@@ -29,7 +33,18 @@ impl Context {
         tasks: TaskTracker,
     ) -> Self {
         let (probes, scratch_groups, localities, dead_letter_leaders) = Default::default();
-        Self { shared, pool, probes, negotiator, scratch_groups, localities, dead_letter_leaders, tasks }
+        let cooperative_support = Mutex::new(Absence::of(Subject::CooperativeGroups));
+        Self {
+            shared,
+            pool,
+            probes,
+            negotiator,
+            scratch_groups,
+            localities,
+            dead_letter_leaders,
+            cooperative_support,
+            tasks,
+        }
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::time::{Duration, Instant};
 
 use crate::histogram::Histogram;
 use crate::outage::Outage;
+use crate::sightings::Sightings;
 use crate::types::TopicPartition;
 
 /// How many entries `Status::repeats` keeps. A long-lived consumer can go through any number of revocations.
@@ -76,6 +77,7 @@ pub(crate) struct OngoingFailure {
 pub(crate) struct Health {
     status: Mutex<Status>,
     pub(crate) outage: Outage,
+    pub(crate) sightings: Sightings,
 }
 
 #[derive(Default, Clone)]
@@ -89,8 +91,6 @@ pub(crate) struct Status {
     pub(crate) rebalances: u64,
     pub(crate) reconnects: u64,
     pub(crate) corrupt_frames: u64,
-    /// When an established connection was last lost.
-    last_disconnect: Option<Instant>,
     last_descriptor_warning: Option<Instant>,
     pub(crate) commits: u64,
     pub(crate) overtaken_commits: u64,
@@ -151,17 +151,6 @@ impl Health {
             status.last_descriptor_warning = Some(Instant::now());
             tracing::warn!(target: "cursus_consumer::stalled", "cannot connect: {reason}; the consumer keeps retrying");
         }
-    }
-
-    /// Records the loss of an established connection.
-    pub(crate) fn connection_lost(&self) {
-        self.status().last_disconnect = Some(Instant::now());
-    }
-
-    /// Returns the later of `start` and the time at which a connection was last lost. A restarted broker reports
-    /// existing topics as missing for a few seconds, so a disconnect restarts the missing-topic timeout.
-    pub(crate) fn since_last_disconnect(&self, start: Instant) -> Instant {
-        self.status().last_disconnect.map_or(start, |last_disconnect| last_disconnect.max(start))
     }
 
     /// Counts an offset reset that moved a position forward by `skipped` offsets, if any.

@@ -20,6 +20,7 @@
 //! `engine` routes events between them.
 #![forbid(unsafe_code)]
 
+mod absence;
 mod address;
 #[doc(hidden)]
 pub mod admin;
@@ -46,6 +47,7 @@ mod replay_command;
 mod series;
 pub mod settings;
 mod shared;
+mod sightings;
 pub mod statistics;
 mod transport;
 mod types;

@@ -206,6 +206,9 @@ pub struct ClusterConfig {
     /// In a cluster: for how long after its `recovery` a restarted broker still names the leaders from before it went
     /// down, and serves its outdated copies of the logs that it led. Default: 0; about 1 s on real brokers.
     pub stale_leadership: Duration,
+    /// In a cluster: a restarted broker's `recovery` begins only once a majority of the brokers is running. Until then
+    /// it denies every topic, as a real Wire v1 broker without a Raft snapshot does. Default: false.
+    pub recovery_needs_quorum: bool,
     /// Prints a warning to standard error for the first client that speaks the other wire version. Default: true.
     pub log_wrong_wire_version: bool,
 }
@@ -223,6 +226,7 @@ impl From<Options> for ClusterConfig {
             cooperative_groups: false,
             min_in_sync_replicas: 1,
             stale_leadership: Duration::ZERO,
+            recovery_needs_quorum: false,
             log_wrong_wire_version: true,
         }
     }

@@ -52,6 +52,9 @@ struct Arguments {
     /// With brokers that lose the ends of their logs and move leaders routinely. Checks the records' contents.
     #[arg(long, conflicts_with_all = ["plan", "subscription", "multi_topic", "handlers", "progress", "shrink"])]
     lost_tails: bool,
+    /// With a restart of the whole cluster, from which one broker returns early and denies the topic.
+    #[arg(long, conflicts_with_all = ["plan", "handlers", "incidents", "progress", "lost_tails"])]
+    cluster_restart: bool,
     /// The wire protocol of the brokers: 1 or 2.
     #[arg(long, default_value_t = WireVersion::V2, value_name = "VERSION", conflicts_with = "plan")]
     #[arg(default_value_if("subscription", "true", "1"))]
@@ -70,6 +73,7 @@ struct Arguments {
 impl Arguments {
     fn drawn(&self, seed: u64) -> Plan {
         let plan = Plan::drawn(seed);
+        let plan = if self.cluster_restart { plan.with_cluster_restart() } else { plan };
         if self.cooperative || self.multi_topic {
             let plan = if self.cooperative { plan.in_cooperative_group() } else { plan.in_multi_topic_group() };
             return Plan { wire_version: self.wire_version, ..plan };

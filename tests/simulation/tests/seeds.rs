@@ -38,6 +38,11 @@ fn no_seed_contradicts_the_contract_in_a_multi_topic_group() {
     check(3000..3024, |seed| Plan::drawn(seed).in_multi_topic_group());
 }
 
+#[test]
+fn no_seed_contradicts_the_contract_in_a_cluster_restart() {
+    check(4000..4030, |seed| Plan::drawn(seed).with_cluster_restart());
+}
+
 fn check(seeds: std::ops::Range<u64>, drawn: fn(u64) -> Plan) {
     let (next, found) = (AtomicU64::new(seeds.start), std::sync::Mutex::new(Vec::new()));
     let threads = std::thread::available_parallelism().map_or(1, Into::into);

@@ -10,6 +10,7 @@ use tokio::time::{Duration, Instant, sleep};
 use super::client::{Admin, name};
 use crate::transport::{Coordinator, RequestError};
 use crate::{GroupDescription, address::Address, error::Result, offsets::QueryClient};
+use crate::{absence::Absence, sightings::Subject};
 
 /// The delay between lookups of a group that appears to be missing.
 const CONFIRMATION_INTERVAL: Duration = Duration::from_millis(100);
@@ -68,16 +69,13 @@ impl Admin {
     /// brokers report that they are recovering instead.
     pub async fn find_group(&self, group: &str) -> Result<Option<GroupSummary>> {
         let (coordinator, action) = (self.coordinator(&name(group)?), format!("look up group {group}"));
-        let mut first_miss = None;
+        let mut absence = Absence::of(Subject::Group(coordinator.group().clone()));
         loop {
             let requested = Instant::now();
             if let Some(found) = self.retry(&action, || summary(&coordinator)).await? {
                 return Ok(Some(found));
             }
-            let since = self.cx.health.since_last_disconnect(*first_miss.get_or_insert_with(Instant::now));
-            let is_reliable = self.cx.negotiator.protocol().reports_recovery();
-            let wait = if is_reliable { 0 } else { self.cx.settings.topic_missing_timeout_ms() };
-            if requested > since + Duration::from_millis(wait) {
+            if self.cx.negotiator.protocol().reports_recovery() || absence.on_denial(&self.cx, requested) {
                 return Ok(None);
             }
             sleep(CONFIRMATION_INTERVAL).await;

@@ -28,6 +28,9 @@ const WATERMARK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a job may wait at its end without any acknowledgement before it warns.
 const ACK_WARNING_DELAY: Duration = Duration::from_secs(5);
 
+const UNREADABLE: &str = "its high watermark stays below the last records. A write that the brokers refused can leave \
+                          such records, and so can a hung replica";
+
 impl Consumer {
     /// Whether `stop_at_end` has stopped the consumer because its partitions are finished. It is false if a
     /// [`stop`](Self::stop), a close or an error came first, or if records had to be left unread or uncommitted. Call it
@@ -68,8 +71,11 @@ struct EndWatch {
     status: EndStatus,
     next_request: Instant,
     backoff: Backoff,
-    /// Since when the last records of these partitions have been out of reach.
-    exhausted_since: BTreeMap<TopicPartition, Instant>,
+    /// Since when the logs of these partitions have ended before their end offsets, in consecutive probes.
+    short_since: BTreeMap<TopicPartition, Instant>,
+    /// The positions at which high watermarks have held these partitions, and since when. Only progress restarts that
+    /// time, so that outages and rebalances cannot extend the wait.
+    held_at: BTreeMap<TopicPartition, (u64, Instant)>,
     peer_wait: Option<PeerWait>,
     has_warned_of_acks: bool,
 }
@@ -86,7 +92,8 @@ impl EndWatch {
             status,
             next_request,
             backoff: consumer.shared().backoff(),
-            exhausted_since: BTreeMap::new(),
+            short_since: BTreeMap::new(),
+            held_at: BTreeMap::new(),
             peer_wait: None,
             has_warned_of_acks: false,
         }
@@ -96,6 +103,7 @@ impl EndWatch {
         let status = consumer.shared().delivery.end.status(consumer.settings().group_id().is_some());
         if status != self.status {
             *self = Self {
+                held_at: std::mem::take(&mut self.held_at),
                 peer_wait: self.peer_wait.take(),
                 has_warned_of_acks: self.has_warned_of_acks,
                 ..Self::new(consumer, status.clone())
@@ -139,7 +147,8 @@ impl EndWatch {
             }
         }
         let Some(peers) = self.settled_peers(consumer, version).await? else { return Ok(()) };
-        if peers.values().any(|holder| *holder == Holder::Nobody) {
+        let missing = consumer.shared().delivery.subscription.missing();
+        if !missing.is_empty() || peers.values().any(|holder| *holder == Holder::Nobody) {
             end.set_incomplete();
         }
         // The application gets three quarters of a stop's timeout.
@@ -147,6 +156,13 @@ impl EndWatch {
         let deadline = close_deadline(end.may_flush_in_stop().then_some(flush_timeout));
         if end.begin_stop(&self.status, has_group, deadline) {
             log_unfinished(&peers);
+            for topic in missing {
+                tracing::warn!(
+                    target: "cursus_consumer::stalled",
+                    "the job ends without topic {topic}, because the brokers report it as missing. Check its name and \
+                     the brokers, and run the job again"
+                );
+            }
             tracing::info!(target: "cursus_consumer::reading", "stopping, because every partition has reached its end");
             close_when_settled(consumer, deadline, true);
         }
@@ -166,7 +182,7 @@ impl EndWatch {
 
     /// Finishes the partitions that have nothing left to fetch from these positions.
     async fn probe(&mut self, consumer: &Consumer, positions: &OffsetMap) -> Result<()> {
-        let (shared, earlier) = (consumer.shared(), std::mem::take(&mut self.exhausted_since));
+        let (shared, earlier) = (consumer.shared(), std::mem::take(&mut self.short_since));
         let query = |responder| Query::Exhausted(positions.clone(), responder);
         for (partition, cause) in consumer
             .background_query(query, Some(query_timeout(consumer)), "the leaders did not return their end offsets")
@@ -176,20 +192,26 @@ impl EndWatch {
             // If records are out of reach, their leader gets some time to recover.
             let obstacle = match cause {
                 Exhausted::Finished => None,
-                Exhausted::Unreadable => Some((WATERMARK_TIMEOUT, "its high watermark stays below the last records")),
-                Exhausted::Missing => Some((
-                    Duration::from_millis(shared.settings.topic_missing_timeout_ms()),
-                    "its log has become shorter",
-                )),
+                Exhausted::Unreadable => {
+                    let (held_at, since) = self.held_at.entry(partition.clone()).or_insert((position, Instant::now()));
+                    if position > *held_at {
+                        (*held_at, *since) = (position, Instant::now());
+                    }
+                    Some((*since + WATERMARK_TIMEOUT, UNREADABLE))
+                }
+                Exhausted::Missing => {
+                    let since = earlier.get(&partition).copied().unwrap_or_else(Instant::now);
+                    self.short_since.insert(partition.clone(), since);
+                    let patience = Duration::from_millis(shared.settings.topic_missing_timeout_ms());
+                    Some((since + patience, "its log has become shorter"))
+                }
                 Exhausted::Short { leader, end } => {
                     consumer.send(Message::ShortLog(partition, leader, end))?;
                     continue;
                 }
             };
-            if let Some((patience, problem)) = obstacle {
-                let since = earlier.get(&partition).copied().unwrap_or_else(Instant::now);
-                if since.elapsed() < patience {
-                    self.exhausted_since.insert(partition, since);
+            if let Some((deadline, problem)) = obstacle {
+                if Instant::now() < deadline {
                     continue;
                 }
                 let end = shared.delivery.end.offset(&partition).unwrap_or(position);

@@ -73,7 +73,7 @@ impl PeerWait {
         let wait =
             expiry.max(settings.revocation_timeout()) + 2 * Duration::from_millis(settings.heartbeat_interval_ms());
         // A coordinator's restart renews the sessions. Idle connections end too, so that extends the wait only once.
-        health.since_last_disconnect(self.since).min(self.since + wait).elapsed() >= wait
+        health.sightings.since_last_disconnect(self.since).min(self.since + wait).elapsed() >= wait
     }
 }
 

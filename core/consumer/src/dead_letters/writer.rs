@@ -4,15 +4,16 @@
 
 use std::sync::Arc;
 
-use cursus_wire::extended::{CheckPublish, DetailedMetadata};
+use cursus_wire::extended::CheckPublish;
 use cursus_wire::publish::{NewEvent, PublishEvents};
 use cursus_wire::reply::Metadata;
 use cursus_wire::{BrokerError, Meaning, Topic};
-use tokio::time::{Duration, Instant, sleep};
+use tokio::time::{Instant, sleep};
 
 use super::Letters;
 use crate::error::{Error, ErrorKind, Result};
-use crate::transport::{Leaders, Purpose, RequestError, UNSUPPORTED_COMMAND};
+use crate::transport::{Leaders, Purpose, RequestError, UNSUPPORTED_COMMAND, quorum};
+use crate::{absence::Absence, sightings::Subject};
 use crate::{address::Address, context::Context, health::Operation};
 
 /// The errors for a batch that no retry can write. Others are retried even if the broker calls them permanent, because
@@ -49,8 +50,8 @@ impl DeadLetterWriter {
     }
 
     async fn send(&self, records: Arc<[NewEvent]>) -> Result<()> {
-        let (health, mut backoff, mut missing_since) = (&self.cx.health, self.cx.backoff(), None);
-        let missing_timeout = Duration::from_millis(self.cx.settings.topic_missing_timeout_ms());
+        let (health, mut backoff) = (&self.cx.health, self.cx.backoff());
+        let mut absence = Absence::of(Subject::Topic(self.topic.clone()));
         loop {
             let requested = Instant::now();
             let Err(error) = self.attempt(records.clone()).await else {
@@ -58,12 +59,12 @@ impl DeadLetterWriter {
                 return Ok(());
             };
             self.cx.dead_letter_leaders.forget();
-            // A restarted broker briefly reports its topics as missing.
-            let is_missing = error.means(&Meaning::TopicNotFound);
-            missing_since = is_missing.then(|| health.since_last_disconnect(missing_since.unwrap_or(requested)));
-            let is_gone = missing_since.is_some_and(|since| requested.duration_since(since) >= missing_timeout);
+            let is_denied = error.means(&Meaning::TopicNotFound);
+            if !is_denied {
+                absence.clear();
+            }
             match error {
-                RequestError::Broker(cause) if is_gone => {
+                RequestError::Broker(cause) if is_denied && absence.on_denial(&self.cx, requested) => {
                     return Err(self.error(ErrorKind::UnknownTopic, "it does not exist, so create it first", cause));
                 }
                 RequestError::Broker(cause) if cause.meaning() == Meaning::Unauthorized => {
@@ -113,7 +114,7 @@ impl DeadLetterWriter {
 
     /// Returns the topic's metadata, and the broker that sent it.
     async fn describe_topic(&self) -> Result<(Metadata, Address), RequestError> {
-        let (reply, source) = self.cx.pool.call_any(&DetailedMetadata { topic: self.topic.clone() }).await?;
+        let (reply, source) = quorum::describe_topic(&self.cx.pool, &self.topic).await?;
         let problem = if reply.is_compacted {
             "it is compacted, so only the last letter of each key would be kept: choose a topic with \
              cleanup_policy=delete"

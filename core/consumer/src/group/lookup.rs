@@ -2,12 +2,13 @@
 //! take partitions away from the members of a multi-topic group.
 
 use cursus_wire::{Meaning, reply::GroupStatus};
-use tokio::time::{Duration, Instant, sleep};
+use tokio::time::{Instant, sleep};
 
 use crate::error::{Error, ErrorKind};
 pub(super) use crate::offsets::ResetError as JoinError;
 use crate::transport::{Coordinator, RequestError, is_retryable};
-use crate::{context::Context, types::State};
+use crate::{absence::Absence, sightings::Subject};
+use crate::{context::Context, health::Operation, types::State};
 
 /// The maximum number of GROUP_STATUS attempts before a single-topic join that does not need the result, if the
 /// coordinator rejects them with an error that this client has no specific handling for.
@@ -36,12 +37,13 @@ pub(super) async fn lookup(
     coordinator: &Coordinator,
     purpose: LookupPurpose,
 ) -> Result<Option<GroupStatus>, JoinError> {
-    let (started, mut backoff, mut attempts) = (Instant::now(), cx.backoff(), 0);
-    let timeout = Duration::from_millis(cx.settings.topic_missing_timeout_ms());
+    let (mut backoff, mut attempts) = (cx.backoff(), 0);
+    let mut absence = Absence::of(Subject::Group(coordinator.group().clone()));
     let (group, setting) = (coordinator.group().as_str(), cx.settings.spelled("require_existing_group"));
     let must_exist = cx.settings.require_existing_group();
     let is_optional = purpose == LookupPurpose::SingleTopic && !must_exist;
     loop {
+        let requested = Instant::now();
         let result = coordinator.status().await;
         attempts += 1;
         check_not_closing(cx)?;
@@ -61,8 +63,9 @@ pub(super) async fn lookup(
                 check_not_closing(cx)?;
                 return Ok(None);
             }
-            Meaning::GroupNotFound if started.elapsed() < timeout => {
-                sleep(backoff.next().min(timeout)).await;
+            Meaning::GroupNotFound if !absence.on_denial(cx, requested) => {
+                cx.health.failed(Operation::Membership(coordinator.group().clone()), &error.to_string());
+                sleep(absence.limit_delay(cx, backoff.next())).await;
                 continue;
             }
             Meaning::GroupNotFound => (

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cursus_wire::command::{Isolation, ListOffsets};
-use cursus_wire::extended::DetailedMetadata;
 use cursus_wire::reply::Bounds;
 use cursus_wire::{Group, Member, Topic};
 use futures_util::future::join_all;
@@ -12,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::address::Address;
 use crate::protocol::{Negotiator, Prober};
-use crate::transport::{ConnectionPool, RequestError};
+use crate::transport::{ConnectionPool, RequestError, quorum};
 
 /// Looks up one topic's partition leaders and watermarks. It has no cache: each lookup requests the current leaders.
 #[derive(Clone)]
@@ -52,6 +51,10 @@ impl MetadataSnapshot {
         epochs.resize(metadata.leaders.len(), 0);
         Self { leaders, epochs, lifecycle_epoch: reply.lifecycle_epoch }
     }
+
+    pub(super) fn is_from_cluster(&self) -> bool {
+        self.epochs.iter().any(|epoch| *epoch > 0)
+    }
 }
 
 /// A failed metadata request and its start time. The start time matters because a slow response may describe the
@@ -72,15 +75,20 @@ impl LogClient {
     pub(crate) async fn metadata(&self) -> Result<MetadataSnapshot, MetadataError> {
         let requested = Instant::now();
         let (metadata, _) = self.first_metadata().await.map_err(|error| MetadataError { requested, error })?;
-        self.pool.add_brokers(metadata.leaders.iter().flatten());
         Ok(metadata)
     }
 
     /// Returns the metadata of the first broker that responds, and that broker.
     pub(super) async fn first_metadata(&self) -> Result<(MetadataSnapshot, Address), RequestError> {
-        let (reply, source) = self.pool.call_any(&DetailedMetadata { topic: self.topic.clone() }).await?;
+        let (reply, source) = quorum::describe_topic(&self.pool, &self.topic).await?;
         let leaders = self.pool.locate_leaders(&reply.metadata, &source).await?;
-        Ok((MetadataSnapshot::new(&reply, leaders), source))
+        let metadata = MetadataSnapshot::new(&reply, leaders);
+        self.pool.add_brokers(metadata.leaders.iter().flatten());
+        if metadata.is_from_cluster() {
+            let leaders = metadata.leaders.iter().flatten().cloned().collect();
+            Box::pin(quorum::learn_cluster(&self.pool, &source, leaders)).await;
+        }
+        Ok((metadata, source))
     }
 
     /// Returns the partitions' watermarks, checked so that they are safe to start from or to commit. Partitions that do

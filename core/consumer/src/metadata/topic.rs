@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use cursus_wire::Meaning;
-use tokio::time::{Duration, Instant, sleep};
+use tokio::time::{Duration, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot};
 use super::{leaders::Leaders, lifecycle::LifecycleEpoch};
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
+use crate::{absence::Absence, sightings::Subject};
 use crate::{backoff::Backoff, health::Operation, transport::RequestError};
 
 pub(crate) struct Response {
@@ -34,9 +35,8 @@ pub(crate) struct TopicMetadata {
     pub(crate) backoff: Backoff,
     lifecycle: LifecycleEpoch,
     is_refreshing: bool,
-    /// Since when every reachable broker has reported the topic as missing.
-    missing_since: Option<Instant>,
-    /// The topic has been missing for `topic_missing_timeout_ms`, and the consumer runs without it.
+    absence: Absence,
+    /// The topic counts as missing, and the consumer runs without it.
     is_skipped: bool,
     was_missing: bool,
 }
@@ -45,13 +45,13 @@ impl TopicMetadata {
     pub(crate) fn new(cx: Arc<Context>, client: LogClient, spawner: Spawner<Response>) -> Self {
         Self {
             backoff: cx.backoff(),
+            absence: Absence::of(Subject::Topic(client.topic.clone())),
             cx,
             spawner,
             client,
             leaders: Leaders::default(),
             lifecycle: LifecycleEpoch::default(),
             is_refreshing: false,
-            missing_since: None,
             is_skipped: false,
             was_missing: false,
         }
@@ -69,12 +69,8 @@ impl TopicMetadata {
         if std::mem::replace(&mut self.is_refreshing, true) {
             return;
         }
-        let (client, mut delay) = (self.client.clone(), self.backoff.next() + self.extra_delay());
-        if let Some(since) = self.missing_since.filter(|_| !self.is_skipped) {
-            // Retry no later than when `topic_missing_timeout_ms` expires, because that request decides whether the
-            // topic counts as missing.
-            delay = delay.min(self.missing_timeout().saturating_sub(since.elapsed()));
-        }
+        let delay = self.absence.limit_delay(&self.cx, self.backoff.next()) + self.extra_delay();
+        let client = self.client.clone();
         self.spawner.spawn(async move {
             sleep(delay).await;
             // Start with a different broker, because the one that answered last may have outdated metadata.
@@ -91,7 +87,11 @@ impl TopicMetadata {
     /// while a stream is open (`is_streamed`). Otherwise clears the failure.
     pub(crate) fn retry(&mut self, is_awaited: bool, is_streamed: bool) {
         self.end_refresh();
-        if is_awaited || is_streamed && self.missing_since.is_some() { self.refresh() } else { self.clear_failure() }
+        if is_awaited || is_streamed && self.absence.duration().is_some() {
+            self.refresh()
+        } else {
+            self.clear_failure()
+        }
     }
 
     pub(crate) fn update(&mut self, snapshot: &MetadataSnapshot) -> Changes {
@@ -104,10 +104,11 @@ impl TopicMetadata {
     fn clear_failure(&mut self) {
         self.cx.health.recovered(&Operation::Topic(self.client.topic.clone()));
         self.cx.delivery.subscription.set_missing(&self.client.topic, false);
-        (self.missing_since, self.is_skipped) = (None, false);
+        self.absence.clear();
+        self.is_skipped = false;
     }
 
-    /// Records a failed metadata request. Once the topic has been missing for `topic_missing_timeout_ms`, this returns
+    /// Records a failed metadata request. Once the topic counts as missing, this returns
     /// a fatal error. If the consumer has a pattern or several topics, or `is_optional` is set, the consumer continues
     /// without the topic instead.
     pub(crate) fn on_error(
@@ -122,13 +123,12 @@ impl TopicMetadata {
             other => health.failed(operation, &other.to_string()),
         }
         let (RequestError::Broker(cause), true) = (error, error.means(&Meaning::TopicNotFound)) else {
-            (self.missing_since, self.is_skipped) = (None, false);
+            self.absence.clear();
+            self.is_skipped = false;
             return Ok(());
         };
-        let (since, timeout) = (self.missing_since.unwrap_or_else(Instant::now), self.missing_timeout());
-        let since = if self.is_skipped { since } else { health.since_last_disconnect(since) };
-        (self.was_missing, self.missing_since) = (true, Some(since));
-        if requested.saturating_duration_since(since) < timeout {
+        self.was_missing = true;
+        if !self.is_skipped && !self.absence.on_denial(&self.cx, *requested) {
             return Ok(());
         }
         if is_optional || subscription.pattern().is_some() || subscription.topics().len() > 1 {
@@ -137,14 +137,11 @@ impl TopicMetadata {
             return Ok(());
         }
         let message = format!(
-            "topic {:?} does not exist: all reachable brokers reported it missing for {timeout:?}",
-            topic.as_str()
+            "topic {:?} does not exist: all reachable brokers reported it missing for {:.0?}",
+            topic.as_str(),
+            self.absence.duration().unwrap_or_default()
         );
         Err(Error::from_broker(ErrorKind::UnknownTopic, message, cause.clone()))
-    }
-
-    fn missing_timeout(&self) -> Duration {
-        Duration::from_millis(self.cx.settings.topic_missing_timeout_ms())
     }
 
     /// Returns the delay to add to each retry. It is nonzero if the consumer runs without this topic because it is
@@ -159,7 +156,7 @@ impl TopicMetadata {
 
     /// Whether the topic is missing and a retry is pending.
     pub(crate) fn is_searching(&self) -> bool {
-        self.is_refreshing && self.missing_since.is_some()
+        self.is_refreshing && self.absence.duration().is_some()
     }
 
     /// Resets the known leader and lifecycle epochs, so that the next metadata response is accepted even if its epochs

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use cursus_wire::command::{FetchOffset, GroupStatus, Isolation};
 use cursus_wire::{BrokerError, Group, Meaning, Topic, reply as wire};
 use futures_util::future::try_join_all;
-use tokio::time::{Duration, Instant, sleep};
+use tokio::time::sleep;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{LogClient, Watermarks};
 use crate::transport::{Coordinator, RequestError, is_retryable};
 use crate::types::{GroupDescription, GroupMember, LogBounds, PartitionDescription, TopicPartition};
+use crate::{absence::Absence, sightings::Subject};
 use crate::{address::Address, context::Context, health::Operation};
 
 /// A position, and whether records after it are already buffered.
@@ -38,7 +39,8 @@ impl QueryClient {
     where
         F: Future<Output = Result<T, RequestError>>,
     {
-        let (health, mut backoff, mut missing_since) = (&self.cx.health, self.cx.backoff(), None);
+        let (health, mut backoff) = (&self.cx.health, self.cx.backoff());
+        let mut absence = Absence::of(Subject::Topic(self.logs.topic.clone()));
         loop {
             let error = match attempt().await.inspect(|_| health.recovered(&Operation::Query)) {
                 Ok(value) => return Ok(value),
@@ -50,7 +52,7 @@ impl QueryClient {
                 }
                 _ => health.unreachable(Operation::Query, &error.to_string()),
             }
-            if let Some(cause) = self.permanent(error, &mut missing_since).await {
+            if let Some(cause) = self.permanent(error, &mut absence).await {
                 let message = format!("cannot get {subject} of topic {}: {cause}", self.logs.topic);
                 return Err(Error::from_broker(ErrorKind::Broker, message, cause));
             }
@@ -59,20 +61,23 @@ impl QueryClient {
     }
 
     /// Returns the broker's error if a retry cannot help, and `None` otherwise. A restarted broker briefly reports
-    /// topics and groups as missing, so a missing group is always retried, and a missing topic for
-    /// `topic_missing_timeout_ms`.
-    async fn permanent(&self, error: RequestError, missing_since: &mut Option<Instant>) -> Option<BrokerError> {
-        let since = missing_since.take();
-        let RequestError::Broker(error) = error else { return None };
+    /// groups as missing, so that error is always retried.
+    async fn permanent(&self, error: RequestError, absence: &mut Absence) -> Option<BrokerError> {
+        let RequestError::Broker(error) = error else {
+            absence.clear();
+            return None;
+        };
         let meaning = error.meaning();
-        if meaning != Meaning::TopicNotFound {
-            return (!is_retryable(&meaning) && meaning != Meaning::GroupNotFound).then_some(error);
-        }
         // Confirm that the topic is missing with a metadata request, which asks every reachable broker.
-        let confirmed = self.logs.metadata().await.err().filter(|failure| failure.error.means(&meaning))?;
-        let since = *missing_since.insert(self.cx.health.since_last_disconnect(since.unwrap_or_else(Instant::now)));
-        let timeout = Duration::from_millis(self.cx.settings.topic_missing_timeout_ms());
-        (confirmed.requested.saturating_duration_since(since) >= timeout).then_some(error)
+        if meaning == Meaning::TopicNotFound
+            && let Err(failure) = self.logs.metadata().await
+            && failure.error.means(&meaning)
+        {
+            return absence.on_denial(&self.cx, failure.requested).then_some(error);
+        }
+        absence.clear();
+        let may_pass = is_retryable(&meaning) || matches!(meaning, Meaning::GroupNotFound | Meaning::TopicNotFound);
+        (!may_pass).then_some(error)
     }
 
     pub(crate) async fn committed(&self, partition: u32) -> Result<Option<u64>, RequestError> {

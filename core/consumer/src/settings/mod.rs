@@ -93,6 +93,7 @@ macro_rules! settings {
         #[derive(Debug, Clone, PartialEq)]
         pub struct Settings {
             spelling: Spelling,
+            is_missing_timeout_explicit: bool,
             /// The run options that were given as settings, by the option's name.
             run_options: BTreeMap<&'static str, OptionValue>,
             $($name: $type,)*
@@ -139,11 +140,12 @@ macro_rules! settings {
 
             /// Fills in the defaults.
             fn complete(self, spelling: Spelling) -> Result<Settings> {
+                let is_missing_timeout_explicit = self.has("topic_missing_timeout_ms");
                 $(let $name = match self.$name {
                     Some(given) => given,
                     None => <$type as Field>::from_default(Context { row: row(stringify!($name)), spelling })?,
                 };)*
-                Ok(Settings { spelling, run_options: self.run_options, $($name,)* })
+                Ok(Settings { spelling, is_missing_timeout_explicit, run_options: self.run_options, $($name,)* })
             }
         }
     };
@@ -231,7 +233,7 @@ settings! {
     /// The interval between checks for leader changes, truncated logs and unassigned partitions, in milliseconds.
     metadata_refresh_ms: u64 => u64 = Kind::Integer { min: 100, max: 3_600_000 }, Some("10000");
     /// How long every reachable broker must report a topic as unknown before it counts as missing, in
-    /// milliseconds.
+    /// milliseconds. Unless you set this, a cluster that seems to be restarting gets up to 15 minutes.
     topic_missing_timeout_ms: u64 => u64 = Kind::Integer { min: 0, max: 3_600_000 }, Some("5000");
     /// Whether to connect with TLS. The consumer verifies each broker's certificate and host name.
     tls: bool => bool = Kind::Boolean, Some("false");
@@ -317,6 +319,11 @@ pub(crate) enum Reset {
 }
 
 impl Settings {
+    /// Whether the application has set `topic_missing_timeout_ms`, which then applies during a restart too.
+    pub(crate) fn is_missing_timeout_explicit(&self) -> bool {
+        self.is_missing_timeout_explicit
+    }
+
     /// Returns an empty builder.
     ///
     /// # Examples

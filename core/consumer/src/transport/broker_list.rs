@@ -16,8 +16,19 @@ const MAX_SPARE: usize = 8;
 /// The most brokers in the list. It bounds the memory use if a faulty or hostile broker advertises very many.
 const MAX_BROKERS: usize = 1000;
 
-/// The known brokers, with the one that responded most recently first.
-pub(super) struct BrokerList(Vec<Broker>);
+pub(super) struct BrokerList {
+    /// The known brokers, with the one that responded most recently first.
+    brokers: Vec<Broker>,
+    discovery: Discovery,
+}
+
+/// The result of asking the cluster for its brokers.
+#[derive(PartialEq, Eq)]
+enum Discovery {
+    Pending,
+    Done,
+    Forbidden,
+}
 
 struct Broker {
     address: Address,
@@ -26,73 +37,118 @@ struct Broker {
     bootstrap: bool,
     /// Listed in the last METADATA response.
     listed: bool,
+    /// Among the brokers that the cluster last named as its own.
+    member: bool,
+    /// The coordinator that was found last.
+    coordinator: bool,
     silent_since: Option<Instant>,
 }
 
 impl BrokerList {
     pub(super) fn new(bootstrap: Vec<Address>) -> Self {
-        let broker = |address| Broker { address, bootstrap: true, listed: false, silent_since: None };
-        Self(bootstrap.into_iter().map(broker).collect())
+        let broker = |address| Broker { bootstrap: true, ..Broker::new(address) };
+        Self { brokers: bootstrap.into_iter().map(broker).collect(), discovery: Discovery::Pending }
     }
 
     pub(super) fn contains(&self, address: &Address) -> bool {
-        self.0.iter().any(|broker| broker.address == *address)
+        self.brokers.iter().any(|broker| broker.address == *address)
     }
 
     /// Returns the brokers in the order in which to try them.
     pub(super) fn ordered(&self) -> Vec<Address> {
-        let (demoted, others): (Vec<_>, Vec<_>) = self.0.iter().partition(|broker| broker.is_demoted());
+        let (demoted, others): (Vec<_>, Vec<_>) = self.brokers.iter().partition(|broker| broker.is_demoted());
         others.into_iter().chain(demoted).map(|broker| broker.address.clone()).collect()
     }
 
-    /// Adds the leaders of a METADATA response. Other discovered brokers stay only while they are connected and
-    /// responsive.
+    /// Adds the leaders of a METADATA response. Brokers that are no longer advertised stay only while they are
+    /// connected and responsive.
     pub(super) fn update(&mut self, listed: &BTreeSet<&Address>, is_connected: impl Fn(&Address) -> bool) {
         if listed.is_empty() {
             return;
         }
+        listed.iter().for_each(|address| self.add(address));
         let mut spare = 0;
-        self.0.retain_mut(|broker| {
+        self.brokers.retain_mut(|broker| {
             broker.listed = listed.contains(&broker.address);
-            if broker.bootstrap || broker.listed {
+            if broker.bootstrap || broker.is_advertised() {
                 return true;
             }
             spare += 1;
             spare <= MAX_SPARE && broker.silent_since.is_none() && is_connected(&broker.address)
         });
-        for address in listed {
-            if !self.contains(address) && self.0.len() < MAX_BROKERS {
-                let address = (*address).clone();
-                self.0.push(Broker { address, bootstrap: false, listed: true, silent_since: None });
-            }
+    }
+
+    fn add(&mut self, address: &Address) {
+        if self.brokers.len() < MAX_BROKERS && !self.contains(address) {
+            self.brokers.push(Broker::new(address.clone()));
         }
+    }
+
+    pub(super) fn set_coordinator(&mut self, address: &Address) {
+        self.add(address);
+        for broker in &mut self.brokers {
+            broker.coordinator = broker.address == *address;
+        }
+    }
+
+    /// Replaces the cluster's brokers with these and the current leaders. `None` means that the consumer may not ask.
+    pub(super) fn set_members(&mut self, members: Option<BTreeSet<Address>>) {
+        self.discovery = if members.is_some() { Discovery::Done } else { Discovery::Forbidden };
+        let members = members.unwrap_or_default();
+        members.iter().for_each(|address| self.add(address));
+        for broker in &mut self.brokers {
+            broker.member = broker.listed || members.contains(&broker.address);
+        }
+    }
+
+    /// Whether the cluster has been asked for its brokers, and none of these leaders has appeared since.
+    pub(super) fn is_discovered(&self, leaders: &BTreeSet<Address>) -> bool {
+        let known = self.brokers.iter().filter(|broker| broker.member && leaders.contains(&broker.address));
+        self.discovery != Discovery::Pending && known.count() == leaders.len()
+    }
+
+    /// Returns the cluster's brokers, in the order in which to try them. Until the cluster has named them, every known
+    /// address counts as one.
+    pub(super) fn members(&self) -> Vec<Address> {
+        let is_member = |broker: &&Broker| self.discovery != Discovery::Done || broker.is_advertised();
+        let mut members = Vec::from_iter(self.brokers.iter().filter(is_member));
+        members.sort_by_key(|broker| broker.is_demoted());
+        members.into_iter().map(|broker| broker.address.clone()).collect()
     }
 
     /// Moves the broker that would be tried first to the end of the list, so that the next request starts with another.
     pub(super) fn rotate(&mut self) {
-        if let Some(at) = self.0.iter().position(|broker| !broker.is_demoted()) {
-            let first = self.0.remove(at);
-            self.0.push(first);
+        if let Some(at) = self.brokers.iter().position(|broker| !broker.is_demoted()) {
+            let first = self.brokers.remove(at);
+            self.brokers.push(first);
         }
     }
 
     pub(super) fn on_response(&mut self, address: &Address) {
-        if let Some(at) = self.0.iter().position(|broker| broker.address == *address) {
-            self.0[at].silent_since = None;
-            self.0[..=at].rotate_right(1);
+        if let Some(at) = self.brokers.iter().position(|broker| broker.address == *address) {
+            self.brokers[at].silent_since = None;
+            self.brokers[..=at].rotate_right(1);
         }
     }
 
     /// Records that a broker is unreachable or slow.
     pub(super) fn on_silence(&mut self, address: &Address) {
-        self.0.retain(|broker| broker.bootstrap || broker.listed || broker.address != *address);
-        if let Some(broker) = self.0.iter_mut().find(|broker| broker.address == *address) {
+        self.brokers.retain(|broker| broker.bootstrap || broker.is_advertised() || broker.address != *address);
+        if let Some(broker) = self.brokers.iter_mut().find(|broker| broker.address == *address) {
             broker.silent_since = Some(Instant::now());
         }
     }
 }
 
 impl Broker {
+    fn new(address: Address) -> Self {
+        Self { address, bootstrap: false, listed: false, member: false, coordinator: false, silent_since: None }
+    }
+
+    fn is_advertised(&self) -> bool {
+        self.listed || self.member || self.coordinator
+    }
+
     fn is_demoted(&self) -> bool {
         self.silent_since.is_some_and(|since| since.elapsed() < DEMOTION)
     }

@@ -17,6 +17,7 @@ use super::pool::{ConnectionPool, Purpose};
 use super::request::{Conditions, Precondition};
 use crate::address::Address;
 use crate::health::{Health, Operation};
+use crate::sightings::Subject;
 
 const MAX_REDIRECTS: usize = 4;
 
@@ -50,6 +51,9 @@ impl Coordinator {
     }
 
     fn set(&self, address: Option<Address>) {
+        if let Some(address) = &address {
+            self.pool.broker_list(|list| list.set_coordinator(address));
+        }
         let coordinators = &mut self.health.status().coordinators;
         match &address {
             Some(address) => coordinators.insert(self.group.clone(), address.to_string()),
@@ -190,6 +194,9 @@ impl Coordinator {
         let is_commit = precondition.is_some();
         let result = self.call_unreported(purpose, request, precondition).await;
         let operation = Operation::Coordinator(self.group.clone());
+        if purpose == Purpose::Membership && result.is_ok() {
+            self.health.sightings.on_seen(Subject::Group(self.group.clone()));
+        }
         match &result {
             Err(RequestError::Withdrawn(_)) => {}
             Err(RequestError::Unsent(reason) | RequestError::Lost(reason) | RequestError::Corrupt(reason)) => {

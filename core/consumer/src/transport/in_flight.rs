@@ -46,7 +46,7 @@ pub(super) async fn drive(
             drop(ready);
             let end = queue.exchange(&mut connection, &address, &context, &dead).await;
             if matches!(end, End::Failed(_)) {
-                context.health.connection_lost();
+                context.health.sightings.on_disconnect();
             }
             end
         }

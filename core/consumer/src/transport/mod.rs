@@ -19,6 +19,7 @@ mod liveness;
 mod outbox;
 mod pool;
 mod probes;
+pub(crate) mod quorum;
 mod recent_leaders;
 mod request;
 mod routes;

@@ -22,10 +22,12 @@ use super::dialer::TransportContext;
 use super::erased::{ErasedReply, ErasedRequest};
 use super::error::RequestError;
 use super::hedge::first_response;
+use super::quorum::LoneBroker;
 use super::request::{Conditions, Precondition};
 use super::routes::Routes;
 use super::stream::StreamPermit;
 use crate::address::Address;
+use crate::sightings::Sightings;
 use crate::types::TopicPartition;
 
 /// How long `call_any` waits for one broker before it also tries the next.
@@ -40,6 +42,7 @@ pub(crate) struct ConnectionPool {
     max_streams: usize,
     /// Whether streams get extra time for their first frame. All streams share this flag; see [`StreamPermit`].
     slow_start: Arc<AtomicBool>,
+    pub(super) lone_broker: LoneBroker,
     state: Mutex<PoolState>,
 }
 
@@ -174,6 +177,7 @@ impl ConnectionPool {
             max_fetching,
             max_streams,
             slow_start: Arc::default(),
+            lone_broker: LoneBroker::default(),
             state: Mutex::new(state),
         }
     }
@@ -188,6 +192,10 @@ impl ConnectionPool {
 
     pub(crate) fn routes(&self) -> &Routes {
         &self.context.routes
+    }
+
+    pub(super) fn sightings(&self) -> &Sightings {
+        &self.context.health.sightings
     }
 
     fn state(&self) -> MutexGuard<'_, PoolState> {
@@ -324,9 +332,8 @@ impl ConnectionPool {
         brokers.update(&addresses.into_iter().collect(), |address| connected.contains(address));
     }
 
-    /// The known brokers, with those that were recently unreachable last.
-    pub(crate) fn brokers(&self) -> Vec<Address> {
-        self.state().brokers.ordered()
+    pub(super) fn broker_list<T>(&self, access: impl FnOnce(&mut BrokerList) -> T) -> T {
+        access(&mut self.state().brokers)
     }
 
     /// Makes the next [`call_any`](Self::call_any) start with another broker.

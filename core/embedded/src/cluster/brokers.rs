@@ -149,6 +149,7 @@ impl Cluster {
                 state.subscriptions.on_coordinator_change(now, |name| of_this.iter().any(|group| group == name));
                 if let Some(found) = state.brokers.get_mut(broker) {
                     found.recovery = Some((now, now + shared.options.recovery));
+                    found.awaits_quorum = shared.options.recovery_needs_quorum;
                 }
             } else if shared.options.is_v2() {
                 state.groups.on_coordinator_change(now, shared.options.session_timeout, |_| true);

@@ -119,6 +119,8 @@ pub(crate) struct Broker {
     /// The start and end of the period after the last restart in which the broker is still restoring its topics and
     /// groups.
     pub(crate) recovery: Option<(Instant, Instant)>,
+    /// The broker has restarted, and its recovery begins once a majority is running.
+    pub(crate) awaits_quorum: bool,
     /// Each topic's leaders and leader epochs at the time the broker went down.
     pub(crate) leaders_at_shutdown: BTreeMap<String, Vec<(usize, u64)>>,
     /// The injected reply delay.
@@ -137,6 +139,7 @@ impl Broker {
             paused: None,
             unavailable_since: since,
             recovery: None,
+            awaits_quorum: false,
             leaders_at_shutdown: BTreeMap::new(),
             delay: watch::Sender::new(Duration::ZERO),
             connections: BTreeMap::new(),

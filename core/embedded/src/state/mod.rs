@@ -198,14 +198,14 @@ impl State {
     }
 
     pub(crate) fn is_recovering(&self, at: At) -> bool {
-        self.recovered(at.broker).is_some_and(|until| at.now < until)
+        self.is_starting(at) || self.recovered(at.broker).is_some_and(|until| at.now < until)
     }
 
     /// Whether a restarted broker is in the first half of its recovery time, when it does not know the other brokers
     /// yet.
     pub(crate) fn is_starting(&self, at: At) -> bool {
-        let recovery = self.brokers.get(at.broker).and_then(|broker| broker.recovery);
-        recovery.is_some_and(|(from, until)| at.now < from + (until - from) / 2)
+        let Some(broker) = self.brokers.get(at.broker) else { return false };
+        broker.awaits_quorum || broker.recovery.is_some_and(|(from, until)| at.now < from + (until - from) / 2)
     }
 
     /// Whether a broker is up and not paused.

@@ -66,6 +66,11 @@ impl State {
             self.raft = Raft { leader: None, leader_was_down: false, vacant: None };
             return false;
         }
+        for broker in &mut self.brokers {
+            if std::mem::take(&mut broker.awaits_quorum) {
+                broker.recovery = Some((now, now + self.options.recovery));
+            }
+        }
         let is_down = |leader: usize| self.brokers.get(leader).is_some_and(|broker| broker.running.is_none());
         self.raft.leader_was_down |= self.raft.leader.is_some_and(is_down);
         if self.raft_leader().is_ok() {

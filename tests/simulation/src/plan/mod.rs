@@ -67,8 +67,13 @@ impl Plan {
         flags.extend(self.subscription.then_some("--subscription"));
         flags.extend(self.cooperative.then_some("--cooperative"));
         flags.extend(self.multi_topic.then_some("--multi-topic"));
+        flags.extend(self.restarts_cluster().then_some("--cluster-restart"));
         flags.extend(extra);
         format!("make simulate SEED={} ARGS='{}'", self.seed, flags.join(" "))
+    }
+
+    pub(crate) fn restarts_cluster(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step.what, Action::RestartCluster { .. }))
     }
 
     /// Validates a plan that was read from a file.
@@ -253,6 +258,11 @@ pub enum Action {
     },
     /// Kills the broker that coordinates the group at that moment.
     KillCoordinator {
+        ms: u64,
+    },
+    /// Kills all brokers. This one returns after a second, and the others after `ms`.
+    RestartCluster {
+        broker: usize,
         ms: u64,
     },
     StopBroker {

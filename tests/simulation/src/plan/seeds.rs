@@ -52,6 +52,20 @@ impl Plan {
         plan
     }
 
+    /// Adds a restart of all brokers, one of which returns early. The topic is never deleted, so no member may miss it.
+    #[must_use]
+    pub fn with_cluster_restart(mut self) -> Self {
+        let draw = Draw::seeded(!self.seed);
+        let (at_ms, ms) = (draw.below(FAULT_PHASE_MS), draw.pick(&[8_000, 25_000, 60_000]));
+        let broker = draw.below(self.brokers as u64) as usize;
+        self.steps.retain(|step| !matches!(step.what, Action::Delete { .. }));
+        self.steps.push(Step { at_ms, what: Action::RestartCluster { broker, ms } });
+        // All faults end with the last step, so one must follow the restart.
+        self.steps.push(Step { at_ms: at_ms + ms, what: Action::Produce { partition: 0, count: 10, size: 0 } });
+        self.steps.sort_by_key(|step| step.at_ms);
+        self
+    }
+
     /// Converts the plan to a subscription group, redirecting faults to the equivalent commands.
     #[must_use]
     pub fn in_subscription_group(mut self) -> Self {

@@ -149,6 +149,7 @@ impl<'a> World<'a> {
         };
         let mut config = options.with_wire_version(plan.wire_version);
         config.cooperative_groups = plan.cooperative;
+        config.recovery_needs_quorum = plan.restarts_cluster();
         config.log_wrong_wire_version = false;
         let cluster = Cluster::start_with(config).await.expect("a cluster on a simulated network");
         for (topic, last) in BTreeMap::from_iter((0..plan.partitions).map(|index| locate(plan.multi_topic, index))) {

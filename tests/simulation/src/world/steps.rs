@@ -210,6 +210,12 @@ impl World<'_> {
             }
             Action::KillBroker { broker, ms } => self.kill_broker(*broker, *ms).await,
             Action::KillCoordinator { ms } => self.kill_broker(cluster.coordinator(GROUP), *ms).await,
+            Action::RestartCluster { broker, ms } => {
+                for other in 0..self.plan.brokers {
+                    self.kill_broker(other, if other == *broker { 1_000 } else { *ms }).await;
+                }
+                true
+            }
             Action::StopBroker { broker, ms } => {
                 let done = cluster.stop_broker(*broker).await.is_ok();
                 self.lasts(*ms, End::Restart(*broker));

@@ -10,12 +10,12 @@ use crate::restarts::{Settings, commit_all, fail_over};
 
 const DENIED: &str = "NOT_AUTHORIZED_FOR_OPERATION command=GROUP_STATUS permission=group";
 
-fn job(scene: &Scene, settings: Settings<'_>) -> Consumer {
+pub(crate) fn job(scene: &Scene, settings: Settings<'_>) -> Consumer {
     scene.consumer(&[settings, &[("stop_at_end", true.into())]].concat())
 }
 
 /// Returns how many records a job receives before it ends.
-async fn count(job: &Consumer) -> usize {
+pub(crate) async fn count(job: &Consumer) -> usize {
     let (mut records, mut count) = (job.records(), 0);
     while timeout(120 * SECOND, records.next()).await.expect("the job ends").unwrap().is_some() {
         count += 1;
@@ -24,7 +24,7 @@ async fn count(job: &Consumer) -> usize {
 }
 
 /// Runs a job that must reach its end, and returns how many records it has received.
-async fn complete(scene: &Scene, settings: Settings<'_>) -> usize {
+pub(crate) async fn complete(scene: &Scene, settings: Settings<'_>) -> usize {
     let job = job(scene, settings);
     let count = count(&job).await;
     assert!(job.reached_end());
@@ -296,4 +296,39 @@ fn a_pipeline_reaches_its_end_only_if_its_last_records_are_acknowledged_and_comm
             assert_eq!(job.reached_end(), acknowledges && !is_down);
         });
     }
+}
+
+#[test]
+fn outages_do_not_restart_the_wait_for_unreadable_records() {
+    play(config(1, WireVersion::V1), async |scene| {
+        scene.cluster.create_topic("t", 1).unwrap();
+        produce(scene, "old", 0..341);
+        scene.cluster.hold_watermark("t", 0, Some(200)).unwrap();
+        let (job, started) = (job(scene, &[]), Instant::now());
+        let outages = async {
+            loop {
+                sleep(20 * SECOND).await;
+                scene.cluster.kill_broker(0).await.unwrap();
+                sleep(25 * SECOND).await;
+                scene.cluster.restart_broker(0).await.unwrap();
+            }
+        };
+        tokio::select! {
+            count = count(&job) => assert_eq!((count, job.reached_end()), (200, false)),
+            () = outages => {}
+        }
+        assert!(started.elapsed() < 60 * SECOND, "{:?}", started.elapsed());
+    });
+}
+
+#[test]
+fn a_job_that_skips_a_named_topic_is_incomplete_and_names_it() {
+    play(config(3, WireVersion::V1), async |scene| {
+        scene.cluster.create_topic("t", 1).unwrap();
+        produce(scene, "old", 0..10);
+        let job = job(scene, &[("group_template", "{group}.{topic}".into())]);
+        job.subscribe(["t", "absent"]).unwrap();
+        assert_eq!((count(&job).await, job.reached_end()), (10, false));
+        assert!(job.statistics().last_error.unwrap().contains("absent"));
+    });
 }

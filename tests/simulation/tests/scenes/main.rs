@@ -1,6 +1,7 @@
 //! Scripted scenarios that random schedules rarely produce.
 
 mod beyond;
+mod cluster_restarts;
 mod dead_letters;
 mod fast_handlers;
 mod half_open;

@@ -231,7 +231,7 @@ pub extern "C" fn cursus_settings_set_metadata_refresh_ms(settings: Option<&curs
 }
 
 /// How long every reachable broker must report a topic as unknown before it counts as missing, in
-/// milliseconds.
+/// milliseconds. Unless you set this, a cluster that seems to be restarting gets up to 15 minutes.
 ///
 /// From 0 to 3600000. Default: 5000.
 #[unsafe(no_mangle)]

@@ -74,6 +74,15 @@ impl Topics {
         self.topics.iter().filter(|(_, state)| state.is_dropped).map(|(topic, _)| topic.clone()).collect()
     }
 
+    /// The topics that were subscribed to by name, and are missing from the cluster.
+    pub(crate) fn missing(&self) -> Vec<Topic> {
+        if self.pattern.is_some() {
+            return Vec::new();
+        }
+        let missing = self.topics.iter().filter(|(_, state)| state.is_subscribed() && state.is_missing);
+        missing.map(|(topic, _)| topic.clone()).collect()
+    }
+
     pub(crate) fn is_active(&self, topic: &Topic) -> bool {
         self.topics.get(topic).is_some_and(|state| !state.is_dropped)
     }

@@ -4,11 +4,14 @@
 //! A check that fails with [`RequestError::Withdrawn`] cancels the join: the member is not in the group, so it has
 //! nothing to leave, and it must not enter the group.
 
-use cursus_wire::{Meaning, Member, cooperative::FEATURE, extended::Help};
+use std::sync::PoisonError;
 
-use crate::context::Context;
+use cursus_wire::{Meaning, Member, cooperative::FEATURE, extended::Help};
+use tokio::time::Instant;
+
 use crate::group::lookup::{JoinError, Kind, LookupPurpose, check_not_closing, lookup, unsupported};
 use crate::transport::{Coordinator, RequestError, is_retryable};
+use crate::{context::Context, error::Error, sightings::Subject};
 
 /// Checks whether a member that is outside the group may send a join. Without `may_convert` (permission to create or
 /// convert the group), the group must exist.
@@ -30,14 +33,29 @@ pub(super) async fn may_join(cx: &Context, coordinator: &Coordinator, may_conver
 /// Fails unless the coordinator supports cooperative groups, because a broker without them would ignore
 /// `protocol=cooperative` and add a classic member. With `require_existing_group`, also checks that the group exists.
 async fn is_enabled(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinError> {
-    let is_possible = cx.negotiator.protocol().has_group_kinds();
-    if !is_possible || !coordinator.call(&Help {}).await?.features.iter().any(|feature| feature == FEATURE) {
+    if !cx.negotiator.protocol().has_group_kinds() {
         return Err(JoinError::Fatal(unsupported(cx, Kind::Cooperative)));
+    }
+    if !coordinator.call(&Help {}).await?.features.iter().any(|feature| feature == FEATURE) {
+        on_disabled(cx).map_err(JoinError::Fatal)?;
+        return Err(RequestError::Unsent("the coordinator has not enabled cooperative groups".to_owned()).into());
     }
     if cx.settings.require_existing_group() {
         lookup(cx, coordinator, LookupPurpose::SingleTopic).await?;
     }
     Ok(())
+}
+
+/// Records that the coordinator denies cooperative groups, and fails if that has lasted. A cluster activates them some
+/// time after its brokers have started.
+pub(super) fn on_disabled(cx: &Context) -> Result<(), Error> {
+    let mut absence = cx.cooperative_support.lock().unwrap_or_else(PoisonError::into_inner);
+    if absence.on_denial(cx, Instant::now()) { Err(unsupported(cx, Kind::Cooperative)) } else { Ok(()) }
+}
+
+pub(super) fn on_enabled(cx: &Context) {
+    cx.cooperative_support.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    cx.health.sightings.on_seen(Subject::CooperativeGroups);
 }
 
 /// Fails if the coordinator does not know the group. If GROUP_STATUS is rejected permanently for another reason, the

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::{checks, ownership::Ownership};
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
-use crate::group::lookup::{JoinError, Kind, check_not_closing, unsupported};
+use crate::group::lookup::{JoinError, check_not_closing};
 use crate::group::member::{Event, Identity, TopicMember, report_failed_leave, time_out};
 use crate::group::{added_partitions, errors::classify, interface::Response, membership::MembershipFailure};
 use crate::transport::{RequestError, is_retryable};
@@ -200,6 +200,7 @@ impl GroupSession {
     }
 
     fn on_grants(&mut self, reply: Grants, member: Option<&mut TopicMember>) {
+        checks::on_enabled(&self.cx);
         // Ignore a reply with an older group revision, because it comes from a former coordinator.
         if self.current.as_ref().is_some_and(|current| reply.revision < current.revision) {
             return;
@@ -254,7 +255,7 @@ impl GroupSession {
     fn check_rejection(&self, error: &BrokerError) -> Result<()> {
         let (group, topic, setting) = (&self.identity.group, &self.topic, self.cx.settings.spelled("group_protocol"));
         let problem = match error.code.as_str() {
-            "cooperative_not_enabled" => return Err(unsupported(&self.cx, Kind::Cooperative)),
+            "cooperative_not_enabled" => return checks::on_disabled(&self.cx),
             _ if added_partitions::is_cause_of(error) => {
                 return Err(added_partitions::error(&self.cx.settings, group, topic));
             }

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use cursus_wire::extended::{FetchRegistrationEpoch, RegisterGroup};
 use cursus_wire::{Meaning, Topic, reply::RegistrationEpoch};
-use tokio::time::{Duration, Instant, sleep};
+use tokio::time::{Instant, sleep};
 
 use crate::error::{Error, ErrorKind};
 use crate::group::interface::Registration;
 use crate::group::lookup::{JoinError, Kind, LookupPurpose, check_not_closing, lookup, unsupported};
 use crate::transport::{Coordinator, RequestError};
+use crate::{absence::Absence, sightings::Subject};
 use crate::{context::Context, settings::GroupKind};
 
 /// How many partitions of each topic `fetch_epoch` tries at most, to find one for which FETCH_OFFSET succeeds.
@@ -101,7 +102,7 @@ async fn fetch_epoch(coordinator: &Coordinator, topics: &BTreeSet<Topic>) -> Res
 /// missing topics are fatal only after `topic_missing_timeout_ms`.
 async fn register(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinError> {
     let (group, pattern, mut backoff) = (coordinator.group(), cx.settings.wire_glob(), cx.backoff());
-    let (started, timeout) = (Instant::now(), Duration::from_millis(cx.settings.topic_missing_timeout_ms()));
+    let mut absence = Absence::of(Subject::TopicsOf(group.clone()));
     loop {
         check_not_closing(cx)?;
         // Read the subscription again for each attempt: it may have changed, and a registration cannot be corrected
@@ -111,14 +112,15 @@ async fn register(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinErr
             return Err(RequestError::Unsent("the subscription has no topics".to_owned()).into());
         }
         let request = RegisterGroup { group: group.clone(), topics, pattern: pattern.cloned() };
+        let requested = Instant::now();
         let error = match coordinator.call(&request).await {
             Err(RequestError::Broker(error)) => error,
             result => return Ok(result.map(drop)?),
         };
         let is_missing = error.meaning() == Meaning::TopicNotFound || error.code == "invalid_subscription";
         let kind = match error.meaning() {
-            _ if is_missing && started.elapsed() < timeout => {
-                sleep(backoff.next().min(timeout)).await;
+            _ if is_missing && !absence.on_denial(cx, requested) => {
+                sleep(absence.limit_delay(cx, backoff.next())).await;
                 continue;
             }
             _ if is_missing => ErrorKind::UnknownTopic,

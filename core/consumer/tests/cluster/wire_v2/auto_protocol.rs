@@ -140,7 +140,7 @@ async fn a_group_that_became_classic_before_the_cooperative_join_stays_classic()
 #[tokio::test]
 async fn a_cooperative_group_on_brokers_without_the_feature_does_not_suggest_classic() {
     let cluster = start(options(), 1, 1).await;
-    cluster.fail_next("JOIN_GROUP", 1, "cooperative_protocol_required").unwrap();
+    cluster.fail_next("JOIN_GROUP", 10_000, "cooperative_protocol_required").unwrap();
     assert_fatal(&consumer(&cluster), Unsupported, "consumer_cooperative_enabled there, or use another group").await;
     cluster.stop().await;
 }

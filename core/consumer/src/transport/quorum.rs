@@ -1,0 +1,180 @@
+//! Finds a cluster's brokers, and checks that more than one of them is running. A lone broker has no Raft quorum, so it
+//! answers from the state that it had at its last snapshot.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
+use cursus_wire::command::{FindCoordinator, ListCluster};
+use cursus_wire::extended::{AnyRequest, DetailedMetadata};
+use cursus_wire::{Group, Meaning, Topic, reply};
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use tokio::time::{Duration, Instant, timeout};
+
+use super::error::{RequestError, is_retryable};
+use super::{pool::ConnectionPool, routes::STANDALONE};
+use crate::{address::Address, sightings::Subject};
+
+/// How many further brokers are asked at a time. One may be another name of the first broker, and one may be down.
+const WITNESSES: usize = 3;
+
+/// How long to wait for the other witnesses once enough have responded.
+const GRACE: Duration = Duration::from_millis(250);
+
+/// How many made-up groups' coordinators are looked up if the brokers may not be listed.
+const COORDINATOR_SAMPLES: usize = 16;
+
+/// The longest wait after a second broker has returned. Until an election and a replay, it is as outdated as the first.
+const SETTLING_TIME: Duration = Duration::from_secs(15);
+
+/// How long a broker must be alone before a warning is logged.
+const WARN_AFTER: Duration = Duration::from_secs(10);
+
+/// The current or last period in which only one broker answered.
+#[derive(Default)]
+pub(super) struct LoneBroker(Mutex<Option<Period>>);
+
+struct Period {
+    start: Instant,
+    end: Instant,
+    has_warned: bool,
+}
+
+impl LoneBroker {
+    fn on_alone(&self, reason: &str) {
+        let (mut period, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let period = period.get_or_insert(Period { start: now, end: now, has_warned: false });
+        period.end = now;
+        if now >= period.start + WARN_AFTER && !std::mem::replace(&mut period.has_warned, true) {
+            tracing::warn!(target: "cursus_consumer::stalled", "{reason}");
+        }
+    }
+
+    /// Records that two brokers answer. Returns true once they have had as long to recover as one was alone, up to
+    /// [`SETTLING_TIME`], so that a single failed request costs no wait.
+    fn on_quorum(&self) -> bool {
+        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        period.take_if(|period| period.end.elapsed() >= (period.end - period.start).min(SETTLING_TIME));
+        period.is_none()
+    }
+}
+
+/// Requests a topic's metadata from any broker, and records the evidence by which a denial is judged.
+pub(crate) async fn describe_topic(
+    pool: &ConnectionPool,
+    topic: &Topic,
+) -> Result<(reply::DetailedMetadata, Address), RequestError> {
+    let result = pool.call_any(&DetailedMetadata { topic: topic.clone() }).await;
+    match &result {
+        Ok(_) => pool.sightings().on_seen(Subject::Topic(topic.clone())),
+        Err(error) if error.means(&Meaning::TopicNotFound) && Box::pin(is_recovering(pool)).await => {
+            pool.sightings().on_recovering();
+        }
+        Err(_) => {}
+    }
+    result
+}
+
+/// Whether the reachable brokers do not know their cluster yet, or only one of a cluster's brokers is reachable.
+async fn is_recovering(pool: &ConnectionPool) -> bool {
+    let request = sample_request(0);
+    match pool.call_any(&request).await {
+        Ok((found, _)) if found.id == STANDALONE => false,
+        Ok((_, source)) => ask_witnesses(pool, &source, &request).await.is_err(),
+        Err(error) => error.means(&Meaning::Transient),
+    }
+}
+
+/// Remembers a cluster's brokers, so that the consumer can fail over if all of these `leaders` die.
+pub(crate) async fn learn_cluster(pool: &ConnectionPool, source: &Address, leaders: BTreeSet<Address>) {
+    if pool.broker_list(|list| list.is_discovered(&leaders)) {
+        return;
+    }
+    if leaders.len() >= WITNESSES {
+        pool.broker_list(|list| list.set_members(Some(leaders)));
+    } else {
+        discover(pool, source).await;
+    }
+}
+
+/// Asks `source` for the cluster's brokers. A temporary failure leaves the known ones as they are.
+async fn discover(pool: &ConnectionPool, source: &Address) {
+    let advertised = match pool.call(source, &ListCluster {}, None).await {
+        Ok(cluster) => Ok(cluster.brokers.iter().filter_map(|broker| broker.client_addr.parse().ok()).collect()),
+        Err(error) if is_refusal(&error) => sample_coordinators(pool, source).await,
+        Err(error) => Err(error),
+    };
+    match advertised {
+        Ok(advertised) => {
+            let members = advertised.into_iter().map(|broker| pool.routes().locate(broker, source)).collect();
+            pool.broker_list(|list| list.set_members(Some(members)));
+        }
+        Err(error) if is_refusal(&error) => pool.broker_list(|list| list.set_members(None)),
+        Err(_) => {}
+    }
+}
+
+/// Finds brokers without the admin permission. Groups are spread over the brokers, and a lookup creates no group.
+async fn sample_coordinators(pool: &ConnectionPool, source: &Address) -> Result<Vec<Address>, RequestError> {
+    let requests = Vec::from_iter((0..COORDINATOR_SAMPLES).map(sample_request));
+    let results = join_all(requests.iter().map(|request| pool.call(source, request, None))).await;
+    results.into_iter().map(|result| result.map(|found| Address::new(found.host, found.port))).collect()
+}
+
+fn sample_request(number: usize) -> FindCoordinator {
+    FindCoordinator { group: Group::new(format!("{number}-broker-discovery")).expect("a valid group name") }
+}
+
+fn is_refusal(error: &RequestError) -> bool {
+    matches!(error, RequestError::Broker(error) if !is_retryable(&error.meaning()))
+}
+
+/// Repeats a request that `source` has answered on other brokers of its cluster, and returns their replies. Fails unless
+/// two different brokers have answered, or the cluster has only one.
+pub(crate) async fn ask_witnesses<R: AnyRequest>(
+    pool: &ConnectionPool,
+    source: &Address,
+    request: &R,
+) -> Result<Vec<(R::Reply, Address)>, RequestError> {
+    if !pool.broker_list(|list| list.is_discovered(&BTreeSet::new())) {
+        discover(pool, source).await;
+    }
+    let members = pool.broker_list(|list| list.members());
+    // A bootstrap address that no broker advertises may be another name of a witness, so it does not count.
+    let needed = members.len().min(2) - usize::from(members.contains(source));
+    let ask = async |broker: Address| (pool.call(&broker, request, None).await, broker);
+    let mut unasked = Vec::from_iter(members.into_iter().filter(|broker| broker != source)).into_iter();
+    let mut pending = FuturesUnordered::new();
+    for broker in unasked.by_ref().take(WITNESSES) {
+        pending.push(ask(broker));
+    }
+    let (mut replies, mut failed) = (Vec::new(), BTreeSet::new());
+    while replies.len() < needed {
+        match pending.next().await {
+            Some((Ok(reply), broker)) => replies.push((reply, broker)),
+            Some((Err(_), broker)) => {
+                failed.insert(broker.to_string());
+                if let Some(next) = unasked.next() {
+                    pending.push(ask(next));
+                }
+            }
+            None => {
+                let names = Vec::from_iter(failed.into_iter().take(WITNESSES)).join(", ");
+                let reason = format!(
+                    "waiting for a second broker, because a lone one may have outdated topics and logs. Check that \
+                     these are running and reachable: {names}"
+                );
+                pool.lone_broker.on_alone(&reason);
+                // Brokers may have been added, removed or moved.
+                discover(pool, source).await;
+                return Err(RequestError::Unsent(reason));
+            }
+        }
+    }
+    while let Ok(Some((result, broker))) = timeout(GRACE, pending.next()).await {
+        replies.extend(result.ok().map(|reply| (reply, broker)));
+    }
+    if !pool.lone_broker.on_quorum() {
+        return Err(RequestError::Unsent("waiting for the brokers that have just returned to recover".to_owned()));
+    }
+    Ok(replies)
+}
