@@ -9,6 +9,8 @@
 
 import { basename } from 'node:path'
 
+import { MARKER_FILE } from './stack-marker.js'
+
 interface Place {
   readonly name: string | undefined
   readonly file: string
@@ -16,8 +18,8 @@ interface Place {
   readonly column: number
 }
 
-/** Node's own frames between the runner and a handler. */
-const NODE_CALLERS = ['node:async_hooks', 'node:internal/process/task_queues']
+/** The frames between the runner and a handler. */
+const CALLERS = ['node:async_hooks', 'node:internal/process/task_queues', MARKER_FILE]
 
 const thisFile = new Error()
 
@@ -41,7 +43,7 @@ export function framesOf(error: unknown): string[] {
     // The frames beyond the runner only started the run.
     if (place && start && end && precedes(start, place) && precedes(place, end)) break
     const file = place?.file ?? ''
-    if (!NODE_CALLERS.includes(file) && !(folder !== undefined && file.startsWith(folder))) frames.push(frame)
+    if (!CALLERS.includes(file) && !(folder !== undefined && file.startsWith(folder))) frames.push(frame)
   }
   return frames
 }

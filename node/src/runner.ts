@@ -140,7 +140,6 @@ export class Runner<T extends Item> {
   /** The error that ended the run early: from a rebalance listener, a predicate or the addon, or a `DeferredWorkError`. */
   #interruption: { error: unknown } | undefined
   #ended = false
-  #isCalling = false
   readonly #marker = new StackMarker()
 
   constructor(
@@ -153,12 +152,9 @@ export class Runner<T extends Item> {
     this.#advance = runner.advanceFunction()
   }
 
-  /**
-   * Whether the caller is one of this run's handlers, or code that one of them awaits. Bun's stacks lack the marker, so
-   * there only the flag applies, which lasts until the handler's first `await`.
-   */
+  /** Whether the caller is one of this run's handlers, or code that one of them awaits. */
   get isCalling(): boolean {
-    return this.#isCalling || this.#marker.isOnStack()
+    return this.#marker.isOnStack()
   }
 
   async run(): Promise<void> {
@@ -222,15 +218,14 @@ export class Runner<T extends Item> {
       const context = (this.#calls[slot] = new CallContext(attempt, waitedMs))
       const callback = action === REPORT ? report : handler
       try {
-        this.#isCalling = true
-        const returned = this.#scopes.take().runInAsyncScope(callback, undefined, item, context)
-        this.#isCalling = false
+        const returned = this.#marker.call(() =>
+          this.#scopes.take().runInAsyncScope(callback, undefined, item, context),
+        )
         // Await even a synchronous handler's result, so that concurrent jobs take turns.
         const result = await returned
         if (mayHoldWork(result)) await complete(result)
         outcome = SUCCEEDED
       } catch (error) {
-        this.#isCalling = false
         if (error instanceof DeferredWorkError && !context.signal.aborted) this.#onError(error)
         this.#fail(slot, { cause: error, handlerError: reported })
         outcome = NOT_CALLED

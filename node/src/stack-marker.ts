@@ -5,18 +5,22 @@
  * @module
  */
 
+import { runInThisContext } from 'node:vm'
+
+/** The file that a marker's stack frames name. */
+export const MARKER_FILE = 'cursus:marker'
+
 let markers = 0
 
 export class StackMarker {
   /** Chosen at run time, so that no minifier changes it. A random name would split an error tracker's groups. */
   readonly #name = `cursus_${++markers}_marker`
 
-  /** Runs `work` with this marker on its stack. */
-  readonly run = {
-    async [this.#name](work: () => Promise<void>): Promise<void> {
-      await work()
-    },
-  }[this.#name]!
+  /** Runs `work` with this marker on its async stack. */
+  readonly run = compile<Promise<void>>(`async function ${this.#name}(work) { await work() }`)
+
+  /** Calls `work` with this marker on its synchronous stack, which also works where async stack traces are off. */
+  readonly call = compile<unknown>(`function ${this.#name}(work) { return work() }`)
 
   /** The stack follows `await` and `then`, but not a timer, an event, or a promise that several callers await. */
   isOnStack(): boolean {
@@ -33,6 +37,14 @@ export class StackMarker {
       Reflect.set(Error, 'prepareStackTrace', format)
     }
   }
+}
+
+/**
+ * Bun's stacks show only a name that is in the function's source. Unlike `new Function`, this is allowed under
+ * `--disallow-code-generation-from-strings`.
+ */
+function compile<R>(source: string): (work: () => R) => R {
+  return runInThisContext(`(${source})`, { filename: MARKER_FILE }) as (work: () => R) => R
 }
 
 function functionNames(_: Error, frames: NodeJS.CallSite[]): string {

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-import { committed, consume, deferred, startCluster, TIMEOUT } from './support.mjs'
+import { committed, consume, deferred, runNode, startCluster, TIMEOUT } from './support.mjs'
 
 void test('close lets the calls of a stopped run finish', async (t) => {
   const cluster = await startCluster(t, { records: 16 })
@@ -86,6 +86,39 @@ for (const [where, call] of Object.entries(CALLERS)) {
     assert.match(new Error('as usual').stack!, /^Error: as usual\n +at /)
   })
 }
+
+for (const [flag, before] of [
+  ['--disallow-code-generation-from-strings', 'await null'],
+  ['--frozen-intrinsics', 'await null'],
+  ['--no-async-stack-traces', ''],
+] as const) {
+  void test(`a handler can stop and close under ${flag}`, async (t) => {
+    const cluster = await startCluster(t, { records: 3 })
+    const program = `import { Consumer } from 'cursus-consumer'
+      const consumer = new Consumer({ brokers: process.argv[1], topic: 't', groupId: 'g' })
+      await consumer.run(async ({ offset }) => {
+        if (offset < 2n) return
+        ${before}
+        consumer.stop({ timeoutMs: 3_600_000 })
+        await consumer.close({ timeoutMs: 3_600_000 })
+      })`
+    const { code, out } = await runNode(program, flag, String(cluster.brokers))
+    assert.deepEqual([code, await committed(cluster)], [0, 2], out)
+  })
+}
+
+void test('a close in a timer that a handler has set lets that handler finish', { timeout: TIMEOUT }, async (t) => {
+  const cluster = await startCluster(t, { records: 1 })
+  const consumer = consume(cluster)
+  let closed: Promise<void> | undefined
+  await consumer.run(async (_, { signal }) => {
+    consumer.stop(HOUR)
+    setTimeout(() => void (closed = consumer.close(HOUR)), 1)
+    await sleep(100, undefined, { signal })
+  })
+  await closed
+  assert.deepEqual([consumer.state, await committed(cluster)], ['closed', 1])
+})
 
 void test('a handler that waits for a close in a timer is cancelled in time', { timeout: TIMEOUT }, async (t) => {
   const cluster = await startCluster(t, { records: 3 })

@@ -148,7 +148,7 @@ def test_other_javascript_runtimes(runtime, version, flags, monkeypatch):
     Path("tools/package.json").write_text('{"private": true, "allowScripts": {"bun": true, "deno": true}}')
     run("npm", "install", "--no-audit", "--prefix=tools", f"{runtime}@{version}")
     npm_install(artifact(f"*-linux-{NODE_ARCHITECTURES[MACHINE]}-gnu.tgz"))
-    for program in ("consume.mjs", "consume.handler.mjs"):
+    for program in ("consume.mjs", "consume.handler.mjs", "consume.close.mjs"):
         assert_consumes(f"tools/node_modules/.bin/{runtime}", "run", *flags, program)
 
 

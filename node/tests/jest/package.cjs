@@ -55,3 +55,13 @@ test('errors keep their identity after the package is loaded again', () => {
   for (const type of [ClosedError, RetryableError, OwnError]) expect(fail).not.toThrow(type)
   expect(new OwnError().name).toBe('OwnError')
 })
+
+test('a handler can stop and close after an await', async () => {
+  await cluster.produce('t', ['one'])
+  await consumer.run(async () => {
+    await cluster.produce('t', ['two'])
+    consumer.stop({ timeoutMs: 3_600_000 })
+    await consumer.close({ timeoutMs: 3_600_000 })
+  })
+  expect(consumer.state).toBe('closed')
+})
