@@ -125,3 +125,27 @@ TEST(a_handler_that_stops_and_closes_another_consumer_lets_its_calls_finish) {
   running.join();
   EQUAL(cluster.committed(), 1u);
 }
+
+TEST(a_job_whose_final_flush_throws_has_not_reached_the_end) {
+  for (const bool is_run : {false, true}) {
+    for (const bool throws : {false, true}) {
+      cluster cluster(1);
+      cluster.fill(3);
+      cursus::consumer job(cluster.settings().set("stop_at_end", true));
+      job.on_revoked([throws](const auto &) {
+        if (throws) throw std::domain_error("the sink is down");
+      });
+      try {
+        if (is_run) {
+          job.run([](const cursus::record &) {});
+        } else {
+          for (const auto &record : job.records()) CHECK(record.offset() < 3);
+        }
+        CHECK(!throws);
+      } catch (const std::domain_error &) {
+        job.close();
+      }
+      EQUAL(job.reached_end(), !throws);
+    }
+  }
+}

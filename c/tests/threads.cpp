@@ -3,6 +3,7 @@
 #include <signal.h>
 #include <unistd.h>
 
+#include <atomic>
 #include <thread>
 
 #include "test.hpp"
@@ -33,4 +34,24 @@ TEST(library_threads_take_no_signals_and_do_not_leak) {
   consumer.close();
   std::this_thread::sleep_for(12s);
 #endif
+}
+
+TEST(handler_threads_inherit_the_signal_mask_of_the_run) {
+  cluster cluster(2);
+  cluster.fill(2);
+  cursus::consumer consumer(cluster.settings().set("stop_at_end", true).set("concurrency", 2));
+  sigset_t blocked;
+  sigemptyset(&blocked);
+  sigaddset(&blocked, SIGUSR1);
+  pthread_sigmask(SIG_SETMASK, &blocked, nullptr);
+  std::atomic<int> started = 0;
+  const auto deadline = std::chrono::steady_clock::now() + time_limit;
+  consumer.run([&](const cursus::record &) {
+    sigset_t mask;
+    pthread_sigmask(SIG_BLOCK, nullptr, &mask);
+    CHECK(sigismember(&mask, SIGUSR1) && !sigismember(&mask, SIGTERM));
+    // The calls overlap, so at least one is not on the caller's thread.
+    for (started++; started < 2; std::this_thread::sleep_for(1ms)) CHECK(std::chrono::steady_clock::now() < deadline);
+  });
+  EQUAL(started.load(), 2);
 }

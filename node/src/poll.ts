@@ -231,6 +231,7 @@ export class PollDriver {
     const [kind, entries] = poller.rebalance()
     const event = kind === 'lost' && this.#consumer.rawListeners(kind).length === 0 ? 'revoked' : kind
     const call: ListenerContext = { poller }
+    let hasFailed = false
     activeListeners += 1
     try {
       await listenerContext.run(call, async () => {
@@ -242,12 +243,13 @@ export class PollDriver {
         }
       })
     } catch (error) {
+      hasFailed = true
       if (onError === undefined) throw error
       onError(error)
     } finally {
       // The listeners have ended, so let background work that they started poll without being rejected as reentrant.
       call.poller = undefined
-      poller.rebalanceDone()
+      poller.rebalanceDone(hasFailed)
       // Async context tracking slows every promise in the process, so enable it only while listeners run.
       if (--activeListeners === 0) listenerContext.disable()
     }

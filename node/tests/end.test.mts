@@ -32,6 +32,21 @@ void test(
   },
 )
 
+for (const style of ['loop', 'run']) {
+  void test(`a ${style} whose final flush rejects has not reached its end`, { timeout: TIMEOUT }, async (t) => {
+    const cluster = await startCluster(t, { records: 3 })
+    const consumer = consume(cluster, { stopAtEnd: true })
+    consumer.on('revoked', () => Promise.reject(new Error('the sink is down')))
+    const chunk: Record[] = []
+    await assert.rejects(async () => {
+      if (style === 'run') await consumer.run((record) => void chunk.push(record))
+      else for await (const record of consumer) chunk.push(record)
+    }, /the sink is down/)
+    await consumer.close()
+    assert.deepEqual([chunk.length, consumer.reachedEnd], [3, false])
+  })
+}
+
 void test('the last batch does not wait to fill', { timeout: TIMEOUT }, async (t) => {
   const cluster = await startCluster(t, { records: 10 })
   const consumer = consume(cluster, { stopAtEnd: true, enableAutoCommit: true })

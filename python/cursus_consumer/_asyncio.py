@@ -318,6 +318,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
         try:
             await self._run_callback(event)
         except Exception as error:
+            event.set_failed()
             if not context.abandoned:
                 raise
             self._failures.append(error)

@@ -867,6 +867,9 @@ class RebalanceEvent:
     def requeue(self) -> None:
         """Put the event back after its callback was cancelled, so that a later poll runs the callback again."""
 
+    def set_failed(self) -> None:
+        """Note that the callback raised, so that a job whose final flush failed does not look complete."""
+
     def done(self) -> None:
         """Mark the event as delivered. Call this even if the callback failed."""
 

@@ -4,7 +4,8 @@ import time
 from contextlib import suppress
 
 import pytest
-from cursus_consumer import ClosedError, RetryableError
+from blocking_adapter import BlockingAdapter
+from cursus_consumer import ClosedError, Consumer, RetryableError
 from support import Background, until
 
 
@@ -42,6 +43,35 @@ def test_a_job_whose_flush_is_cut_short_has_not_reached_the_end(cluster, make_jo
         list(job)
     job.close()
     assert not job.reached_end
+
+
+@pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
+@pytest.mark.parametrize("commit_mode", ["manual", "auto"])
+def test_a_job_whose_flush_raises_has_not_reached_the_end(make_job, commit_mode):
+    job = make_job(commit_mode=commit_mode)
+    job.on_revoked(lambda *_: 1 / 0)
+    with pytest.raises(ZeroDivisionError):
+        list(job)
+    job.close()
+    assert not job.reached_end
+
+
+def test_a_job_can_recover_from_an_earlier_callback_error(make_job):
+    job = make_job(commit_mode="auto")
+    job.on_assigned(lambda *_: 1 / 0)
+    with pytest.raises(ZeroDivisionError):
+        list(job)
+    assert len(list(job)) == 5
+    assert job.reached_end
+
+
+@pytest.mark.parametrize(("commit_mode", "is_complete"), [("manual", False), ("auto", True)])
+def test_a_late_commit_of_owned_records_matters_only_if_some_are_uncommitted(make_job, commit_mode, is_complete):
+    job = make_job(commit_mode=commit_mode)
+    *_, batch = job.batches()
+    with pytest.raises(ClosedError, match=r"batches.*on_revoked"):
+        job.commit(batch.owned())
+    assert job.reached_end == is_complete
 
 
 def test_a_commit_after_the_loop_gets_the_remedy(make_job):

@@ -101,6 +101,13 @@ impl RebalanceEvent {
         self.0.get().is_ok_and(|active| active.event.as_ref().is_some_and(driver::RebalanceEvent::is_lost))
     }
 
+    /// Notes that the callback failed, so that a job whose final flush failed does not look complete.
+    pub fn set_failed(&self) {
+        if let Ok(ActiveCallback { event: Some(event), .. }) = self.0.get() {
+            event.set_failed();
+        }
+    }
+
     /// Marks the event as delivered. Call this even if the callback failed: a dropped event is delivered again.
     pub fn done(self) {
         if let Ok(mut active) = self.0.into_inner() {

@@ -341,6 +341,7 @@ impl Client {
 
     /// Returns the records of a batch that can still be committed, because their partitions have not been revoked.
     pub fn owned(&self, batch: &Batch) -> Result<Batch> {
+        // After the close, `commit(batch.owned())` fails here, so this call must count as the late commit.
         guard(|| Ok(self.open_for_commit()?.owned(batch)))
     }
 

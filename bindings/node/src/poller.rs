@@ -133,8 +133,8 @@ impl Poller {
     }
 
     #[napi]
-    pub fn rebalance_done(&mut self) {
-        self.step.rebalance_done();
+    pub fn rebalance_done(&mut self, has_failed: bool) {
+        self.step.rebalance_done(has_failed);
     }
 
     #[napi]

@@ -58,8 +58,11 @@ impl StepState {
     }
 
     /// Marks the rebalance event as delivered. Call this even if a listener failed.
-    pub(crate) fn rebalance_done(&mut self) {
+    pub(crate) fn rebalance_done(&mut self, has_failed: bool) {
         if let Some(event) = self.event.take() {
+            if has_failed {
+                event.set_failed();
+            }
             event.done();
         }
     }

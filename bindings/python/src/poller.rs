@@ -143,6 +143,13 @@ impl RebalanceEvent {
         drop(event);
     }
 
+    /// Note that the callback raised, so that a job whose final flush failed does not look complete.
+    fn set_failed(&self) {
+        if let Some(event) = &*lock(&self.event) {
+            event.set_failed();
+        }
+    }
+
     /// Mark the event as delivered. Call this even if the callback failed.
     fn done(&self) {
         let event = lock(&self.event).take();

@@ -94,7 +94,7 @@ impl Shared {
 
     /// Runs a rebalance callback without holding a lock. The event counts as delivered even if the callback raises.
     pub(crate) fn dispatch(&self, consumer: &Bound<'_, PyAny>, event: RebalanceEvent) -> PyResult<()> {
-        let result = self.run_callback(consumer, &event);
+        let result = self.run_callback(consumer, &event).inspect_err(|_| event.set_failed());
         event.done();
         result
     }

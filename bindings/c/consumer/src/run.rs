@@ -120,9 +120,7 @@ impl cursus_run_t {
                 Step::Wait(_) | Step::Done(RunEvent::Cancel(_)) => {}
                 Step::Callback(event) => {
                     drop(waiter);
-                    self.run_callback(|| {
-                        event.rebalance().map(|change| shared.callbacks.call(change, event.is_lost()))
-                    })?;
+                    self.run_callback(|| shared.call_rebalance_callback(&event))?;
                     event.done();
                 }
                 Step::Done(RunEvent::Start(job)) => {

@@ -123,9 +123,19 @@ impl Shared {
         }
     }
 
-    /// Runs a rebalance callback without holding a lock.
+    /// Calls a rebalance callback without holding a lock. It has failed if it calls [`cursus_return_early`].
+    pub(crate) fn call_rebalance_callback(&self, event: &RebalanceEvent) -> Result<()> {
+        let (rebalance, was_set) = (event.rebalance()?, RETURN_EARLY.get());
+        let ((), has_failed) = returns_early(|| self.callbacks.call(rebalance, event.is_lost()));
+        RETURN_EARLY.set(was_set || has_failed);
+        if has_failed {
+            event.set_failed();
+        }
+        Ok(())
+    }
+
     fn run_rebalance_callback(&self, event: RebalanceEvent) -> Result<()> {
-        self.callbacks.call(event.rebalance()?, event.is_lost());
+        self.call_rebalance_callback(&event)?;
         event.done();
         Ok(())
     }

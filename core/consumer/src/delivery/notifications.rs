@@ -91,6 +91,14 @@ impl RebalanceEvent {
         self.is_lost
     }
 
+    /// Notes that the callback failed. At the end of a job, that leaves the job incomplete even if every offset is
+    /// committed, because the callback may have had records to write.
+    #[doc(hidden)]
+    pub fn set_failed(&self) {
+        let ends = &mut self.monitor.lock_keeping_leases().ends;
+        ends.is_incomplete |= ends.are_reached;
+    }
+
     /// Marks the event as handled, so that delivery continues.
     pub fn done(mut self) -> Rebalance {
         self.rebalance.take().expect("only done() takes the event")
