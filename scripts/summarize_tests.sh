@@ -29,5 +29,10 @@ awk '
 failures='^(FAILED|ERROR) |^test .* FAILED$|^error: test failed|^ *✖ |^[[:space:]]+[0-9]+ - .* \(.*\)$|^make.*: \*\*\* '
 if grep --text --quiet -E "$failures" "$log"; then
     printf '\nFailures\n'
-    grep --text -E "$failures|^Fetch mode: " "$log"
+    # A fetch mode is named only if one of its tests failed.
+    grep --text -E "$failures|^Fetch mode: " "$log" | awk '
+        /^Fetch mode: / { heading = $0; next }
+        /^test / && heading { print heading }
+        { heading = ""; print }
+    '
 fi
