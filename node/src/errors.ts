@@ -14,8 +14,8 @@ export * from './base-errors.js'
  * again after these errors survives rebalances and broker outages.
  */
 export class RetryableError extends CursusError {
-  /** Always true. The type also lets TypeScript tell this class from its base. */
-  override get retryable(): true {
+  /** Always true. */
+  override get retryable(): boolean {
     return true
   }
 }

@@ -743,6 +743,8 @@ if sys.platform == "win32":
     def _next_completed() -> list[int]: ...
 
 else:
+    __all__ += ["CompletionPipe"]
+
     @final
     class CompletionPipe:
         """Reports completed operations to one event loop."""

@@ -83,6 +83,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
+    #[allow(unsafe_code)]
     fn descriptor_signals_completion_and_result_is_taken_once() {
         let (send, receive) = tokio::sync::oneshot::channel();
         let task = FdFuture::spawn(|| Ok(async move { Ok(receive.await.unwrap()) })).unwrap();
@@ -91,10 +92,9 @@ mod tests {
         let pipe = Arc::new(super::super::completion::CompletionPipe::new().unwrap());
         task.report_to(&pipe);
         send.send(7).unwrap();
-        runtime::handle().unwrap().block_on(async {
-            let descriptor = tokio::io::unix::AsyncFd::new(pipe.descriptor()).unwrap();
-            descriptor.readable().await.unwrap().retain_ready();
-        });
+        let mut watched = libc::pollfd { fd: pipe.descriptor(), events: libc::POLLIN, revents: 0 };
+        // SAFETY: The pointer is to one valid entry.
+        assert_eq!(unsafe { libc::poll(&raw mut watched, 1, -1) }, 1);
         assert_eq!(pipe.take(), [task.number()]);
         assert!(pipe.take().is_empty());
         assert!(task.is_done());
