@@ -18,8 +18,9 @@ pub(super) enum FailureKind {
     /// The call exceeded `handler_timeout`.
     Timeout,
     Unclassified,
-    /// The handler has named the record as the cause: it is bad, or too early.
-    RecordAtFault,
+    Permanent,
+    /// The handler has asked for a retry after a delay.
+    RetryRequested,
 }
 
 /// A failed call, and the waiting items at that time.
@@ -92,7 +93,11 @@ impl OutageEvidence {
     pub(super) fn reason_to_wait(&self, call: FailedCall<'_>) -> Option<WaitReason> {
         let is_suspected = match call.kind {
             FailureKind::Unavailable => return Some(WaitReason::Unavailable),
-            FailureKind::RecordAtFault => false,
+            FailureKind::Permanent => false,
+            // The record is too early, unless it has reported an outage: a circuit breaker gives both answers in turn.
+            FailureKind::RetryRequested => {
+                call.wait.is_some_and(|wait| wait.unavailable_calls > 0) && self.explains_error(call)
+            }
             FailureKind::Unclassified => self.explains_error(call),
             FailureKind::Timeout => self.is_confirmed() || self.is_still_down(call) || self.explains_error(call),
         };
@@ -111,9 +116,10 @@ impl OutageEvidence {
     /// The item has reported an outage itself, others wait too, and nothing shows that the outage has ended. A dependency
     /// may refuse connections at first and hang later, so that no further reports arrive.
     fn is_still_down(&self, call: FailedCall<'_>) -> bool {
-        self.may_be_total
-            && call.do_others_wait
-            && call.wait.is_some_and(|wait| wait.was_ever_unavailable && !self.has_recovery_since(wait.since))
+        let Some(wait) = call.wait else { return false };
+        // While other records succeed, a single report may be just a reset connection.
+        let needed_reports = if self.may_be_total { 1 } else { 2 };
+        call.do_others_wait && wait.unavailable_calls >= needed_reports && !self.has_recovery_since(wait.since)
     }
 
     /// An outage was reported since the last success, and the item has not been excused since its own last report. This
@@ -152,7 +158,7 @@ mod tests {
     use tokio::time::Duration;
 
     use self::{Event::*, Others::*, Waits::*};
-    use super::FailureKind::{RecordAtFault, Timeout, Unclassified};
+    use super::FailureKind::{Permanent, RetryRequested, Timeout, Unclassified};
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -188,8 +194,8 @@ mod tests {
     fn wait_after(previous: Option<&Wait>, reason: WaitReason, now: Instant) -> Wait {
         Wait {
             reason,
-            was_ever_unavailable: reason == WaitReason::Unavailable
-                || previous.is_some_and(|it| it.was_ever_unavailable),
+            unavailable_calls: previous.map_or(0, |it| it.unavailable_calls)
+                + u32::from(reason == WaitReason::Unavailable),
             since: previous.map_or(now, |it| it.since),
             due: now + SECOND / 2,
             failed_retries: previous.map_or(0, |it| it.failed_retries + 1),
@@ -234,7 +240,8 @@ mod tests {
             (&[], Alone, Unclassified, Never),
             (&[], Alone, Timeout, Never),
             (&[Report, Report, WaitsEnded], Alone, Timeout, Never),
-            (&[Report, Report], SeveralDown, RecordAtFault, Never),
+            (&[Report, Report], SeveralDown, RetryRequested, Never),
+            (&[Report, OwnReport], SeveralDown, Permanent, Never),
             (&[Report, Report, GivenUp], SeveralDown, Unclassified, Never),
             // is_confirmed
             (&[OwnReport, OwnReport, OwnStray], Alone, Timeout, Always),
@@ -242,6 +249,7 @@ mod tests {
             (&[Report, Report, OwnStray, Success], OneWaits, Timeout, Never),
             (&[Report, Report, OwnStray, SuccessInBackoff], OneWaits, Timeout, Always),
             // is_still_down
+            (&[OwnReport, OwnReport, Success], OneWaits, Timeout, Always),
             (&[Report, Success, OwnReport, OwnStray], OneWaits, Timeout, Always),
             (&[Report, OwnReport, Success], OneWaits, Timeout, WithoutRatio),
             (&[OwnReport, OwnStray, Recovery, Report], OneWaits, Timeout, Never),
@@ -254,6 +262,7 @@ mod tests {
             (&[OwnReport, OwnStray, OwnReport], Alone, Unclassified, Always),
             (&[Report, Success], OneWaits, Unclassified, Never),
             // is_total
+            (&[Report, OwnReport, OwnStray], SeveralDown, RetryRequested, Always),
             (&[Report, Report, OwnStray], SeveralDown, Unclassified, Always),
             (&[Report, Report, OwnStray], OneWaits, Unclassified, Never),
             (&[Report, OwnStray, Success], SeveralDown, Unclassified, WithoutRatio),

@@ -17,9 +17,6 @@ use crate::types::TopicPartition;
 /// other partitions. Stopping immediately would stall the fetches of a fast handler.
 const STALL: Duration = Duration::from_millis(500);
 
-/// How often the recovery of other records gives an exhausted item another call.
-const MAX_EXTRA_CALLS: u8 = 3;
-
 /// The limits of a queue during a revocation or stop. It starts only records below one that has already started, because
 /// that one can be committed only if they finish too.
 #[derive(Clone, Copy)]
@@ -205,12 +202,10 @@ impl PartitionQueue {
         Some((first, if first.reason == WaitReason::OverBudget { failed } else { self.history.waits.len() }))
     }
 
-    /// Gives the selected exhausted items from this offset on another call, up to `MAX_EXTRA_CALLS` times each.
+    /// Gives the selected exhausted items from this offset on another call.
     pub(super) fn retry_exhausted(&mut self, offset: u64, which: impl Fn(&Item) -> bool) {
-        for (_, item) in
-            self.exhausted.extract_if(offset.., |_, item| item.extra_calls < MAX_EXTRA_CALLS && which(item))
-        {
-            self.lanes.put_back(Item { extra_calls: item.extra_calls + 1, ..item.again() }, None);
+        for (_, item) in self.exhausted.extract_if(offset.., |_, item| which(item)) {
+            self.lanes.put_back(Item { extra_calls: item.extra_calls.saturating_add(1), ..item.again() }, None);
         }
     }
 

@@ -20,8 +20,8 @@ pub(super) enum WaitReason {
 #[derive(Debug)]
 pub(super) struct Wait {
     pub(super) reason: WaitReason,
-    /// Some call of this item, not necessarily the last, reported that a dependency is down.
-    pub(super) was_ever_unavailable: bool,
+    /// How many calls of this item have reported that a dependency is down.
+    pub(super) unavailable_calls: u32,
     /// When the item first had to wait.
     pub(super) since: Instant,
     /// The earliest time of the next call.

@@ -114,7 +114,7 @@ impl Scheduler {
         // The key's next record inherits the time waited. A handler that gives up after ten minutes would otherwise
         // wait ten minutes for each record of a key that is down.
         if let Some((wait, next)) = item.wait.as_ref().zip(queue.lanes.peek(&item, 1))
-            && wait.was_ever_unavailable
+            && wait.unavailable_calls > 0
             && self.policy.options.ordering != Ordering::None
         {
             queue.history.inherited.insert(next.first_offset(), wait.since);

@@ -15,12 +15,16 @@ use crate::handler::{
 /// How often the log, the gauge and readiness are updated while records wait.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 
+/// How often the recovery of other records gives an exhausted item another call.
+const MAX_EXTRA_CALLS: u8 = 3;
+
 impl Scheduler {
     /// Why an item must wait after its failed call, if an outage is the likely cause.
     pub(super) fn reason_to_wait(&self, item: &Item) -> Option<WaitReason> {
         let kind = match item.retry() {
             Retry::WhenAvailable(_) => FailureKind::Unavailable,
-            Retry::Never | Retry::After(_) => FailureKind::RecordAtFault,
+            Retry::Never => FailureKind::Permanent,
+            Retry::After(_) => FailureKind::RetryRequested,
             Retry::WithBackoff if item.has_timed_out() => FailureKind::Timeout,
             Retry::WithBackoff => FailureKind::Unclassified,
         };
@@ -63,10 +67,9 @@ impl Scheduler {
         }
         self.waiting.on_change();
         item.is_waiting = true;
-        let was_ever_unavailable =
-            item.is_unavailable() || item.wait.as_ref().is_some_and(|it| it.was_ever_unavailable);
-        item.wait =
-            Some(Arc::new(Wait { reason, was_ever_unavailable, since, due, failed_retries, call_time, message }));
+        let earlier = item.wait.as_ref().map_or(0, |it| it.unavailable_calls);
+        let unavailable_calls = earlier.saturating_add(item.is_unavailable().into());
+        item.wait = Some(Arc::new(Wait { reason, unavailable_calls, since, due, failed_retries, call_time, message }));
         self.put_back(item.again(), Some(delay), view);
     }
 
@@ -87,10 +90,13 @@ impl Scheduler {
         // Whatever made this item fail has been repaired. Exhausted items may have failed for the same reason, so call
         // them again before giving them up.
         if wait.reason == WaitReason::OverBudget {
-            self.queues.values_mut().for_each(|queue| queue.retry_exhausted(0, |it| self.policy.is_budgeted(it)));
+            // Only permanent failures are limited here. Others would be given up after the repair, for an outdated error.
+            let may_retry =
+                |it: &Item| self.policy.is_budgeted(it) && (!it.is_permanent() || it.extra_calls < MAX_EXTRA_CALLS);
+            self.queues.values_mut().for_each(|queue| queue.retry_exhausted(0, may_retry));
             self.version = None;
         } else if let Some(queue) = self.queues.get_mut(&item.epoch()) {
-            queue.retry_exhausted(item.offset(), |it| !it.is_permanent());
+            queue.retry_exhausted(item.offset(), |it| !it.is_permanent() && it.extra_calls < MAX_EXTRA_CALLS);
         }
     }
 

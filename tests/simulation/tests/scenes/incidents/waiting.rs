@@ -421,3 +421,57 @@ fn the_outage_of_a_paused_partition_does_not_protect_the_bad_records_of_another(
         });
     }
 }
+
+#[test]
+fn two_keys_whose_dependency_refuses_and_then_hangs_wait_while_others_succeed() {
+    with_records(1, 2, async |scene| {
+        let began = Instant::now();
+        spawn(scene, with_ratio().handler_timeout(30 * SECOND), move |offset| async move {
+            match (offset, began.elapsed().as_secs()) {
+                (0 | 1, 0..3) => Err(Failure::unavailable("refused")),
+                (0 | 1, 3..300) => pending().await,
+                _ => Ok(()),
+            }
+        });
+        for _ in 0..300 {
+            sleep(SECOND).await;
+            scene.cluster.produce("t", 0, [("working", "v")]).unwrap();
+        }
+        sleep(60 * SECOND).await;
+        assert_eq!(letters_and_committed(scene), (0, 302));
+    });
+}
+
+#[test]
+fn requested_retries_between_reports_of_an_outage_cause_no_letter() {
+    with_records(1, 1, async |scene| {
+        let (began, calls) = (Instant::now(), AtomicU32::new(0));
+        Service::start(scene.consumer(&[]), with_ratio(), move |_| {
+            let is_open = !calls.fetch_add(1, Relaxed).is_multiple_of(2);
+            let failure =
+                if is_open { Failure::retry_after(SECOND, "open circuit") } else { Failure::unavailable("down") };
+            (began.elapsed() < 100 * SECOND).then_some(failure)
+        });
+        sleep(120 * SECOND).await;
+        assert_eq!(letters_and_committed(scene), (0, 1));
+    });
+}
+
+#[test]
+fn a_gradual_repair_gives_up_no_record_for_an_outdated_error() {
+    with_records(1, 150, async |scene| {
+        let began = Instant::now();
+        Service::start(scene.consumer(&[]), with_ratio(), move |offset| {
+            if (20..120).contains(&offset) {
+                // These successes earn further letters.
+                return None;
+            }
+            let repaired = if offset < 20 { 5 + 2 * offset as u32 } else { 43 };
+            (began.elapsed() < SECOND * repaired).then(|| Failure::new("no schema"))
+        });
+        sleep(40 * SECOND).await;
+        let (letters, _) = letters_and_committed(scene);
+        sleep(100 * SECOND).await;
+        assert_eq!(letters_and_committed(scene), (letters, 150));
+    });
+}
