@@ -555,10 +555,10 @@ void cursus_settings_set_expected_session_timeout_ms(cursus_settings_t *settings
                                                      uint64_t value);
 
 /**
- * The maximum time between polls, in milliseconds, excluding time spent waiting in a poll, a commit
- * or a query. If it is exceeded, the consumer leaves the group; the next poll raises an error once
- * and rejoins. A record that waits for its handler or acknowledgement for this long causes a
- * warning, and makes the consumer not ready.
+ * The maximum time between polls, in milliseconds, excluding time spent waiting in a poll or a
+ * commit. If it is exceeded, the consumer leaves the group; the next poll raises an error once and
+ * rejoins. A record that waits for its handler or acknowledgement for this long causes a warning,
+ * and makes the consumer not ready.
  *
  * From 100 to 604800000. Default: 300000.
  */
@@ -1822,10 +1822,10 @@ void cursus_run_options_set_max_calls_per_second(cursus_run_options_t *options,
                                                  double value);
 
 /**
- * How many records the run may give up for each one that it handles, such as 0.02. It saves up at
- * most 1,000 records' worth, and spends that before `max_failures_per_minute`. With this option,
- * permanent failures count too, and failed batches are split if the run has a dead-letter topic or
- * a failure callback.
+ * How many records the run may give up for each one that it handles, such as 0.02. This allowance
+ * accumulates up to 1,000 times the ratio, and is used before `max_failures_per_minute`. With this
+ * option, permanent failures count too, and failed batches are split if the run has a dead-letter
+ * topic or a failure callback.
  *
  * At most 1. Default: none.
  */

@@ -97,9 +97,10 @@ struct run_options {
   /** Like `unavailable_on`, which is asked first, for exceptions to treat like `permanent_error`. */
   std::function<bool(const std::exception &)> permanent_on{};
   /**
-   * How many records the run may give up for each one that it handles, such as 0.02. It saves up at most 1,000 records'
-   * worth, and spends that before `max_failures_per_minute`. With this option, permanent failures count too, and failed
-   * batches are split if the run has a dead-letter topic or a failure callback. At most 1. Default: none.
+   * How many records the run may give up for each one that it handles, such as 0.02. This allowance accumulates up to
+   * 1,000 times the ratio, and is used before `max_failures_per_minute`. With this option, permanent failures count
+   * too, and failed batches are split if the run has a dead-letter topic or a failure callback. At most 1. Default:
+   * none.
    */
   std::optional<double> max_failure_ratio{};
 };

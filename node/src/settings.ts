@@ -74,10 +74,9 @@ export interface ConsumerSettings {
    */
   readonly expectedSessionTimeoutMs?: number | null | undefined
   /**
-   * The maximum time between polls, in milliseconds, excluding time spent waiting in a poll, a commit or a query. If it is
-   * exceeded, the consumer leaves the group; the next poll raises an error once and rejoins. A record that waits for its handler
-   * or acknowledgement for this long causes a warning, and makes the consumer not ready. 300000 by default; from 100 to
-   * 604800000.
+   * The maximum time between polls, in milliseconds, excluding time spent waiting in a poll or a commit. If it is exceeded, the
+   * consumer leaves the group; the next poll raises an error once and rejoins. A record that waits for its handler or
+   * acknowledgement for this long causes a warning, and makes the consumer not ready. 300000 by default; from 100 to 604800000.
    */
   readonly maxPollIntervalMs?: number | null | undefined
   /** The maximum number of records that one poll returns. 500 by default; from 1 to 1000000. */
@@ -273,9 +272,9 @@ export interface ConsumerSettings {
   readonly maxCallsPerSecond?: number | null | undefined
   /**
    * The option `maxFailureRatio` of each run that does not pass it. How many records the run may give up for each one that it
-   * handles, such as 0.02. It saves up at most 1,000 records' worth, and spends that before `max_failures_per_minute`. With this
-   * option, permanent failures count too, and failed batches are split if the run has a dead-letter topic or a failure callback.
-   * At most 1. Default: none.
+   * handles, such as 0.02. This allowance accumulates up to 1,000 times the ratio, and is used before `max_failures_per_minute`.
+   * With this option, permanent failures count too, and failed batches are split if the run has a dead-letter topic or a failure
+   * callback. At most 1. Default: none.
    */
   readonly maxFailureRatio?: number | null | undefined
 }

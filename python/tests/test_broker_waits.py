@@ -1,4 +1,4 @@
-"""A wait for a broker does not count towards `max_poll_interval_ms`, and hides no stuck program."""
+"""A wait for a commit does not count towards `max_poll_interval_ms`, and hides no stuck program."""
 
 import time
 
@@ -10,7 +10,6 @@ from support import TIMEOUT, Background, poll_records, until
 WAITS = {
     "commit": lambda consumer, record: consumer.commit(record),
     "result": lambda consumer, record: consumer.commit_async(record).result(),
-    "query": lambda consumer, _: consumer.end_offsets(),
 }
 
 
@@ -30,7 +29,7 @@ def test_a_long_wait_is_not_blamed_on_the_program_and_finishes_no_record(cluster
     waiting.result()
     assert consumer.health().live
     consumer.close()
-    assert cluster.committed(group, "orders") == ({} if wait == "query" else {0: 1})
+    assert cluster.committed(group, "orders") == {0: 1}
 
 
 def test_a_background_commit_does_not_hide_a_stuck_program(cluster, make_consumer):

@@ -174,7 +174,7 @@ impl EndWatch {
         // After a failed query the wait starts again, because no member expires while the coordinator is down.
         let wait = self.peer_wait.take().filter(|wait| wait.version == version);
         let peers = consumer
-            .background_query(Query::Peers, Some(query_timeout(consumer)), "the coordinator did not list the members")
+            .query(Query::Peers, Some(query_timeout(consumer)), "the coordinator did not list the members")
             .await?;
         let wait = self.peer_wait.insert(wait.unwrap_or_else(|| PeerWait::new(version)));
         Ok(wait.is_over(consumer.shared(), &peers).then_some(peers))
@@ -184,9 +184,8 @@ impl EndWatch {
     async fn probe(&mut self, consumer: &Consumer, positions: &OffsetMap) -> Result<()> {
         let (shared, earlier) = (consumer.shared(), std::mem::take(&mut self.short_since));
         let query = |responder| Query::Exhausted(positions.clone(), responder);
-        for (partition, cause) in consumer
-            .background_query(query, Some(query_timeout(consumer)), "the leaders did not return their end offsets")
-            .await?
+        for (partition, cause) in
+            consumer.query(query, Some(query_timeout(consumer)), "the leaders did not return their end offsets").await?
         {
             let position = positions[&partition];
             // If records are out of reach, their leader gets some time to recover.

@@ -183,18 +183,7 @@ impl Consumer {
     }
 
     /// Sends a query to the engine and waits for the result.
-    async fn query<T>(
-        &self,
-        query: impl FnOnce(Responder<T>) -> Query,
-        timeout: Option<Duration>,
-        timeout_message: &str,
-    ) -> Result<T> {
-        let _pause = self.shared().delivery.polls.timer().pause();
-        self.background_query(query, timeout, timeout_message).await
-    }
-
-    /// Runs a query that the application does not wait for, so the poll-interval timer keeps running.
-    pub(super) async fn background_query<T>(
+    pub(super) async fn query<T>(
         &self,
         query: impl FnOnce(Responder<T>) -> Query,
         timeout: Option<Duration>,

@@ -1,4 +1,4 @@
-//! Keeps the application's waits for a broker from counting towards `max_poll_interval_ms`.
+//! Keeps the application's waits for a commit from counting towards `max_poll_interval_ms`.
 
 use std::sync::Weak;
 

@@ -202,7 +202,7 @@ settings! {
     /// intervals. The consumer uses it to detect silent connections and, on Wire v2, suspends delivery if no heartbeat
     /// is confirmed for this long. It does not change when a broker expires a member.
     expected_session_timeout_ms: u64 => u64 = Kind::Integer { min: 100, max: 3_600_000 }, Some("10000");
-    /// The maximum time between polls, in milliseconds, excluding time spent waiting in a poll, a commit or a query.
+    /// The maximum time between polls, in milliseconds, excluding time spent waiting in a poll or a commit.
     /// If it is exceeded, the consumer leaves the group; the next poll raises an error once and rejoins. A record that
     /// waits for its handler or acknowledgement for this long causes a warning, and makes the consumer not ready.
     max_poll_interval_ms: u64 => u64 = Kind::Integer { min: 100, max: 604_800_000 }, Some("300000");

@@ -119,9 +119,9 @@ run_options! {
     /// How many handler calls the whole run may start per second, retries included. The calls are evenly spaced. A batch
     /// counts as one call.
     max_calls_per_second(f64): Option<f64> = None, "no limit", { is_positive: true };
-    /// How many records the run may give up for each one that it handles, such as 0.02. It saves up at most 1,000
-    /// records' worth, and spends that before `max_failures_per_minute`. With this option, permanent failures count too,
-    /// and failed batches are split if the run has a dead-letter topic or a failure callback.
+    /// How many records the run may give up for each one that it handles, such as 0.02. This allowance accumulates up
+    /// to 1,000 times the ratio, and is used before `max_failures_per_minute`. With this option, permanent failures count
+    /// too, and failed batches are split if the run has a dead-letter topic or a failure callback.
     max_failure_ratio(f64): Option<f64> = None, "none", { max: Some(1) };
 }
 

@@ -115,9 +115,9 @@ pub extern "C" fn cursus_run_options_set_max_calls_per_second(options: Option<&c
     set(options, "max_calls_per_second", value);
 }
 
-/// How many records the run may give up for each one that it handles, such as 0.02. It saves up at most 1,000
-/// records' worth, and spends that before `max_failures_per_minute`. With this option, permanent failures count too,
-/// and failed batches are split if the run has a dead-letter topic or a failure callback.
+/// How many records the run may give up for each one that it handles, such as 0.02. This allowance accumulates up
+/// to 1,000 times the ratio, and is used before `max_failures_per_minute`. With this option, permanent failures count
+/// too, and failed batches are split if the run has a dead-letter topic or a failure callback.
 ///
 /// At most 1. Default: none.
 #[unsafe(no_mangle)]

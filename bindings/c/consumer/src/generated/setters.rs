@@ -128,7 +128,7 @@ pub extern "C" fn cursus_settings_set_expected_session_timeout_ms(settings: Opti
     cursus_settings_t::set_deferred(settings, "expected_session_timeout_ms", value);
 }
 
-/// The maximum time between polls, in milliseconds, excluding time spent waiting in a poll, a commit or a query.
+/// The maximum time between polls, in milliseconds, excluding time spent waiting in a poll or a commit.
 /// If it is exceeded, the consumer leaves the group; the next poll raises an error once and rejoins. A record that
 /// waits for its handler or acknowledgement for this long causes a warning, and makes the consumer not ready.
 ///
