@@ -20,6 +20,8 @@ pub(crate) enum Subject {
     Group(Group),
     /// The topics with which this multi-topic group is to be registered.
     TopicsOf(Group),
+    /// Any topic that matches the subscription's pattern.
+    MatchingTopic,
     CooperativeGroups,
 }
 
@@ -29,6 +31,7 @@ impl fmt::Display for Subject {
             Self::Topic(topic) => write!(f, "topic {:?}", topic.as_str()),
             Self::Group(group) => write!(f, "group {:?}", group.as_str()),
             Self::TopicsOf(group) => write!(f, "a topic of group {:?}", group.as_str()),
+            Self::MatchingTopic => f.write_str("every topic that matches the pattern"),
             Self::CooperativeGroups => f.write_str("support for cooperative groups"),
         }
     }
@@ -114,7 +117,9 @@ impl State {
             Subject::Topic(_) if !self.doubts.contains_key(subject) => {
                 disconnect.is_some_and(|disconnect| !self.has_worked_since(disconnect + REPLAY_TIME))
             }
-            Subject::Topic(_) | Subject::Group(_) | Subject::TopicsOf(_) => disconnect.is_some(),
+            Subject::Topic(_) | Subject::Group(_) | Subject::TopicsOf(_) | Subject::MatchingTopic => {
+                disconnect.is_some()
+            }
             // Only a restart changes a broker's features, and it may be one that the consumer was not connected to.
             Subject::CooperativeGroups => true,
         }

@@ -87,6 +87,7 @@ impl Session {
         self.has_rebalanced |= matches!(event, Event::Assigned(_) | Event::Revoke(..) | Event::Lost);
         match event {
             Event::Locate(ticket) => self.metadata.locate(ticket),
+            Event::TopicDenied => self.metadata.refresh(),
             Event::Assigned(_) if self.cx.delivery.lifecycle.state() == State::Closing => {}
             Event::Assigned(unresolved) => {
                 self.fetches.add_assigned(&unresolved);
@@ -175,7 +176,10 @@ impl Session {
         }
         match (ticket, result.map(drop).map_err(Into::into)) {
             (Some(ticket), result) => self.member.on_located(ticket, result, self.metadata.extra_delay()),
-            (None, Err(_)) => self.metadata.retry(self.fetches.awaits_metadata(), self.fetches.has_streams()),
+            (None, Err(_)) => {
+                let is_unfetched = self.fetches.has_streams() || !self.member.state().is_assigned();
+                self.metadata.retry(self.fetches.awaits_metadata(), is_unfetched);
+            }
             (None, Ok(())) => {}
         }
         Ok(())

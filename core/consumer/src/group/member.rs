@@ -53,6 +53,8 @@ pub(crate) enum Response {
 pub(crate) enum Event {
     /// Check that the topic exists, then call [`TopicMember::on_located`] with this ticket.
     Locate(u64),
+    /// The coordinator does not know the topic. Find out whether it has been deleted.
+    TopicDenied,
     /// Partitions were added to the assignment and can be fetched. The set holds those that have no start offset yet.
     Assigned(BTreeSet<u32>),
     /// Delivery of these partitions has stopped. Commit and release them by the deadline.
@@ -343,6 +345,7 @@ impl TopicMember {
                 if self.may_join_any_kind() && error.means(&Meaning::Transient) {
                     self.check_partitions();
                 }
+                self.check_topic(&error);
                 let (reason, failure) = (error.to_string(), self.classify(error));
                 let actions = self.identity.machine.on_response(ticket, Input::Failed(failure));
                 if actions.contains(&Action::BackOff) && self.pending.actual_kind.is_none() {
@@ -382,6 +385,13 @@ impl TopicMember {
             self.partition_check = Some(cancellation.clone().drop_guard());
             let check = cancellation.run_until_cancelled_owned(check);
             self.spawner.spawn(check.map(|error| Response::PartitionsChecked(error.flatten())));
+        }
+    }
+
+    /// Has the topic looked up if `error` denies it. A member that is joining has no fetcher to notice a deletion.
+    pub(super) fn check_topic(&mut self, error: &RequestError) {
+        if error.means(&Meaning::TopicNotFound) {
+            self.events.push_back(Event::TopicDenied);
         }
     }
 

@@ -5,9 +5,11 @@ use std::{collections::BTreeSet, sync::Arc};
 use cursus_assignment::Pattern;
 use cursus_wire::command::{List, ListCluster};
 use cursus_wire::{Meaning, Topic, reply};
+use tokio::time::{Instant, sleep};
 
 use crate::context::{Context, Spawner};
-use crate::transport::{ConnectionPool, RequestError};
+use crate::transport::{ConnectionPool, RequestError, quorum};
+use crate::{absence::Absence, sightings::Subject};
 use crate::{address::Address, backoff::Backoff, health::Operation};
 
 pub(crate) enum Response {
@@ -29,12 +31,19 @@ impl PatternResolver {
 
     /// Starts to list the cluster's topics, if the subscription is a pattern and no listing is in flight.
     pub(crate) fn refresh(&mut self) {
-        let Some((pattern, _)) = self.cx.delivery.subscription.pattern() else {
+        let Some((pattern, is_resolved)) = self.cx.delivery.subscription.pattern() else {
             return self.cx.health.cancelled(&Operation::Topics);
         };
         if !std::mem::replace(&mut self.is_listing, true) {
-            let pool = Arc::clone(&self.cx.pool);
-            self.spawner.spawn(async move { Response::Listed(pattern, list_topics(&pool).await) });
+            let cx = Arc::clone(&self.cx);
+            self.spawner.spawn(async move {
+                let result = if cx.settings.stop_at_end() && !is_resolved {
+                    list_for_job(&cx, &pattern).await
+                } else {
+                    list_topics(&cx.pool).await
+                };
+                Response::Listed(pattern, result)
+            });
         }
     }
 
@@ -63,6 +72,31 @@ impl PatternResolver {
                 }
             }
         }
+    }
+}
+
+/// Lists the topics until one matches, or until that counts as missing. A job without topics ends at once, and a
+/// recovering broker lists none.
+async fn list_for_job(cx: &Context, pattern: &Pattern) -> Result<reply::Topics, RequestError> {
+    let (mut absence, mut backoff) = (Absence::of(Subject::MatchingTopic), cx.backoff());
+    loop {
+        let requested = Instant::now();
+        let listed = list_topics(&cx.pool).await?;
+        if listed.topics.iter().any(|topic| pattern.matches(topic)) {
+            return Ok(listed);
+        }
+        if quorum::is_recovering(&cx.pool).await {
+            cx.health.sightings.on_recovering();
+        }
+        if absence.on_denial(cx, requested) {
+            tracing::warn!(
+                target: "cursus_consumer::stalled",
+                "the job has nothing to read, because no topic matches {:?}. Check the pattern and the permissions",
+                pattern.as_str()
+            );
+            return Ok(listed);
+        }
+        sleep(absence.limit_delay(cx, backoff.next())).await;
     }
 }
 

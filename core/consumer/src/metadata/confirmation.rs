@@ -8,8 +8,8 @@ use crate::address::Address;
 use crate::transport::{RequestError, quorum};
 
 impl LogClient {
-    /// Returns the leaders with the highest epochs that the reachable brokers know, and fails if only one broker of a
-    /// cluster answers. Use it before believing a log's end.
+    /// Returns the leaders with the highest epochs that the reachable brokers know, and fails if the only one that
+    /// answers has no quorum. Use it before believing a log's end.
     pub(crate) async fn confirmed_metadata(&self) -> Result<MetadataSnapshot, RequestError> {
         let (mut newest, source) = self.first_metadata().await?;
         if !newest.is_from_cluster() {

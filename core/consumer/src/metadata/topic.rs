@@ -84,13 +84,13 @@ impl TopicMetadata {
     }
 
     /// Handles a failed metadata refresh: repeats it if fetchers wait for it (`is_awaited`), or if the topic is missing
-    /// while a stream is open (`is_streamed`). Otherwise clears the failure.
-    pub(crate) fn retry(&mut self, is_awaited: bool, is_streamed: bool) {
+    /// and no fetch would report that again (`is_unfetched`). Otherwise clears the failure.
+    pub(crate) fn retry(&mut self, is_awaited: bool, is_unfetched: bool) {
         self.end_refresh();
-        if is_awaited || is_streamed && self.absence.duration().is_some() {
-            self.refresh()
+        if is_awaited || is_unfetched && self.absence.duration().is_some() {
+            self.refresh();
         } else {
-            self.clear_failure()
+            self.clear_failure();
         }
     }
 

@@ -16,6 +16,7 @@ mod hedge;
 mod in_flight;
 mod leaders;
 mod liveness;
+mod lone_broker;
 mod outbox;
 mod pool;
 mod probes;

@@ -22,7 +22,7 @@ use super::dialer::TransportContext;
 use super::erased::{ErasedReply, ErasedRequest};
 use super::error::RequestError;
 use super::hedge::first_response;
-use super::quorum::LoneBroker;
+use super::lone_broker::LoneBroker;
 use super::request::{Conditions, Precondition};
 use super::routes::Routes;
 use super::stream::StreamPermit;

@@ -2,13 +2,12 @@
 //! answers from the state that it had at its last snapshot.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
-use cursus_wire::command::{FindCoordinator, ListCluster};
+use cursus_wire::command::{FindCoordinator, List, ListCluster};
 use cursus_wire::extended::{AnyRequest, DetailedMetadata};
 use cursus_wire::{Group, Meaning, Topic, reply};
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
-use tokio::time::{Duration, Instant, timeout};
+use tokio::time::{Duration, timeout};
 
 use super::error::{RequestError, is_retryable};
 use super::{pool::ConnectionPool, routes::STANDALONE};
@@ -22,41 +21,6 @@ const GRACE: Duration = Duration::from_millis(250);
 
 /// How many made-up groups' coordinators are looked up if the brokers may not be listed.
 const COORDINATOR_SAMPLES: usize = 16;
-
-/// The longest wait after a second broker has returned. Until an election and a replay, it is as outdated as the first.
-const SETTLING_TIME: Duration = Duration::from_secs(15);
-
-/// How long a broker must be alone before a warning is logged.
-const WARN_AFTER: Duration = Duration::from_secs(10);
-
-/// The current or last period in which only one broker answered.
-#[derive(Default)]
-pub(super) struct LoneBroker(Mutex<Option<Period>>);
-
-struct Period {
-    start: Instant,
-    end: Instant,
-    has_warned: bool,
-}
-
-impl LoneBroker {
-    fn on_alone(&self, reason: &str) {
-        let (mut period, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
-        let period = period.get_or_insert(Period { start: now, end: now, has_warned: false });
-        period.end = now;
-        if now >= period.start + WARN_AFTER && !std::mem::replace(&mut period.has_warned, true) {
-            tracing::warn!(target: "cursus_consumer::stalled", "{reason}");
-        }
-    }
-
-    /// Records that two brokers answer. Returns true once they have had as long to recover as one was alone, up to
-    /// [`SETTLING_TIME`], so that a single failed request costs no wait.
-    fn on_quorum(&self) -> bool {
-        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        period.take_if(|period| period.end.elapsed() >= (period.end - period.start).min(SETTLING_TIME));
-        period.is_none()
-    }
-}
 
 /// Requests a topic's metadata from any broker, and records the evidence by which a denial is judged.
 pub(crate) async fn describe_topic(
@@ -74,12 +38,14 @@ pub(crate) async fn describe_topic(
     result
 }
 
-/// Whether the reachable brokers do not know their cluster yet, or only one of a cluster's brokers is reachable.
-async fn is_recovering(pool: &ConnectionPool) -> bool {
+/// Whether the reachable brokers do not know their cluster yet, or the only reachable one has no quorum.
+pub(crate) async fn is_recovering(pool: &ConnectionPool) -> bool {
     let request = sample_request(0);
     match pool.call_any(&request).await {
         Ok((found, _)) if found.id == STANDALONE => false,
-        Ok((_, source)) => ask_witnesses(pool, &source, &request).await.is_err(),
+        Ok((_, source)) => {
+            !has_raft_leader(pool, &source).await && ask_witnesses(pool, &source, &request).await.is_err()
+        }
         Err(error) => error.means(&Meaning::Transient),
     }
 }
@@ -128,8 +94,17 @@ fn is_refusal(error: &RequestError) -> bool {
     matches!(error, RequestError::Broker(error) if !is_retryable(&error.meaning()))
 }
 
+/// A broker forwards LIST to the Raft leader, and reports a temporary error if there is none. The leader may reject the
+/// forwarded command as unknown, which also shows that it runs.
+async fn has_raft_leader(pool: &ConnectionPool, broker: &Address) -> bool {
+    match pool.call(broker, &List {}, None).await {
+        Ok(_) => true,
+        Err(error) => error.means(&Meaning::Unsupported),
+    }
+}
+
 /// Repeats a request that `source` has answered on other brokers of its cluster, and returns their replies. Fails unless
-/// two different brokers have answered, or the cluster has only one.
+/// two different brokers have answered, `source` is in contact with a Raft leader, or the cluster has only one broker.
 pub(crate) async fn ask_witnesses<R: AnyRequest>(
     pool: &ConnectionPool,
     source: &Address,
@@ -157,6 +132,8 @@ pub(crate) async fn ask_witnesses<R: AnyRequest>(
                     pending.push(ask(next));
                 }
             }
+            // The others may be running where this client cannot reach them, as with a tunnel to one broker.
+            None if has_raft_leader(pool, source).await => break,
             None => {
                 let names = Vec::from_iter(failed.into_iter().take(WITNESSES)).join(", ");
                 let reason = format!(

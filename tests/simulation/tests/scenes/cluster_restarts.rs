@@ -6,7 +6,7 @@ use std::time::Duration;
 use cursus_consumer::{Consumer, ErrorKind, Failure, Handler, Record, RunOptions, Value};
 use cursus_embedded::{ClusterConfig, WireVersion};
 use cursus_simulation::{Scene, play};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::jobs::{complete, count, job};
 use crate::lost_tail::{SECOND, caught_up, config, poll, produce, values};
@@ -256,5 +256,72 @@ fn a_lag_query_without_a_quorum_says_what_it_waits_for() {
         kill(scene, 1..3).await;
         let error = consumer.lag(Some(5 * SECOND)).await.unwrap_err().to_string();
         assert!(error.contains("second broker") && error.contains(&scene.cluster.brokers()[2]), "{error}");
+    });
+}
+
+#[test]
+fn one_reachable_broker_of_a_healthy_cluster_is_enough() {
+    // Broker 0 is the Raft leader. The other brokers either refuse connections or are silent.
+    for (reachable, are_silent) in [(0, false), (1, false), (1, true)] {
+        for version in [WireVersion::V1, WireVersion::V2] {
+            play_with_topic(config(3, version), async |scene| {
+                scene.cluster.move_leader("t", 0, reachable).unwrap();
+                scene.cluster.move_coordinator("g", reachable).unwrap();
+                produce(scene, "old", 0..10);
+                let brokers = ("brokers", Value::from(scene.cluster.brokers()[reachable].as_str()));
+                let typo = scene.consumer(&[brokers.clone(), ("topic", "typo".into())]);
+                let job = job(scene, &[brokers]);
+                for other in (0..3).filter(|broker| *broker != reachable) {
+                    if are_silent {
+                        (0..2).for_each(|consumer| scene.cut_off(consumer, other as u16));
+                    } else {
+                        scene.cluster.advertise(other, Some(&format!("127.0.0.1:{}", other + 1))).unwrap();
+                    }
+                }
+                let (started, limit) = (Instant::now(), if are_silent { 40 } else { 6 } * SECOND);
+                assert_eq!((count(&job).await, job.reached_end()), (10, true));
+                assert!(started.elapsed() < limit, "{:?}", started.elapsed());
+                let time = time_until(ErrorKind::UnknownTopic, &typo).await;
+                assert!(time < limit, "{time:?}");
+            });
+        }
+    }
+}
+
+#[test]
+fn a_job_with_a_pattern_waits_until_the_brokers_list_their_topics_again() {
+    for (pattern, expected) in [("t.*", 10), ("other.*", 0)] {
+        play_with_topic(without_snapshots(), async |scene| {
+            produce(scene, "old", 0..10);
+            kill(scene, 0..3).await;
+            restart_after(2, scene, 0..3).await;
+            let job = job(scene, &[("topic", Value::Unset), ("group_template", "{group}.{topic}".into())]);
+            job.subscribe_pattern(pattern).unwrap();
+            assert_eq!((count(&job).await, job.reached_end()), (expected, true));
+        });
+    }
+}
+
+#[test]
+fn a_deletion_on_a_healthy_wire_v2_cluster_ends_a_member() {
+    for protocol in ["auto", "classic", "cooperative"] {
+        for mode in ["auto", "polling", "streaming"] {
+            play_with_topic(config(3, WireVersion::V2), async |scene| {
+                let consumer = caught_up(scene, &[("group_protocol", protocol.into()), ("mode", mode.into())]).await;
+                scene.cluster.delete_topic("t").unwrap();
+                let ended = timeout(15 * SECOND, time_until(ErrorKind::UnknownTopic, &consumer)).await;
+                assert!(ended.is_ok(), "{protocol}, {mode}: {:?}", consumer.health());
+            });
+        }
+    }
+}
+
+#[test]
+fn a_query_that_waits_for_the_brokers_does_not_hide_a_stuck_loop() {
+    play_with_topic(config(3, WireVersion::V1), async |scene| {
+        let consumer = caught_up(scene, &[]).await;
+        scene.cluster.fail_next("LIST_OFFSETS", 100_000, "no_raft_leader").unwrap();
+        assert_eq!(consumer.lag(Some(310 * SECOND)).await.unwrap_err().kind(), ErrorKind::TimedOut);
+        assert_eq!(scene.members("g"), 0);
     });
 }

@@ -188,8 +188,11 @@ impl GroupSession {
             // The group has been recreated. The next join shows whether it is classic, or was still being registered.
             Err(_) if is_refused && self.current.is_some() => self.on_fenced(member),
             Err(JoinError::Request(error)) => {
-                if let Some(member) = member.filter(|_| self.goal == Goal::Member && error.means(&Meaning::Transient)) {
-                    member.check_partitions();
+                if let Some(member) = member.filter(|_| self.goal == Goal::Member) {
+                    member.check_topic(&error);
+                    if error.means(&Meaning::Transient) {
+                        member.check_partitions();
+                    }
                 }
                 self.on_error(&error)?;
             }
