@@ -65,19 +65,22 @@ impl Admin {
     }
 
     /// Looks a group up, and returns `None` if it does not exist. A restarted coordinator may report an existing group
-    /// as missing, so the lookup is repeated for `topic_missing_timeout_ms`. That wait is skipped with Wire v2, whose
-    /// brokers report that they are recovering instead.
+    /// as missing, so the lookup is repeated for `topic_missing_timeout_ms`, and at least once. With Wire v2, whose
+    /// brokers report that they are recovering instead, it is repeated only once.
     pub async fn find_group(&self, group: &str) -> Result<Option<GroupSummary>> {
         let (coordinator, action) = (self.coordinator(&name(group)?), format!("look up group {group}"));
         let mut absence = Absence::of(Subject::Group(coordinator.group().clone()));
+        let mut is_repeated = false;
         loop {
             let requested = Instant::now();
             if let Some(found) = self.retry(&action, || summary(&coordinator)).await? {
                 return Ok(Some(found));
             }
-            if self.cx.negotiator.protocol().reports_recovery() || absence.on_denial(&self.cx, requested) {
+            let is_missing = self.cx.negotiator.protocol().reports_recovery() || absence.on_denial(&self.cx, requested);
+            if is_missing && is_repeated {
                 return Ok(None);
             }
+            is_repeated = true;
             sleep(CONFIRMATION_INTERVAL).await;
         }
     }
