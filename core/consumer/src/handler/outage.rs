@@ -35,6 +35,15 @@ pub(super) struct FailedCall<'a> {
     pub(super) are_several_unavailable: bool,
 }
 
+impl FailedCall<'_> {
+    /// The item has reported an outage itself, and that was more than one reset connection. During an outage, a circuit
+    /// breaker alternates between such reports and requests for a retry.
+    fn may_be_circuit_breaker(self) -> bool {
+        let needed_reports = if self.do_others_wait { 1 } else { 2 };
+        self.wait.is_some_and(|wait| wait.unavailable_calls >= needed_reports)
+    }
+}
+
 /// What a run's calls have shown about its dependencies since items began to wait.
 pub(super) struct OutageEvidence {
     has_failure_ratio: bool,
@@ -94,10 +103,7 @@ impl OutageEvidence {
         let is_suspected = match call.kind {
             FailureKind::Unavailable => return Some(WaitReason::Unavailable),
             FailureKind::Permanent => false,
-            // The record is too early, unless it has reported an outage: a circuit breaker gives both answers in turn.
-            FailureKind::RetryRequested => {
-                call.wait.is_some_and(|wait| wait.unavailable_calls > 0) && self.explains_error(call)
-            }
+            FailureKind::RetryRequested => call.may_be_circuit_breaker() && self.explains_error(call),
             FailureKind::Unclassified => self.explains_error(call),
             FailureKind::Timeout => self.is_confirmed() || self.is_still_down(call) || self.explains_error(call),
         };
@@ -261,8 +267,12 @@ mod tests {
             (&[OwnReport, OwnStray], Alone, Unclassified, Never),
             (&[OwnReport, OwnStray, OwnReport], Alone, Unclassified, Always),
             (&[Report, Success], OneWaits, Unclassified, Never),
-            // is_total
+            // may_be_circuit_breaker
+            (&[OwnReport], Alone, RetryRequested, Never),
+            (&[OwnReport, OwnReport], Alone, RetryRequested, Always),
+            (&[Report, OwnReport], OneWaits, RetryRequested, Always),
             (&[Report, OwnReport, OwnStray], SeveralDown, RetryRequested, Always),
+            // is_total
             (&[Report, Report, OwnStray], SeveralDown, Unclassified, Always),
             (&[Report, Report, OwnStray], OneWaits, Unclassified, Never),
             (&[Report, OwnStray, Success], SeveralDown, Unclassified, WithoutRatio),
