@@ -35,15 +35,6 @@ pub(super) struct FailedCall<'a> {
     pub(super) are_several_unavailable: bool,
 }
 
-impl FailedCall<'_> {
-    /// The item has reported an outage itself, and that was more than one reset connection. During an outage, a circuit
-    /// breaker alternates between such reports and requests for a retry.
-    fn may_be_circuit_breaker(self) -> bool {
-        let needed_reports = if self.do_others_wait { 1 } else { 2 };
-        self.wait.is_some_and(|wait| wait.unavailable_calls >= needed_reports)
-    }
-}
-
 /// What a run's calls have shown about its dependencies since items began to wait.
 pub(super) struct OutageEvidence {
     has_failure_ratio: bool,
@@ -103,11 +94,23 @@ impl OutageEvidence {
         let is_suspected = match call.kind {
             FailureKind::Unavailable => return Some(WaitReason::Unavailable),
             FailureKind::Permanent => false,
-            FailureKind::RetryRequested => call.may_be_circuit_breaker() && self.explains_error(call),
+            FailureKind::RetryRequested => self.may_be_circuit_breaker(call) && self.explains_error(call),
             FailureKind::Unclassified => self.explains_error(call),
             FailureKind::Timeout => self.is_confirmed() || self.is_still_down(call) || self.explains_error(call),
         };
         is_suspected.then_some(WaitReason::Suspected)
+    }
+
+    /// Whether a request for a retry may come from a circuit breaker that an outage has opened, rather than from a record
+    /// that is too early.
+    fn may_be_circuit_breaker(&self, call: FailedCall<'_>) -> bool {
+        let own_reports = call.wait.map_or(0, |wait| wait.unavailable_calls);
+        if !call.do_others_wait {
+            // A single report may be just a reset connection.
+            return own_reports > 1;
+        }
+        // With `max_failure_ratio`, other keys that stay down must not give a record unlimited retries.
+        own_reports > 0 || !self.has_failure_ratio
     }
 
     fn explains_error(&self, call: FailedCall<'_>) -> bool {
@@ -129,7 +132,7 @@ impl OutageEvidence {
     }
 
     /// An outage was reported since the last success, and the item has not been excused since its own last report. This
-    /// costs a bad record only one more call.
+    /// costs a bad record one more call for each report of its own, and one for those of other items.
     fn is_first_stray_error(&self, call: FailedCall<'_>) -> bool {
         self.reports_since_success > 0 && call.wait.is_none_or(|wait| wait.reason == WaitReason::Unavailable)
     }
@@ -246,7 +249,7 @@ mod tests {
             (&[], Alone, Unclassified, Never),
             (&[], Alone, Timeout, Never),
             (&[Report, Report, WaitsEnded], Alone, Timeout, Never),
-            (&[Report, Report], SeveralDown, RetryRequested, Never),
+            (&[], Alone, RetryRequested, Never),
             (&[Report, OwnReport], SeveralDown, Permanent, Never),
             (&[Report, Report, GivenUp], SeveralDown, Unclassified, Never),
             // is_confirmed
@@ -271,6 +274,7 @@ mod tests {
             (&[OwnReport], Alone, RetryRequested, Never),
             (&[OwnReport, OwnReport], Alone, RetryRequested, Always),
             (&[Report, OwnReport], OneWaits, RetryRequested, Always),
+            (&[Report, Report], SeveralDown, RetryRequested, WithoutRatio),
             (&[Report, OwnReport, OwnStray], SeveralDown, RetryRequested, Always),
             // is_total
             (&[Report, Report, OwnStray], SeveralDown, Unclassified, Always),
