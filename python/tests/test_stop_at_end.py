@@ -145,3 +145,10 @@ def test_reached_end_tells_a_finished_job_from_a_stopped_one(make_consumer):
     assert (stopped.reached_end, finished.reached_end) == (False, False)
     finished.run(lambda _: None)
     assert (finished.state, finished.reached_end) == ("closed", True)
+
+
+def test_a_job_that_skips_a_named_topic_says_which(make_consumer, caplog):
+    job = make_consumer(stop_at_end=True, group_template="{group}.{topic}", topic_missing_timeout_ms=100)
+    job.subscribe(["orders", "absent"])
+    assert (len(list(job)), job.reached_end) == (len(EXPECTED), False)
+    until(lambda: "the job ends without topic absent" in caplog.text, "it names the topic")

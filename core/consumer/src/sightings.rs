@@ -45,6 +45,8 @@ struct State {
     last_seen: BTreeMap<Subject, Instant>,
     doubts: BTreeMap<Subject, Doubt>,
     last_disconnect: Option<Instant>,
+    /// When something was first seen after that disconnect.
+    resumed: Option<Instant>,
     last_recovering: Option<Instant>,
 }
 
@@ -61,14 +63,17 @@ impl Sightings {
     }
 
     pub(crate) fn on_seen(&self, subject: Subject) {
-        let mut state = self.state();
+        let (mut state, now) = (self.state(), Instant::now());
         state.doubts.remove(&subject);
-        state.last_seen.insert(subject, Instant::now());
+        state.last_seen.insert(subject, now);
+        state.resumed.get_or_insert(now);
     }
 
     /// Records the loss of an established connection.
     pub(crate) fn on_disconnect(&self) {
-        self.state().last_disconnect = Some(Instant::now());
+        let mut state = self.state();
+        state.last_disconnect = Some(Instant::now());
+        state.resumed = None;
     }
 
     /// Records that the reachable brokers do not form a working cluster.
@@ -81,10 +86,15 @@ impl Sightings {
         self.state().last_disconnect.map_or(start, |last_disconnect| last_disconnect.max(start))
     }
 
+    /// Whether there are signs of a restart that would explain a denial, however long the consumer has waited.
+    pub(crate) fn suspects_restart(&self, subject: &Subject) -> bool {
+        self.state().suspects_restart(subject)
+    }
+
     /// Records a denial, and returns whether a restart may still explain it.
     pub(crate) fn doubts_denial(&self, subject: &Subject) -> bool {
         let (state, now) = (&mut *self.state(), Instant::now());
-        if !state.has_vanished_in_a_restart(subject) && !state.is_cluster_recovering() {
+        if !state.suspects_restart(subject) {
             return false;
         }
         let first = || Doubt { since: now, last_denial: now, has_warned: false };
@@ -105,6 +115,10 @@ impl Sightings {
 }
 
 impl State {
+    fn suspects_restart(&self, subject: &Subject) -> bool {
+        self.has_vanished_in_a_restart(subject) || self.is_cluster_recovering()
+    }
+
     fn is_cluster_recovering(&self) -> bool {
         self.last_recovering.is_some_and(|time| time.elapsed() < REPLAY_TIME)
     }
@@ -114,9 +128,7 @@ impl State {
         let disconnect = self.last_disconnect.filter(|disconnect| disconnect >= seen);
         match subject {
             // A dead-letter topic is looked up so rarely that the disconnect may be days old.
-            Subject::Topic(_) if !self.doubts.contains_key(subject) => {
-                disconnect.is_some_and(|disconnect| !self.has_worked_since(disconnect + REPLAY_TIME))
-            }
+            Subject::Topic(_) if !self.doubts.contains_key(subject) => disconnect.is_some() && !self.has_replayed(),
             Subject::Topic(_) | Subject::Group(_) | Subject::TopicsOf(_) | Subject::MatchingTopic => {
                 disconnect.is_some()
             }
@@ -125,8 +137,9 @@ impl State {
         }
     }
 
-    fn has_worked_since(&self, time: Instant) -> bool {
-        self.last_seen.values().any(|seen| *seen > time)
+    /// Whether the brokers have answered for long enough since the last disconnect to have replayed their logs.
+    fn has_replayed(&self) -> bool {
+        self.resumed.is_some_and(|resumed| self.last_seen.values().any(|seen| *seen > resumed + REPLAY_TIME))
     }
 }
 
@@ -142,15 +155,17 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_old_disconnect_does_not_explain_a_denial_on_a_working_cluster() {
-        for is_working in [false, true] {
+        // After a long outage, the first answer may come from a broker that has not replayed the other topic yet.
+        for (answers, is_doubted) in [(0, true), (1, true), (2, false)] {
             let sightings = Sightings::default();
             sightings.on_seen(topic("failed"));
             sightings.on_disconnect();
             advance(2 * REPLAY_TIME).await;
-            if is_working {
+            for _ in 0..answers {
                 sightings.on_seen(topic("orders"));
+                advance(2 * REPLAY_TIME).await;
             }
-            assert_eq!(sightings.doubts_denial(&topic("failed")), !is_working);
+            assert_eq!(sightings.doubts_denial(&topic("failed")), is_doubted);
         }
     }
 

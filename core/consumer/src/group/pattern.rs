@@ -94,6 +94,7 @@ async fn list_for_job(cx: &Context, pattern: &Pattern) -> Result<reply::Topics, 
                 "the job has nothing to read, because no topic matches {:?}. Check the pattern and the permissions",
                 pattern.as_str()
             );
+            absence.leave_job_incomplete_if_restarted(cx);
             return Ok(listed);
         }
         sleep(absence.limit_delay(cx, backoff.next())).await;

@@ -131,6 +131,9 @@ impl TopicMetadata {
         if !self.is_skipped && !self.absence.on_denial(&self.cx, *requested) {
             return Ok(());
         }
+        if !self.is_skipped && subscription.pattern().is_some() {
+            self.absence.leave_job_incomplete_if_restarted(&self.cx);
+        }
         if is_optional || subscription.pattern().is_some() || subscription.topics().len() > 1 {
             subscription.set_missing(topic, true);
             self.is_skipped = true;

@@ -2,12 +2,13 @@
 //! answers from the state that it had at its last snapshot.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 
 use cursus_wire::command::{FindCoordinator, List, ListCluster};
 use cursus_wire::extended::{AnyRequest, DetailedMetadata};
 use cursus_wire::{Group, Meaning, Topic, reply};
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
-use tokio::time::{Duration, timeout};
+use tokio::time::{Duration, sleep, timeout};
 
 use super::error::{RequestError, is_retryable};
 use super::{pool::ConnectionPool, routes::STANDALONE};
@@ -103,6 +104,15 @@ async fn has_raft_leader(pool: &ConnectionPool, broker: &Address) -> bool {
     }
 }
 
+/// Completes if `source` has a Raft leader once the other brokers have had time to answer. They may be running where this
+/// client cannot reach them, and waiting for each one's timeout would outlast the caller's.
+async fn raft_leader_after_silence(pool: &ConnectionPool, source: &Address) {
+    sleep(pool.hedge_delay() + GRACE).await;
+    if !has_raft_leader(pool, source).await {
+        std::future::pending::<()>().await;
+    }
+}
+
 /// Repeats a request that `source` has answered on other brokers of its cluster, and returns their replies. Fails unless
 /// two different brokers have answered, `source` is in contact with a Raft leader, or the cluster has only one broker.
 pub(crate) async fn ask_witnesses<R: AnyRequest>(
@@ -110,10 +120,16 @@ pub(crate) async fn ask_witnesses<R: AnyRequest>(
     source: &Address,
     request: &R,
 ) -> Result<Vec<(R::Reply, Address)>, RequestError> {
-    if !pool.broker_list(|list| list.is_discovered(&BTreeSet::new())) {
+    let is_discovered = || pool.broker_list(|list| list.is_discovered(&BTreeSet::new()));
+    if !is_discovered() {
         discover(pool, source).await;
     }
     let members = pool.broker_list(|list| list.members());
+    if members.len() < 2 && !is_discovered() && !has_raft_leader(pool, source).await {
+        let reason = format!("waiting for {source} to list the cluster's brokers. Check that the others are running");
+        pool.lone_broker.on_alone(&reason);
+        return Err(RequestError::Unsent(reason));
+    }
     // A bootstrap address that no broker advertises may be another name of a witness, so it does not count.
     let needed = members.len().min(2) - usize::from(members.contains(source));
     let ask = async |broker: Address| (pool.call(&broker, request, None).await, broker);
@@ -123,8 +139,14 @@ pub(crate) async fn ask_witnesses<R: AnyRequest>(
         pending.push(ask(broker));
     }
     let (mut replies, mut failed) = (Vec::new(), BTreeSet::new());
+    let mut raft_leader = pin!(raft_leader_after_silence(pool, source));
     while replies.len() < needed {
-        match pending.next().await {
+        let next = tokio::select! {
+            biased;
+            next = pending.next() => next,
+            () = &mut raft_leader => break,
+        };
+        match next {
             Some((Ok(reply), broker)) => replies.push((reply, broker)),
             Some((Err(_), broker)) => {
                 failed.insert(broker.to_string());

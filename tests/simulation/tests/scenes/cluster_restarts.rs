@@ -278,7 +278,7 @@ fn one_reachable_broker_of_a_healthy_cluster_is_enough() {
                         scene.cluster.advertise(other, Some(&format!("127.0.0.1:{}", other + 1))).unwrap();
                     }
                 }
-                let (started, limit) = (Instant::now(), if are_silent { 40 } else { 6 } * SECOND);
+                let (started, limit) = (Instant::now(), if are_silent { 20 } else { 6 } * SECOND);
                 assert_eq!((count(&job).await, job.reached_end()), (10, true));
                 assert!(started.elapsed() < limit, "{:?}", started.elapsed());
                 let time = time_until(ErrorKind::UnknownTopic, &typo).await;
@@ -289,14 +289,72 @@ fn one_reachable_broker_of_a_healthy_cluster_is_enough() {
 }
 
 #[test]
+fn silent_brokers_of_a_healthy_cluster_delay_a_lag_query_only_briefly() {
+    play_with_topic(config(5, WireVersion::V1), async |scene| {
+        scene.cluster.move_coordinator("g", 0).unwrap();
+        let consumer = caught_up(scene, &[("brokers", scene.cluster.brokers()[0].as_str().into())]).await;
+        (1..5).for_each(|broker| scene.cut_off(0, broker));
+        assert_eq!(Vec::from_iter(consumer.lag(Some(5 * SECOND)).await.unwrap().into_values()), [0]);
+    });
+}
+
+#[test]
+fn a_former_leader_that_fails_to_list_the_brokers_does_not_confirm_itself() {
+    play_with_former_leader(1, async |scene| {
+        kill(scene, 1..5).await;
+        restart_after(2, scene, 0..1).await;
+        scene.cluster.fail_next("LIST_CLUSTER", 10_000, "no_raft_leader").unwrap();
+        let job = job(scene, &[("group_id", Value::Unset), ("brokers", scene.cluster.brokers()[0].as_str().into())]);
+        job.assign([(crate::lost_tail::partition(), Some(0))]).unwrap();
+        let recovery = async {
+            restart_after(60, scene, 1..5).await;
+            scene.cluster.clear_faults();
+        };
+        assert_eq!((tokio::join!(count(&job), recovery).0, job.reached_end()), (1_100, true));
+    });
+}
+
+fn job_with_pattern(scene: &Scene, pattern: &str, missing_timeout: Value) -> Consumer {
+    let template = ("group_template", "{group}.{topic}".into());
+    let job = job(scene, &[("topic", Value::Unset), template, ("topic_missing_timeout_ms", missing_timeout)]);
+    job.subscribe_pattern(pattern).unwrap();
+    job
+}
+
+#[test]
+fn a_job_whose_pattern_matches_nothing_on_starting_brokers_is_incomplete() {
+    play_with_topic(without_snapshots(), async |scene| {
+        produce(scene, "old", 0..10);
+        kill(scene, 0..3).await;
+        restart_after(2, scene, 0..3).await;
+        let job = job_with_pattern(scene, "t.*", 5_000u64.into());
+        assert_eq!((count(&job).await, job.reached_end()), (0, false));
+    });
+}
+
+#[test]
+fn a_job_that_skips_a_listed_topic_is_complete_only_if_no_restart_can_explain_that() {
+    for is_starting in [false, true] {
+        play_with_topic(config(3, WireVersion::V1), async |scene| {
+            produce(scene, "old", 0..10);
+            scene.cluster.fail_next("METADATA", 10_000, "topic_not_found topic=t").unwrap();
+            if is_starting {
+                scene.cluster.fail_next("FIND_COORDINATOR", 10_000, "no_raft_leader").unwrap();
+            }
+            let job = job_with_pattern(scene, "t.*", 5_000u64.into());
+            assert_eq!((count(&job).await, job.reached_end()), (0, !is_starting));
+        });
+    }
+}
+
+#[test]
 fn a_job_with_a_pattern_waits_until_the_brokers_list_their_topics_again() {
     for (pattern, expected) in [("t.*", 10), ("other.*", 0)] {
         play_with_topic(without_snapshots(), async |scene| {
             produce(scene, "old", 0..10);
             kill(scene, 0..3).await;
             restart_after(2, scene, 0..3).await;
-            let job = job(scene, &[("topic", Value::Unset), ("group_template", "{group}.{topic}".into())]);
-            job.subscribe_pattern(pattern).unwrap();
+            let job = job_with_pattern(scene, pattern, Value::Unset);
             assert_eq!((count(&job).await, job.reached_end()), (expected, true));
         });
     }
