@@ -10,12 +10,26 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from cursus_consumer import __version__
+from cursus_consumer import BrokerResponseError, ClosedError, __version__
+from cursus_consumer._cli import consume
 from cursus_consumer._cli.arguments import parse
+from cursus_consumer._cli.clients import open_consumer, settings
+from cursus_consumer._cli.output import CommandError
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, line_of
 
 Run = Callable[..., "subprocess.CompletedProcess[str]"]
+DISK_FULL = 'disk_full class=internal reason="no space"'
+
+
+class Proxy:
+    """Stands in for a consumer, so that a subclass can fix the order of events."""
+
+    def __init__(self, consumer):
+        self.consumer = consumer
+
+    def __getattr__(self, name):
+        return getattr(self.consumer, name)
 
 
 @pytest.fixture
@@ -136,9 +150,51 @@ def test_group_members_together_print_every_record(cluster: EmbeddedCluster) -> 
 
 
 def test_a_commit_that_is_rejected_is_an_error(cluster: EmbeddedCluster, run: Run) -> None:
-    cluster.fail_next("BATCH_COMMIT", 1000, 'disk_full class=internal reason="no space"')
+    cluster.fail_next("BATCH_COMMIT", 1000, DISK_FULL)
     found = run("--group=billing")
     assert found.returncode == 1 and "disk_full" in found.stderr
+
+
+def test_a_rejected_commit_is_reported_even_if_the_job_has_already_closed(cluster: EmbeddedCluster) -> None:
+    cluster.produce("orders", ["a"], partition=0)
+    cluster.fail_next("BATCH_COMMIT", 1000, DISK_FULL)
+    args = parse(["orders", "--group=billing", "--brokers", ",".join(cluster.brokers)])
+
+    class Stalled(Proxy):
+        def poll(self, *arguments, **options):
+            try:
+                return self.consumer.poll(*arguments, **options)
+            except ClosedError:
+                self.consumer.close()
+                raise
+
+    with open_consumer(settings(args, args.group) | {"stop_at_end": True}) as consumer:
+        with pytest.raises(BrokerResponseError, match="disk_full"):
+            consume.read(Stalled(consumer), args, "earliest")
+        assert not consumer.reached_end
+
+
+def test_a_rejected_commit_is_an_error_even_if_a_later_one_succeeds(cluster: EmbeddedCluster) -> None:
+    cluster.produce("orders", ["a"], partition=0)
+    cluster.produce("orders", ["b"], partition=1)
+    cluster.fail_next("BATCH_COMMIT", 1, DISK_FULL)
+    args = parse(["orders", "--group=billing", "--brokers", ",".join(cluster.brokers)])
+
+    class OneCommitPerRecord(Proxy):
+        def poll(self, timeout, max_records):
+            return self.consumer.poll(timeout, max_records=1)
+
+        def commit_async(self, batch):
+            pending = self.consumer.commit_async(batch)
+            cluster.wait_for(pending.done, TIMEOUT)
+            return pending
+
+    with (
+        open_consumer(settings(args, args.group) | {"stop_at_end": True}) as consumer,
+        pytest.raises(CommandError, match="stopped before the end"),
+    ):
+        consume.read(OneCommitPerRecord(consumer), args, "earliest")
+    assert len(cluster.committed("billing", "orders")) == 1
 
 
 def test_a_topic_that_does_not_exist_is_an_error(run: Run) -> None:

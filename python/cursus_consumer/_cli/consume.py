@@ -45,6 +45,7 @@ def read(consumer: Consumer, args: Arguments, position: str) -> None:
     consumer.start(args.timeout)
     progress, terminal, printed = Progress(consumer, args.topic), sys.stdout.isatty(), 0
     pending: PendingCommit | None = None
+    has_ended = False
     try:
         while args.count is None or printed < args.count:
             progress.update(printed, shows_lag=not args.follow)
@@ -67,10 +68,13 @@ def read(consumer: Consumer, args: Arguments, position: str) -> None:
                 # The new owner of a revoked partition reads and commits the records that this command has not.
                 continue
             except ClosedError:
-                check_end(consumer)
+                has_ended = True
                 break
+        # A failed commit also leaves the job incomplete. Check it first, because its error gives the cause.
         if pending:
             with suppress(RebalancingError):
                 pending.result(args.timeout)
+        if has_ended:
+            check_end(consumer)
     finally:
         progress.clear()
