@@ -852,8 +852,8 @@ cursus_state_t cursus_consumer_state(cursus_consumer_t *consumer);
 const char *cursus_state_name(uint32_t state);
 
 /**
- * Return true if "stop_at_end" stopped the consumer, rather than a stop, a close or an error. It is
- * valid after close too, for a job's exit status.
+ * Return true if "stop_at_end" stopped the consumer, rather than a stop, a close or an error. Call
+ * it after `cursus_consumer_close`, for a job's exit status.
  */
 bool cursus_consumer_reached_end(cursus_consumer_t *consumer);
 

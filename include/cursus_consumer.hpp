@@ -101,7 +101,7 @@ public:
   }
 
   cursus_state_t state() const { return cursus_consumer_state(get()); }
-  /** True if "stop_at_end" stopped the consumer, rather than `stop`, `close` or an error. */
+  /** True if "stop_at_end" stopped the consumer, rather than `stop`, `close` or an error. Final after close. */
   bool reached_end() const { return cursus_consumer_reached_end(get()); }
   /** The fatal error that closed the consumer, if any. */
   std::optional<error> fatal_error() const {

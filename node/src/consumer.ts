@@ -207,7 +207,7 @@ export class Consumer<K = Buffer, V = Buffer>
 
   /**
    * Whether a consumer with `stopAtEnd` has reached the end. It is false if `stop`, `close` or an error ended the job
-   * before that, so use it for the exit status. Also available after close.
+   * before that, so use it for the exit status. It is final once the consumer has closed.
    */
   get reachedEnd(): boolean {
     return this.#native.reachedEnd

@@ -161,9 +161,9 @@ def test_a_rejected_commit_is_reported_even_if_the_job_has_already_closed(cluste
     args = parse(["orders", "--group=billing", "--brokers", ",".join(cluster.brokers)])
 
     class Stalled(Proxy):
-        def poll(self, *arguments, **options):
+        def poll(self, timeout, max_records):
             try:
-                return self.consumer.poll(*arguments, **options)
+                return self.consumer.poll(TIMEOUT)
             except ClosedError:
                 self.consumer.close()
                 raise
@@ -182,7 +182,7 @@ def test_a_rejected_commit_is_an_error_even_if_a_later_one_succeeds(cluster: Emb
 
     class OneCommitPerRecord(Proxy):
         def poll(self, timeout, max_records):
-            return self.consumer.poll(timeout, max_records=1)
+            return self.consumer.poll(TIMEOUT, max_records=1)
 
         def commit_async(self, batch):
             pending = self.consumer.commit_async(batch)

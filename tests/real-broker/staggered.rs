@@ -78,6 +78,7 @@ async fn consumers_and_jobs_outlast_a_staggered_restart() {
     brokers[1..].iter().for_each(|broker| cluster.start(broker));
     for (job, task) in jobs.iter().zip(job_tasks) {
         let seen = within_timeout("the end of a job", task).await.unwrap();
+        job.close(None).await;
         assert!(job.reached_end(), "{:#?}", job.statistics());
         assert_eq!(seen.distinct(), u64::from(PARTITIONS) * RECORDS_PER_WRITE);
     }

@@ -117,8 +117,8 @@ pub extern "C" fn cursus_state_name(state: u32) -> Text<'static> {
     NAMES.get(state as usize).map_or(Text::NULL, |name| Text::new(name))
 }
 
-/// Return true if "stop_at_end" stopped the consumer, rather than a stop, a close or an error. It is valid after close
-/// too, for a job's exit status.
+/// Return true if "stop_at_end" stopped the consumer, rather than a stop, a close or an error. Call it after
+/// `cursus_consumer_close`, for a job's exit status.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_reached_end(consumer: Option<&cursus_consumer_t>) -> bool {
     or_on_panic(false, || consumer.is_some_and(|it| it.client().consumer().is_ok_and(|it| it.reached_end())))
