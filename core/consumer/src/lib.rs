@@ -26,6 +26,7 @@ mod address;
 pub mod admin;
 mod backoff;
 mod batch;
+mod channel;
 mod consumer;
 mod context;
 mod dead_letters;

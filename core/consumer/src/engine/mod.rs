@@ -14,6 +14,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::{Duration, Instant, sleep_until, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+use crate::channel::close_and_drain;
 use crate::context::{Context, Spawner};
 use crate::error::{Error, Result};
 use crate::group::{self, Change, Input, Members, Selector, pattern, pattern::PatternResolver};
@@ -381,7 +382,7 @@ impl Engine {
         cx.health.status().members.clear();
         // `Consumer::close` enters `Closed` itself if it finds the message channel closed, so keep the channel open
         // until all tasks have ended.
-        drop(self.messages);
+        drop(close_and_drain(self.messages).await);
         cx.delivery.lifecycle.enter(State::Closed);
     }
 }

@@ -127,7 +127,7 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> En
 }
 
 fn no_connection(lease: &ConnectionLease) -> End {
-    End::Lost(format!("{}: no connection to fetch from", lease.connection.address()))
+    End::Lost(lease.connection.failure().to_string())
 }
 
 /// Waits until a connection has ended, or may have ended unnoticed.

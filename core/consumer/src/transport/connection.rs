@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::dialer::TransportContext;
 use super::erased::{ErasedReply, ErasedRequest};
 use super::error::RequestError;
-use super::in_flight::drive;
+use super::in_flight::{POISONED, drive};
 use super::liveness::Liveness;
 use super::request::{Conditions, QueuedRequest};
 use crate::address::Address;
@@ -55,6 +55,14 @@ impl Connection {
 
     pub(crate) fn is_dead(&self) -> bool {
         self.dead.load(Ordering::Acquire)
+    }
+
+    /// Returns the error of a request on this dead connection, which says why it ended.
+    pub(crate) fn failure(&self) -> RequestError {
+        match self.liveness.failure.get() {
+            Some(error) => error.clone(),
+            None => RequestError::Unsent(format!("the connection to {} is closed", self.address)),
+        }
     }
 
     /// Waits for the handshake. Returns false if it failed.
@@ -139,11 +147,10 @@ impl Connection {
     ) -> Result<ErasedReply, RequestError> {
         let command = request.command.clone();
         let (responder, response) = oneshot::channel();
-        let closed = || format!("the connection to {} is closed", self.address);
         let precondition = conditions.precondition.clone();
         let call = QueuedRequest { command, timeout, since: Instant::now(), conditions, responder: Some(responder) };
-        self.calls.send(call).map_err(|_| RequestError::Unsent(closed()))?;
-        let response = response.await.unwrap_or_else(|_| Err(RequestError::Lost(closed())))?;
+        self.calls.send(call).map_err(|_| self.failure())?;
+        let response = response.await.unwrap_or_else(|_| Err(RequestError::Lost(self.failure().to_string())))?;
         if let Some(precondition) = precondition {
             precondition.on_response();
         }
@@ -164,6 +171,7 @@ impl Connection {
 
     /// Counts a malformed response and closes the connection.
     pub(crate) fn poison(&self) {
+        let _ = self.liveness.failure.set(RequestError::Unsent(format!("{}: {POISONED}", self.address)));
         if !self.dead.swap(true, Ordering::AcqRel) {
             self.context.health.corrupt_frame();
         }

@@ -20,6 +20,7 @@ use super::framed::FramedSocket;
 use super::liveness::Liveness;
 use super::request::{Admit, QueuedRequest, Responder};
 use crate::address::Address;
+use crate::channel::close_and_drain;
 
 /// The size up to which the response to a cancelled request is still read, because it may be an error that the group
 /// membership needs to see. A larger one is discarded unread, because no buffer memory is reserved for it.
@@ -27,6 +28,8 @@ const LARGEST_ERROR: usize = 16 << 10;
 
 /// How many cancelled requests in a row may be in flight on a connection before further requests are held back.
 const MAX_CANCELLED: usize = 3;
+
+pub(super) const POISONED: &str = "closed after a malformed response";
 
 pub(super) async fn drive(
     address: Address,
@@ -52,10 +55,8 @@ pub(super) async fn drive(
         }
         Err(end) => end,
     };
-    let is_poisoned = dead.swap(true, Ordering::AcqRel);
-    queue.calls.close();
-    queue.waiting.extend(std::iter::from_fn(|| queue.calls.try_recv().ok()));
-    let (in_flight, unsent) = match end {
+    let (in_flight, unsent) = match &end {
+        // No handle is left to send a request.
         End::Unused => return,
         End::Backpressure => {
             let error = RequestError::Withdrawn(format!(
@@ -64,15 +65,17 @@ pub(super) async fn drive(
             (error.clone(), error)
         }
         End::Failed(reason) => {
-            // Count the failure only if requests were affected: an idle connection that the broker closed has lost
-            // nothing.
-            if queue.pending.len() + queue.waiting.len() > 0 && !is_poisoned {
-                context.health.reconnect();
-            }
             let reason = format!("{address}: {reason}");
             (RequestError::Lost(reason.clone()), RequestError::Unsent(reason))
         }
     };
+    let _ = liveness.failure.set(unsent.clone());
+    let is_poisoned = dead.swap(true, Ordering::AcqRel);
+    queue.waiting.extend(close_and_drain(queue.calls).await);
+    // Count the failure only if requests were affected: an idle connection that the broker closed has lost nothing.
+    if matches!(end, End::Failed(_)) && queue.pending.len() + queue.waiting.len() > 0 && !is_poisoned {
+        context.health.reconnect();
+    }
     for responder in queue.pending.into_iter().filter_map(|pending| pending.responder) {
         let _ = responder.send(Err(in_flight.clone()));
     }
@@ -172,7 +175,7 @@ impl RequestQueue {
     ) -> End {
         loop {
             if dead.load(Ordering::Acquire) {
-                return End::Failed("closed after a malformed response".to_owned());
+                return End::Failed(POISONED.to_owned());
             }
             if !self.is_stalled()
                 && let Some(call) = self.waiting.pop_front()

@@ -2,15 +2,20 @@
 //! so a silent connection is not closed but marked as suspect: its requests are repeated on a second connection, and
 //! new requests avoid it.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tokio::time::{Duration, Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
+
+use super::error::RequestError;
 
 pub(crate) struct Liveness {
     activity: Mutex<Activity>,
     /// Cancelled when the connection ends, if it was ever established.
     pub(super) lost: CancellationToken,
+    /// The error of requests that arrive after the connection has failed. It is set before the connection is marked as
+    /// dead.
+    pub(super) failure: OnceLock<RequestError>,
 }
 
 struct Activity {
@@ -25,7 +30,7 @@ struct Activity {
 impl Default for Liveness {
     fn default() -> Self {
         let activity = Activity { last: Instant::now(), is_paused: false, suspected: None };
-        Self { activity: Mutex::new(activity), lost: CancellationToken::new() }
+        Self { activity: Mutex::new(activity), lost: CancellationToken::new(), failure: OnceLock::new() }
     }
 }
 

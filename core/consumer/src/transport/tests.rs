@@ -28,6 +28,7 @@ use crate::types::TopicPartition;
 #[derive(Clone, Copy)]
 enum Peer {
     Silent,
+    Refuses,
     HangsUp,
     /// The test gets the broker's end of the connection.
     Accepts,
@@ -48,6 +49,7 @@ impl Network for MockNetwork {
             let (ours, theirs) = duplex(1 << 20);
             match self.0[usize::from(address.port())] {
                 Peer::Silent => std::future::pending().await,
+                Peer::Refuses => return Err(io::ErrorKind::ConnectionRefused.into()),
                 Peer::HangsUp => return Ok(Box::new(join(empty(), sink())) as Box<dyn Socket>),
                 Peer::Accepts => self.1.send(theirs).expect("the test listens"),
             }
@@ -253,7 +255,21 @@ async fn a_request_timeout_counts_as_a_reconnect_but_an_idle_disconnect_does_not
     assert!(fixture.connection.is_dead());
     assert_eq!(fixture.health.status().reconnects, 0);
     let result = call(&fixture.connection, "a", Conditions::default()).await.unwrap().0;
-    assert!(matches!(result, Err(RequestError::Unsent(_))), "{result:?}");
+    assert_eq!(result, Err(RequestError::Unsent("broker:9000: the broker closed the connection".to_owned())));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_after_a_failed_connect_gets_its_cause() {
+    for (peer, cause) in [
+        (Peer::Refuses, "broker:9000: connection refused"),
+        (Peer::Silent, "broker:9000: timed out connecting"),
+        (Peer::HangsUp, "broker:9000: the broker closed the connection"),
+    ] {
+        let fixture = opened(peer);
+        fixture.driven.await.unwrap();
+        let result = call(&fixture.connection, "a", Conditions::default()).await.unwrap().0;
+        assert!(matches!(&result, Err(RequestError::Unsent(reason)) if reason.starts_with(cause)), "{result:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -361,6 +377,7 @@ async fn a_malformed_response_closes_the_connection_and_counts_once() {
     assert!(broker.request().await.is_some());
     broker.answer("what?").await;
     assert!(matches!(request.await.unwrap(), Err(RequestError::Corrupt(_))));
+    assert_eq!(fixture.connection.failure().to_string(), "broker:9000: closed after a malformed response");
     broker.answer("ERROR: member_not_found").await;
     let result = behind.await.unwrap().0;
     assert!(matches!(result, Err(RequestError::Lost(_))), "a response after a malformed one was accepted: {result:?}");

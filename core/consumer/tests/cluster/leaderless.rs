@@ -56,6 +56,17 @@ async fn leaderless_partition_delays_no_other_and_starts_at_its_end_with_latest(
 }
 
 #[tokio::test]
+async fn a_fetch_that_cannot_connect_reports_the_cause() {
+    let (cluster, lost, broker) = cluster_and_leaderless().await;
+    let consumer = consumer_with(&cluster, &[("mode", "polling".into())]);
+    read(&consumer, &mut Seen::default(), 300).await;
+    let reason = format!("fetching {} failed: {}: connection refused", tp(lost), cluster.brokers()[broker]);
+    cluster.kill_broker(broker).await.unwrap();
+    wait_until("the health report to give the cause", &consumer, |c| c.health().reason.as_ref() == Some(&reason)).await;
+    closed(&consumer).await;
+}
+
+#[tokio::test]
 async fn reset_error_is_deferred_until_the_partition_has_a_leader() {
     let (cluster, lost, broker) = cluster_and_leaderless().await;
     let before = consumer(&cluster);
