@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, TextIO
 
 from cursus_consumer import Consumer, RebalancingError, Record, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
@@ -183,10 +183,19 @@ def start_python(program: str, *arguments: str, ctrl_c: bool = True) -> "subproc
     )
 
 
+def read_line(pipe: TextIO) -> str:
+    """Read one line from a pipe and nothing beyond it. Return an empty string once the pipe has ended.
+
+    `readline` would keep later lines in a buffer, which `Popen.communicate` bypasses.
+    """
+    with open(pipe.fileno(), "rb", buffering=0, closefd=False) as unbuffered:
+        return unbuffered.readline().decode(pipe.encoding, pipe.errors)
+
+
 def line_of(process: "subprocess.Popen[str]") -> str:
     """Wait for the next line of a program's output."""
     assert process.stdout is not None
-    line = process.stdout.readline()
+    line = read_line(process.stdout)
     if not line:
         _, errors = process.communicate(timeout=TIMEOUT)
         raise AssertionError(f"the program ended with {process.returncode}:\n{errors}")

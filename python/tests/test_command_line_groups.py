@@ -10,7 +10,7 @@ from command_line import cli, started
 from conftest import MakeCluster, MakeConsumer
 from cursus_consumer import Consumer, GroupTopicMismatchError, RebalancingError, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT, line_of, poll_records, until
+from support import TIMEOUT, line_of, poll_records, read_line, until
 
 MEMBER = ("orders", "-gg", "-Xheartbeat_interval_ms=50", "-Xrevocation_timeout_ms=60000", f"--timeout={TIMEOUT}")
 BACKLOG = ["x" * 100] * 5000
@@ -87,7 +87,7 @@ def test_a_new_member_waits_for_its_share(cluster: EmbeddedCluster, make_consume
     assert other.poll(TIMEOUT)
     with started(cluster, *MEMBER) as process:
         assert process.stderr is not None
-        assert "waiting for other members" in process.stderr.readline(), finish(process)
+        assert "waiting for other members" in read_line(process.stderr), finish(process)
         until(lambda: poll(other) and process.poll() is not None, "it has exited")
         assert len(finish(process).splitlines()) == 4
     assert cluster.committed("g", "orders") == {2: 2, 3: 2}

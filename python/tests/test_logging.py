@@ -8,7 +8,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import Consumer
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT, line_of, run_python, start_python, until
+from support import TIMEOUT, line_of, read_line, run_python, start_python, until
 
 
 def wait_for_log(caplog: pytest.LogCaptureFixture, logger: str, level: int, text: str) -> None:
@@ -152,7 +152,7 @@ def test_an_outage_is_reported_once_without_configuration(cluster: EmbeddedClust
         start_python(program.format(configure), cluster.brokers[0]) as configured,
     ):
         assert default.stderr is not None
-        warning = default.stderr.readline()
+        warning = read_line(default.stderr)
         assert "refused" in warning and "topic=unreachable" in warning
         assert default.communicate(timeout=TIMEOUT) == ("", "")
         while not line_of(configured).startswith("WARNING:cursus_consumer.outage:"):
