@@ -107,7 +107,7 @@ void test('the streams example reads on demand', async (t) => {
   const cluster = await startCluster(t)
   await cluster.produce('t', ['one', 'two', 'three', 'four'])
   const program = start(t, 'streams.mjs', cluster, 't', 'g', '3')
-  await once(program.process, 'exit')
+  await end(program)
   assert.deepEqual(program.lines, ['ONE', 'TWO', 'THREE'])
   assert.deepEqual(program.errorOutput.at(-1), 'revoked: t-0')
   assert.equal(program.process.exitCode, 0)
