@@ -225,6 +225,22 @@ void test("the redrive example handles one group's letters", async (t) => {
   assert.deepEqual([...(await cluster.committed('billing-redrive', 'orders.failed')).values()], [3n])
 })
 
+void test('the redrive example commits and reports an early end on SIGTERM', async (t) => {
+  const cluster = await startOrders(t)
+  await cluster.createTopic('orders.failed', 1)
+  await cluster.createTopic('orders.failed-again', 1)
+  const setup = `process.removeAllListeners('warning')
+    process.env.CURSUS_CONSUMER_BROKERS = brokers
+    process.env.CURSUS_CONSUMER_DEAD_LETTER_TOPIC = 'orders.failed'
+    await new Consumer(loadSettings({ topic: 'orders', groupId: 'billing', stopAtEnd: true })).run(({ offset }) => {
+      if (offset < 3n) throw new Error('failed')
+    })
+    work = async () => process.emit('SIGTERM')\n`
+  const ended = await runFragment(cluster, setup + exampleWith('billing-redrive'))
+  assert.deepEqual(ended, { code: 1, out: 'failed again: 0\n' })
+  assert.deepEqual([...(await cluster.committed('billing-redrive', 'orders.failed')).values()], [1n])
+})
+
 void test('the cancellation example posts a record', async (t) => {
   const server = createServer((request, response) => request.resume().on('end', () => response.end()))
   await once(server.listen(0, '127.0.0.1'), 'listening')

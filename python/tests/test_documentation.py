@@ -11,6 +11,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import cursus_consumer
 import pandas  # type: ignore[import-untyped]
@@ -354,7 +355,7 @@ def test_redrive_example_applies_one_groups_letters_without_overwriting_newer_da
         failing.remove(b"paid")
         calls.clear()
         for _ in range(2):
-            run_example(example_with("billing-redrive"), process=process)
+            run_example(example_with("billing-redrive"), signal=Mock(), process=process)
         assert dict(database.execute("SELECT id, status FROM orders")) == {b"a": b"shipped", b"b": b"paid"}
     assert (calls, cluster.end_offsets("orders")[0]) == ([0, 2, 3], 4)
     [again] = [record.dead_letter() for record in make_consumer(topic="orders.failed-again", stop_at_end=True)]
@@ -390,9 +391,31 @@ def test_redrive_example_finishes_if_a_fifth_of_the_letters_are_still_bad(
     service.run(lambda _: 1 / 0, dead_letter_topic="orders.failed", max_consecutive_failures=0)
     monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", cluster.brokers[0])
     monkeypatch.setenv("CURSUS_CONSUMER_MAX_FAILURE_RATIO", "0.02")
-    run_example(example_with("billing-redrive"), process=lambda record: 1 / (record.offset % 5))
+    run_example(example_with("billing-redrive"), signal=Mock(), process=lambda record: 1 / (record.offset % 5))
     assert cluster.end_offsets("orders.failed-again")[0] == 40
     assert cluster.committed("billing-redrive", "orders.failed")[0] == 200
+
+
+def test_redrive_example_commits_and_reports_an_early_end_on_sigterm(cluster, make_consumer, monkeypatch):
+    for topic in ("orders.failed", "orders.failed-again"):
+        cluster.create_topic(topic, 1)
+    cluster.produce("orders", ["v"] * 3, partition=0)
+    make_consumer(group_id="billing", stop_at_end=True).run(lambda _: 1 / 0, dead_letter_topic="orders.failed")
+    monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", cluster.brokers[0])
+    handler = """
+def process(record):
+    if record.offset == 1:
+        os.kill(os.getpid(), signal.SIGTERM)
+        raise UnavailableError("the second letter never finishes")
+"""
+    with start_python(handler + example_with("billing-redrive")) as program:
+        try:
+            _, errors = program.communicate(timeout=TIMEOUT)
+        finally:
+            program.kill()
+    assert program.returncode == 1 and "stopped before the end" in errors, errors
+    assert cluster.committed("billing-redrive", "orders.failed") == {0: 1}
+    assert not cluster.group("billing-redrive").members
 
 
 def fail_at_30(record: Record) -> None:
@@ -478,7 +501,7 @@ def process(record):
     print(record.partition, record.offset, flush=True)
 
 consumer = Consumer(brokers=sys.argv[1], topic="orders", group_id="billing")
-{example_with("signal.SIGTERM")}
+{example_with("signal.signal(signal.SIGTERM")}
 """
     cluster.fill("orders", 20_000, 10)
     process = start_python(program, ",".join(cluster.brokers))
