@@ -637,7 +637,9 @@ export class Consumer<K = Buffer, V = Buffer>
    * abandoned at the timeout is listed in `stats().givenUp`. A poll in progress rejects with `ClosedError`, and an
    * iteration ends. Handlers are aborted, unless you call {@link Consumer.stop} first: `close` then lets that stop
    * finish, within the shorter of the two timeouts, or 10 seconds if both are unlimited. If one of this consumer's
-   * handlers awaits `close`, it aborts the handlers at once, even after a stop.
+   * handlers awaits `close`, it aborts the handlers at once, even after a stop. It detects that in the async stack
+   * trace, which is cut off if a wrapper also watches the handler's promise, or in code compiled to ES2016. Such a
+   * handler waits for the stop to time out, so call only `stop` there.
    *
    * In a cooperative group the `revoked` listeners run first, and can commit. In other groups they run after the
    * consumer has closed. A listener that is still running at the deadline continues in the background.
