@@ -163,6 +163,26 @@ struct with_optional_call : std::function<void(Arguments..., const call &)> {
   }
 };
 
+/** Describes the causes that `std::throw_with_nested` has attached to an exception. */
+inline std::string nested_causes(std::exception_ptr outer) {
+  std::exception_ptr cause;
+  try {
+    if (outer) std::rethrow_exception(outer);
+  } catch (const std::nested_exception &wrapper) {
+    cause = wrapper.nested_ptr();
+  } catch (...) {
+    // It wraps nothing.
+  }
+  if (!cause) return {};
+  try {
+    std::rethrow_exception(cause);
+  } catch (const std::exception &exception) {
+    return "; caused by " + (exception.what() + nested_causes(cause));
+  } catch (...) {
+    return "; caused by an exception that is not a std::exception";
+  }
+}
+
 /**
  * Runs a handler. If it throws, fails the call and attaches the exception with `cursus_call_fail_with`. Throws only if
  * a predicate of `options` does.
@@ -170,7 +190,9 @@ struct with_optional_call : std::function<void(Arguments..., const call &)> {
 template <class Body>
 bool fail_on_exception(cursus_call_t *context, const run_options &options, Body body) {
   const auto fail = [&](const char *message) {
-    return cursus_call_fail_with(context, message, new (std::nothrow) std::exception_ptr(std::current_exception()),
+    const std::string cause = (message ? message : "") + nested_causes(std::current_exception());
+    return cursus_call_fail_with(context, cause.c_str(),
+                                 new (std::nothrow) std::exception_ptr(std::current_exception()),
                                  [](void *payload) { delete static_cast<std::exception_ptr *>(payload); });
   };
   try {

@@ -18,6 +18,14 @@ const MAX_REPEATS: usize = 1_000;
 
 const DESCRIPTOR_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The work on a partition that its next owner will repeat.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Repeats {
+    pub(crate) extent: String,
+    /// Why the work was left, if more time would not have helped.
+    pub(crate) reason: Option<&'static str>,
+}
+
 /// Identifies an activity of the consumer that can fail. The health status keeps one ongoing failure for each.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Operation {
@@ -123,12 +131,10 @@ impl Health {
 
     /// Records and logs the work that a stop or revocation, named by `cause`, leaves to the partitions' next owners.
     /// `timeout` names the limit that it had.
-    pub(crate) fn report_repeats(&self, cause: &str, timeout: &str, notes: Vec<String>) {
-        for note in notes {
-            let note = format!(
-                "{cause} ended before all work was finished: {note}. That is expected if handlers were failing or \
-                 backing off. Otherwise raise {timeout}"
-            );
+    pub(crate) fn report_repeats(&self, cause: &str, timeout: &str, notes: Vec<Repeats>) {
+        for Repeats { extent, reason } in notes {
+            let advice = format!("That is expected if handlers were failing or backing off. Otherwise raise {timeout}");
+            let note = format!("{cause} ended before all work was finished: {extent}. {}", reason.unwrap_or(&advice));
             tracing::warn!(target: "cursus_consumer::stalled", "{note}");
             let repeats = &mut self.status().repeats;
             repeats.push_back(note);

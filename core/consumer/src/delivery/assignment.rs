@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::state::{Inner, Monitor, PartitionSnapshot, PartitionState, Start};
 use crate::batch::MemberInfo;
 use crate::error::Error;
+use crate::health::Repeats;
 use crate::types::{OffsetMap, Rebalance, State, TopicPartition, listed};
 
 type Removed = BTreeMap<TopicPartition, PartitionState>;
@@ -111,7 +112,7 @@ impl Assignment {
     }
 
     /// Describes the work that the next owners of those of these partitions that are being revoked would repeat.
-    pub(crate) fn repeats(&self, partitions: &BTreeSet<TopicPartition>) -> Vec<String> {
+    pub(crate) fn repeats(&self, partitions: &BTreeSet<TopicPartition>) -> Vec<Repeats> {
         let inner = self.0.lock();
         let revoking = inner.buffer.iter().filter(|(name, state)| state.revoking && partitions.contains(name));
         revoking.filter_map(|(name, state)| inner.describe_repeats(name, state)).collect()

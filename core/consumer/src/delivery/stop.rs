@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::state::{Inner, Monitor};
+use crate::health::Repeats;
 use crate::types::{Rebalance, State};
 
 /// When a stop that begins `now` closes the consumer even if work is unfinished. The last quarter of its time is for the
@@ -100,7 +101,7 @@ impl Stop {
 
     /// Describes the work that the partitions' next owners would repeat if the stop ended now. Empty unless the
     /// consumer is stopping and has not begun to close.
-    pub(crate) fn repeats(&self) -> Vec<String> {
+    pub(crate) fn repeats(&self) -> Vec<Repeats> {
         let inner = self.0.lock();
         if inner.stop_deadline.is_none() || inner.is_closing() {
             return Vec::new();

@@ -37,6 +37,7 @@ pub struct Failure {
     pub(super) retry: Retry,
     pub(super) location: String,
     pub(super) traceback: Option<Arc<str>>,
+    pub(super) signature: Option<Arc<str>>,
 }
 
 impl Failure {
@@ -98,8 +99,22 @@ impl Failure {
         Self { traceback: (!traceback.is_empty()).then(|| traceback.into()), ..self }
     }
 
+    /// For the bindings: identifies the types and locations of the error and its causes. An empty text means that they
+    /// are unknown.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_signature(self, signature: &str) -> Self {
+        Self { signature: Some(signature.into()), ..self }
+    }
+
     pub(super) fn unlocated(cause: impl fmt::Display) -> Self {
-        Self { cause: cause.to_string(), retry: Retry::WithBackoff, location: String::new(), traceback: None }
+        Self {
+            cause: cause.to_string(),
+            retry: Retry::WithBackoff,
+            location: String::new(),
+            traceback: None,
+            signature: None,
+        }
     }
 
     /// Describes an error of any type: by its message if the type is a common one, and otherwise by the type's name.

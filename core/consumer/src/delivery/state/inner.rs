@@ -10,6 +10,7 @@ use super::{activity::Activity, finish_rule::FinishRule, partition::PartitionSta
 use super::{batch_history, buffer, end, events, loops, poll_state, topics, wakers};
 use crate::batch::Slice;
 use crate::error::{Error, ErrorKind, Result};
+use crate::health::Repeats;
 use crate::settings::CommitMode;
 use crate::types::{Rebalance, State, TopicPartition};
 
@@ -187,14 +188,15 @@ impl Inner {
     }
 
     /// Describes the work on a partition that its next owner will repeat, if there is any.
-    pub(crate) fn describe_repeats(&self, partition: &TopicPartition, state: &PartitionState) -> Option<String> {
+    pub(crate) fn describe_repeats(&self, partition: &TopicPartition, state: &PartitionState) -> Option<Repeats> {
         let progress = &state.progress;
         let (open, finished) = (progress.open_count(), progress.uncommittable_count());
         (self.rule().reports_each_record() && open + finished > 0).then(|| {
             let first = progress.first_unfinished();
-            format!(
+            let extent = format!(
                 "{partition} will be redelivered from offset {first} (in progress: {open}, finished: at most {finished})"
-            )
+            );
+            Repeats { extent, reason: progress.reason_left() }
         })
     }
 

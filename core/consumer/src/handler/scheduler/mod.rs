@@ -10,6 +10,7 @@ use tokio::time::{Duration, Instant};
 use super::admission::{Admission, Gate, Turn};
 use super::history::{FailureHistory, RETENTION};
 use super::item::{Action, Failed, Item};
+use super::known_failures::KnownFailures;
 use super::letters::Write;
 use super::limits::FailureBudget;
 use super::log::{FailureLog, FailureReport};
@@ -96,6 +97,7 @@ pub(super) struct Scheduler {
     budget: Option<FailureBudget>,
     waiting: WaitingRecords,
     outage: OutageEvidence,
+    known_failures: KnownFailures,
     /// The histories of the partitions that the run has lost, each with the time of that loss.
     lost_histories: BTreeMap<TopicPartition, (Instant, FailureHistory)>,
     /// Only for calls that have a timeout and share an event loop.
@@ -113,6 +115,7 @@ impl Scheduler {
             budget: policy.options.max_failures_per_minute.map(|limit| FailureBudget::new(limit, ratio)),
             waiting: WaitingRecords::default(),
             outage: OutageEvidence::new(policy.options.max_failure_ratio.is_some()),
+            known_failures: KnownFailures::default(),
             policy,
             now,
             version: None,
@@ -529,8 +532,8 @@ impl Scheduler {
         lease_size: usize,
         view: &mut HandlerView<'_>,
     ) -> Work {
-        item.follows_stop = view.stop_deadline().is_some();
         if item.action == Action::Handle {
+            item.follows_stop = view.stop_deadline().is_some();
             self.gate.on_call(self.now);
         } else if item.action == Action::Fail {
             self.fail_at(&item, view);

@@ -50,6 +50,8 @@ pub(crate) struct Progress {
     failed: Ranges<u64>,
     /// The records that the application has skipped. Unlike other finished records, a rewind does not repeat them.
     skipped: Ranges,
+    /// The first record that a stopping run has left to the next owner on purpose, and why.
+    left: Option<(u64, &'static str)>,
 }
 
 impl Progress {
@@ -324,6 +326,18 @@ impl Progress {
     /// Records that a run has failed on these records.
     pub(crate) fn fail(&mut self, offsets: Range<u64>, seek_epoch: u64) {
         self.failed.insert(offsets, seek_epoch);
+    }
+
+    /// Notes why a stopping run will not finish this record.
+    pub(crate) fn leave(&mut self, offset: u64, reason: &'static str) {
+        if self.left.is_none_or(|(first, _)| offset < first) {
+            self.left = Some((offset, reason));
+        }
+    }
+
+    /// Why the first unfinished record was left, if that was on purpose.
+    pub(crate) fn reason_left(&self) -> Option<&'static str> {
+        self.left.filter(|(offset, _)| *offset == self.first_unfinished()).map(|(_, reason)| reason)
     }
 
     pub(crate) fn forget_failures(&mut self) {
