@@ -49,6 +49,7 @@ class BaseRun:
         batching: tuple[int | None, Timeout] | None,
         options: Mapping[str, object],
     ) -> None:
+        self.check_host()
         self.check_function("handler", handler)
         if on_failure is not None:
             self.check_function("on_failure", on_failure)
@@ -66,6 +67,9 @@ class BaseRun:
         self.runner = consumer._start_run(dict(options), batching, on_failure is not None)
         self.runs = (*enclosing_runs.get(), self.runner.consumer_id)
         self._variables.run(enclosing_runs.set, self.runs)
+
+    def check_host(self) -> None:
+        """Raise an error if this process cannot run handlers."""
 
     def check_function(self, name: str, function: Any) -> None:
         """Raise `TypeError` if calling the function would not run it."""

@@ -1,20 +1,31 @@
 """Runs handlers on threads. `ThreadPoolExecutor` is unsuitable, because a stuck handler would block process exit."""
 
 import os
+import sys
 import time
+from _queue import SimpleQueue  # gevent replaces the one in `queue` with one that does not work between threads.
 from contextvars import Context
 from inspect import iscoroutinefunction
-from queue import SimpleQueue
 from threading import Thread
 
 from cursus_consumer._handlers import enclosing_runs
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._native import Job
+from cursus_consumer.errors import InvalidStateError
 
 
 class ThreadRun(BaseRun):
     """One `run` or `run_batches` call of `Consumer`. It starts handler threads on demand and reuses them."""
+
+    def check_host(self) -> None:
+        """Refuse gevent's threads. They are greenlets, which never run while `run` waits in native code."""
+        monkey = sys.modules.get("gevent.monkey")
+        if monkey is not None and monkey.is_module_patched("threading"):
+            raise InvalidStateError(
+                "handlers need native threads, but gevent has patched the threading module: "
+                "call monkey.patch_all(thread=False, queue=False) instead"
+            )
 
     def check_function(self, name: str, function: object) -> None:
         """Raise `TypeError` like the base class, and also for a coroutine function, which a thread cannot await."""
