@@ -50,6 +50,7 @@ const CODES = new Set<unknown>([
   '57P05',
   // mysql2.
   'ER_CON_COUNT_ERROR',
+  'ER_SERVER_SHUTDOWN',
   'PROTOCOL_CONNECTION_LOST',
 ])
 
@@ -81,6 +82,8 @@ const MESSAGES = new Set<unknown>([
   'Command timed out',
   'Connection is closed.',
   "Stream isn't writeable and enableOfflineQueue options is false",
+  // Redis is starting.
+  'LOADING Redis is loading the dataset in memory',
   // node-redis.
   'Command timed out after Nms waiting to be sent',
   'Socket closed unexpectedly',
@@ -90,6 +93,9 @@ const MESSAGES = new Set<unknown>([
 ])
 
 const GRPC_UNAVAILABLE = 14
+
+/** ShutdownInProgress and InterruptedAtShutdown. */
+const MONGO_SHUTDOWN_CODES = new Set<unknown>([91, 11600])
 
 /** Bounds the search, because a getter can make a chain of causes endless. */
 const MAX_ERRORS = 1_000
@@ -105,6 +111,7 @@ interface ErrorFields {
   readonly cause?: unknown
   readonly errors?: unknown
   readonly errorResponse?: unknown
+  readonly previousErrors?: unknown
   readonly config?: { readonly signal?: AbortSignal }
 }
 
@@ -133,8 +140,9 @@ function matches({ name, message, code, syscall, severity }: ErrorFields): boole
   const isMissingUnixSocket = code === 'ENOENT' && syscall === 'connect'
   const isGrpcUnavailable = code === GRPC_UNAVAILABLE && String(message).startsWith('14 UNAVAILABLE')
   const isPgBouncerOutage = code === '08P01' && severity === 'FATAL'
+  const isMongoShutdown = MONGO_SHUTDOWN_CODES.has(code) && String(name).startsWith('Mongo')
   const isListed = CODES.has(code) || NAMES.has(name) || MESSAGES.has(String(message).replace(/ \d+ms /, ' Nms '))
-  return isListed || isSignalTimeout || isMissingUnixSocket || isGrpcUnavailable || isPgBouncerOutage
+  return isListed || isSignalTimeout || isMissingUnixSocket || isGrpcUnavailable || isPgBouncerOutage || isMongoShutdown
 }
 
 /** A child process that rejects its input gives the same `EPIPE` as a socket, so a network client must report it. */
@@ -144,9 +152,11 @@ function isBrokenConnection({ message, code, cause, isAxiosError, fatal }: Error
   return code === 'EPIPE' && (isAxiosError === true || fatal === true)
 }
 
-function causesOf({ name, code, cause, errors, errorResponse, config }: ErrorFields): unknown[] {
+function causesOf({ name, code, cause, errors, errorResponse, previousErrors, config }: ErrorFields): unknown[] {
   // axios does not pass on why its signal was aborted.
   if (code === 'ERR_CANCELED') return [cause, config?.signal?.reason]
   if (name === 'MongoBulkWriteError') return [cause, errorResponse]
-  return Array.isArray(errors) ? [cause, ...(errors as unknown[])] : [cause]
+  // ioredis lists why a transaction was discarded in `previousErrors`.
+  const members = errors ?? previousErrors
+  return Array.isArray(members) ? [cause, ...(members as unknown[])] : [cause]
 }

@@ -147,10 +147,19 @@ void test('the errors of clients that are not installed here are recognised by t
     { message: 'fetch failed', cause: { code: 'EPIPE' } },
     { name: 'MongoBulkWriteError', errorResponse: { name: 'MongoServerSelectionError' } },
     { code: '08P01', severity: 'FATAL' },
+    { message: 'LOADING Redis is loading the dataset in memory' },
+    { name: 'ReplyError', previousErrors: [{ message: 'LOADING Redis is loading the dataset in memory' }] },
+    { code: 'ER_SERVER_SHUTDOWN' },
+    { name: 'MongoServerError', code: 91 },
+    { name: 'MongoServerError', code: 11600 },
+    { name: 'MongoBulkWriteError', code: 11600 },
   ]
   const others = [
     { code: 14, message: 'Command failed: convert' },
     { code: 12, message: '12 UNIMPLEMENTED' },
+    { code: 91, message: 'Command failed: convert' },
+    { message: 'LOADING is not a status of an order' },
+    { name: 'ReplyError', previousErrors: [{ message: 'ERR wrong number of arguments' }] },
     { name: 'MongoBulkWriteError', errorResponse: { code: 11000 } },
   ]
   assert.deepEqual([...outages, ...others].filter(isNetworkError), outages)

@@ -34,6 +34,8 @@ _NETWORK_SQL_STATES = ("08", "57P0", "53300")
 _PROTOCOL_VIOLATION = "08P01"
 # The messages of an `InterfaceError` for a lost connection. asyncpg may prefix them with "cannot call METHOD(): ".
 _CLOSED_MESSAGES = ("connection already closed", "connection is closed", "the underlying connection is closed")
+# ShutdownInProgress and InterruptedAtShutdown.
+_MONGO_SHUTDOWN_CODES = (91, 11600)
 # Bad data, a missing file and an HTTP status. In an `except` block, these are a fallback's own failure.
 _RECORD_CLASSES = {
     "ArithmeticError",
@@ -74,6 +76,8 @@ def is_network_error(error: BaseException) -> bool:
 def _is_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
     if any(name in _NETWORK_CLASSES.get(package, ()) for package, name in classes):
         return True
+    if ("pymongo", "OperationFailure") in classes:
+        return _is_mongo_shutdown(error)
     if isinstance(error, OSError):
         return error.errno in _NETWORK_ERRNOS
     if state := _sql_state(error):
@@ -87,6 +91,13 @@ def _is_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
     if classes & {("psycopg2", "InterfaceError"), ("asyncpg", "InterfaceError")}:
         return str(error).rpartition("(): ")[2] in _CLOSED_MESSAGES
     return ("sqlalchemy", "DBAPIError") in classes and getattr(error, "connection_invalidated", False)
+
+
+def _is_mongo_shutdown(error: BaseException) -> bool:
+    """Recognise a shutdown during a write's replication. pymongo reports any other as a `ConnectionFailure`."""
+    details: dict[str, list[dict[str, object]]] = getattr(error, "details", None) or {}
+    codes = [getattr(error, "code", None), *(part.get("code") for part in details.get("writeConcernErrors", ()))]
+    return any(code in _MONGO_SHUTDOWN_CODES for code in codes)
 
 
 def _sql_state(error: BaseException) -> str:

@@ -111,6 +111,15 @@ def test_redis_outage(fault):
         assert is_network_error(error_of(client.get, "key"))
 
 
+def test_redis_is_starting():
+    import redis
+
+    reply = b"-LOADING Redis is loading the dataset in memory\r\n"
+    with scripted_server(reply) as port, redis.Redis("127.0.0.1", port, retry=None) as client:
+        error = error_of(client.get, "key")
+    assert "loading" in str(error) and is_network_error(error)
+
+
 def connect_timeout(url):
     """Only the scripted servers hang. The real one listens on a Unix socket."""
     return 2 if "127.0.0.1" in url else int(TIMEOUT)
@@ -167,6 +176,17 @@ def test_database_outage(execute, fault):
 
 
 @sql_clients
+@pytest.mark.parametrize("phase", ["starting up", "shutting down"])
+def test_a_database_that_refuses_sessions_during_a_restart(execute, phase, monkeypatch):
+    for name in ("PGSSLMODE", "PGGSSENCMODE"):
+        monkeypatch.setenv(name, "disable")
+    fields = f"SFATAL\0C57P03\0Mthe database system is {phase}\0\0".encode()
+    with scripted_server(b"E" + (len(fields) + 4).to_bytes(4, "big") + fields) as port:
+        error = error_of(execute, f"postgresql://test@127.0.0.1:{port}/test", "SELECT 1")
+    assert phase in str(error) and is_network_error(error)
+
+
+@sql_clients
 def test_a_terminated_session_is_an_outage_and_a_rejected_statement_is_not(execute, database):
     assert is_network_error(error_of(execute, database, "SELECT pg_terminate_backend(pg_backend_pid())"))
     for statement, message in {
@@ -214,6 +234,9 @@ def test_a_connection_that_closes_between_the_statements_of_a_transaction_is_an_
         ("grpc", "RpcError", {}, False),
         ("pymongo.errors", "ConnectionFailure", {}, True),
         ("pymongo.errors", "DuplicateKeyError", {}, False),
+        ("pymongo.errors", "OperationFailure", {"code": 11600}, True),
+        ("pymongo.errors", "OperationFailure", {"code": 65, "details": {"writeConcernErrors": [{"code": 91}]}}, True),
+        ("pymongo.errors", "OperationFailure", {"code": 11000, "details": None}, False),
         ("botocore.exceptions", "ReadTimeoutError", {}, True),
         ("psycopg.errors", "ProtocolViolation", {"sqlstate": "08P01", "diag": SimpleNamespace(severity="FATAL")}, True),
     ],
