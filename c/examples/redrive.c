@@ -14,6 +14,8 @@
 #include <cursus_consumer.h>
 
 static cursus_consumer_t *letters;
+/* Only the main thread runs the handler. */
+static uint64_t matched, skipped;
 
 static void stop(int number) {
   signal(number, stop); /* Some systems reset the handler. */
@@ -30,7 +32,10 @@ static bool failed(cursus_error_t *error) {
 
 /* The service's own handler. */
 static bool process(const cursus_record_t *record, cursus_call_t *call) {
-  if (record->value.length == 0) return cursus_call_fail_permanently(call, "the order is empty");
+  if (record->value.length == 0) {
+    cursus_call_set_location(call, __FILE__, __LINE__, __func__);
+    return cursus_call_fail_permanently(call, "the order is empty");
+  }
   cursus_batch_t *records;
   if (failed(cursus_call_batch(call, &records))) return false;
   cursus_bytes_t metadata = {(const uint8_t *)"", 0};
@@ -50,7 +55,10 @@ static bool redrive(const cursus_record_t *record, cursus_call_t *call, void *gr
   const char *writer = cursus_dead_letter_group(letter);
   bool ok = true;
   if (writer && strcmp(writer, group) == 0) {
+    matched++;
     ok = process(cursus_call_redrive(call, cursus_dead_letter_original(letter)), call);
+  } else {
+    skipped++;
   }
   cursus_dead_letter_free(letter);
   cursus_batch_free(records);
@@ -99,11 +107,15 @@ int main(int count, char **arguments) {
 
   cursus_stats_t *stats;
   if (!failed(cursus_consumer_stats(letters, &stats))) {
-    fprintf(stderr, "failed again: %" PRIu64 "\n", cursus_stats_dead_letters(stats));
+    fprintf(stderr, "skipped: %" PRIu64 ", failed again: %" PRIu64 "\n", skipped, cursus_stats_dead_letters(stats));
   }
   cursus_stats_free(stats);
   const bool is_complete = cursus_consumer_reached_end(letters);
   if (!is_complete) fputs("stopped before the end\n", stderr);
+  if (is_complete && skipped && !matched) {
+    fprintf(stderr, "every letter was skipped: check that %s is the service's group\n", arguments[2]);
+    ok = false;
+  }
   cursus_consumer_free(letters);
   return ok && is_complete ? 0 : 1;
 }

@@ -4,8 +4,11 @@
 //     c++ -std=c++17 -pthread redrive.cpp $(pkg-config --cflags --libs cursus-consumer) -o redrive
 //     CURSUS_CONSUMER_BROKERS=127.0.0.1:9000 ./redrive orders.failed billing orders.failed-again
 
+#include <atomic>
+#include <cstdint>
 #include <iostream>
 #include <mutex>
+#include <stdexcept>
 #include <string>
 
 #include <cursus_consumer.hpp>
@@ -39,14 +42,22 @@ int main(int count, char **arguments) try {
 
   cursus::consumer letters(settings);
   const stop_on_signals signals(letters);
+  std::atomic<std::uint64_t> matched{0}, skipped{0};
   letters.run([&](const cursus::record &, const cursus::call &call) {
     const auto letter = call.batch().dead_letter(0);
-    if (letter && letter->group == group) process(call.redrive(*letter), call);
+    if (letter && letter->group == group) {
+      matched++;
+      process(call.redrive(*letter), call);
+    } else {
+      skipped++;
+    }
   });
-  std::cerr << "failed again: " << cursus_stats_dead_letters(letters.stats().get()) << '\n';
-  if (letters.reached_end()) return 0;
-  std::cerr << "stopped before the end\n";
-  return 1;
+  std::cerr << "skipped: " << skipped << ", failed again: " << cursus_stats_dead_letters(letters.stats().get()) << '\n';
+  if (!letters.reached_end()) throw std::runtime_error("stopped before the end");
+  if (skipped && !matched) {
+    throw std::runtime_error("every letter was skipped: check that " + group + " is the service's group");
+  }
+  return 0;
 } catch (const std::exception &error) {
   std::cerr << error.what() << '\n';
   return 1;

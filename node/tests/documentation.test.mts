@@ -60,7 +60,8 @@ function runFragment(cluster: EmbeddedCluster, code: string): Promise<ExitResult
   return runNode(`${IMPORTS}${setup}${code}\nprocess.exit()`, cluster.brokers[0]!)
 }
 
-const EXIT_AT_LOG = 'const { log } = console; console.log = (...values) => { log(...values); process.exit() }\n'
+const EXIT_AT_LOG = `const writeOutput = process.stdout.write.bind(process.stdout)
+  process.stdout.write = (text) => { writeOutput(text); process.exit() }\n`
 
 /** Text that identifies a fragment, code to run before and after it, and the expected output. */
 const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][] = [
@@ -133,14 +134,7 @@ for (const [text, before, after, output] of FRAGMENTS) {
   })
 }
 
-const TESTED_SEPARATELY = [
-  'maxFailureRatio',
-  'billing-redrive',
-  'tlsCaFile',
-  'shippingUrl',
-  'serviceUrl',
-  'databaseUrl',
-]
+const TESTED_SEPARATELY = ['maxFailureRatio', '-redrive', 'tlsCaFile', 'shippingUrl', 'serviceUrl', 'databaseUrl']
 
 void test('every fragment has a test', () => {
   const tested = [...FRAGMENTS.map(([text]) => text), ...TESTED_SEPARATELY].map(exampleWith)
@@ -220,9 +214,15 @@ void test("the redrive example handles one group's letters", async (t) => {
       })
     }
     work = async ({ topic, offset, value }) => print(topic, offset, value)\n`
-  const ended = await runFragment(cluster, setup + exampleWith('billing-redrive'))
-  assert.deepEqual(ended, { code: 0, out: 'orders 7 two apples\nfailed again: 0\n' })
+  const ended = await runFragment(cluster, setup + exampleWith('-redrive'))
+  assert.deepEqual(ended, { code: 0, out: 'orders 7 two apples\nskipped: 2, failed again: 0\n' })
   assert.deepEqual([...(await cluster.committed('billing-redrive', 'orders.failed')).values()], [3n])
+
+  const again = `process.env.CURSUS_CONSUMER_BROKERS = brokers\n${exampleWith('-redrive')}`
+  assert.deepEqual(await runFragment(cluster, again), { code: 0, out: 'skipped: 0, failed again: 0\n' })
+  const misspelled = await runFragment(cluster, again.replace('billing', 'biling'))
+  assert.equal(misspelled.code, 1)
+  assert.match(misspelled.out, /every letter was skipped: check that biling /)
 })
 
 void test('the redrive example commits and reports an early end on SIGTERM', async (t) => {
@@ -236,8 +236,8 @@ void test('the redrive example commits and reports an early end on SIGTERM', asy
       if (offset < 3n) throw new Error('failed')
     })
     work = async () => process.emit('SIGTERM')\n`
-  const ended = await runFragment(cluster, setup + exampleWith('billing-redrive'))
-  assert.deepEqual(ended, { code: 1, out: 'failed again: 0\n' })
+  const ended = await runFragment(cluster, setup + exampleWith('-redrive'))
+  assert.deepEqual(ended, { code: 1, out: 'skipped: 0, failed again: 0\n' })
   assert.deepEqual([...(await cluster.committed('billing-redrive', 'orders.failed')).values()], [1n])
 })
 

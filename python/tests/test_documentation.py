@@ -112,7 +112,7 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
 TESTED_SEPARATELY = re.compile(
     "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|executor.map|commit_revoked"
     "|register_metrics|health|port=9000|def test_|multi_topic|fail_next|show_letter"
-    "|logged_exception|def find|billing-redrive|source_offset|json.dumps"
+    "|logged_exception|def find|def redrive|source_offset|json.dumps"
     "|Retry-After|database_url|django|waited"  # in test_error_recipes.py
 )
 
@@ -355,7 +355,7 @@ def test_redrive_example_applies_one_groups_letters_without_overwriting_newer_da
         failing.remove(b"paid")
         calls.clear()
         for _ in range(2):
-            run_example(example_with("billing-redrive"), signal=Mock(), process=process)
+            run_example(example_with("def redrive"), signal=Mock(), process=process)
         assert dict(database.execute("SELECT id, status FROM orders")) == {b"a": b"shipped", b"b": b"paid"}
     assert (calls, cluster.end_offsets("orders")[0]) == ([0, 2, 3], 4)
     [again] = [record.dead_letter() for record in make_consumer(topic="orders.failed-again", stop_at_end=True)]
@@ -391,9 +391,23 @@ def test_redrive_example_finishes_if_a_fifth_of_the_letters_are_still_bad(
     service.run(lambda _: 1 / 0, dead_letter_topic="orders.failed", max_consecutive_failures=0)
     monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", cluster.brokers[0])
     monkeypatch.setenv("CURSUS_CONSUMER_MAX_FAILURE_RATIO", "0.02")
-    run_example(example_with("billing-redrive"), signal=Mock(), process=lambda record: 1 / (record.offset % 5))
+    run_example(example_with("def redrive"), signal=Mock(), process=lambda record: 1 / (record.offset % 5))
     assert cluster.end_offsets("orders.failed-again")[0] == 40
     assert cluster.committed("billing-redrive", "orders.failed")[0] == 200
+
+
+def test_redrive_example_fails_if_it_skips_every_letter(cluster, make_consumer, monkeypatch, capsys):
+    for topic in ("orders.failed", "orders.failed-again"):
+        cluster.create_topic(topic, 1)
+    cluster.produce("orders", ["v"] * 3, partition=0)
+    make_consumer(group_id="shipping", stop_at_end=True).run(lambda _: 1 / 0, dead_letter_topic="orders.failed")
+    monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", cluster.brokers[0])
+    example, process = example_with("def redrive"), Mock()
+    with pytest.raises(SystemExit, match="every letter was skipped: check that billing "):
+        run_example(example, signal=Mock(), process=process)
+    assert capsys.readouterr().out == "skipped: 3, failed again: 0\n"
+    run_example(example.replace("billing", "shipping", 1), signal=Mock(), process=process)
+    assert (process.call_count, cluster.committed("shipping-redrive", "orders.failed")) == (3, {0: 3})
 
 
 def test_redrive_example_commits_and_reports_an_early_end_on_sigterm(cluster, make_consumer, monkeypatch):
@@ -408,7 +422,7 @@ def process(record):
         os.kill(os.getpid(), signal.SIGTERM)
         raise UnavailableError("the second letter never finishes")
 """
-    with start_python(handler + example_with("billing-redrive")) as program:
+    with start_python(handler + example_with("def redrive")) as program:
         try:
             _, errors = program.communicate(timeout=TIMEOUT)
         finally:

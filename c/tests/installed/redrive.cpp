@@ -12,13 +12,13 @@ struct outcome {
 };
 
 /** Runs the example. With `is_stopped`, it gets SIGTERM after its first line. */
-static outcome redrive(const char *program, bool is_stopped) {
+static outcome redrive(const char *program, bool is_stopped, const char *group = "g") {
   int ends[2];
   CHECK(pipe(ends) == 0);
   const pid_t example = fork();
   if (example == 0) {
     dup2(ends[1], STDOUT_FILENO);
-    execl(program, program, "dead", "g", "again", nullptr);
+    execl(program, program, "dead", group, "again", nullptr);
     _exit(127);
   }
   close(ends[1]);
@@ -63,6 +63,8 @@ int main(int, char **arguments) {
   EQUAL(stopped.status, 1);
   EQUAL(finished.status, 0);
   EQUAL(stopped.output + finished.output, expected);
+  EQUAL(redrive(arguments[1], false).status, 0);
+  EQUAL(redrive(arguments[1], false, "misspelled").status, 1);
 
   cursus::consumer again(cluster.settings("audit").set("topic", "again").set("stop_at_end", true));
   std::uint64_t count = 0;
