@@ -15,9 +15,7 @@ import logging
 import signal
 import sys
 
-from cursus_consumer import Consumer, PermanentError, Record, is_network_error
-
-logger = logging.getLogger("orders")
+from cursus_consumer import Consumer, PermanentError, Record, UnavailableError, is_network_error
 
 
 def process(record: Record) -> None:
@@ -26,7 +24,11 @@ def process(record: Record) -> None:
         number = json.loads(record.value)["id"]
     except (ValueError, KeyError, TypeError) as error:
         raise PermanentError("the order is not a JSON object with an id") from error
-    logger.info("processed order %s", number)
+    try:
+        print(f"processed order {number}\n", end="", flush=True)
+    except OSError as error:
+        # Standard output stands in for a database. The run waits for it, and gives up on no record.
+        raise UnavailableError("cannot write to standard output") from error
 
 
 def main(brokers: str, topic: str, group: str, dead_letter_topic: str) -> None:

@@ -3,16 +3,18 @@
     pip install prometheus-client
     python examples/service.py BROKERS TOPIC GROUP DEAD_LETTER_TOPIC HTTP_PORT
 
-It serves `/metrics`, `/livez` and `/readyz`. On SIGTERM or Ctrl-C it finishes the running handlers and commits.
+It serves `/metrics`, `/livez` and `/readyz` on the address in the variable HTTP_HOST, or else on 127.0.0.1.
+On SIGTERM or Ctrl-C it finishes the running handlers and commits.
 """
 
 import logging
+import os
 import signal
 import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
-from cursus_consumer import Consumer, PermanentError, Record, is_network_error, load_settings
+from cursus_consumer import Consumer, PermanentError, Record, UnavailableError, is_network_error, load_settings
 from cursus_consumer.prometheus import register_metrics
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
@@ -23,7 +25,11 @@ def process(record: Record) -> None:
     """Process an order. Any other exception is retried."""
     if not record.value:
         raise PermanentError("the order is empty")
-    logger.info("processed %s@%d", record.topic_partition, record.offset)
+    try:
+        print(f"processed {record.topic_partition}@{record.offset}\n", end="", flush=True)
+    except OSError as error:
+        # Standard output stands in for a database. The run waits for it, and gives up on no record.
+        raise UnavailableError("cannot write to standard output") from error
 
 
 def serve(consumer: Consumer, port: int) -> ThreadingHTTPServer:
@@ -52,9 +58,9 @@ def serve(consumer: Consumer, port: int) -> ThreadingHTTPServer:
             """Keep probes and scrapes out of the log."""
 
     register_metrics(consumer)
-    server = ThreadingHTTPServer(("127.0.0.1", port), Routes)
+    server = ThreadingHTTPServer((os.environ.get("HTTP_HOST") or "127.0.0.1", port), Routes)
     Thread(target=server.serve_forever, daemon=True).start()
-    logger.info("listening on http://127.0.0.1:%d", server.server_port)
+    logger.info("listening on http://%s:%d", *server.server_address)
     return server
 
 

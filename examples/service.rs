@@ -1,5 +1,6 @@
 //! A service that handles records concurrently, in order per key, with retries and a dead-letter topic. It serves
 //! `/metrics`, `/livez` and `/readyz`. On SIGINT or SIGTERM it finishes the running handlers and commits its progress.
+//! It listens on the address in the variable `HTTP_HOST`, or else on 127.0.0.1.
 //!
 //! ```sh
 //! cargo run --bin service -- 127.0.0.1:9000 orders billing orders.failed 9464
@@ -60,7 +61,8 @@ async fn run([brokers, topic, group, dead_letter_topic, port]: [String; 5]) -> R
             consumer.stop(None);
         });
     }
-    let listener = TcpListener::bind(format!("127.0.0.1:{port}")).await?;
+    let host = std::env::var("HTTP_HOST").ok().filter(|host| !host.is_empty());
+    let listener = TcpListener::bind(format!("{}:{port}", host.as_deref().unwrap_or("127.0.0.1"))).await?;
     println!("listening on http://{}", listener.local_addr()?);
     tokio::spawn(serve(consumer.clone(), listener));
 

@@ -1,4 +1,7 @@
-/* Serves a consumer's /metrics, /livez and /readyz on a loopback port. The C and C++ examples share it. */
+/*
+ * Serves a consumer's /metrics, /livez and /readyz on the address in the variable HTTP_HOST, or else on 127.0.0.1. The
+ * C and C++ examples share it.
+ */
 
 #pragma once
 
@@ -118,7 +121,12 @@ static int listen_on(uint16_t port) {
   memset(&address, 0, sizeof address);
   address.sin_family = AF_INET;
   address.sin_port = htons(port);
-  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+  const char *host = getenv("HTTP_HOST");
+  if (!host || !*host) host = "127.0.0.1";
+  if (inet_pton(AF_INET, host, &address.sin_addr) != 1) {
+    fprintf(stderr, "HTTP_HOST is \"%s\", but must be an IPv4 address such as 0.0.0.0\n", host);
+    return -1;
+  }
   socklen_t size = sizeof address;
   const int listener = (int)socket(AF_INET, SOCK_STREAM, 0), on = 1;
   if (listener < 0 || setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, (const char *)&on, sizeof on) ||
@@ -127,7 +135,7 @@ static int listen_on(uint16_t port) {
     perror("cannot listen on the port");
     return -1;
   }
-  printf("listening on http://127.0.0.1:%d\n", ntohs(address.sin_port));
+  printf("listening on http://%s:%d\n", host, ntohs(address.sin_port));
   fflush(stdout);
   return listener;
 }

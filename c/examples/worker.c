@@ -25,7 +25,10 @@ static void stop(int number) {
 
 static bool process(const cursus_record_t *record, cursus_call_t *call, void *user_data) {
   (void)user_data;
-  if (record->value.length == 0) return cursus_call_fail_permanently(call, "the order is empty");
+  if (record->value.length == 0) {
+    cursus_call_set_location(call, __FILE__, __LINE__, __func__);
+    return cursus_call_fail_permanently(call, "the order is empty");
+  }
   if (printf("%s-%" PRIu32 "@%" PRIu64 "\n", record->topic, record->partition, record->offset) < 0 || fflush(stdout)) {
     /* Standard output stands in for a database. The run waits for it, and gives up on no record. */
     cursus_call_set_location(call, __FILE__, __LINE__, __func__);

@@ -4,8 +4,13 @@
 //     node examples/service.mjs BROKERS TOPIC GROUP
 
 import { setTimeout as sleep } from 'node:timers/promises'
+import { promisify } from 'node:util'
 
-import { Consumer, isNetworkError } from 'cursus-consumer'
+import { Consumer, isNetworkError, UnavailableError } from 'cursus-consumer'
+
+// Unlike console.log, this waits for the write, and rejects if it fails.
+const write = promisify(process.stdout.write.bind(process.stdout))
+process.stdout.on('error', () => {})
 
 const [brokers, topic, groupId] = process.argv.slice(2)
 const stop = new AbortController()
@@ -15,7 +20,10 @@ for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => stop.abort(
 // This signal aborts if the call times out or its partition is lost.
 async function work(record, { signal }) {
   await sleep(1, undefined, { signal })
-  console.log(`${record.partition}@${record.offset}`)
+  // Standard output stands in for a database. The run waits for it, and gives up on no record.
+  await write(`${record.partition}@${record.offset}\n`).catch((cause) => {
+    throw new UnavailableError('cannot write to standard output', { cause })
+  })
 }
 
 const consumer = new Consumer({ brokers, topic, groupId })

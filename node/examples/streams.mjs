@@ -5,8 +5,13 @@
 // Only the records that the last stage acknowledges are committed.
 
 import { pipeline } from 'node:stream/promises'
+import { promisify } from 'node:util'
 
 import { Consumer } from 'cursus-consumer'
+
+// Unlike console.log, this waits for the write, and rejects if it fails.
+const write = promisify(process.stdout.write.bind(process.stdout))
+process.stdout.on('error', () => {})
 
 const [brokers, topic, groupId, count = 'Infinity'] = process.argv.slice(2)
 const consumer = new Consumer({ brokers, topic, groupId, commitMode: 'ack', valueDeserializer: String })
@@ -26,7 +31,7 @@ try {
     },
     async function (results) {
       for await (const { record, text } of results) {
-        console.log(text)
+        await write(`${text}\n`)
         stream.ack(record)
       }
     },

@@ -2,18 +2,22 @@
 // /metrics, and probes at /livez and /readyz. On SIGTERM it finishes the running handlers and commits its progress.
 //
 //     npm install prom-client
-//     node examples/web_service.mjs BROKERS TOPIC GROUP PORT [DEAD_LETTER_TOPIC]
+//     node examples/web_service.mjs BROKERS TOPIC GROUP DEAD_LETTER_TOPIC HTTP_PORT
 //
-// It listens on 127.0.0.1. In a container, listen on all addresses instead.
+// It listens on the address in the variable HTTP_HOST, or else on 127.0.0.1.
 
 import { once } from 'node:events'
 import { createServer } from 'node:http'
+import { promisify } from 'node:util'
 
-import { Consumer, isNetworkError, loadSettings, PermanentError } from 'cursus-consumer'
+import { Consumer, isNetworkError, loadSettings, PermanentError, UnavailableError } from 'cursus-consumer'
 import { registerMetrics } from 'cursus-consumer/prometheus'
 import { register } from 'prom-client'
 
-const [brokers, topic, groupId, port = 8000, deadLetterTopic] = process.argv.slice(2)
+const [brokers, topic, groupId, ...rest] = process.argv.slice(2)
+// The port may also come first, and the dead-letter topic is then optional.
+const [deadLetterTopic, port = 8000] = Number.isNaN(Number(rest[0])) ? rest : [rest[1], rest[0]]
+const host = process.env.HTTP_HOST || '127.0.0.1'
 const consumer = new Consumer(loadSettings({ brokers, topic, groupId }))
 registerMetrics(consumer)
 // Not `once`: under `npm start`, one Ctrl-C can arrive twice.
@@ -30,12 +34,19 @@ const server = createServer(async ({ url }, response) => {
     response.writeHead(404).end()
   }
 })
-await once(server.listen(Number(port), '127.0.0.1'), 'listening')
-console.log(`listening on http://127.0.0.1:${server.address().port}`)
+await once(server.listen(Number(port), host), 'listening')
+console.log(`listening on http://${host}:${server.address().port}`)
 
-function work({ partition, offset, value }) {
+// Unlike console.log, this waits for the write, and rejects if it fails.
+const write = promisify(process.stdout.write.bind(process.stdout))
+process.stdout.on('error', () => {})
+
+async function work({ partition, offset, value }) {
   if (value.length === 0) throw new PermanentError('the order is empty')
-  console.log(`${partition}@${offset}`)
+  // Standard output stands in for a database. The run waits for it, and gives up on no record.
+  await write(`${partition}@${offset}\n`).catch((cause) => {
+    throw new UnavailableError('cannot write to standard output', { cause })
+  })
 }
 
 try {

@@ -2,17 +2,21 @@
 //
 //     npm install prom-client && npm install --save-dev typescript @types/node
 //     npx tsc --strict --module nodenext --types node --outDir out web_service.mts
-//     node out/web_service.mjs BROKERS TOPIC GROUP PORT [DEAD_LETTER_TOPIC]
+//     node out/web_service.mjs BROKERS TOPIC GROUP DEAD_LETTER_TOPIC HTTP_PORT
 
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { promisify } from 'node:util'
 
-import { Consumer, isNetworkError, loadSettings, PermanentError, type Record } from 'cursus-consumer'
+import { Consumer, isNetworkError, loadSettings, PermanentError, type Record, UnavailableError } from 'cursus-consumer'
 import { registerMetrics } from 'cursus-consumer/prometheus'
 import { register } from 'prom-client'
 
-const [brokers, topic, groupId, port = 8000, deadLetterTopic] = process.argv.slice(2)
+const [brokers, topic, groupId, ...rest] = process.argv.slice(2)
+// The port may also come first, and the dead-letter topic is then optional.
+const [deadLetterTopic, port = 8000] = Number.isNaN(Number(rest[0])) ? rest : [rest[1], rest[0]]
+const host = process.env.HTTP_HOST || '127.0.0.1'
 const consumer = new Consumer(loadSettings({ brokers, topic, groupId }))
 registerMetrics(consumer)
 // Not `once`: under `npm start`, one Ctrl-C can arrive twice.
@@ -29,12 +33,19 @@ const server = createServer(async ({ url }, response) => {
     response.writeHead(404).end()
   }
 })
-await once(server.listen(Number(port), '127.0.0.1'), 'listening')
-console.log(`listening on http://127.0.0.1:${(server.address() as AddressInfo).port}`)
+await once(server.listen(Number(port), host), 'listening')
+console.log(`listening on http://${host}:${(server.address() as AddressInfo).port}`)
 
-function work({ partition, offset, value }: Record): void {
+// Unlike console.log, this waits for the write, and rejects if it fails.
+const write = promisify(process.stdout.write.bind(process.stdout))
+process.stdout.on('error', () => {})
+
+async function work({ partition, offset, value }: Record): Promise<void> {
   if (value.length === 0) throw new PermanentError('the order is empty')
-  console.log(`${partition}@${offset}`)
+  // Standard output stands in for a database. The run waits for it, and gives up on no record.
+  await write(`${partition}@${offset}\n`).catch((cause: unknown) => {
+    throw new UnavailableError('cannot write to standard output', { cause })
+  })
 }
 
 try {

@@ -5,7 +5,13 @@
 // Requesting the next record marks the previous one as processed. Offsets are committed every few seconds and on close.
 // Start two instances to see them share the partitions.
 
+import { promisify } from 'node:util'
+
 import { Consumer } from 'cursus-consumer'
+
+// Unlike console.log, this waits for the write, and rejects if it fails.
+const write = promisify(process.stdout.write.bind(process.stdout))
+process.stdout.on('error', () => {})
 
 const [brokers, topic, groupId] = process.argv.slice(2)
 const consumer = new Consumer({ brokers, topic, groupId, commitMode: 'auto' })
@@ -15,7 +21,7 @@ for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => consumer.st
 
 try {
   for await (const record of consumer) {
-    console.log(`${record.topicPartition}@${record.offset}: ${record.value}`)
+    await write(`${record.topicPartition}@${record.offset}: ${record.value}\n`)
   }
 } finally {
   // Commits the processed records and leaves the group, even if a record has failed.

@@ -5,7 +5,7 @@
  *
  *     await using consumer = new Consumer({ brokers: ['127.0.0.1:9000'], topic: 'orders', groupId: 'billing' })
  *     for await (const record of consumer) {
- *       console.log(record.partition, record.offset, record.value.toString())
+ *       await work(record) // your own code
  *     }
  *
  * A {@link Consumer} shares a topic's partitions with the other members of its group, or reads manually assigned

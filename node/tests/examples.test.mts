@@ -87,7 +87,7 @@ void test('the web service writes dead letters, serves metrics and probes, and c
     't',
     ['one', '', 'three'].map((value) => ({ key: 'k', value })),
   )
-  const service = start(t, 'web_service.mjs', cluster, 't', 'g', '0', 'dead')
+  const service = start(t, 'web_service.mjs', cluster, 't', 'g', 'dead', '0')
   await cluster.waitFor(() => service.lines.includes('0@2'), { timeoutMs: TIMEOUT })
   const get = async (path: string) => (await fetch(service.lines[0]!.replace('listening on ', '') + path)).text()
   assert.deepEqual([await get('/livez'), await get('/readyz')], ['ok', 'ok'])
@@ -161,9 +161,10 @@ function startWithFault(
   ...given: string[]
 ): Program {
   const preload = `import { readSync } from 'node:fs'
-    const { log } = console
+    const write = process.stdout.write.bind(process.stdout)
+    const log = (line) => write(line + '\\n')
     let count = 0
-    console.log = (line) => { if (++count === 4) { ${code} } else log(line) }`
+    process.stdout.write = (text, done) => { if (++count === 4) { ${code}; done() } else write(text, done) }`
   const flag = `--import=data:text/javascript,${encodeURIComponent(preload)}`
   return launch(t, flag, join(PACKAGE, 'examples', name), String(cluster.brokers), 't', 'g', ...given)
 }

@@ -12,6 +12,7 @@ import uuid
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from functools import partial
+from http.client import HTTPConnection
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -216,3 +217,25 @@ def test_service_reports_dead_letters_and_stops_on_sigterm(cluster: EmbeddedClus
     program.terminate()
     assert (program.communicate(timeout=TIMEOUT)[1], program.returncode) == ("", 0)
     assert (cluster.committed(group, "orders"), cluster.end_offsets("dead")) == ({0: 3}, {0: 1})
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs a second loopback address")
+@pytest.mark.parametrize(
+    "service",
+    [[sys.executable, EXAMPLES / "service.py"], ["node", EXAMPLES.parent / "node/examples/web_service.mjs"]],
+    ids=["python", "node"],
+)
+def test_the_services_take_the_same_arguments_and_listening_address(cluster, group, service):
+    cluster.create_topic("dead", 1)
+    cluster.produce("orders", [("a", "")], partition=0)
+    command = [*service, cluster.brokers[0], "orders", group, "dead", "0"]
+    environment = os.environ | {"HTTP_HOST": "127.0.0.2"}
+    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as program:
+        try:
+            [port] = next(filter(None, (re.findall(r"listening on .*:(\d+)", line) for line in program.stdout)))
+            with closing(HTTPConnection("127.0.0.2", int(port), timeout=TIMEOUT)) as probe:
+                probe.request("GET", "/livez")
+                assert probe.getresponse().read() == b"ok"
+            until(lambda: cluster.end_offsets("dead") == {0: 1}, "the letter is written")
+        finally:
+            program.kill()

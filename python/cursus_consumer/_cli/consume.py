@@ -1,6 +1,7 @@
 """Prints a topic's records."""
 
 import logging
+import os
 import shlex
 import sys
 from contextlib import suppress
@@ -8,7 +9,7 @@ from contextlib import suppress
 from cursus_consumer import BrokerResponseError, ClosedError, Consumer, PendingCommit, RebalancingError
 from cursus_consumer._cli.arguments import Arguments
 from cursus_consumer._cli.clients import open_admin, open_consumer, settings
-from cursus_consumer._cli.output import report, write
+from cursus_consumer._cli.output import CommandError, report, write
 from cursus_consumer._cli.positions import start_offsets
 from cursus_consumer._cli.reading import POLL_SECONDS, check_end, check_reachable
 from cursus_consumer._cli.status import Progress, report_log
@@ -16,6 +17,11 @@ from cursus_consumer._cli.status import Progress, report_log
 
 def run(args: Arguments) -> None:
     """Read as a member of `--group`, or else with manually assigned partitions."""
+    if args.group and sys.__stdout__ is None:
+        raise CommandError(
+            f"standard output is closed, so group {args.group} would commit records that were not written: "
+            f"to discard them, redirect the output to {os.devnull}"
+        )
     # Disable the library's outage warnings: `Progress` reports outages sooner, and also reports the recovery.
     logging.getLogger("cursus_consumer.outage").disabled = True
     report_log("cursus_consumer.end")

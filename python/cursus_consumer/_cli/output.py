@@ -50,7 +50,10 @@ def write(batch: Batch, form: str, terminal: bool) -> None:
     """Print a batch's records in one write."""
     if form == "text" and not terminal:
         # A pipe or file gets the raw bytes, without escaping.
-        sys.stdout.buffer.write(b"\n".join([*batch.values(), b""]))
+        unwritten = memoryview(b"\n".join([*batch.values(), b""]))
+        # With PYTHONUNBUFFERED, a write to a disk that fills up stores only a part, and raises nothing.
+        while unwritten:
+            unwritten = unwritten[sys.stdout.buffer.write(unwritten) :]
     else:
         print("\n".join(line(record, form) for record in batch))
     sys.stdout.flush()
