@@ -703,7 +703,8 @@ export class Consumer<K = Buffer, V = Buffer>
    * Iterate over records until the consumer is closed. Otherwise like {@link Consumer.batches}.
    *
    * For a pipeline, use {@link Consumer.stream}. `Readable.from` reads ahead, so auto-commit would commit records that
-   * are still in the stream's buffer, unprocessed.
+   * are still in the stream's buffer, unprocessed. With an iterator as its source, `pipeline` also reports a failed sink
+   * only when the next record arrives.
    */
   records(options: StopOptions = {}): AsyncIterableIterator<Record<K, V>> {
     checkNames(options, 'signal', 'stopTimeoutMs')

@@ -83,18 +83,24 @@ for (const [name, loop] of Object.entries<(consumer: Consumer) => Promise<void>>
   })
 }
 
-void test('in ack mode a new loop receives the records that a failed pipeline read ahead', async (t) => {
-  const cluster = await startCluster(t, { records: 30 })
-  const consumer = consume(cluster, { commitMode: 'ack' })
-  const sink = new Writable({ objectMode: true, highWaterMark: 100, write: () => {} })
-  const failed = assert.rejects(pipeline(consumer, sink), /the database is down/)
-  await cluster.waitFor(() => sink.writableLength === 30)
-  sink.destroy(new Error('the database is down'))
-  const processed = new Set<string>()
-  for await (const record of consumer) {
-    consumer.ack(record)
-    if (processed.add(String(record)).size === 30) break
-  }
-  await failed
-  assert.equal(consumer.stats().oldestUnacknowledgedSeconds, undefined)
-})
+for (const source of ['stream', 'iterator']) {
+  void test(`in ack mode a new loop receives the records that a failed pipeline read ahead from its ${source}`, async (t) => {
+    const cluster = await startCluster(t, { records: 30 })
+    const consumer = consume(cluster, { commitMode: 'ack' })
+    const sink = new Writable({ objectMode: true, highWaterMark: 100, write: () => {} })
+    const records = source === 'stream' ? consumer.stream() : consumer
+    const failed = assert.rejects(pipeline(records, sink), /the database is down/)
+    await cluster.waitFor(() => sink.writableLength === 30)
+    sink.destroy(new Error('the database is down'))
+    // With an iterator, `pipeline` notices the failure only when it gets another record or the iterator ends.
+    if (source === 'stream') await failed
+    const processed = new Set<string>()
+    for await (const record of consumer) {
+      consumer.ack(record)
+      if (processed.add(String(record)).size === 30) break
+    }
+    assert.equal(consumer.stats().oldestUnacknowledgedSeconds, undefined)
+    await consumer.close()
+    await failed
+  })
+}
