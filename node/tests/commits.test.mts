@@ -58,18 +58,20 @@ void test('commitAsync reports a failure only through result()', async (t) => {
   await commit.result()
 })
 
-void test('fifty thousand asynchronous commits are coalesced', async (t) => {
+void test('thousands of asynchronous commits are coalesced', async (t) => {
   const cluster = await startCluster(t)
-  await cluster.fill('t', 50_000, 10)
+  await cluster.fill('t', 5000, 10)
   const consumer = consume(cluster)
-  let last: Promise<void> | undefined
-  let left = 50_000
+  const hold = await cluster.hold('BATCH_COMMIT')
+  const commits: Promise<void>[] = []
   for await (const record of consumer) {
-    last = consumer.commit(record)
-    if (--left === 0) break
+    if (commits.push(consumer.commit(record)) === 5000) break
   }
-  await last
-  assert.equal(await consumer.committed(0), 50_000n)
+  await hold.release()
+  await Promise.all(commits)
+  assert.equal(await consumer.committed(0), 5000n)
+  const sent = (await cluster.requests()).filter(({ command }) => command === 'BATCH_COMMIT').length
+  assert.ok(sent > 0 && sent < commits.length, `${sent} requests`)
 })
 
 void test('acks commit up to the first gap', async (t) => {

@@ -3,12 +3,10 @@
 import asyncio
 import gc
 import sys
-import threading
 import time
 import weakref
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
-from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
@@ -154,35 +152,35 @@ def test_cancelled_loop_redelivers_its_current_record(cluster: EmbeddedCluster, 
     run(main())
 
 
-def test_waits_use_no_threads_and_leak_no_descriptors(
-    cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer
-) -> None:
-    async def main() -> None:
-        async with consumer:
-            await consumer.start()
-            threads, before = threading.active_count(), open_pipes()
-            polls = [asyncio.create_task(consumer.poll()) for _ in range(100)]
-            asked = [asyncio.create_task(consumer.lag()) for _ in range(100)]
-            await asyncio.gather(*asked)
-            assert threading.active_count() == threads
-            for poll in polls:
-                poll.cancel()
-            await asyncio.gather(*polls, return_exceptions=True)
-            del polls, asked
-            await until(lambda: open_pipes() <= before)
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no descriptors to count")
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+def test_waits_use_no_threads_and_leak_no_descriptors(cluster: EmbeddedCluster, loop: str) -> None:
+    # Use a subprocess, so that the cluster's threads and sockets are not counted.
+    program = f"""
+        import asyncio, psutil, {loop}
+        process = psutil.Process()
 
-    def open_pipes() -> int:
-        # Under Wine, /proc/self is Wine's server, which loses the lock on its folder if these files are opened.
-        if sys.platform == "win32":
-            return 0
-        count = 0
-        # Without /proc, the result is empty.
-        for file in Path("/proc/self/fd").glob("*"):
-            with suppress(OSError):
-                count += str(file.readlink()).startswith("pipe:")
-        return count
+        async def threads_during_waits(count):
+            async with AsyncConsumer(brokers=sys.argv[1], commit_mode="ack", **SETTINGS) as consumer:
+                await consumer.start()
+                polls = [asyncio.create_task(consumer.poll()) for _ in range(count)]
+                await asyncio.gather(*(consumer.lag() for _ in range(count)))
+                threads = process.num_threads()
+                assert all(poll.cancel() for poll in polls)
+                await asyncio.gather(*polls, return_exceptions=True)
+            return threads
 
-    run(main())
+        async def main():
+            threads, descriptors = await threads_during_waits(1), process.num_fds()
+            more_threads = await threads_during_waits(100) - threads
+            deadline = time.monotonic() + {TIMEOUT / 2}
+            while process.num_fds() > descriptors and time.monotonic() < deadline:
+                await asyncio.sleep(0.005)
+            print(max(more_threads, 0), "threads,", max(process.num_fds() - descriptors, 0), "descriptors")
+
+        {loop}.run(main())
+    """
+    assert run_python(program, cluster.brokers[0]) == "0 threads, 0 descriptors"
 
 
 def test_busy_loop_yields_to_other_tasks(cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer) -> None:
