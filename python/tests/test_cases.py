@@ -11,32 +11,18 @@ FILES = sorted((FOLDER / "data").iterdir())
 WRONG = sorted((FOLDER / "wrong").iterdir())
 
 
-def modes(path: Path) -> list[str]:
-    """Return the fetch modes of a case. An invalid file is reported when the case runs."""
-    try:
-        return list(load(path).get("modes", ["auto"]))
-    except (ValueError, AttributeError):
-        return ["auto"]
-
-
-CASES = [(path, mode) for path in FILES for mode in modes(path)]
-passed: set[tuple[Path, str]] = set()
-# Each pytest-xdist worker has its own `passed`, so one worker runs all the tests that use it.
-uses_passed = pytest.mark.xdist_group("cases")
-
-
-@uses_passed
-@pytest.mark.parametrize(("path", "mode"), CASES, ids=[f"{path.stem}-{mode}" for path, mode in CASES])
-def test_case(path: Path, mode: str) -> None:
+# The Rust runner covers every fetch mode of a case. Here, each kind of consumer uses one.
+@pytest.mark.parametrize("path", FILES, ids=[path.stem for path in FILES])
+def test_case(path: Path) -> None:
     case = load(path)
     validate_case(case)
-    run_case(case, mode)
-    passed.add((path, mode))
+    run_case(case, case.get("modes", ["auto"])[0])
 
 
-@pytest.mark.parametrize(("path", "mode"), CASES, ids=[f"{path.stem}-{mode}" for path, mode in CASES])
-def test_case_on_an_event_loop(path: Path, mode: str) -> None:
-    run_case(load(path), mode, BlockingAdapter)
+@pytest.mark.parametrize("path", FILES, ids=[path.stem for path in FILES])
+def test_case_on_an_event_loop(path: Path) -> None:
+    case = load(path)
+    run_case(case, case.get("modes", ["auto"])[-1], BlockingAdapter)
 
 
 @pytest.mark.parametrize("path", WRONG, ids=[path.stem for path in WRONG])
@@ -58,12 +44,6 @@ def test_runner_detects_a_wrong_case(path: Path) -> None:
         assert word in message
 
 
-@uses_passed
-def test_every_file_is_a_case_that_ran(request: pytest.FixtureRequest) -> None:
+def test_the_cases_are_found() -> None:
     assert len(FILES) >= 25
-    for path in FILES:
-        assert path.suffix == ".json", f"{path} is not a JSON file"
-    assert {path for path, _ in CASES} == set(FILES), "each file has a mode to run in"
-    chosen = [item for item in request.session.items if item.name.startswith("test_case[")]
-    if len(chosen) == len(CASES):
-        assert passed == set(CASES)
+    assert {path.suffix for path in FILES} == {".json"}

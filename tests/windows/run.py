@@ -18,9 +18,7 @@ def pytest(machine, *arguments):
 
 def check_python(machine):
     machine.install_python()
-    # The omitted test would keep all blocking cases on one worker.
-    options = ["--dist=load", "-k", "not test_every_file_is_a_case_that_ran"]
-    pytest(machine, *options, *(ROOT / "python/tests" / name for name in PYTHON_TESTS))
+    pytest(machine, *(ROOT / "python/tests" / name for name in PYTHON_TESTS))
 
 
 def check_node(machine):

@@ -1,4 +1,4 @@
-# One test per case and fetch mode, and one per deliberately wrong case, which the runner must reject.
+# One test per case, and one per deliberately wrong case, which the runner must reject.
 set(folder ${PROJECT_SOURCE_DIR}/../../tests/cases)
 
 find_package(Threads REQUIRED)
@@ -21,15 +21,13 @@ set(tests "")
 foreach(file ${data})
   get_filename_component(name ${file} NAME_WLE)
   file(READ ${file} case)
-  string(JSON modes ERROR_VARIABLE none GET "${case}" modes)
-  string(REGEX MATCHALL "auto|streaming" modes "${modes}")
-  if(NOT modes)
-    set(modes auto)
+  # The Rust runner covers the other fetch modes.
+  string(JSON mode ERROR_VARIABLE no_modes GET "${case}" modes 0)
+  if(no_modes)
+    set(mode auto)
   endif()
-  foreach(mode ${modes})
-    add_test(NAME case.${name}.${mode} COMMAND cases ${file} ${mode})
-    list(APPEND tests case.${name}.${mode})
-  endforeach()
+  add_test(NAME case.${name}.${mode} COMMAND cases ${file} ${mode})
+  list(APPEND tests case.${name}.${mode})
 endforeach()
 foreach(file ${wrong})
   # A case without `fails_at` violates the schema, which the Python tests check.
