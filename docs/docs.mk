@@ -45,5 +45,5 @@ $(DOCS_VENV)/.ready: docs/site/requirements.txt
 	@touch $@
 
 $(DOCS_NODE)/.ready: docs/site/package-lock.json
-	cd docs/site && npm ci --loglevel=error --no-audit --no-fund
+	cd docs/site && npm ci $(NPM_FLAGS)
 	@touch $@

@@ -37,7 +37,7 @@ deep: ## Run all of the long test suites; takes most of a day
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),100000) ARGS="--keep-going --progress"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --cluster-restart --wire-version 1"
 	$(MAKE) explore
-	$(MAKE) test-node test-node-versions test-c RELEASE=1
+	$(MAKE) test-node test-node-packaging test-node-versions test-c test-c-variants RELEASE=1
 	$(MAKE) pythons
 	$(MAKE) check-install
 	$(MAKE) check-monitoring
@@ -51,8 +51,8 @@ deep: ## Run all of the long test suites; takes most of a day
 release-check: ## Run a sample of each long suite on Wire v2, and print a summary
 	scripts/release_check.sh
 
-check-fresh-clone: ## Run `make demo` and `make test` on the last commit, with a new user's home, paths and limits
-	scripts/check_fresh_clone.sh
+check-fresh-clone: target/node/24.24.0/node_modules/node/bin/node target/npm/.ready ## Time `make demo` and `make test` on the last commit, with a new user's home, terminal and limits; GOALS='test test' selects others
+	scripts/check_fresh_clone.sh $< $(or $(GOALS),demo test)
 
 target/c/metrics: c/examples/metrics.c c/examples/probes.h dev-c
 	@$(call CC_WITH_CURSUS,-pthread $<,$@)

@@ -1,7 +1,13 @@
 # Installs pinned tools on first use, and again when their list changes.
 
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
-NPM_FLAGS := --loglevel=error --no-audit --no-fund
+# The tools are development dependencies, which npm omits with NODE_ENV=production. Their executables are optional ones.
+NPM_FLAGS := --loglevel=error --no-audit --no-fund --include=dev --include=optional
+
+# pip must install into the virtual environment, whatever the developer has configured.
+override PIP_USER := 0
+export PIP_USER
+unexport PIP_PREFIX PIP_ROOT PIP_TARGET
 
 # Recreate the environment if it is outdated or broken, or if PYTHON is set and names a different interpreter.
 INTERPRETER = $(shell $(1) -c 'import sys; print(sys.base_prefix, sys.version)' 2>/dev/null)
@@ -54,7 +60,14 @@ tools: $(VENV)/.lint $(NODE_TOOLS) ## Install the Python and Node tools that the
 # The package's install script downloads the executable. npm 12 runs only the scripts that the manifest allows.
 target/node/%/node_modules/node/bin/node:
 	rm -rf target/node/$* && mkdir -p target/node/$*
-	cd target/node/$* && echo '{"private": true, "allowScripts": {"node": true}}' >package.json && npm install $(NPM_FLAGS) node@$*
+	cd target/node/$* && echo '{"private": true, "allowScripts": {"node": true}}' >package.json && npm install $(NPM_FLAGS) --ignore-scripts=false node@$*
+.PRECIOUS: target/node/%/node_modules/node/bin/node
+
+# The npm for those versions, because Debian's runs only on Debian's Node.
+target/npm/.ready:
+	mkdir -p $(@D)
+	cd $(@D) && echo '{"private": true}' >package.json && npm install $(NPM_FLAGS) npm@11.19.1
+	@touch $@
 
 PROMETHEUS := $(shell { command -v prometheus && command -v promtool; } >/dev/null || echo target/prometheus/.ready)
 

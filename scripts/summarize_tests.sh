@@ -1,38 +1,26 @@
 #!/usr/bin/env bash
-# Prints the counts of every test runner in the given logs, and then the failed tests.
+# Adds up what run_suite.py has reported in the given logs: one total per language, the failures, and the overall total.
 set -euo pipefail
-log=$(mktemp)
-trap 'rm -f "$log"' EXIT
-# Remove colours, and the summaries that the logs already have.
-LC_ALL=C sed -e $'s/\e\\[[0-9;]*m//g' -e '/^Summary$/,/^make test: /d' "$@" >"$log"
 
-printf '\nSummary\n'
-awk '
-    # The line of an integration test lacks the crate name, so take it from the preceding unit tests.
-    /cargo test .*--bin cursus-generate/ { name = "generated files" }
-    /^Fetch mode: / { crate = $3 " mode" }
-    /cargo test .*simulation.toml/ { crate = "simulation" }
-    /^ +Running unittests / { name = $NF; gsub(/.*\/|-[0-9a-f]+\)$/, "", name); crate = name }
-    /^ +Running tests\// { name = crate " " $2 }
-    # A crate that contains only tests.
-    /^ +Running (runner\/)?[a-z]+\.rs / { name = $NF; gsub(/.*\/|-[0-9a-f]+\)$/, "", name) }
-    /^ +Doc-tests / { name = $2 " documentation" }
-    /^test result:/ && !/ 0 passed; 0 failed; 0 ignored;/ { print name ": " $0 }
-    # Node prints one count per line.
-    /^ℹ tests / { node = "node: " $3 " tests" }
-    /^ℹ (pass|fail|cancelled|skipped) / { node = node ", " $3 " " $2 }
-    /^ℹ todo / { print node }
-    /^[0-9]+% tests passed/ { print "ctest: " $0 }
-    /^=+ .*(passed|failed|error|no tests ran).* =+$/ { print "pytest: " $0 }
-' "$log"
-# The names of failed tests come last, because the end of a long log is what a reader sees first.
-failures='^(FAILED|ERROR) |^test .* FAILED$|^error: test failed|^ *✖ |^[[:space:]]+[0-9]+ - .* \(.*\)$|^make.*: \*\*\* '
-if grep --text --quiet -E "$failures" "$log"; then
-    printf '\nFailures\n'
-    # A fetch mode is named only if one of its tests failed.
-    grep --text -E "$failures|^Fetch mode: " "$log" | awk '
-        /^Fetch mode: / { heading = $0; next }
-        /^test / && heading { print heading }
-        { heading = ""; print }
-    '
-fi
+LC_ALL=C awk '
+    function counts(name) {
+        return sprintf("%d passed, %d failed, %d skipped", passed[name], failed[name], skipped[name])
+    }
+    function add(name) {
+        passed[name] += $3
+        failed[name] += $5
+        skipped[name] += $7
+    }
+    /^[A-Za-z]+ tests: [0-9]+ passed, .* s$/ {
+        if (!($1 in passed)) languages[++known] = $1
+        add($1)
+        add("total")
+    }
+    /^[A-Za-z]+ failure: |^make.*: \*\*\* / && !seen[$0]++ { failures = failures $0 "\n" }
+    END {
+        print "\nSummary"
+        for (i = 1; i <= known; i++) print languages[i] " tests: " counts(languages[i])
+        printf "%s", failures
+        print "total: " counts("total")
+    }
+' "$@"

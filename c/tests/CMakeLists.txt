@@ -30,6 +30,12 @@ if(SANITIZER)
   link_libraries(${RUNTIME_NEEDS})
 endif()
 
+# The tests that run on Windows do not read the environment.
+if(NOT WIN32)
+  add_library(clean_environment OBJECT clean_environment.c)
+  link_libraries(clean_environment)
+endif()
+
 # Every function that the headers have, for the test that calls all of them.
 set(functions "")
 foreach(header cursus_consumer cursus_embedded)
@@ -58,6 +64,7 @@ add_executable(unload unload.c)
 set_property(TARGET unload PROPERTY LINK_LIBRARIES ${CMAKE_DL_LIBS} ${RUNTIME_NEEDS})
 get_target_property(library cursus::consumer IMPORTED_LOCATION)
 add_test(NAME dlclose_keeps_library_threads_alive COMMAND unload ${library})
+set_tests_properties(dlclose_keeps_library_threads_alive PROPERTIES TIMEOUT 120)
 
 foreach(source ${sources})
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${source})
@@ -68,7 +75,8 @@ foreach(source ${sources})
   foreach(line ${lines})
     string(REGEX REPLACE "^TEST\\((.*)\\).*$" "\\1" name "${line}")
     add_test(NAME ${name} COMMAND tests ${name})
-    set_tests_properties(${name} PROPERTIES TIMEOUT 120)
+    # Unless clean_environment.c removes this variable, the tests that load the environment fail.
+    set_tests_properties(${name} PROPERTIES TIMEOUT 120 ENVIRONMENT CURSUS_CONSUMER_INHERITED=1)
   endforeach()
 endforeach()
 
@@ -79,14 +87,19 @@ if(WIN32)
   return()
 endif()
 
+# What only `make test-variants` builds. It runs the tests that have the label `variant`.
+add_custom_target(variants)
+
 # Compile the headers in every supported standard.
 set(headers "#include <cursus_consumer.h>\n#include <cursus_embedded.h>\n")
 file(CONFIGURE OUTPUT headers.c CONTENT "${headers}int main(void) { return 0; }\n")
 foreach(standard 99 11 17)
-  add_executable(headers_c${standard} ${CMAKE_CURRENT_BINARY_DIR}/headers.c)
+  add_executable(headers_c${standard} EXCLUDE_FROM_ALL ${CMAKE_CURRENT_BINARY_DIR}/headers.c)
   set_target_properties(headers_c${standard} PROPERTIES C_STANDARD ${standard} C_EXTENSIONS OFF)
+  add_dependencies(variants headers_c${standard})
 endforeach()
-add_library(cxx20 OBJECT polling.cpp)
+add_library(cxx20 OBJECT EXCLUDE_FROM_ALL polling.cpp)
+add_dependencies(variants cxx20)
 set_target_properties(cxx20 PROPERTIES CXX_STANDARD 20 CXX_EXTENSIONS OFF)
 
 # Complete programs in the documentation.
@@ -99,7 +112,8 @@ execute_process(COMMAND awk -v "folder=${shown}/" "/^```(c|cpp)$/ { file = folde
 file(GLOB programs ${shown}/*)
 foreach(program ${programs})
   get_filename_component(name ${program} NAME_WE)
-  add_executable(${name} ${program})
+  add_executable(${name} EXCLUDE_FROM_ALL ${program})
+  add_dependencies(variants ${name})
 endforeach()
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ../README.md ../../README.md)
 
@@ -114,4 +128,6 @@ add_test(NAME manual_examples_run COMMAND manual WORKING_DIRECTORY ${CMAKE_CURRE
 set_tests_properties(manual_examples_run PROPERTIES TIMEOUT 120)
 
 find_program(PKG_CONFIG NAMES pkgconf pkg-config REQUIRED)
-add_subdirectory(installed)
+add_subdirectory(installed EXCLUDE_FROM_ALL)
+get_directory_property(drivers DIRECTORY installed BUILDSYSTEM_TARGETS)
+add_dependencies(variants ${drivers})

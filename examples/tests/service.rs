@@ -40,6 +40,9 @@ async fn the_service_dead_letters_serves_its_probes_and_commits_on_sigterm() {
     cluster.produce("t", 0, [("a", "1"), ("b", ""), ("c", "3")]).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_service"));
     command.args([&cluster.brokers().join(","), "t", "g", "dead", "0"]).stdout(Stdio::piped());
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CURSUS_CONSUMER_")) {
+        command.env_remove(name);
+    }
     command.envs([("CURSUS_CONSUMER_GROUP_TEMPLATE", "{group}.{topic}"), ("CURSUS_CONSUMER_TOPIC", "overridden")]);
     let mut service = Service(command.spawn().unwrap());
     let mut lines = BufReader::new(service.0.stdout.take().unwrap()).lines().map(Result::unwrap);

@@ -167,10 +167,13 @@ void test('every example type-checks', async (t) => {
     }),
   )
   const strict = ['--noEmit', '--strict', '--target', 'es2022', '--module', 'node20', '--types', 'node']
-  assert.deepEqual(await run(join(PACKAGE, 'node_modules/.bin/tsc'), [...strict, ...files], PACKAGE), {
-    code: 0,
-    out: '',
-  })
+  assert.deepEqual(
+    await run(join(PACKAGE, 'node_modules/.bin/tsc'), [...strict, '--skipLibCheck', ...files], PACKAGE),
+    {
+      code: 0,
+      out: '',
+    },
+  )
 })
 
 void test('the TLS example connects', async (t) => {

@@ -1,4 +1,7 @@
-/** Shared test helpers. */
+/** Shared test helpers. Importing them also cleans the environment and sets the time limit. */
+
+import './setup/environment.mjs'
+import './setup/time-limit.mjs'
 
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'

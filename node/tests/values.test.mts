@@ -6,7 +6,7 @@ import { serialize } from 'node:v8'
 
 import { Batch, InvalidArgumentError, type Offsets, Record, type RecordFields } from 'cursus-consumer'
 
-import { consume, PACKAGE, run, runNode, startCluster } from './support.mjs'
+import { consume, runNode, startCluster } from './support.mjs'
 
 const viaJson = (value: unknown): unknown => JSON.parse(JSON.stringify(value))
 
@@ -95,19 +95,6 @@ void test('errors keep their names if a bundler renames the classes', async () =
       console.log(error.name, error.stack.split(':')[0])
     }`)
   assert.deepEqual(ended, { code: 0, out: 'InvalidSettingError InvalidSettingError\n' })
-})
-
-void test('the package works under Jest with global fake timers', async () => {
-  const config = {
-    roots: ['tests/jest'],
-    testRegex: 'cjs$',
-    transform: {},
-    fakeTimers: { enableGlobally: true },
-    testTimeout: 30_000,
-  }
-  const jest = ['node_modules/jest/bin/jest.js', '--no-cache', '--no-watchman', '--config', JSON.stringify(config)]
-  const { code, out } = await run(process.execPath, jest, PACKAGE)
-  assert.equal(code, 0, out)
 })
 
 void test('a listener for an event that is never emitted causes a warning', async () => {

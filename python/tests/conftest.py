@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import os
 import sys
 import uuid
 from collections.abc import Callable, Coroutine, Iterator
@@ -20,6 +21,15 @@ Run = Callable[[Coroutine[Any, Any, None]], None]
 MakeCluster = Callable[..., EmbeddedCluster]
 
 OTHER_LOOP = "selector" if sys.platform == "win32" else "uvloop"
+
+
+def pytest_configure() -> None:
+    """Bypass proxies for every host, because these tests download nothing."""
+    for name in list(os.environ):
+        if name.lower().endswith("_proxy"):
+            del os.environ[name]
+    # Without any variable, Python would use the system's proxy on macOS and Windows.
+    os.environ.update(no_proxy="*")
 
 
 def pytest_collection_finish() -> None:

@@ -31,6 +31,7 @@ def memory(process: int) -> int:
 
 
 # This test is CPU-bound, and takes several times its 15 s while other tests share the cores.
+@pytest.mark.variant
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("mode", ["auto", "streaming"])  # `auto` begins by polling.
 def test_closed_consumers_leak_nothing(cluster: EmbeddedCluster, mode: str) -> None:

@@ -65,12 +65,20 @@ def test_output_ends_with_the_failures_of_an_early_suite(checkout):
     (checkout / "Makefile").write_text(
         "test: ; @scripts/run_tests.sh\n"
         "build-c-tests build-rust-tests test-node test-rust: ; @seq 100\n"
-        "test-python: ; @echo 'FAILED test_a.py::test_b'; echo '== 1 failed, 2 passed =='; false\n"
-        "test-c: ; @echo '100% tests passed, 0 tests failed out of 4'\n"
+        "test-python: ; @echo 'Python failure: b'; echo 'Python tests: 2 passed, 1 failed, 0 skipped in 1 s'; false\n"
+        "test-c: ; @for suite in 1 2; do echo 'C tests: 2 passed, 0 failed, 1 skipped in 1 s'; done\n"
     )
     result = make(checkout, "test")
     summary = result.stdout.partition("\nSummary\n")[2].splitlines()
     assert result.returncode == 2
-    assert summary[:2] == ["pytest: == 1 failed, 2 passed ==", "ctest: 100% tests passed, 0 tests failed out of 4"]
-    assert "FAILED test_a.py::test_b" in summary
-    assert summary[-1] == "make test: FAILED"
+    assert summary[:2] == ["Python tests: 2 passed, 1 failed, 0 skipped", "C tests: 4 passed, 0 failed, 2 skipped"]
+    assert "Python failure: b" in summary
+    assert summary[-2:] == ["total: 6 passed, 1 failed, 2 skipped", "make test: FAILED"]
+
+
+def test_tools_are_installed_whatever_the_developer_has_exported(checkout, monkeypatch):
+    monkeypatch.setenv("NODE_ENV", "production")
+    monkeypatch.setenv("PIP_USER", "1")
+    with (checkout / "Makefile").open("a") as makefile:
+        makefile.write('settings: ; @echo "omit=$$(npm config get omit $(NPM_FLAGS)) user=$$PIP_USER"\n')
+    assert make(checkout, "settings").stdout == "omit= user=0\n"

@@ -136,7 +136,7 @@ class Native(AbstractContextManager):
         run(self.python, "-m", "pip", "install", *PINS, *PYTEST, ROOT)
 
     def install_node(self):
-        run("npm", "ci", "--no-audit", "--no-fund", cwd=ROOT / "node")
+        run("npm", "ci", "--include=dev", "--no-audit", "--no-fund", cwd=ROOT / "node")
         npm_install(WORK / "node", f"git+{ROOT.as_uri()}", "--allow-git=root")
 
     def install_c(self):

@@ -76,3 +76,6 @@ endforeach()
 if(NOT APPLE AND NOT SANITIZER)
   include(static.cmake)
 endif()
+
+get_directory_property(all_tests TESTS)
+set_tests_properties(${all_tests} PROPERTIES LABELS variant)

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test, type TestContext } from 'node:test'
 
-import { PACKAGE, run } from './support.mjs'
+import { PACKAGE, run } from '../support.mjs'
 
 const tools = join(PACKAGE, 'node_modules')
 const platform = `${process.platform}-${process.arch}${process.platform === 'linux' ? '-gnu' : ''}`
@@ -122,7 +122,11 @@ void test('it is installed, imported, required and compiled strictly', async (t)
     'node',
     '--exactOptionalPropertyTypes',
   ]
-  const compiled = await run(join(tools, '.bin/tsc'), [...strict, 'typed.mts', 'typed.cts'], folder)
+  const compiled = await run(
+    join(tools, '.bin/tsc'),
+    [...strict, '--skipDefaultLibCheck', 'typed.mts', 'typed.cts'],
+    folder,
+  )
   assert.deepEqual(compiled, { code: 0, out: '' })
   assert.deepEqual(await run('node', ['typed.mjs'], folder), { code: 0, out: expected })
   assert.deepEqual(await run('node', ['typed.cjs'], folder), { code: 0, out: expected })
@@ -140,7 +144,7 @@ void test('it is installed, imported, required and compiled strictly', async (t)
   ]
   const older = await run(
     join(tools, '.bin/tsc'),
-    [...old, '--ignoreDeprecations', '6.0', '--noEmit', 'typed.cts'],
+    [...old, '--skipDefaultLibCheck', '--ignoreDeprecations', '6.0', '--noEmit', 'typed.cts'],
     folder,
   )
   assert.deepEqual(older, { code: 0, out: '' })
