@@ -1,6 +1,9 @@
 import { CursusError, type CursusErrorOptions } from './base-errors.js';
 import type { TopicPartition } from './partition.js';
 export * from './base-errors.js';
+export declare class RetryableError extends CursusError {
+    get retryable(): boolean;
+}
 export declare class InvalidStateError extends CursusError {
     readonly code = "ERR_INVALID_STATE";
 }
@@ -11,22 +14,22 @@ export interface StaleErrorOptions extends CursusErrorOptions {
     readonly stale?: readonly TopicPartition[] | undefined;
     readonly owned?: readonly TopicPartition[] | undefined;
 }
-export declare class RebalancingError extends CursusError {
+export declare class RebalancingError extends RetryableError {
     readonly code = "ERR_REBALANCING";
     readonly stale: readonly TopicPartition[];
     readonly owned: readonly TopicPartition[];
     constructor(message?: string, options?: StaleErrorOptions);
 }
-export declare class TimedOutError extends CursusError {
+export declare class TimedOutError extends RetryableError {
     readonly code = "ERR_TIMED_OUT";
 }
-export declare class CommitOutcomeUnknownError extends CursusError {
+export declare class CommitOutcomeUnknownError extends RetryableError {
     readonly code = "ERR_COMMIT_OUTCOME_UNKNOWN";
 }
 export declare class OffsetRegressionError extends CursusError {
     readonly code = "ERR_OFFSET_REGRESSION";
 }
-export declare class UnreachableError extends CursusError {
+export declare class UnreachableError extends RetryableError {
     readonly code = "ERR_UNREACHABLE";
 }
 export declare class UnknownTopicError extends CursusError {
@@ -47,7 +50,7 @@ export declare class RecordTooLargeError extends CursusError {
 export declare class BrokerResponseError extends CursusError {
     readonly code = "ERR_BROKER";
 }
-export declare class ProtocolError extends CursusError {
+export declare class ProtocolError extends RetryableError {
     readonly code = "ERR_PROTOCOL";
 }
 export declare class ForkedError extends CursusError {
@@ -56,7 +59,7 @@ export declare class ForkedError extends CursusError {
 export declare class InternalError extends CursusError {
     readonly code = "ERR_INTERNAL";
 }
-export declare class MaxPollIntervalError extends CursusError {
+export declare class MaxPollIntervalError extends RetryableError {
     readonly code = "ERR_MAX_POLL_INTERVAL";
     readonly stale: readonly TopicPartition[];
     constructor(message?: string, options?: StaleErrorOptions);

@@ -2,7 +2,7 @@ export { Consumer, type ConsumerEvents, type ConsumerListener, type PendingCommi
 export type { Deserializers } from './deserializers.js';
 export type { RecordDetails } from './details.js';
 export { loadSettings, type LoadSettingsOptions } from './environment.js';
-export { AuthenticationError, AuthorizationError, type BrokerFailure, BrokerResponseError, ClosedError, CommitOutcomeUnknownError, CursusError, type CursusErrorOptions, ForkedError, GroupTopicMismatchError, InternalError, InvalidArgumentError, InvalidSettingError, InvalidStateError, MaxPollIntervalError, OffsetGapError, OffsetRegressionError, ProtocolError, RebalancingError, RecordTooLargeError, type StaleErrorOptions, TimedOutError, TlsError, UnknownTopicError, UnreachableError, UnsupportedError, } from './errors.js';
+export { AuthenticationError, AuthorizationError, type BrokerFailure, BrokerResponseError, ClosedError, CommitOutcomeUnknownError, CursusError, type CursusErrorOptions, ForkedError, GroupTopicMismatchError, InternalError, InvalidArgumentError, InvalidSettingError, InvalidStateError, MaxPollIntervalError, OffsetGapError, OffsetRegressionError, ProtocolError, RebalancingError, RecordTooLargeError, RetryableError, type StaleErrorOptions, TimedOutError, TlsError, UnknownTopicError, UnreachableError, UnsupportedError, } from './errors.js';
 export { type ErrorPredicates, HandlerFailedError, type HandlerFailedErrorOptions, PermanentError, RetryAfterError, UnavailableError, } from './failures.js';
 export type { GroupDescription, GroupMember, GroupMetadata, PartitionDescription } from './group.js';
 export type { Handler, HandlerContext, RunBatchesOptions, RunOptions } from './handlers.js';

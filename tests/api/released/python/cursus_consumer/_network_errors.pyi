@@ -1,14 +1,18 @@
 ...
 import errno
-_NETWORK_CLASSES = {'aiohttp': {'ClientConnectionError', 'ContentLengthError', 'TransferEncodingError'}, 'asyncio': {'IncompleteReadError', 'TimeoutError'}, 'builtins': {'ConnectionError', 'TimeoutError'}, 'concurrent': {'TimeoutError'}, 'http': {'IncompleteRead'}, 'httpx': {'NetworkError', 'RemoteProtocolError', 'TimeoutException'}, 'redis': {'ConnectionError', 'TimeoutError'}, 'requests': {'ChunkedEncodingError', 'ConnectionError', 'Timeout'}, 'socket': {'gaierror'}, 'sqlalchemy': {'DisconnectionError', 'TimeoutError'}, 'ssl': {'SSLCertVerificationError', 'SSLEOFError', 'SSLZeroReturnError'}, 'urllib3': {'ProtocolError', 'TimeoutError'}}
+_NETWORK_CLASSES = {'aiohttp': {'ClientConnectionError', 'ContentLengthError', 'TransferEncodingError'}, 'asyncio': {'IncompleteReadError', 'TimeoutError'}, 'botocore': {'ReadTimeoutError'}, 'builtins': {'ConnectionError', 'TimeoutError'}, 'concurrent': {'TimeoutError'}, 'http': {'IncompleteRead'}, 'httpx': {'NetworkError', 'RemoteProtocolError', 'TimeoutException'}, 'pymongo': {'ConnectionFailure'}, 'redis': {'ConnectionError', 'TimeoutError'}, 'requests': {'ChunkedEncodingError', 'ConnectionError', 'Timeout'}, 'socket': {'gaierror'}, 'sqlalchemy': {'DisconnectionError', 'TimeoutError'}, 'ssl': {'SSLCertVerificationError', 'SSLEOFError', 'SSLZeroReturnError'}, 'urllib3': {'ProtocolError', 'TimeoutError'}}
 _NETWORK_ERRNOS = (errno.EADDRNOTAVAIL, errno.EHOSTDOWN, errno.EHOSTUNREACH, errno.ENETDOWN, errno.ENETRESET, errno.ENETUNREACH, errno.ENOTCONN)
 _NETWORK_SQL_STATES = ('08', '57P0', '53300')
+_PROTOCOL_VIOLATION = '08P01'
+_CLOSED_MESSAGES = ('connection already closed', 'connection is closed', 'the underlying connection is closed')
 _RECORD_CLASSES = {'ArithmeticError', 'AssertionError', 'AttributeError', 'ClientResponseError', 'DataError', 'FileNotFoundError', 'HTTPError', 'IntegrityError', 'InvalidURL', 'LookupError', 'TypeError', 'ValueError'}
 def is_network_error(error: BaseException) -> bool:
     ...
 def _is_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
     ...
 def _sql_state(error: BaseException) -> str:
+    ...
+def _is_fatal(error: BaseException) -> bool:
     ...
 def _causes(error: BaseException, class_names: set[str]) -> list[BaseException]:
     ...

@@ -5,7 +5,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, ClassVar
 from cursus_consumer._delays import delay_seconds
 from cursus_consumer._native import Batch, Record, TopicPartition
-__all__ = ['AuthenticationError', 'AuthorizationError', 'BrokerFailure', 'BrokerResponseError', 'ClosedError', 'CommitOutcomeUnknownError', 'CursusError', 'ForkedError', 'GroupTopicMismatchError', 'HandlerFailedError', 'InternalError', 'InvalidArgumentError', 'InvalidSettingError', 'InvalidStateError', 'MaxPollIntervalError', 'OffsetGapError', 'OffsetRegressionError', 'PermanentError', 'ProtocolError', 'RebalancingError', 'RecordTooLargeError', 'RetryAfterError', 'TimedOutError', 'TlsError', 'UnavailableError', 'UnknownTopicError', 'UnreachableError', 'UnsupportedError']
+__all__ = ['AuthenticationError', 'AuthorizationError', 'BrokerFailure', 'BrokerResponseError', 'ClosedError', 'CommitOutcomeUnknownError', 'CursusError', 'ForkedError', 'GroupTopicMismatchError', 'HandlerFailedError', 'InternalError', 'InvalidArgumentError', 'InvalidSettingError', 'InvalidStateError', 'MaxPollIntervalError', 'OffsetGapError', 'OffsetRegressionError', 'PermanentError', 'ProtocolError', 'RebalancingError', 'RecordTooLargeError', 'RetryAfterError', 'RetryableError', 'TimedOutError', 'TlsError', 'UnavailableError', 'UnknownTopicError', 'UnreachableError', 'UnsupportedError']
 @dataclass(frozen=True)
 class BrokerFailure:
     ...
@@ -31,6 +31,9 @@ class CursusError(Exception):
     ...
     def __init__(self, message: str='', *, broker: BrokerFailure | None=None) -> None:
         self.broker = ...
+class RetryableError(CursusError):
+    ...
+    retryable = True
 class InvalidSettingError(CursusError, ValueError):
     ...
     code = 'ERR_INVALID_SETTING'
@@ -47,11 +50,10 @@ class ClosedError(CursusError):
     ...
     code = 'ERR_CLOSED'
     number = 4
-class RebalancingError(CursusError):
+class RebalancingError(RetryableError):
     ...
     code = 'ERR_REBALANCING'
     number = 5
-    retryable = True
     stale: list['TopicPartition']
     ...
     owned: list['TopicPartition']
@@ -59,25 +61,22 @@ class RebalancingError(CursusError):
     def __init__(self, message: str='', *, broker: BrokerFailure | None=None, stale: Iterable['TopicPartition']=(), owned: Iterable['TopicPartition']=()) -> None:
         self.stale = ...
         self.owned = ...
-class TimedOutError(CursusError, TimeoutError):
+class TimedOutError(RetryableError, TimeoutError):
     ...
     code = 'ERR_TIMED_OUT'
     number = 6
-    retryable = True
-class CommitOutcomeUnknownError(CursusError):
+class CommitOutcomeUnknownError(RetryableError):
     ...
     code = 'ERR_COMMIT_OUTCOME_UNKNOWN'
     number = 7
-    retryable = True
 class OffsetRegressionError(CursusError):
     ...
     code = 'ERR_OFFSET_REGRESSION'
     number = 8
-class UnreachableError(CursusError, ConnectionError):
+class UnreachableError(RetryableError, ConnectionError):
     ...
     code = 'ERR_UNREACHABLE'
     number = 9
-    retryable = True
 class UnknownTopicError(CursusError):
     ...
     code = 'ERR_UNKNOWN_TOPIC'
@@ -107,11 +106,10 @@ class BrokerResponseError(CursusError):
     ...
     code = 'ERR_BROKER'
     number = 15
-class ProtocolError(CursusError):
+class ProtocolError(RetryableError):
     ...
     code = 'ERR_PROTOCOL'
     number = 16
-    retryable = True
 class ForkedError(CursusError):
     ...
     code = 'ERR_FORKED'
@@ -120,11 +118,10 @@ class InternalError(CursusError):
     ...
     code = 'ERR_INTERNAL'
     number = 18
-class MaxPollIntervalError(CursusError):
+class MaxPollIntervalError(RetryableError):
     ...
     code = 'ERR_MAX_POLL_INTERVAL'
     number = 19
-    retryable = True
     stale: list['TopicPartition']
     ...
     def __init__(self, message: str='', *, broker: BrokerFailure | None=None, stale: Iterable['TopicPartition']=()) -> None:

@@ -19,7 +19,8 @@ class _Kind(IntEnum):
     ...
     PERMANENT = 0
     RETRYABLE = 1
-    UNAVAILABLE = 2
+    RETRY_AFTER = 2
+    UNAVAILABLE = 3
 class Failure(NamedTuple):
     ...
     cause: str
