@@ -654,9 +654,10 @@ void cursus_settings_set_metadata_refresh_ms(cursus_settings_t *settings,
 
 /**
  * How long every reachable broker must report a topic as unknown before it counts as missing, in
- * milliseconds. Unless you set this, a cluster that seems to be restarting gets up to 15 minutes.
+ * milliseconds. If unset, that is 5 seconds, or up to 15 minutes while the cluster seems to be
+ * restarting.
  *
- * From 0 to 3600000. Default: 5000.
+ * From 0 to 3600000. Not set by default.
  */
 void cursus_settings_set_topic_missing_timeout_ms(cursus_settings_t *settings,
                                                   uint64_t value);

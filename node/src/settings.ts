@@ -117,8 +117,8 @@ export interface ConsumerSettings {
    */
   readonly metadataRefreshMs?: number | null | undefined
   /**
-   * How long every reachable broker must report a topic as unknown before it counts as missing, in milliseconds. Unless you set
-   * this, a cluster that seems to be restarting gets up to 15 minutes. 5000 by default; from 0 to 3600000.
+   * How long every reachable broker must report a topic as unknown before it counts as missing, in milliseconds. If unset, that
+   * is 5 seconds, or up to 15 minutes while the cluster seems to be restarting. Not set by default; from 0 to 3600000.
    */
   readonly topicMissingTimeoutMs?: number | null | undefined
   /** Whether to connect with TLS. The consumer verifies each broker's certificate and host name. `false` by default. */

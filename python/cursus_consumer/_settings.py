@@ -126,9 +126,9 @@ class OptionalSettings(TypedDict, total=False):
     10000 by default; from 100 to 3600000.
     """
     topic_missing_timeout_ms: int | None
-    """How long every reachable broker must report a topic as unknown before it counts as missing, in milliseconds.
-    Unless you set this, a cluster that seems to be restarting gets up to 15 minutes.
-    5000 by default; from 0 to 3600000.
+    """How long every reachable broker must report a topic as unknown before it counts as missing, in milliseconds. If
+    unset, that is 5 seconds, or up to 15 minutes while the cluster seems to be restarting.
+    Not set by default; from 0 to 3600000.
     """
     tls: bool | None
     """Whether to connect with TLS. The consumer verifies each broker's certificate and host name. False by default."""

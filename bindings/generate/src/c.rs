@@ -6,7 +6,7 @@ use cursus_consumer::error::ERRORS;
 use cursus_consumer::settings::{Kind, SETTINGS, Setting};
 use cursus_consumer::statistics::{Kind as StatisticKind, PARTITION_STATISTICS, STATISTICS, Statistic};
 
-use crate::{NOTICE, lines};
+use crate::{NOTICE, lines, shown_default};
 
 /// The `max_width` of rustfmt.toml.
 const WIDTH: usize = 120;
@@ -80,7 +80,7 @@ fn accepted(row: &Setting) -> String {
         Kind::Integer { min, max } => format!("From {min} to {max}. "),
         _ => String::new(),
     };
-    match row.default {
+    match shown_default(row) {
         None => format!("{values}Required."),
         Some("") => format!("{values}Not set by default."),
         Some(default) => format!("{values}Default: {default}."),

@@ -91,6 +91,12 @@ fn lines(doc: &str) -> impl Iterator<Item = &str> {
     doc.lines().map(str::trim).filter(|line| !line.is_empty())
 }
 
+/// Returns the default to document. Setting `topic_missing_timeout_ms` turns off the wait for a restarting cluster, even
+/// with the table's value, so it is shown as unset.
+fn shown_default(row: &cursus_consumer::settings::Setting) -> Option<&'static str> {
+    if row.name == "topic_missing_timeout_ms" { Some("") } else { row.default }
+}
+
 /// Joins a doc comment into one line.
 fn paragraph(doc: &str) -> String {
     lines(doc).collect::<Vec<_>>().join(" ")

@@ -6,7 +6,7 @@ use cursus_consumer::settings::{Kind, RUN_OPTIONS, SETTINGS, Setting, Spelling};
 use cursus_consumer::statistics::{Kind as StatisticKind, PARTITION_STATISTICS, STATISTICS, Statistic};
 
 use crate::option_text::{describe_setting, limits_and_default};
-use crate::{NOTICE, literals, paragraph};
+use crate::{NOTICE, literals, paragraph, shown_default};
 
 /// The maximum width of a comment line.
 pub(crate) const WIDTH: usize = 130;
@@ -16,8 +16,9 @@ pub(crate) fn settings() -> String {
     module.push_str("/** The options of the `Consumer` constructor. */\nexport interface ConsumerSettings {\n");
     for row in SETTINGS {
         let kind = setting_type(row);
-        let default = match (row.default, row.kind) {
+        let default = match (shown_default(row), row.kind) {
             (None, _) => String::new(),
+            (Some(""), Kind::Integer { min, max }) => format!("Not set by default; from {min} to {max}."),
             (Some(number), Kind::Integer { min, max }) => format!("{number} by default; from {min} to {max}."),
             (Some(""), _) => "Not set by default.".to_owned(),
             (Some(text), _) => format!("`{text}` by default."),

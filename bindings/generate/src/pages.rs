@@ -8,7 +8,7 @@ use cursus_consumer::settings::{Kind, SETTINGS};
 use cursus_consumer::statistics::{Kind as StatisticKind, PARTITION_STATISTICS, STATISTICS, Statistic};
 use cursus_embedded::control_port::{Argument, TABLE};
 
-use crate::{NOTICE, paragraph};
+use crate::{NOTICE, paragraph, shown_default};
 
 pub(crate) fn page(title: &str, about: &str) -> String {
     format!("<!-- {NOTICE} -->\n# {title}\n\n{about}\n")
@@ -38,7 +38,7 @@ pub(crate) fn settings() -> String {
             Kind::Path => "file path".to_owned(),
             other => unreachable!("no description for the type of {}: {other:?}", row.name),
         };
-        let default = match (row.default, row.kind) {
+        let default = match (shown_default(row), row.kind) {
             (Some(""), _) => "none".to_owned(),
             (None, _) => "required".to_owned(),
             (Some(number), Kind::Integer { .. }) => number.parse().map_or(number.to_owned(), with_separators),

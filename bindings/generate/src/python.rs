@@ -6,7 +6,7 @@ use cursus_consumer::settings::{Kind, RUN_OPTIONS, SETTINGS, Setting};
 use cursus_consumer::statistics::{Kind as StatisticKind, PARTITION_STATISTICS, STATISTICS, Statistic};
 
 use crate::option_text::{describe_setting, limits_and_default};
-use crate::{NOTICE, literals, paragraph};
+use crate::{NOTICE, literals, paragraph, shown_default};
 
 /// The `line-length` of ruff.toml.
 const WIDTH: usize = 120;
@@ -42,8 +42,9 @@ fn entries(module: &mut String, rows: &[&Setting]) {
         let kind = setting_type(row);
         let unset = if row.default.is_some() { " | None" } else { "" };
         let _ = writeln!(module, "    {}: {kind}{unset}", row.name);
-        let default = match (row.default, row.kind) {
+        let default = match (shown_default(row), row.kind) {
             (None, _) => String::new(),
+            (Some(""), Kind::Integer { min, max }) => format!("Not set by default; from {min} to {max}."),
             (Some(number), Kind::Integer { min, max }) => format!("{number} by default; from {min} to {max}."),
             (Some(flag), Kind::Boolean) => format!("{} by default.", if flag == "true" { "True" } else { "False" }),
             (Some(""), _) => "Not set by default.".to_owned(),

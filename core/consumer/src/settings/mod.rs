@@ -233,7 +233,7 @@ settings! {
     /// The interval between checks for leader changes, truncated logs and unassigned partitions, in milliseconds.
     metadata_refresh_ms: u64 => u64 = Kind::Integer { min: 100, max: 3_600_000 }, Some("10000");
     /// How long every reachable broker must report a topic as unknown before it counts as missing, in
-    /// milliseconds. Unless you set this, a cluster that seems to be restarting gets up to 15 minutes.
+    /// milliseconds. If unset, that is 5 seconds, or up to 15 minutes while the cluster seems to be restarting.
     topic_missing_timeout_ms: u64 => u64 = Kind::Integer { min: 0, max: 3_600_000 }, Some("5000");
     /// Whether to connect with TLS. The consumer verifies each broker's certificate and host name.
     tls: bool => bool = Kind::Boolean, Some("false");

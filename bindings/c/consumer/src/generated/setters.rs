@@ -231,9 +231,9 @@ pub extern "C" fn cursus_settings_set_metadata_refresh_ms(settings: Option<&curs
 }
 
 /// How long every reachable broker must report a topic as unknown before it counts as missing, in
-/// milliseconds. Unless you set this, a cluster that seems to be restarting gets up to 15 minutes.
+/// milliseconds. If unset, that is 5 seconds, or up to 15 minutes while the cluster seems to be restarting.
 ///
-/// From 0 to 3600000. Default: 5000.
+/// From 0 to 3600000. Not set by default.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_topic_missing_timeout_ms(settings: Option<&cursus_settings_t>, value: u64) {
     cursus_settings_t::set_deferred(settings, "topic_missing_timeout_ms", value);
