@@ -20,6 +20,7 @@ from cursus_consumer._handlers import HandlerContext, handler_context
 from cursus_consumer._histogram import Histogram
 from cursus_consumer._loading import load_settings
 from cursus_consumer._logged_errors import logged_exception
+from cursus_consumer._monitoring import Health, MetricFamily, Sample
 from cursus_consumer._native import BaseConsumer, Batch, Consumer, PendingCommit, Record, TopicPartition, __version__
 from cursus_consumer._network_errors import is_network_error
 from cursus_consumer._run_options import RunOptions
@@ -60,7 +61,6 @@ from cursus_consumer.errors import (
 
 if TYPE_CHECKING:
     from cursus_consumer._asyncio import AsyncConsumer
-    from cursus_consumer._monitoring import Health, MetricFamily, Sample
     from cursus_consumer._to_thread import to_thread
 
 __all__ = [
@@ -138,9 +138,4 @@ def __getattr__(name: str) -> Any:
         from cursus_consumer._to_thread import to_thread
 
         return to_thread
-    # Imported lazily, because defining these dataclasses would slow down the import for programs that do not use them.
-    if name in ("Health", "MetricFamily", "Sample"):
-        from cursus_consumer import _monitoring
-
-        return getattr(_monitoring, name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

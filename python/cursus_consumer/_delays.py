@@ -12,7 +12,8 @@ def delay_seconds(delay: object) -> float | None:
         return None
     try:
         seconds = _convert(delay)
-    except (TypeError, ValueError, OverflowError):
+    # The import of the date parser raises OSError if the process is out of descriptors.
+    except (TypeError, ValueError, OverflowError, OSError):
         return None
     return seconds if 0 <= seconds < inf else None
 

@@ -1,6 +1,8 @@
 """A consumer whose process runs out of file descriptors says so, and recovers."""
 
+import os
 import signal
+import subprocess
 import sys
 
 import pytest
@@ -77,3 +79,47 @@ async def main():
 asyncio.run(main())
 """
     assert run_python(PRELUDE + program, ",".join(cluster.brokers)) == "True"
+
+
+FEW_IMPORTS = """
+import resource, sys
+from cursus_consumer import Consumer, RetryAfterError
+
+consumer = Consumer(brokers=sys.argv[1], topic="orders", group_id="billing", mode="polling")
+assert "logging" not in sys.modules
+
+def exhaust():
+    resource.setrlimit(resource.RLIMIT_NOFILE, (3, 3))
+"""
+
+
+def run_with_few_imports(program, cluster):
+    # -S, because another package's .pth file may import the modules in question.
+    command = [sys.executable, "-S", "-c", FEW_IMPORTS + program, ",".join(cluster.brokers)]
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+    ended = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    assert ended.returncode == 0, ended.stderr
+    assert "Traceback" not in ended.stderr
+    return ended
+
+
+def test_the_warning_is_printed_if_logging_cannot_be_imported(cluster):
+    program = """
+exhaust()
+while not consumer.stats().last_error:
+    consumer.poll(timeout=0.01)
+consumer.close(0)
+"""
+    assert "run out of file descriptors" in run_with_few_imports(program, cluster).stderr
+
+
+def test_monitoring_callbacks_and_delays_need_no_descriptor(cluster):
+    program = """
+consumer.start()
+exhaust()
+consumer.on_assigned(lambda *_: sys.stdout.write("assigned "))
+consumer.poll(timeout=0)
+print(consumer.health().live, bool(consumer.metrics()), RetryAfterError("Fri, 01 Jan 2100 00:00:00 GMT").delay)
+consumer.close(0)
+"""
+    assert run_with_few_imports(program, cluster).stdout == "assigned True True None\n"

@@ -102,6 +102,8 @@ impl BaseConsumer {
     ) -> PyResult<Self> {
         let deserializers = DeserializersRef::new(key_deserializer, value_deserializer)?;
         logging::start(py)?;
+        // Import this now, because the process may have no descriptor left when a callback returns.
+        py.import("cursus_consumer._callbacks")?;
         let client = Arc::new(Client::new(self::settings(py, settings)?).or_raise(py)?);
         let (on_assigned, on_revoked, on_lost, time_slice) = Default::default();
         let shared = Arc::new(Shared { client, on_assigned, on_revoked, on_lost, deserializers, time_slice });

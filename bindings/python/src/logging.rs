@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use cursus_bindings_common::logging::{ListenerGuard, LogMessage, listen};
 use cursus_bindings_common::signals::with_signals_blocked;
 use cursus_bindings_common::{ForkGuard, fork};
+use pyo3::exceptions::PyOSError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
@@ -122,7 +123,12 @@ fn emit(py: Python<'_>, line: &LogMessage, error: Option<Py<PyAny>>) -> PyResult
         return Ok(());
     }
     // Import `logging` even if it is in `sys.modules`: the import waits if another thread is still initializing it.
-    let logging = py.import("logging")?;
+    let logging = match py.import("logging") {
+        Ok(logging) => logging,
+        // The process may be out of descriptors, which is one of the things to warn of.
+        Err(error) if error.is_instance_of::<PyOSError>(py) => return print_without_logging(py, line),
+        Err(error) => return Err(error),
+    };
     let level = match line.level {
         "error" => 40,
         "warn" => 30,
@@ -141,6 +147,16 @@ fn emit(py: Python<'_>, line: &LogMessage, error: Option<Py<PyAny>>) -> PyResult
             py.import("cursus_consumer._logged_errors")?.getattr("exceptions")?.set_item(&record, error)?;
         }
         logger.call_method1("handle", (record,))?;
+    }
+    Ok(())
+}
+
+/// Prints a warning as `logging` does if it has no handler.
+fn print_without_logging(py: Python<'_>, line: &LogMessage) -> PyResult<()> {
+    let stderr = py.import("sys")?.getattr("stderr")?;
+    if line.is_shown_by_default() && !stderr.is_none() {
+        stderr.call_method1("write", (format!("{}\n", line.text),))?;
+        stderr.call_method0("flush")?;
     }
     Ok(())
 }
