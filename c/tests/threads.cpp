@@ -30,7 +30,7 @@ TEST(library_threads_take_no_signals_and_do_not_leak) {
   sigwait(&wanted, &number);
   EQUAL(number, SIGTERM);
 #ifdef __SANITIZE_THREAD__
-  // By default, Tokio's lookup thread exits after 10 idle seconds, and the sanitizer reports that nobody joined it.
+  // The sanitizer reports a thread that ends without being joined or detached, as Tokio's do by default after 10 s.
   consumer.close();
   std::this_thread::sleep_for(12s);
 #endif

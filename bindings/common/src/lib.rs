@@ -12,6 +12,7 @@ pub mod details;
 pub mod fork;
 pub mod future;
 pub mod logging;
+mod network;
 pub mod panic;
 pub mod poll;
 pub mod run;

@@ -9,6 +9,7 @@ use cursus_consumer::{Environment, Error, ErrorKind, Result};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::fork;
+use crate::network::SystemNetwork;
 use crate::signals::{block_signals, with_signals_blocked};
 
 /// Two threads are enough for network I/O and decoding, and leave the other cores to the application.
@@ -49,7 +50,7 @@ pub fn handle() -> Result<Handle> {
 
 /// Returns the `Environment` to create a consumer with: it uses the real network and the shared Tokio runtime.
 pub fn environment() -> Result<Environment> {
-    Ok(Environment::on(handle()?))
+    Ok(Environment::on(handle()?).with_network(Arc::new(SystemNetwork)))
 }
 
 fn build() -> Result<Runtime> {
@@ -60,7 +61,7 @@ fn build() -> Result<Runtime> {
     Builder::new_multi_thread()
         .worker_threads(WORKERS)
         .thread_name("cursus")
-        // A thread for name lookups and file reads inherits the mask of whichever thread first needs it.
+        // A thread for file reads inherits the mask of whichever thread first needs it.
         .on_thread_start(block_signals)
         // Keep those threads. Tokio joins the last one to exit only at shutdown, which ThreadSanitizer reports as a leak.
         .thread_keep_alive(Duration::MAX)

@@ -21,7 +21,7 @@ pub(crate) struct Context {
     pub(crate) dead_letter_leaders: RecentLeaders,
     /// The denials of cooperative groups. They outlive a group session, which may end with each failed join.
     pub(crate) cooperative_support: Mutex<Absence>,
-    /// The fetcher and connection tasks, so that `close` can wait for them.
+    /// The fetcher, connection and lookup tasks, so that `close` can wait for them.
     pub(crate) tasks: TaskTracker,
 }
 

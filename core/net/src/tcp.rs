@@ -1,5 +1,5 @@
 use std::io::{self, IoSlice};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::pin::Pin;
 use std::process;
 use std::sync::Arc;
@@ -13,6 +13,17 @@ use crate::network::{BoxFuture, Listener, Network, PortReservation, Socket};
 /// The operating system's TCP. It sets `TCP_NODELAY`, because frames are written whole and should be sent immediately.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Tcp;
+
+impl Tcp {
+    /// Like [`Network::resolve`], but blocks the calling thread instead of one of the runtime's.
+    ///
+    /// # Errors
+    ///
+    /// The system resolver's error, or the lack of descriptors that caused it.
+    pub fn resolve_blocking(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        Ok((host, port).to_socket_addrs().map_err(cause_of_failed_lookup)?.collect())
+    }
+}
 
 // Outside tests, only this file may use tokio's sockets. Other code goes through `Network`, so that the simulation can
 // replace them.

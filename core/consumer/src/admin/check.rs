@@ -31,6 +31,9 @@ impl CheckResult {
     }
 }
 
+/// The bootstrap brokers' diagnoses. They are reused, because a silent address makes each one slow.
+type Diagnoses = BTreeMap<Address, Diagnosis>;
+
 impl Admin {
     /// Checks the bootstrap brokers. If one works, also checks the configured group and the given topic.
     pub async fn check(&self, topic: Option<&str>) -> Result<Vec<CheckResult>> {
@@ -38,16 +41,17 @@ impl Admin {
         let bootstrap = self.cx.settings.bootstrap();
         let diagnoses = join_all(bootstrap.iter().map(|address| self.diagnose(address))).await;
         let is_usable = diagnoses.iter().any(|diagnosis| diagnosis.failed.is_none());
+        let known: Diagnoses = bootstrap.iter().cloned().zip(diagnoses.iter().cloned()).collect();
         let mut results = Vec::new();
-        for (Diagnosis { passed, failed }, address) in diagnoses.into_iter().zip(&bootstrap) {
+        for (Diagnosis { passed, failed, .. }, address) in diagnoses.into_iter().zip(&bootstrap) {
             results.extend(passed.into_iter().map(|(layer, text)| CheckResult::new(layer.name(), address, Ok(text))));
             results.extend(failed.map(|(layer, text)| CheckResult::new(layer.name(), address, Err(text))));
         }
         if is_usable && let Some(group) = self.configured_group() {
-            results.extend(self.check_group(&group, topic.as_ref()).await);
+            results.extend(self.check_group(&group, topic.as_ref(), &known).await);
         }
         if is_usable && let Some(topic) = &topic {
-            results.extend(self.check_topic(topic).await);
+            results.extend(self.check_topic(topic, &known).await);
         }
         Ok(results)
     }
@@ -56,20 +60,25 @@ impl Admin {
     /// for one broker is not attributed to another.
     async fn diagnose(&self, address: &Address) -> Diagnosis {
         let mut shared = Shared::new(self.cx.settings.clone(), self.cx.environment.clone());
-        let (authenticated, _) = transport(&shared, unbounded_channel().0);
+        let (authenticated, _) = transport(&shared, &self.resolver, unbounded_channel().0);
         shared.credentials = None;
-        let (anonymous, _) = transport(&shared, unbounded_channel().0);
+        let (anonymous, _) = transport(&shared, &self.resolver, unbounded_channel().0);
         Box::pin(Diagnosis::run(address, &self.cx.settings, &anonymous, &authenticated)).await
     }
 
     /// Checks the connection to an advertised address, and suggests an entry for `address_map` if it fails. `is_same`
-    /// tells whether a bootstrap address leads to the broker that is meant.
+    /// tells whether a bootstrap address leads to the broker that is meant. Returns the diagnosis's caveat.
     async fn check_advertised<F: Future<Output = bool>>(
         &self,
         address: &Address,
+        known: &Diagnoses,
         is_same: impl Fn(Address) -> F,
-    ) -> Result<(), String> {
-        let Some((layer, reason)) = self.diagnose(address).await.failed else { return Ok(()) };
+    ) -> Result<String, String> {
+        let diagnosis = match known.get(address) {
+            Some(diagnosis) => diagnosis.clone(),
+            None => self.diagnose(address).await,
+        };
+        let Some((layer, reason)) = diagnosis.failed else { return Ok(diagnosis.caveat) };
         let (name, target) = (self.cx.settings.spelled("address_map"), self.cx.pool.routes().target(address));
         let remedy = match self.suggest_entry(address, is_same).await {
             Some(remedy) => remedy,
@@ -105,13 +114,14 @@ impl Admin {
         }
     }
 
-    async fn check_group(&self, group: &Group, topic: Option<&Topic>) -> Vec<CheckResult> {
+    async fn check_group(&self, group: &Group, topic: Option<&Topic>, known: &Diagnoses) -> Vec<CheckResult> {
         let address = match self.cx.pool.call_any(&FindCoordinator { group: group.clone() }).await {
             Ok((found, source)) => self.cx.pool.routes().locate_coordinator(found, &source),
             Err(error) => return vec![CheckResult::new("coordinator", group, Err(explain(&error)))],
         };
+        let mut caveat = String::new();
         let lookup = async {
-            self.check_advertised(&address, |broker| self.coordinates(broker, group)).await?;
+            caveat = self.check_advertised(&address, known, |broker| self.coordinates(broker, group)).await?;
             summary(&self.coordinator(group)).await.map_err(|error| explain(&error))
         };
         let outcome = match (lookup.await, topic) {
@@ -124,11 +134,11 @@ impl Admin {
             }
             (Ok(Some(_)), _) => Ok("exists".to_owned()),
         };
-        let coordinator = CheckResult::new("coordinator", &address, Ok(format!("coordinates {group}")));
+        let coordinator = CheckResult::new("coordinator", &address, Ok(format!("coordinates {group}{caveat}")));
         vec![coordinator, CheckResult::new("group", group, outcome)]
     }
 
-    async fn check_topic(&self, topic: &Topic) -> Vec<CheckResult> {
+    async fn check_topic(&self, topic: &Topic, known: &Diagnoses) -> Vec<CheckResult> {
         let logs = self.queries(None, topic).logs;
         let leaders = match logs.metadata().await {
             Ok(metadata) => metadata.leaders,
@@ -139,24 +149,31 @@ impl Admin {
         for (leader, partition) in leaders.into_iter().zip(0..) {
             by_leader.entry(leader).or_default().push(partition);
         }
-        let checks = by_leader.iter().map(|(leader, partitions)| self.check_leader(&logs, leader.as_ref(), partitions));
+        let checks =
+            by_leader.iter().map(|(leader, partitions)| self.check_leader(&logs, leader.as_ref(), partitions, known));
         results.extend(join_all(checks).await);
         results
     }
 
-    async fn check_leader(&self, logs: &LogClient, leader: Option<&Address>, partitions: &[u32]) -> CheckResult {
+    async fn check_leader(
+        &self,
+        logs: &LogClient,
+        leader: Option<&Address>,
+        partitions: &[u32],
+        known: &Diagnoses,
+    ) -> CheckResult {
         let Some(leader) = leader else {
             let reason = format!("partitions {partitions:?} have no leader: check that their brokers are running");
             return CheckResult::new("leader", &logs.topic, Err(reason));
         };
         let leads = |broker| async move { fetch_at_end(logs, &broker, partitions).await.is_ok() };
         let outcome = async {
-            self.check_advertised(leader, leads).await?;
+            let caveat = self.check_advertised(leader, known, leads).await?;
             if let Err(error) = fetch_at_end(logs, leader, partitions).await {
                 // Another broker may be listening at the advertised address.
                 return Err(explain(&error) + &self.suggest_entry(leader, leads).await.unwrap_or_default());
             }
-            Ok(format!("serves partitions {partitions:?}"))
+            Ok(format!("serves partitions {partitions:?}{caveat}"))
         };
         CheckResult::new("leader", leader, outcome.await)
     }

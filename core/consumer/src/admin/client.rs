@@ -10,13 +10,16 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::transport::{ConnectionPool, Coordinator, Handshake, RequestError, Routes, TransportContext, is_retryable};
+use crate::transport::{
+    ConnectionPool, Coordinator, Handshake, RequestError, Resolver, Routes, TransportContext, is_retryable,
+};
 use crate::{Environment, Settings, context::Context, group::member::Identity, health::Operation};
 use crate::{offsets::QueryClient, protocol::Negotiator, shared::Shared};
 
 /// Sends administrative requests. Only [`create_group`](Self::create_group) changes the cluster.
 pub struct Admin {
     pub(super) cx: Arc<Context>,
+    pub(super) resolver: Arc<Resolver>,
     timeout: Duration,
     handshake_errors: Mutex<mpsc::UnboundedReceiver<Error>>,
     _close_connections: DropGuard,
@@ -27,12 +30,14 @@ impl Admin {
     pub fn new(settings: Settings, environment: Environment, timeout: Duration) -> Self {
         let shared = Arc::new(Shared::new(settings, environment));
         let (fatal, handshake_errors) = mpsc::unbounded_channel();
-        let (transport, negotiator) = transport(&shared, fatal);
         let (tasks, cancelled) = (TaskTracker::new(), CancellationToken::new());
+        let resolver = Arc::new(Resolver::new(&shared.environment, tasks.clone(), cancelled.clone()));
+        let (transport, negotiator) = transport(&shared, &resolver, fatal);
         let (runtime, bootstrap) = (shared.environment.runtime.clone(), shared.settings.bootstrap());
         let pool = ConnectionPool::new(Arc::new(transport), runtime, tasks.clone(), cancelled.clone(), bootstrap, 1, 0);
         Self {
             cx: Arc::new(Context::new(shared, Arc::new(pool), negotiator, tasks)),
+            resolver,
             timeout,
             handshake_errors: Mutex::new(handshake_errors),
             _close_connections: cancelled.drop_guard(),
@@ -96,11 +101,16 @@ impl Admin {
 }
 
 /// Builds the context for opening connections, and returns it with the negotiator that selects the wire version.
-pub(super) fn transport(shared: &Shared, fatal: mpsc::UnboundedSender<Error>) -> (TransportContext, Arc<Negotiator>) {
+pub(super) fn transport(
+    shared: &Shared,
+    resolver: &Arc<Resolver>,
+    fatal: mpsc::UnboundedSender<Error>,
+) -> (TransportContext, Arc<Negotiator>) {
     let settings = &shared.settings;
     let negotiator = Arc::new(Negotiator::new(settings, Arc::clone(&shared.health)));
     let context = TransportContext {
         network: Arc::clone(&shared.environment.network),
+        resolver: Arc::clone(resolver),
         routes: Routes::new(settings),
         connect_timeout: Duration::from_millis(settings.connect_timeout_ms()),
         request_timeout: settings.request_timeout(),

@@ -18,7 +18,7 @@ use crate::channel::close_and_drain;
 use crate::context::{Context, Spawner};
 use crate::error::{Error, Result};
 use crate::group::{self, Change, Input, Members, Selector, pattern, pattern::PatternResolver};
-use crate::transport::{ConnectionPool, Handshake, Routes, TransportContext};
+use crate::transport::{ConnectionPool, Handshake, Resolver, Routes, TransportContext};
 use crate::{protocol::Negotiator, shared::Shared, types::State};
 pub(crate) use requests::{CommitRequest, Message, Query, Responder};
 use {requests::Sessions, session::Session, shutdown::Shutdown, timers::Timers};
@@ -65,8 +65,11 @@ impl Engine {
         let settings = &shared.settings;
         let ((late, late_errors), (fatal, handshake_errors)) = (unbounded_channel(), unbounded_channel());
         let negotiator = Arc::new(Negotiator::new(settings, Arc::clone(&shared.health)));
+        let (tasks, cancelled) = (TaskTracker::new(), CancellationToken::new());
+        let resolver = Arc::new(Resolver::new(&shared.environment, tasks.clone(), cancelled.clone()));
         let context = TransportContext {
             network: Arc::clone(&shared.environment.network),
+            resolver,
             routes: Routes::new(settings),
             connect_timeout: Duration::from_millis(settings.connect_timeout_ms()),
             request_timeout: settings.request_timeout(),
@@ -77,7 +80,6 @@ impl Engine {
             connector: Arc::<Negotiator>::clone(&negotiator),
             late_errors: late,
         };
-        let (tasks, cancelled) = (TaskTracker::new(), CancellationToken::new());
         let pool = Arc::new(ConnectionPool::new(
             Arc::new(context),
             shared.environment.runtime.clone(),

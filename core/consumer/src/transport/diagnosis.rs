@@ -4,11 +4,12 @@ use std::{net::SocketAddr, sync::Arc};
 
 use cursus_wire::command::FindCoordinator;
 use cursus_wire::{Group, Meaning, ReplyError};
+use futures_util::future::join_all;
 use rustls::{ClientConfig, RootCertStore};
-use tokio::time::timeout;
+use tokio::time::{Duration, timeout};
 use tokio_rustls::TlsConnector;
 
-use super::dialer::{TransportContext, try_addresses};
+use super::dialer::{TransportContext, try_addresses, try_candidate};
 use super::error::describe;
 use super::handshake::HandshakeError;
 use crate::{ErrorKind, Settings, address::Address, settings::server_name};
@@ -39,9 +40,12 @@ impl Layer {
 type Finding = (Layer, String);
 
 /// The layers that work, and the first one that does not.
+#[derive(Clone)]
 pub(crate) struct Diagnosis {
     pub(crate) passed: Vec<Finding>,
     pub(crate) failed: Option<Finding>,
+    /// A clause that names the host's silent addresses, to follow the description of a success. It is usually empty.
+    pub(crate) caveat: String,
 }
 
 impl Diagnosis {
@@ -53,13 +57,18 @@ impl Diagnosis {
         anonymous: &TransportContext,
         authenticated: &TransportContext,
     ) -> Self {
-        let mut passed = Vec::new();
+        let (mut passed, mut caveat) = (Vec::new(), String::new());
         let layers = async {
-            let candidates = resolve(address, anonymous).await.map_err(|reason| (Layer::Dns, reason))?;
+            let mut candidates = resolve(address, anonymous).await.map_err(|reason| (Layer::Dns, reason))?;
             let shown: Vec<_> = candidates.iter().map(|candidate| candidate.ip().to_string()).collect();
             passed.push((Layer::Dns, shown.join(", ")));
+            let silent = find_silent(address, &candidates, anonymous).await;
+            if !silent.is_empty() && silent.len() < candidates.len() {
+                candidates.sort_by_key(|candidate| silent.contains(candidate));
+                caveat = describe_silent(&silent);
+            }
             let tls = if settings.tls() { "certificate verified" } else { "off" };
-            passed.extend([(Layer::Tcp, "connected".to_owned()), (Layer::Tls, tls.to_owned())]);
+            passed.extend([(Layer::Tcp, format!("connected{caveat}")), (Layer::Tls, tls.to_owned())]);
             open_any(address, &candidates, anonymous).await?;
             if let Err(error) = try_addresses(address, anonymous).await {
                 if !settings.tls() && offers_tls(&address.host, &candidates, anonymous).await {
@@ -77,7 +86,7 @@ impl Diagnosis {
         };
         let failed = layers.await.err();
         passed.retain(|(layer, _)| failed.as_ref().is_none_or(|(failed, _)| layer < failed));
-        Self { passed, failed }
+        Self { passed, failed, caveat }
     }
 }
 
@@ -94,13 +103,32 @@ fn attribute(error: &HandshakeError, current: Layer) -> Finding {
 
 async fn resolve(address: &Address, context: &TransportContext) -> Result<Vec<SocketAddr>, String> {
     let target = context.routes.target(address);
-    let cause = match timeout(context.connect_timeout, context.network.resolve(&target.host, target.port)).await {
-        Ok(Ok(candidates)) if !candidates.is_empty() => return Ok(candidates),
-        Ok(Ok(_)) => "no address".to_owned(),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "timed out".to_owned(),
+    let limit = context.connect_timeout;
+    let cause = match context.resolver.resolve(target, limit).await {
+        Some(Ok(candidates)) if !candidates.is_empty() => return Ok(candidates),
+        Some(Ok(_)) => "no address".to_owned(),
+        Some(Err(error)) => error.to_string(),
+        None => return Err(format!("cannot resolve the host name within {limit:?}: check the name servers")),
     };
     Err(format!("cannot resolve the host name: check its spelling ({cause})"))
+}
+
+/// Tries all addresses of a host that has several, and returns those that do not respond. A refusal delays nothing, and is
+/// normal for the IPv6 address of `localhost`.
+async fn find_silent(address: &Address, candidates: &[SocketAddr], context: &TransportContext) -> Vec<SocketAddr> {
+    if candidates.len() < 2 {
+        return Vec::new();
+    }
+    let attempts = candidates.iter().map(|&candidate| async move {
+        let result = timeout(context.connect_timeout, try_candidate(address, candidate, Duration::MAX, context)).await;
+        matches!(result, Err(_) | Ok(Err(HandshakeError::TimedOut(_)))).then_some(candidate)
+    });
+    join_all(attempts).await.into_iter().flatten().collect()
+}
+
+fn describe_silent(silent: &[SocketAddr]) -> String {
+    let silent = Vec::from_iter(silent.iter().map(SocketAddr::to_string)).join(", ");
+    format!(", but {silent} did not respond, which can delay connections: check the DNS records and any firewall")
 }
 
 /// Succeeds if TCP and TLS work at any address. Otherwise returns the failure of the attempt that got furthest (TLS

@@ -7,21 +7,27 @@ use std::sync::Arc;
 use cursus_net::{BoxFuture, Network};
 use cursus_wire::{BrokerError, ReplyError};
 use tokio::sync::mpsc;
-use tokio::time::{Duration, Instant, timeout, timeout_at};
+use tokio::time::{Duration, Instant, timeout};
 
 use super::buffer_pool::BufferPool;
 use super::codec::{Codec, Response};
 use super::error::{RequestError, describe};
 use super::framed::FramedSocket;
 use super::handshake::{Handshake, HandshakeError};
+use super::resolver::Resolver;
 use super::routes::Routes;
 use crate::address::Address;
 use crate::error::{Error, ErrorKind};
 use crate::health::Health;
 
+/// How long an address may be silent before it loses the first place. This does not wait for the connect timeout, so that
+/// a hedged request can try another address.
+const SILENT_AFTER: Duration = Duration::from_secs(2);
+
 /// The configuration and services that all connections of a consumer share.
 pub(crate) struct TransportContext {
     pub(crate) network: Arc<dyn Network>,
+    pub(crate) resolver: Arc<Resolver>,
     pub(crate) routes: Routes,
     pub(crate) connect_timeout: Duration,
     pub(crate) request_timeout: Duration,
@@ -133,27 +139,61 @@ pub(super) async fn try_addresses(
 ) -> Result<FramedSocket, HandshakeError> {
     let deadline = Instant::now() + context.connect_timeout;
     let target = context.routes.target(address);
-    let resolved = timeout_at(deadline, context.network.resolve(&target.host, target.port));
-    let addresses = match resolved.await {
-        Err(_) => return Err("the host name was not resolved in time".to_owned().into()),
-        Ok(Err(error)) => {
+    let addresses = match context.resolver.resolve(target, context.connect_timeout).await {
+        None => return Err("the host name was not resolved in time".to_owned().into()),
+        Some(Err(error)) => {
             return Err(format!("the host name can't be resolved: {}", context.dial_failed(&error)).into());
         }
-        Ok(Ok(addresses)) if addresses.is_empty() => return Err("the host name has no address".to_owned().into()),
-        Ok(Ok(addresses)) => addresses,
+        Some(Ok(addresses)) if addresses.is_empty() => return Err("the host name has no address".to_owned().into()),
+        Some(Ok(addresses)) => addresses,
     };
+    // During a slow lookup these are the previous addresses, which the broker may have left.
+    let moved = tokio::select! {
+        biased;
+        result = try_in_order(address, &addresses, deadline, context) => return result,
+        moved = context.resolver.moved(target, &addresses) => moved,
+    };
+    try_in_order(address, &moved, deadline, context).await
+}
+
+async fn try_in_order(
+    address: &Address,
+    candidates: &[SocketAddr],
+    deadline: Instant,
+    context: &TransportContext,
+) -> Result<FramedSocket, HandshakeError> {
     let mut problem = HandshakeError::Retryable(String::new());
-    for (i, candidate) in addresses.iter().enumerate() {
+    for (i, candidate) in candidates.iter().enumerate() {
         // The addresses share the connect timeout, so that a dead or silent one cannot use all of it.
-        let others = addresses.len() - i - 1;
+        let others = candidates.len() - i - 1;
         let share = deadline.saturating_duration_since(Instant::now()) / (others + 1) as u32;
         let limit = if others == 0 { Duration::MAX } else { share };
-        let dialer = Dialer { host: &address.host, address: *candidate, timeout: share, context };
-        match timeout(limit, context.connector.connect(&dialer)).await {
+        match timeout(limit, try_candidate(address, *candidate, share, context)).await {
             Ok(Ok(connection)) => return Ok(connection),
             Ok(Err(reason)) => problem = problem.or(reason),
             Err(_) => problem = problem.or("timed out waiting for a response".to_owned().into()),
         }
     }
     Err(problem)
+}
+
+/// Connects to one of the host's addresses. `dial_timeout` covers TCP and TLS, but not the protocol's handshake.
+pub(super) async fn try_candidate(
+    address: &Address,
+    candidate: SocketAddr,
+    dial_timeout: Duration,
+    context: &TransportContext,
+) -> Result<FramedSocket, HandshakeError> {
+    let target = context.routes.target(address);
+    let dialer = Dialer { host: &address.host, address: candidate, timeout: dial_timeout, context };
+    let mut connecting = context.connector.connect(&dialer);
+    let connection = match timeout(SILENT_AFTER, &mut connecting).await {
+        Ok(result) => result?,
+        Err(_) => {
+            context.resolver.on_silent(target, candidate);
+            connecting.await?
+        }
+    };
+    context.resolver.on_connected(target, candidate);
+    Ok(connection)
 }

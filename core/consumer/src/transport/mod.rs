@@ -23,6 +23,7 @@ mod probes;
 pub(crate) mod quorum;
 mod recent_leaders;
 mod request;
+mod resolver;
 mod routes;
 mod stream;
 #[cfg(test)]
@@ -42,5 +43,6 @@ pub(crate) use pool::{ConnectionLease, ConnectionPool, Purpose};
 pub(crate) use probes::ProbeConnections;
 pub(crate) use recent_leaders::{Leaders, RecentLeaders};
 pub(crate) use request::{Conditions, Precondition};
+pub(crate) use resolver::Resolver;
 pub(crate) use routes::Routes;
 pub(crate) use stream::StreamPermit;

@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 use super::dialer::connect;
 use super::*;
 use crate::address::Address;
+use crate::environment::Environment;
 use crate::health::Health;
 use crate::protocol::Negotiator;
 use crate::settings::Settings;
@@ -106,8 +107,10 @@ fn context(
 ) -> (TransportContext, mpsc::UnboundedReceiver<DuplexStream>, mpsc::UnboundedReceiver<BrokerError>) {
     let ((accepted, connections), (told, late_errors)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
     let settings = Settings::builder().brokers("broker:9000").topic("t").group_id("g").build().unwrap();
+    let environment = Environment::current().with_network(Arc::new(MockNetwork(at.to_vec(), accepted)));
     let context = TransportContext {
-        network: Arc::new(MockNetwork(at.to_vec(), accepted)),
+        network: Arc::clone(&environment.network),
+        resolver: Arc::new(Resolver::new(&environment, TaskTracker::new(), CancellationToken::new())),
         routes: Routes::new(&settings),
         connect_timeout: CONNECT_TIMEOUT,
         request_timeout: REQUEST_TIMEOUT,

@@ -13,6 +13,7 @@ mod letter_contents;
 mod lost_tail;
 mod lost_tail_commits;
 mod lost_tail_contents;
+mod name_lookups;
 mod restarts;
 mod rolling;
 mod sessions;
