@@ -447,7 +447,7 @@ static std::uint64_t committed_after_stop(void (*report)(const std::string &, co
   options.split_on_failure = true;
   const auto handle = [&](const cursus::batch &batch, const cursus::call &call) {
     const auto offset = batch[0].offset();
-    if (offset == 1) return consumer.stop();
+    if (offset == 1) return static_cast<void>(consumer.stop());
     report(offset == 3 ? "the pool is closed" : "order " + shown(offset) + " is bad", call);
   };
   consumer.run_batches(handle, options, [](const cursus::batch &, std::exception_ptr) {});
