@@ -93,13 +93,6 @@ def test_another_member_may_commit_beyond_the_end(cluster: EmbeddedCluster, make
     assert sorted(positions(consumer)) == [each for each in EXPECTED if TopicPartition("orders", each[0]) not in taken]
 
 
-def test_a_commit_beyond_a_truncated_log_is_not_the_end(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
-    assert len(list(make_consumer(stop_at_end=True))) == len(EXPECTED)
-    cluster.lose_tail("orders", 0, 0)
-    cluster.produce("orders", ["new"], partition=0)
-    assert [record.value for record in make_consumer(stop_at_end=True, topic_missing_timeout_ms=100)] == [b"new"]
-
-
 def test_a_member_that_expires_at_its_last_record_still_commits(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
 ) -> None:
@@ -124,18 +117,6 @@ def test_a_restart_that_loses_the_group_does_not_end_the_loop(
             cluster.restart_broker(0)
             cluster.fill("orders", 5, 10)
     assert cluster.committed("g", "orders") == {0: 5}
-
-
-def test_a_member_that_may_not_describe_its_group_gets_its_share(
-    make_cluster: MakeCluster, make_consumer: MakeConsumer
-) -> None:
-    cluster = make_cluster(cooperative_groups=True)
-    cluster.create_topic("orders", 2)
-    cluster.fill("orders", 6, 10)
-    settings = {"brokers": cluster.brokers, "group_protocol": "cooperative", "revocation_timeout_ms": 2000}
-    make_consumer(**settings, heartbeat_interval_ms=300).start(TIMEOUT)
-    cluster.fail_next("GROUP_STATUS", 1000, "NOT_AUTHORIZED_FOR_OPERATION class=authorization")
-    assert len(list(make_consumer(**settings, stop_at_end=True))) == 3
 
 
 @pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])

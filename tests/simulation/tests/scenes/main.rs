@@ -8,6 +8,7 @@ mod half_open;
 mod handlers;
 mod idle;
 mod incidents;
+mod job_timers;
 mod jobs;
 mod letter_contents;
 mod lost_tail;
