@@ -3,6 +3,7 @@
 
 use tokio::time::{Duration, Instant};
 
+use crate::job::{Event, Reason};
 use crate::shared::Shared;
 use crate::sightings::{RECOVERY_TIMEOUT, Subject};
 
@@ -40,14 +41,8 @@ impl Absence {
     /// Marks a job as incomplete if the subject that it gives up on may be missing only because of a restart. A pattern
     /// needs this, because its topics may also be deleted, or not exist yet, without any fault.
     pub(crate) fn leave_job_incomplete_if_restarted(&self, shared: &Shared) {
-        if shared.settings.stop_at_end() && shared.health.sightings.suspects_restart(&self.subject) {
-            shared.delivery.end.set_incomplete();
-            tracing::warn!(
-                target: "cursus_consumer::stalled",
-                "the job is incomplete, because brokers that may still be recovering from a restart report {} as \
-                 missing. Check the brokers, and run it again",
-                self.subject
-            );
+        if shared.health.sightings.suspects_restart(&self.subject) {
+            shared.delivery.end.report(Event::Skipped(Reason::DeniedInRestart(self.subject.clone())));
         }
     }
 

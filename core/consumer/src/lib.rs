@@ -39,6 +39,7 @@ mod group;
 mod handler;
 mod health;
 mod histogram;
+mod job;
 mod metadata;
 pub mod metrics;
 mod offsets;

@@ -18,8 +18,6 @@ def check_reachable(consumer: Consumer, timeout: float) -> None:
 
 def check_end(consumer: Consumer) -> None:
     """Raise an error unless the consumer has closed because it reached the end."""
-    # A poll fails as soon as the close begins, but `reached_end` is final only once the last commits have ended.
-    consumer.close()
     if not consumer.reached_end:
         raise consumer.fatal_error or CommandError("the consumer stopped before the end: run the command again")
 

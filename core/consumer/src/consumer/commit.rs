@@ -10,7 +10,7 @@ use super::{Consumer, deadline};
 use crate::batch::{BY_HAND, Batch, FencedOffsets, FramePart, Record, Slice};
 use crate::engine::{CommitRequest, Message};
 use crate::error::{Error, ErrorKind, Result};
-use crate::settings::Spelling;
+use crate::job::{self, sink_remedy};
 use crate::types::{State, TopicPartition};
 
 /// Selects the offsets to commit.
@@ -115,7 +115,7 @@ impl Consumer {
         self.queue_commit(self.0.shared.delivery.offsets.of_all(undelivered)?, true, timeout)
     }
 
-    fn queue_commit(
+    pub(super) fn queue_commit(
         &self,
         fenced_offsets: FencedOffsets,
         all: bool,
@@ -159,7 +159,7 @@ impl Consumer {
         if delivery.stop.deadline().is_none() || self.fatal_error().is_some() {
             return Err(self.ended());
         }
-        delivery.end.on_late_commit();
+        delivery.end.report(job::Event::LateCommit);
         let message = format!(
             "the consumer is closed, because a stop closes it before its loop ends, so uncommitted records will be \
              delivered again. {}",
@@ -265,19 +265,5 @@ impl Consumer {
             batch.consumer == self.0.shared.delivery.consumer_id
                 && self.0.shared.delivery.offsets.is_current(partition, epoch)
         })
-    }
-}
-
-/// Tells an application that collects records how to commit the last ones.
-pub(super) fn sink_remedy(spelling: Spelling) -> &'static str {
-    match spelling {
-        Spelling::Snake => {
-            "To write records in chunks, set commit_mode to manual, and either commit each batch of \
-             batches(max_records, max_wait), or flush and commit your buffer in on_revoked too"
-        }
-        Spelling::Camel => {
-            "To write records in chunks, set commitMode to manual, and either commit each batch of \
-             batches({ maxRecords, maxWaitMs }), or flush and commit your buffer in a 'revoked' listener too"
-        }
     }
 }

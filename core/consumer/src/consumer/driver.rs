@@ -93,7 +93,7 @@ impl Driver {
         }
         let max = self.0.max_poll_records();
         let max = max_records.map_or(max, |wanted| wanted.min(max));
-        self.0.start_nowait()?;
+        self.start_unless_closed()?;
         self.restart_after_loop(None);
         let polling = self.0.0.shared.delivery.polls.begin()?;
         Ok(Poll { consumer: self.0.clone(), max, _polling: polling })
@@ -163,7 +163,7 @@ impl Driver {
         let found = self.0.rejoin_if_expired(self.0.0.shared.delivery.polls.next_record(iteration));
         // Start the consumer only if no record was found: a buffered record implies that it has already started.
         if !matches!(found, Ok(Iteration::Item(_))) {
-            self.begin_iteration()?;
+            self.start_unless_closed()?;
         }
         found
     }
@@ -174,7 +174,7 @@ impl Driver {
     ///
     /// As for [`Records::next`](crate::Records::next).
     pub fn try_next_batch(&self, iteration: &IteratorState) -> Result<Iteration<Batch>> {
-        self.begin_iteration()?;
+        self.start_unless_closed()?;
         self.restart_after_loop(Some(iteration));
         let shared = self.0.shared();
         let found = shared.delivery.polls.next_batch(iteration, self.0.max_poll_records());
@@ -275,9 +275,9 @@ impl Driver {
         self.0.refetch(self.0.0.shared.delivery.redelivery.restart_after_loop(iteration));
     }
 
-    /// Starts the consumer for an iterator. Returns the error of a failed consumer, but `Ok` for a closed one, so that
-    /// the iteration ends normally.
-    fn begin_iteration(&self) -> Result<()> {
+    /// Starts the consumer for a poll or an iterator. Returns the error of a failed consumer, but `Ok` for a closed one,
+    /// because the caller may have to wait for the last commits before it reports the close.
+    fn start_unless_closed(&self) -> Result<()> {
         match self.0.start_nowait() {
             Err(error) if error.kind() != ErrorKind::Closed => Err(error),
             _ => Ok(()),

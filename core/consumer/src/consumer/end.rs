@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use tokio::time::{Duration, Instant, sleep};
 
-use super::commit::sink_remedy;
-use super::peer_wait::{PeerWait, log_unfinished};
-use super::{CLOSE_TIMEOUT, Commit, Consumer, close_deadline, stop::close_when_settled};
+use super::peer_wait::{PeerWait, log_unfinished, unassigned};
+use super::{CLOSE_TIMEOUT, Consumer, close_deadline, stop::close_when_settled};
 use crate::delivery::EndStatus;
 use crate::engine::{Message, Query};
 use crate::error::{ErrorKind, Result};
-use crate::offsets::{Exhausted, Holder, Peers};
+use crate::job::{Event, Obstacle, Reason, sink_remedy};
+use crate::offsets::{Exhausted, Peers};
 use crate::types::{OffsetMap, TopicPartition};
 use crate::{backoff::Backoff, health::Operation};
 
@@ -28,13 +28,10 @@ const WATERMARK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a job may wait at its end without any acknowledgement before it warns.
 const ACK_WARNING_DELAY: Duration = Duration::from_secs(5);
 
-const UNREADABLE: &str = "its high watermark stays below the last records. A write that the brokers refused can leave \
-                          such records, and so can a hung replica";
-
 impl Consumer {
     /// Whether `stop_at_end` has stopped the consumer because its partitions are finished. It is false if a
-    /// [`stop`](Self::stop), a close or an error came first, or if records had to be left unread or uncommitted. Call it
-    /// after the close, to choose a job's exit status.
+    /// [`stop`](Self::stop), a close or an error came first, or if records had to be left unread or uncommitted. It is
+    /// final once a poll, a loop or a run has reported the close. Use it to choose a job's exit status.
     pub fn reached_end(&self) -> bool {
         self.shared().delivery.end.is_reached()
     }
@@ -43,6 +40,7 @@ impl Consumer {
 /// Returns the task. Between checks it does not keep a dropped consumer alive.
 pub(super) fn stop_at_end(consumer: &Consumer) -> impl Future<Output = ()> + use<> {
     let (shared, weak) = (Arc::clone(consumer.shared()), consumer.downgrade());
+    shared.delivery.end.begin_job(shared.settings.group_id().is_some());
     let mut watch = EndWatch::new(consumer, EndStatus::Busy);
     let checks = async move {
         loop {
@@ -100,7 +98,7 @@ impl EndWatch {
     }
 
     async fn check(&mut self, consumer: &Consumer) -> Result<()> {
-        let status = consumer.shared().delivery.end.status(consumer.settings().group_id().is_some());
+        let status = consumer.shared().delivery.end.status();
         if status != self.status {
             *self = Self {
                 held_at: std::mem::take(&mut self.held_at),
@@ -138,31 +136,17 @@ impl EndWatch {
 
     async fn commit_and_stop(&mut self, consumer: &Consumer, version: u64) -> Result<()> {
         let (end, settings) = (&consumer.shared().delivery.end, consumer.settings());
-        let has_group = settings.group_id().is_some();
-        if has_group {
-            // The close would commit too, but it gives up during an outage, and reports no error.
-            let offsets = end.uncommitted();
-            if !offsets.is_empty() {
-                consumer.commit_async(Commit::Offsets(&offsets), Some(settings.request_timeout()))?.await?;
-            }
+        // The wait for these commits has no limit, unlike that of a stop. If a rebalance fails them, reading continues.
+        commit_finished(consumer, Some(settings.request_timeout())).await?;
+        if has_pending_commits(consumer).await? {
+            return Ok(());
         }
         let Some(peers) = self.settled_peers(consumer, version).await? else { return Ok(()) };
-        let missing = consumer.shared().delivery.subscription.missing();
-        if !missing.is_empty() || peers.values().any(|holder| *holder == Holder::Nobody) {
-            end.set_incomplete();
-        }
         // The application gets three quarters of a stop's timeout.
         let flush_timeout = (settings.max_poll_interval() / 3 * 4).max(CLOSE_TIMEOUT);
         let deadline = close_deadline(end.may_flush_in_stop().then_some(flush_timeout));
-        if end.begin_stop(&self.status, has_group, deadline) {
+        if end.begin_stop(&self.status, unassigned(&peers), deadline) {
             log_unfinished(&peers);
-            for topic in missing {
-                tracing::warn!(
-                    target: "cursus_consumer::stalled",
-                    "the job ends without topic {topic}, because the brokers report it as missing. Check its name and \
-                     the brokers, and run the job again"
-                );
-            }
             tracing::info!(target: "cursus_consumer::reading", "stopping, because every partition has reached its end");
             close_when_settled(consumer, deadline, true);
         }
@@ -196,36 +180,55 @@ impl EndWatch {
                     if position > *held_at {
                         (*held_at, *since) = (position, Instant::now());
                     }
-                    Some((*since + WATERMARK_TIMEOUT, UNREADABLE))
+                    Some((*since + WATERMARK_TIMEOUT, Obstacle::Watermark))
                 }
                 Exhausted::Missing => {
                     let since = earlier.get(&partition).copied().unwrap_or_else(Instant::now);
                     self.short_since.insert(partition.clone(), since);
                     let patience = Duration::from_millis(shared.settings.topic_missing_timeout_ms());
-                    Some((since + patience, "its log has become shorter"))
+                    Some((since + patience, Obstacle::ShortLog))
                 }
                 Exhausted::Short { leader, end } => {
                     consumer.send(Message::ShortLog(partition, leader, end))?;
                     continue;
                 }
             };
-            if let Some((deadline, problem)) = obstacle {
+            if let Some((deadline, obstacle)) = obstacle {
                 if Instant::now() < deadline {
                     continue;
                 }
                 let end = shared.delivery.end.offset(&partition).unwrap_or(position);
-                tracing::warn!(
-                    target: "cursus_consumer::stalled",
-                    "the job ends {partition} at offset {position} instead of {end}, because {problem}. Check the \
-                     brokers, and run it again"
-                );
-                shared.delivery.end.set_incomplete();
+                let reason = Reason::OutOfReach { partition: partition.clone(), position, end, obstacle };
+                shared.delivery.end.report(Event::Skipped(reason));
             }
             shared.delivery.end.set_exhausted(&partition, position);
             shared.health.cancelled(&Operation::Partition(partition));
         }
         Ok(())
     }
+}
+
+/// Commits the records that were finished during the flush, and waits for the commits that the application has queued.
+pub(super) async fn await_last_commits(consumer: &Consumer) {
+    // The job learns of a failure from the offsets that stay unconfirmed.
+    let _ = commit_finished(consumer, None).await;
+    while has_pending_commits(consumer).await.unwrap_or(false) {
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn commit_finished(consumer: &Consumer, timeout: Option<Duration>) -> Result<()> {
+    let offsets = consumer.shared().delivery.end.uncommitted();
+    if offsets.is_empty() || consumer.settings().group_id().is_none() {
+        return Ok(());
+    }
+    // Unlike the application's commits, this one must not count as a late commit if a close overtakes it.
+    let offsets = consumer.shared().delivery.offsets.of_explicit(&offsets)?;
+    consumer.queue_commit(offsets, true, timeout)?.await
+}
+
+async fn has_pending_commits(consumer: &Consumer) -> Result<bool> {
+    consumer.query(Query::HasPendingCommits, None, "the engine did not respond").await
 }
 
 /// Allows for the confirmation of the leaders, which may wait for brokers that are down, and for the requests after it.

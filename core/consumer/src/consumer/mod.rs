@@ -369,9 +369,6 @@ impl Consumer {
 
     fn begin_close(&self, deadline: Instant) {
         self.0.shared.health.report_repeats("the stop", "its timeout", self.0.shared.delivery.stop.repeats());
-        if self.settings().group_id().is_some() {
-            self.0.shared.delivery.end.on_close();
-        }
         let never_started = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).take().is_some();
         if never_started {
             self.0.shared.delivery.lifecycle.enter(State::Closed);

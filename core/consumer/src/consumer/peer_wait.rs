@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tokio::time::{Duration, Instant};
 
 use crate::offsets::{Holder, Peers};
-use crate::{shared::Shared, types::listed};
+use crate::{job::Reason, shared::Shared, types::listed};
 
 /// How many different heartbeat timestamps show that a member is alive. Two do not, because a coordinator that restarts
 /// or takes over renews every session once.
@@ -77,19 +77,17 @@ impl PeerWait {
     }
 }
 
-/// Logs the unfinished partitions that a job leaves behind.
+/// Logs the unfinished partitions that a job leaves to other members.
 pub(super) fn log_unfinished(peers: &Peers) {
-    let (unassigned, held): (Vec<_>, Vec<_>) = peers.keys().partition(|name| peers[name] == Holder::Nobody);
+    let held = Vec::from_iter(peers.keys().filter(|name| peers[name] != Holder::Nobody));
     if !held.is_empty() {
         let names = listed(held);
         tracing::warn!(target: "cursus_consumer::end", "leaving unfinished partitions to the live members that hold them: {names}");
     }
-    if !unassigned.is_empty() {
-        let names = listed(unassigned);
-        tracing::warn!(
-            target: "cursus_consumer::stalled",
-            "the job ends without {names}, because its group assigns only the partitions that existed when it was \
-             created. Use another group to consume them"
-        );
-    }
+}
+
+/// Returns the reason why a job is incomplete if no member will ever read some of these partitions.
+pub(super) fn unassigned(peers: &Peers) -> Option<Reason> {
+    let partitions = Vec::from_iter(peers.keys().filter(|name| peers[name] == Holder::Nobody).cloned());
+    (!partitions.is_empty()).then_some(Reason::Unassigned(partitions))
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::{Consumer, close_deadline};
-use crate::delivery::stop_work_at;
+use super::{Consumer, close_deadline, end::await_last_commits};
+use crate::{delivery::stop_work_at, job::Event};
 
 /// A deadline that is further away than this stands for no timeout.
 const UNLIMITED: Duration = Duration::from_secs(300 * 24 * 3600);
@@ -79,20 +79,20 @@ pub(super) fn close_when_settled(consumer: &Consumer, deadline: Instant, drains:
             // Without a group, no record can be acknowledged.
             stop.settled(drains && consumer.settings().group_id().is_some()).await;
         };
-        if timeout_at(close_at, finished).await.is_err() {
-            let remedy = match end.is_reached() {
-                true => format!("raise {} or the timeout of your stop", consumer.settings().spelled("max_poll_interval_ms")),
-                false => "pass a longer timeout".to_owned(),
-            };
-            end.set_incomplete();
+        let is_flushed = timeout_at(close_at, finished).await.is_ok();
+        if end.is_finishing() {
+            end.report(if is_flushed { Event::Flushed } else { Event::FlushTimedOut });
+            let _ = timeout_at(close_at, await_last_commits(&consumer)).await;
+            // A job's long timeout is for its last records, and not for leaving the group.
+            return consumer.begin_close(deadline.min(close_deadline(None)));
+        }
+        if !is_flushed {
             tracing::warn!(
                 target: "cursus_consumer::stalled",
-                "closing before the application has finished its records or callbacks, because the stop or close timeout is nearly over. \
-                 Uncommitted records will be redelivered; {remedy} to avoid that"
+                "closing before the application has finished its records or callbacks, because the stop or close \
+                 timeout is nearly over. Uncommitted records will be redelivered; pass a longer timeout to avoid that"
             );
         }
-        // A job's long timeout is for its last records, and not for leaving the group.
-        let is_job_done = end.is_reached() && end.uncommitted().is_empty();
-        consumer.begin_close(if is_job_done { deadline.min(close_deadline(None)) } else { deadline });
+        consumer.begin_close(deadline);
     });
 }

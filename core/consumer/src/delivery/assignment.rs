@@ -12,6 +12,7 @@ use super::state::{Inner, Monitor, PartitionSnapshot, PartitionState, Start};
 use crate::batch::MemberInfo;
 use crate::error::Error;
 use crate::health::Repeats;
+use crate::job;
 use crate::types::{OffsetMap, Rebalance, State, TopicPartition, listed};
 
 type Removed = BTreeMap<TopicPartition, PartitionState>;
@@ -28,6 +29,9 @@ impl Assignment {
         is_incremental: bool,
     ) {
         let mut inner = self.0.lock();
+        for (partition, start) in starts {
+            inner.ends.report(job::Event::Committed(partition.clone(), start.committed.unwrap_or(0)));
+        }
         if inner.is_closing() || !inner.topics.install(topic, member) {
             return;
         }

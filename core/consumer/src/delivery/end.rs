@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use super::state::{FinishRule, Inner, Monitor, PartitionEnd, PartitionState};
 use crate::batch::AssignmentEpoch;
+use crate::job::{Event, Job, Reason};
 use crate::types::{OffsetMap, State, TopicPartition};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,32 +79,27 @@ impl End {
         self.0.lock_keeping_leases().ends.acks_follow_stop = follow;
     }
 
+    pub(crate) fn begin_job(&self, has_group: bool) {
+        let ends = &mut self.0.lock_keeping_leases().ends;
+        ends.job = Some(Job::new(self.0.config.spelling));
+        ends.has_group = has_group;
+    }
+
+    /// Reports an event to the job, if the consumer is one.
+    pub(crate) fn report(&self, event: Event) {
+        self.0.lock_keeping_leases().ends.report(event);
+    }
+
+    pub(crate) fn is_finishing(&self) -> bool {
+        self.0.lock_keeping_leases().ends.is_finishing()
+    }
+
     pub(crate) fn is_reached(&self) -> bool {
-        let inner = self.0.lock_keeping_leases();
-        inner.ends.are_reached && !inner.ends.is_incomplete && inner.fatal.is_none()
+        self.0.lock_keeping_leases().ends.job.as_ref().is_some_and(Job::reached_end)
     }
 
-    pub(crate) fn set_incomplete(&self) {
-        self.0.lock_keeping_leases().ends.is_incomplete = true;
-    }
-
-    /// Notes, as a group member begins to close, whether that interrupts the flush of its last records.
-    pub(crate) fn on_close(&self) {
-        let mut inner = self.0.lock();
-        if inner.ends.are_reached && !inner.is_closing() {
-            inner.ends.is_incomplete |= inner.buffer.values().any(|state| inner.is_flushing(state));
-        }
-    }
-
-    /// Notes that the application tried to commit after the close, so it does not store its offsets elsewhere.
-    pub(crate) fn on_late_commit(&self) {
-        let mut inner = self.0.lock();
-        inner.ends.is_incomplete |= inner.ends.has_left_open_records
-            || inner.buffer.values().any(|state| state.progress.first_open().is_some());
-    }
-
-    pub(crate) fn status(&self, has_group: bool) -> EndStatus {
-        status(&mut self.0.lock_keeping_leases(), has_group)
+    pub(crate) fn status(&self) -> EndStatus {
+        status(&mut self.0.lock_keeping_leases())
     }
 
     /// The offsets of the records that are processed but not committed.
@@ -112,20 +108,24 @@ impl End {
         inner.buffer.iter().filter_map(|(name, state)| Some((name.clone(), state.uncommitted()?))).collect()
     }
 
-    /// Begins a graceful stop and returns true, unless the status is no longer `expected`.
-    pub(crate) fn begin_stop(&self, expected: &EndStatus, has_group: bool, deadline: Instant) -> bool {
+    /// Begins a graceful stop and returns true, unless the status is no longer `expected`. `skipped` describes the
+    /// records that the job then leaves unread.
+    pub(crate) fn begin_stop(&self, expected: &EndStatus, skipped: Option<Reason>, deadline: Instant) -> bool {
         self.0.update(|inner| {
-            let may_stop = inner.stop_deadline.is_none() && status(inner, has_group) == *expected;
+            let may_stop = inner.stop_deadline.is_none() && status(inner) == *expected;
             if may_stop {
                 inner.stop_deadline = Some(deadline);
-                inner.ends.are_reached = true;
+                for reason in inner.topics.missing().into_iter().map(Reason::MissingTopic).chain(skipped) {
+                    inner.ends.report(Event::Skipped(reason));
+                }
+                inner.ends.report(Event::EndReached);
             }
             may_stop
         })
     }
 }
 
-fn status(inner: &mut Inner, has_group: bool) -> EndStatus {
+fn status(inner: &mut Inner) -> EndStatus {
     // A pending assignment callback may still seek.
     if inner.state != State::Running || inner.events.has_callback() || inner.has_poll_error() {
         return EndStatus::Busy;
@@ -150,7 +150,7 @@ fn status(inner: &mut Inner, has_group: bool) -> EndStatus {
     inner.revoke_all_leases();
     let awaits_open_records = match inner.rule() {
         FinishRule::Handler | FinishRule::NextPoll => true,
-        FinishRule::Ack | FinishRule::CommitOrAck => has_group && !inner.ends.acks_follow_stop,
+        FinishRule::Ack | FinishRule::CommitOrAck => inner.ends.has_group && !inner.ends.acks_follow_stop,
         FinishRule::Commit | FinishRule::CommitUntilAck => false,
     };
     let is_finished = |PartitionState { progress, .. }: &PartitionState| {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::state::{Changed, Monitor};
-use crate::{error::Error, types::State};
+use crate::{error::Error, job, types::State};
 
 pub(crate) struct Lifecycle(pub(super) Arc<Monitor>);
 
@@ -45,7 +45,10 @@ impl Lifecycle {
 
     /// Records the first fatal error.
     pub(crate) fn fail(&self, error: Error) {
-        self.0.update(|inner| _ = inner.fatal.get_or_insert(error));
+        self.0.update(|inner| {
+            inner.ends.report(job::Event::Failed(error.to_string()));
+            inner.fatal.get_or_insert(error);
+        });
     }
 
     /// Enters `Closing` and stops delivery. The offsets of processed records can still be committed.

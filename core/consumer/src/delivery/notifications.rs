@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::{Arc, atomic::Ordering};
 
 use super::state::{Monitor, wakers};
+use crate::job;
 use crate::types::{Rebalance, State};
 
 pub(crate) struct Notifications(pub(super) Arc<Monitor>);
@@ -95,8 +96,7 @@ impl RebalanceEvent {
     /// committed, because the callback may have had records to write.
     #[doc(hidden)]
     pub fn set_failed(&self) {
-        let ends = &mut self.monitor.lock_keeping_leases().ends;
-        ends.is_incomplete |= ends.are_reached;
+        self.monitor.lock_keeping_leases().ends.report(job::Event::CallbackFailed);
     }
 
     /// Marks the event as handled, so that delivery continues.

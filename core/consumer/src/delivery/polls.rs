@@ -20,6 +20,10 @@ impl Polls {
     /// Starts a poll. With auto-commit, this marks the records of the previous poll as processed.
     pub(crate) fn begin(&self) -> Result<PollGuard> {
         let mut inner = self.0.lock();
+        if inner.awaits_verdict() {
+            drop(inner);
+            return Ok(self.begin_wait());
+        }
         inner.check_pollable()?;
         inner.polls.check_not_polling(self.0.config.spelling)?;
         let is_exclusive = inner.rule() == FinishRule::NextPoll;
@@ -61,6 +65,9 @@ impl Polls {
     /// Dequeues up to `max` records, if any are ready.
     pub(crate) fn try_next(&self, max: usize) -> Result<Option<Batch>> {
         let mut inner = self.0.lock();
+        if inner.awaits_verdict() {
+            return Ok(None);
+        }
         inner.check_open()?;
         let batch = match may_deliver(&mut inner) {
             Ok(true) => self.dequeue(&mut inner, max),

@@ -70,10 +70,6 @@ impl Subscription {
         self.0.lock().topics.dropped()
     }
 
-    pub(crate) fn missing(&self) -> Vec<Topic> {
-        self.0.lock().topics.missing()
-    }
-
     pub(crate) fn ever_included(&self, topic: &Topic) -> bool {
         self.0.lock().topics.was_ever_subscribed(topic)
     }

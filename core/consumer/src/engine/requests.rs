@@ -62,6 +62,8 @@ pub(crate) enum Query {
     Exhausted(OffsetMap, Responder<BTreeMap<TopicPartition, Exhausted>>),
     /// The unfinished partitions of the consumer's groups that it does not have.
     Peers(Responder<Peers>),
+    /// Whether any commit is queued or in flight.
+    HasPendingCommits(Responder<bool>),
     /// Writes to a dead-letter topic or, without letters, checks that this is possible.
     DeadLetters(Topic, Option<Letters>, Responder<()>),
 }
@@ -168,6 +170,11 @@ impl Query {
             Self::Peers(responder) => {
                 let queries = try_join_all(sessions.values().filter_map(Session::check_peers));
                 respond(cx, responder, async { Ok(queries.await?.into_iter().flatten().collect()) })
+            }
+            Self::HasPendingCommits(responder) => {
+                let is_pending =
+                    sessions.values().any(|session| !session.is_flushed() && !session.metadata.is_skipped());
+                respond(cx, responder, std::future::ready(Ok(is_pending)))
             }
             Self::Group(responder) => {
                 let clients: Vec<_> = sessions.values().map(|session| session.member.queries()).collect();

@@ -322,7 +322,6 @@ impl Session {
     fn report_abandoned(&self, offsets: OffsetMap, reason: &str) {
         if self.cx.delivery.lifecycle.state() == State::Closing {
             let offsets = offsets.into_iter().filter(|(partition, _)| !self.committer.is_pending(partition));
-            let offsets = offsets.inspect(|_| self.cx.delivery.end.set_incomplete());
             self.cx.health.abandon(offsets.map(|(name, offset)| format!("committing {name} at {offset}: {reason}")));
         }
     }

@@ -1,6 +1,7 @@
 //! Chooses the offset at which reading resumes in a truncated log, and reports the truncation.
 
 use crate::error::{Error, ErrorKind, Result};
+use crate::job::{Event, Reason};
 use crate::{context::Context, replay_command::replay_command, settings::Reset, types::TopicPartition};
 
 /// How many records are repeated on the mere suspicion that a loss began earlier than the log shows. A replay below the
@@ -42,7 +43,7 @@ impl Truncation {
             return Err(Error::new(ErrorKind::OffsetGap, message));
         }
         if evidence == Evidence::Unlocated && offset > earliest {
-            cx.delivery.end.set_incomplete();
+            cx.delivery.end.report(Event::Skipped(Reason::UnlocatedLoss(partition.clone())));
         }
         let mut message = format!("{problem}. Reading continues at offset {offset}");
         if evidence != Evidence::Located && offset > earliest {

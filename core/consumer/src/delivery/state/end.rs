@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use cursus_wire::RecordBatch;
 
+use crate::job::{Event, Job};
 use crate::types::{OffsetMap, TopicPartition};
 
 /// The state of `stop_at_end` that outlives an assignment.
@@ -17,12 +18,21 @@ pub(crate) struct Ends {
     pub(crate) doubtful: BTreeSet<TopicPartition>,
     /// The application acknowledges its last records only after it has seen the stop begin.
     pub(crate) acks_follow_stop: bool,
-    /// The consumer began to stop because every partition was finished.
-    pub(crate) are_reached: bool,
-    /// The consumer had to leave records below the end offsets unread or uncommitted.
-    pub(crate) is_incomplete: bool,
-    /// Delivered records were left uncommitted, which is fine if the application stores its offsets elsewhere.
-    pub(crate) has_left_open_records: bool,
+    /// `None` without `stop_at_end`.
+    pub(crate) job: Option<Job>,
+    pub(crate) has_group: bool,
+}
+
+impl Ends {
+    pub(crate) fn report(&mut self, event: Event) {
+        if let Some(job) = &mut self.job {
+            job.on(event);
+        }
+    }
+
+    pub(crate) fn is_finishing(&self) -> bool {
+        self.job.as_ref().is_some_and(Job::is_finishing)
+    }
 }
 
 /// The end of one assigned partition.

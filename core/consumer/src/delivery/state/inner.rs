@@ -11,6 +11,7 @@ use super::{batch_history, buffer, end, events, loops, poll_state, topics, waker
 use crate::batch::Slice;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Repeats;
+use crate::job::{self, Remainder};
 use crate::settings::CommitMode;
 use crate::types::{Rebalance, State, TopicPartition};
 
@@ -183,7 +184,7 @@ impl Inner {
     }
 
     /// Whether a stopping application may still acknowledge records of this partition, or commit them in a callback.
-    pub(crate) fn is_flushing(&self, state: &PartitionState) -> bool {
+    fn is_flushing(&self, state: &PartitionState) -> bool {
         self.awaits_acks(state) || self.events.has_callback() && state.progress.first_open().is_some()
     }
 
@@ -235,6 +236,13 @@ impl Inner {
     }
 
     pub(crate) fn set_state(&mut self, state: State) {
+        if matches!(state, State::Closing | State::Closed) && !self.is_closing() {
+            let remainders = self.buffer.iter().filter_map(|(name, state)| self.remainder(name, state)).collect();
+            self.ends.report(job::Event::Closing(remainders));
+        }
+        if state == State::Closed {
+            self.ends.report(job::Event::Closed);
+        }
         self.state = state;
         self.activity.on_state(state);
     }
@@ -319,17 +327,34 @@ impl Inner {
         if !lost.is_empty() {
             self.events.push(Rebalance::Revoked(lost));
         }
-        removed.values().for_each(|state| self.check_job_finished(state));
+        for (partition, state) in &removed {
+            if let Some(remainder) = self.remainder(partition, state) {
+                self.ends.report(job::Event::Revoked(remainder));
+            }
+        }
         removed
     }
 
-    /// Marks a job as incomplete if it gives up a partition whose last records the application meant to commit.
-    fn check_job_finished(&mut self, removed: &PartitionState) {
-        if self.ends.are_reached && removed.progress.first_open().is_some() {
-            let has_commit_failed = removed.commits.submitted() > removed.commits.committed().unwrap_or(0);
-            self.ends.is_incomplete |= has_commit_failed || !self.is_closing() && self.is_flushing(removed);
-            self.ends.has_left_open_records = true;
+    /// Describes a partition's unfinished work, if a job can still commit it.
+    fn remainder(&self, partition: &TopicPartition, state: &PartitionState) -> Option<Remainder> {
+        if !self.ends.has_group || self.is_closing() {
+            return None;
         }
+        let PartitionState { progress, commits, .. } = state;
+        let is_open = progress.first_open().is_some();
+        let requested =
+            Some(commits.submitted()).filter(|offset| is_open && *offset > commits.committed().unwrap_or(0));
+        Some(Remainder {
+            partition: partition.clone(),
+            unconfirmed: state.uncommitted().max(requested),
+            has_open_records: is_open && (requested.is_none() || requested < progress.returned()),
+            is_flushing: self.is_flushing(state),
+        })
+    }
+
+    /// Whether a job's verdict depends on the commits of the close in progress. Polls report that close only afterwards.
+    pub(crate) fn awaits_verdict(&self) -> bool {
+        self.state == State::Closing && self.ends.is_finishing()
     }
 
     /// Whether the next poll returns a rebalancing or poll-timeout error. A rebalancing error is delayed while other

@@ -1,0 +1,128 @@
+//! The reasons why a job is incomplete, each with its remedy. The manual lists them in the same order.
+
+use cursus_wire::Topic;
+
+use crate::settings::Spelling;
+use crate::sightings::Subject;
+use crate::types::{TopicPartition, listed};
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reason {
+    /// The application stopped or closed the consumer before the end.
+    Stopped,
+    Failed(String),
+    /// A topic that was subscribed to by name does not exist.
+    MissingTopic(Topic),
+    /// A pattern has given up on topics that may be missing only because of a restart.
+    DeniedInRestart(Subject),
+    OutOfReach {
+        partition: TopicPartition,
+        position: u64,
+        end: u64,
+        obstacle: Obstacle,
+    },
+    /// A log was truncated, and no record shows where.
+    UnlocatedLoss(TopicPartition),
+    /// The group never assigns these partitions.
+    Unassigned(Vec<TopicPartition>),
+    FlushFailed,
+    FlushTimedOut,
+    FlushRebalanced,
+    FlushClosed,
+    CommitFailed(Vec<TopicPartition>),
+    LateCommit,
+}
+
+/// What keeps a partition from reaching its end offset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Obstacle {
+    Watermark,
+    ShortLog,
+}
+
+impl Obstacle {
+    fn describe(self) -> &'static str {
+        match self {
+            Self::Watermark => {
+                "its high watermark stays below the last records. A write that the brokers refused can leave such \
+                 records, and so can a hung replica"
+            }
+            Self::ShortLog => "its log has become shorter",
+        }
+    }
+}
+
+impl Reason {
+    pub(super) fn log(&self, spelling: Spelling) {
+        let message = self.describe(spelling);
+        match self {
+            // The application knows of these already, so they appear only if it has configured logging.
+            Self::Stopped | Self::Failed(_) => tracing::warn!(target: "cursus_consumer::reading", "{message}"),
+            _ => tracing::warn!(target: "cursus_consumer::stalled", "{message}"),
+        }
+    }
+
+    fn describe(&self, spelling: Spelling) -> String {
+        let incomplete = |explanation: &str| format!("the job is incomplete, because {explanation}");
+        match self {
+            Self::Stopped => incomplete("it was stopped or closed before its end. Run it again to read the rest"),
+            Self::Failed(error) => incomplete(&format!("an error has closed it: {error}. Fix that, and run it again")),
+            Self::MissingTopic(topic) => format!(
+                "the job ends without topic {topic}, because the brokers report it as missing. Check its name and the \
+                 brokers, and run the job again"
+            ),
+            Self::DeniedInRestart(subject) => incomplete(&format!(
+                "brokers that may still be recovering from a restart report {subject} as missing. Check the brokers, \
+                 and run it again"
+            )),
+            Self::OutOfReach { partition, position, end, obstacle } => format!(
+                "the job ends {partition} at offset {position} instead of {end}, because {}. Check the brokers, and \
+                 run it again",
+                obstacle.describe()
+            ),
+            Self::UnlocatedLoss(partition) => incomplete(&format!(
+                "the log of {partition} was truncated, and the job may not have gone back far enough. Replay that \
+                 partition from its beginning"
+            )),
+            Self::Unassigned(partitions) => format!(
+                "the job ends without {}, because its group assigns only the partitions that existed when it was \
+                 created. Use another group to consume them",
+                listed(partitions)
+            ),
+            Self::FlushFailed => incomplete(
+                "its last revocation callback failed, which may have had records to write. Fix that error, and run \
+                 the job again",
+            ),
+            Self::FlushTimedOut => incomplete(&format!(
+                "the application did not finish its last records or callbacks in time. Uncommitted records will be \
+                 redelivered; raise {} or the timeout of your stop to avoid that",
+                spelling.spell("max_poll_interval_ms")
+            )),
+            Self::FlushRebalanced => incomplete(
+                "a rebalance interrupted the flush of its last records. Run it again to receive the uncommitted ones",
+            ),
+            Self::FlushClosed => incomplete(
+                "it was closed during the flush of its last records. Acknowledge or commit them before you close it",
+            ),
+            Self::CommitFailed(partitions) => incomplete(&format!(
+                "its last commit of {} was not confirmed. Check the brokers, and run it again",
+                listed(partitions)
+            )),
+            Self::LateCommit => incomplete(&format!("a commit came after its loop. {}", sink_remedy(spelling))),
+        }
+    }
+}
+
+/// Tells an application that collects records how to commit the last ones.
+pub(crate) fn sink_remedy(spelling: Spelling) -> &'static str {
+    match spelling {
+        Spelling::Snake => {
+            "To write records in chunks, set commit_mode to manual, and either commit each batch of \
+             batches(max_records, max_wait), or flush and commit your buffer in on_revoked too"
+        }
+        Spelling::Camel => {
+            "To write records in chunks, set commitMode to manual, and either commit each batch of \
+             batches({ maxRecords, maxWaitMs }), or flush and commit your buffer in a 'revoked' listener too"
+        }
+    }
+}
