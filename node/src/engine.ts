@@ -16,6 +16,7 @@ export interface ErrorDescription {
   class: string
   message: string
   broker?: errors.BrokerFailure
+  fatal?: boolean
   stale?: [string, number][]
   owned?: [string, number][]
 }
@@ -54,13 +55,15 @@ for (const [name, error] of Object.entries(errors)) if (typeof error === 'functi
  * Builds an error from the plain object that the addon uses to describe it. Call this at the throw site, so that the
  * stack trace shows the caller.
  */
-export function toError({ class: name, message, broker, stale, owned }: ErrorDescription): errors.CursusError {
+export function toError({ class: name, message, broker, fatal, stale, owned }: ErrorDescription): errors.CursusError {
   const errorClass = classes.get(name) ?? errors.CursusError
   const error = new errorClass(message, {
     broker,
     stale: stale && partitions(stale),
     owned: owned && partitions(owned),
   })
+  // An error of any class is fatal if it has closed the consumer.
+  if (fatal) Object.defineProperty(error, 'fatal', { value: true, configurable: true })
   Error.captureStackTrace(error, toError)
   return error
 }

@@ -73,3 +73,13 @@ void test('a stream without a group ends', { timeout: TIMEOUT }, async (t) => {
   consumer.assign({ 0: 4n })
   assert.equal((await consumer.stream().toArray()).length, 6)
 })
+
+void test('a broker error is fatal only if it closes the consumer', { timeout: TIMEOUT }, async (t) => {
+  const cluster = await startCluster(t, { records: 1 })
+  const consumer = consume(cluster, { stopAtEnd: true, enableAutoCommit: true })
+  const batch = await consumer.poll()
+  await cluster.failNext('BATCH_COMMIT', 1000, 'coordinator_error')
+  await assert.rejects(consumer.commit(batch), { code: 'ERR_BROKER', fatal: false })
+  await assert.rejects(consumer.poll(), { code: 'ERR_BROKER', fatal: true })
+  assert.equal(consumer.fatalError?.fatal, true)
+})

@@ -71,7 +71,7 @@ class CursusError(Exception):
     retryable: ClassVar[bool] = False
     """True if retrying the call may succeed."""
     fatal: ClassVar[bool] = False
-    """True if the error closes the consumer."""
+    """True if the error closes the consumer. Read it from the error, which may be fatal although its class is not."""
 
     broker: BrokerFailure | None
     """The broker's error response, if one caused this error."""

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from blocking_adapter import BlockingAdapter
 from conftest import MakeCluster, MakeConsumer, Run
-from cursus_consumer import AsyncConsumer, Consumer, Record, State, TopicPartition
+from cursus_consumer import BrokerResponseError, AsyncConsumer, Consumer, Record, State, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, positions, until
 
@@ -133,3 +133,14 @@ def test_a_job_that_skips_a_named_topic_says_which(make_consumer, caplog):
     job.subscribe(["orders", "absent"])
     assert (len(list(job)), job.reached_end) == (len(EXPECTED), False)
     until(lambda: "the job ends without topic absent" in caplog.text, "it names the topic")
+
+
+def test_a_broker_error_is_fatal_only_if_it_closes_the_consumer(cluster, make_consumer):
+    job = make_consumer(stop_at_end=True, commit_mode="auto")
+    batch = job.poll()
+    cluster.fail_next("BATCH_COMMIT", 1000, "coordinator_error")
+    with pytest.raises(BrokerResponseError) as rejected:
+        job.commit(batch)
+    with pytest.raises(BrokerResponseError) as closing:
+        list(job)
+    assert (rejected.value.fatal, closing.value.fatal, job.fatal_error.fatal) == (False, True, True)

@@ -54,7 +54,8 @@ pub(crate) fn errors() -> String {
         "Errors",
         "Each error has a stable code and a number that is never reused. *Retryable* means that repeating the call may succeed. \
          Those errors derive from `RetryableError`, or `retryable_error` in C++. C has `cursus_error_is_retryable`, and Rust `is_retryable`. \
-         *Fatal* means that the error closes the consumer. C codes have the form `CURSUS_ERR_REBALANCING`, and C++ classes the form `rebalancing_error`.",
+         *Fatal* means that the error closes the consumer. If an error of another kind closes it, that error reports itself as fatal too. \
+         C codes have the form `CURSUS_ERR_REBALANCING`, and C++ classes the form `rebalancing_error`.",
     );
     page.push_str("\n| Number | Code | Python, Node | Rust | Retryable | Fatal | Cause |\n");
     page.push_str("| --- | --- | --- | --- | --- | --- | --- |\n");

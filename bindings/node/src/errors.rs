@@ -46,6 +46,7 @@ fn describe(error: &Error, broker: Option<&BrokerError>) -> OwnedValue {
         ("class", error.kind().row().class.into()),
         ("message", (&error.to_string()).into()),
         ("broker", broker.into()),
+        ("fatal", error.is_fatal().into()),
         ("stale", has_stale.then(|| OwnedValue::list(error.stale())).into()),
         ("owned", (error.kind() == ErrorKind::Rebalancing).then(|| OwnedValue::list(error.still_owned())).into()),
     ])

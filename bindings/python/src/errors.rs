@@ -60,6 +60,9 @@ fn build<'py>(py: Python<'py>, error: &Error, broker: Option<&BrokerError>) -> P
         more.set_item("owned", partitions(py, error.still_owned())?)?;
     }
     let object = module.getattr(error.kind().row().class)?.call((error.to_string(),), Some(&more))?;
+    if error.is_fatal() {
+        object.setattr("fatal", true)?;
+    }
     // Python does not link an exception that is raised from Rust to the exception that is being handled, so set
     // `__context__` explicitly.
     let handled = py.import("sys")?.call_method0("exc_info")?.get_item(1)?;

@@ -128,24 +128,31 @@ impl ErrorKind {
 #[derive(Clone)]
 pub struct Error(Arc<Inner>);
 
+#[derive(Clone)]
 struct Inner {
     kind: ErrorKind,
     message: String,
     broker: Option<BrokerError>,
     stale: Vec<TopicPartition>,
     owned: Vec<TopicPartition>,
+    is_fatal: bool,
+}
+
+impl Inner {
+    fn new(kind: ErrorKind, message: String) -> Self {
+        Self { kind, message, broker: None, stale: Vec::new(), owned: Vec::new(), is_fatal: kind.row().fatal }
+    }
 }
 
 impl Error {
     /// Creates an error.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self(Arc::new(Inner { kind, message: message.into(), broker: None, stale: Vec::new(), owned: Vec::new() }))
+        Self(Arc::new(Inner::new(kind, message.into())))
     }
 
     /// Creates an error caused by a broker's error response.
     pub(crate) fn from_broker(kind: ErrorKind, message: impl Into<String>, broker: BrokerError) -> Self {
-        let message = message.into();
-        Self(Arc::new(Inner { kind, message, broker: Some(broker), stale: Vec::new(), owned: Vec::new() }))
+        Self(Arc::new(Inner { broker: Some(broker), ..Inner::new(kind, message.into()) }))
     }
 
     /// Creates a rebalancing error that lists the revoked partitions and those still assigned.
@@ -154,26 +161,23 @@ impl Error {
         stale: Vec<TopicPartition>,
         owned: Vec<TopicPartition>,
     ) -> Self {
-        Self(Arc::new(Inner { kind: ErrorKind::Rebalancing, message: message.into(), broker: None, stale, owned }))
+        Self(Arc::new(Inner { stale, owned, ..Inner::new(ErrorKind::Rebalancing, message.into()) }))
     }
 
     /// Creates the error for an exceeded `max_poll_interval_ms`.
     pub(crate) fn poll_timeout(message: impl Into<String>, stale: Vec<TopicPartition>) -> Self {
-        let message = message.into();
-        Self(Arc::new(Inner { kind: ErrorKind::MaxPollInterval, message, broker: None, stale, owned: Vec::new() }))
+        Self(Arc::new(Inner { stale, ..Inner::new(ErrorKind::MaxPollInterval, message.into()) }))
     }
 
     /// Returns a copy whose message is prefixed with a broker's address.
     pub(crate) fn at(&self, address: &impl fmt::Display) -> Self {
-        let Inner { kind, message, broker, stale, owned } = &*self.0;
-        let message = format!("{address}: {message}");
-        Self(Arc::new(Inner {
-            kind: *kind,
-            message,
-            broker: broker.clone(),
-            stale: stale.clone(),
-            owned: owned.clone(),
-        }))
+        Self(Arc::new(Inner { message: format!("{address}: {}", self.0.message), ..Inner::clone(&self.0) }))
+    }
+
+    /// Marks the error as the one that closes the consumer, whatever its kind.
+    pub(crate) fn into_fatal(mut self) -> Self {
+        Arc::make_mut(&mut self.0).is_fatal = true;
+        self
     }
 
     pub(crate) fn closed() -> Self {
@@ -197,7 +201,7 @@ impl Error {
 
     /// Whether this error closes the consumer.
     pub fn is_fatal(&self) -> bool {
-        self.kind().row().fatal
+        self.0.is_fatal
     }
 
     /// Returns the broker's error response, if one caused this error.

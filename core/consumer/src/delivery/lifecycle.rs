@@ -47,7 +47,7 @@ impl Lifecycle {
     pub(crate) fn fail(&self, error: Error) {
         self.0.update(|inner| {
             inner.ends.report(job::Event::Failed(error.to_string()));
-            inner.fatal.get_or_insert(error);
+            inner.fatal.get_or_insert(error.into_fatal());
         });
     }
 
