@@ -2,28 +2,23 @@
 //!
 //! It checks on a timer, because records are finished through leases, which notify nobody.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::time::{Duration, Instant, sleep};
 
+use super::end_probe::{EndProbe, denial_timeout};
 use super::peer_wait::{PeerWait, log_unfinished, unassigned};
 use super::{CLOSE_TIMEOUT, Consumer, close_deadline, stop::close_when_settled};
 use crate::delivery::EndStatus;
 use crate::engine::{Message, Query};
-use crate::error::{ErrorKind, Result};
-use crate::job::{Event, Obstacle, Reason, sink_remedy};
-use crate::offsets::{Exhausted, Peers};
-use crate::types::{OffsetMap, TopicPartition};
-use crate::{backoff::Backoff, health::Operation};
+use crate::error::{Error, ErrorKind, Result};
+use crate::offsets::{Peers, is_denial};
+use crate::{backoff::Backoff, job::sink_remedy};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long fetching must stand still before the leaders are asked whether any record is left.
 const PROBE_DELAY: Duration = Duration::from_millis(100);
-
-/// How long a high watermark may stay below the end offset. A hung follower can hold it back for this long.
-const WATERMARK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a job may wait at its end without any acknowledgement before it warns.
 const ACK_WARNING_DELAY: Duration = Duration::from_secs(5);
@@ -41,14 +36,13 @@ impl Consumer {
 pub(super) fn stop_at_end(consumer: &Consumer) -> impl Future<Output = ()> + use<> {
     let (shared, weak) = (Arc::clone(consumer.shared()), consumer.downgrade());
     shared.delivery.end.begin_job(shared.settings.group_id().is_some());
-    let mut watch = EndWatch::new(consumer, EndStatus::Busy);
+    let mut watch = EndWatch::new(consumer);
     let checks = async move {
         loop {
             sleep(CHECK_INTERVAL).await;
             let Some(consumer) = weak.upgrade() else { return };
-            // The next check repeats a request that failed because of an outage or a rebalance.
             if let Err(error) = watch.check(&consumer).await
-                && matches!(error.kind(), ErrorKind::Broker | ErrorKind::Authentication | ErrorKind::Authorization)
+                && watch.is_fatal(&consumer, &error)
             {
                 let _ = consumer.send(Message::Fail(error));
                 return;
@@ -69,49 +63,60 @@ struct EndWatch {
     status: EndStatus,
     next_request: Instant,
     backoff: Backoff,
-    /// Since when the logs of these partitions have ended before their end offsets, in consecutive probes.
-    short_since: BTreeMap<TopicPartition, Instant>,
-    /// The positions at which high watermarks have held these partitions, and since when. Only progress restarts that
-    /// time, so that outages and rebalances cannot extend the wait.
-    held_at: BTreeMap<TopicPartition, (u64, Instant)>,
+    probe: EndProbe,
+    /// Since when a commit or query has failed because its topic is unknown.
+    denied_since: Option<Instant>,
     peer_wait: Option<PeerWait>,
     has_warned_of_acks: bool,
 }
 
 impl EndWatch {
-    fn new(consumer: &Consumer, status: EndStatus) -> Self {
-        let now = Instant::now();
-        let next_request = match status {
-            EndStatus::Fetching(_) => now + PROBE_DELAY,
-            EndStatus::Unacknowledged(_) => now + ACK_WARNING_DELAY,
-            EndStatus::Busy | EndStatus::Finished { .. } => now,
-        };
+    fn new(consumer: &Consumer) -> Self {
         Self {
-            status,
-            next_request,
+            status: EndStatus::Busy,
+            next_request: Instant::now(),
             backoff: consumer.shared().backoff(),
-            short_since: BTreeMap::new(),
-            held_at: BTreeMap::new(),
+            probe: EndProbe::default(),
+            denied_since: None,
             peer_wait: None,
             has_warned_of_acks: false,
         }
     }
 
+    fn on_status_changed(&mut self, status: EndStatus) {
+        let delay = match status {
+            EndStatus::Fetching(_) => PROBE_DELAY,
+            EndStatus::Unacknowledged(_) => ACK_WARNING_DELAY,
+            EndStatus::Busy | EndStatus::Finished { .. } => Duration::ZERO,
+        };
+        self.status = status;
+        self.next_request = Instant::now() + delay;
+        self.backoff.reset();
+        self.probe.on_status_changed();
+        self.denied_since = None;
+    }
+
+    /// Whether the error of a check must close the consumer. The next check repeats a request that failed because of an
+    /// outage or a rebalance, or whose topic may have been deleted.
+    fn is_fatal(&mut self, consumer: &Consumer, error: &Error) -> bool {
+        if error.broker().is_some_and(is_denial) {
+            return self.denied_since.get_or_insert_with(Instant::now).elapsed() >= denial_timeout(consumer.shared());
+        }
+        matches!(error.kind(), ErrorKind::Broker | ErrorKind::Authentication | ErrorKind::Authorization)
+    }
+
     async fn check(&mut self, consumer: &Consumer) -> Result<()> {
         let status = consumer.shared().delivery.end.status();
         if status != self.status {
-            *self = Self {
-                held_at: std::mem::take(&mut self.held_at),
-                peer_wait: self.peer_wait.take(),
-                has_warned_of_acks: self.has_warned_of_acks,
-                ..Self::new(consumer, status.clone())
-            };
+            self.on_status_changed(status.clone());
         }
         if Instant::now() < self.next_request {
             return Ok(());
         }
         let result = match status {
-            EndStatus::Fetching(positions) if !positions.is_empty() => self.probe(consumer, &positions).await,
+            EndStatus::Fetching(positions) if !positions.is_empty() => {
+                self.probe.run(consumer, &positions, query_timeout(consumer)).await
+            }
             EndStatus::Fetching(_) | EndStatus::Busy => return Ok(()),
             EndStatus::Unacknowledged(count) => {
                 self.warn_of_acks(consumer, count);
@@ -162,49 +167,6 @@ impl EndWatch {
             .await?;
         let wait = self.peer_wait.insert(wait.unwrap_or_else(|| PeerWait::new(version)));
         Ok(wait.is_over(consumer.shared(), &peers).then_some(peers))
-    }
-
-    /// Finishes the partitions that have nothing left to fetch from these positions.
-    async fn probe(&mut self, consumer: &Consumer, positions: &OffsetMap) -> Result<()> {
-        let (shared, earlier) = (consumer.shared(), std::mem::take(&mut self.short_since));
-        let query = |responder| Query::Exhausted(positions.clone(), responder);
-        for (partition, cause) in
-            consumer.query(query, Some(query_timeout(consumer)), "the leaders did not return their end offsets").await?
-        {
-            let position = positions[&partition];
-            // If records are out of reach, their leader gets some time to recover.
-            let obstacle = match cause {
-                Exhausted::Finished => None,
-                Exhausted::Unreadable => {
-                    let (held_at, since) = self.held_at.entry(partition.clone()).or_insert((position, Instant::now()));
-                    if position > *held_at {
-                        (*held_at, *since) = (position, Instant::now());
-                    }
-                    Some((*since + WATERMARK_TIMEOUT, Obstacle::Watermark))
-                }
-                Exhausted::Missing => {
-                    let since = earlier.get(&partition).copied().unwrap_or_else(Instant::now);
-                    self.short_since.insert(partition.clone(), since);
-                    let patience = Duration::from_millis(shared.settings.topic_missing_timeout_ms());
-                    Some((since + patience, Obstacle::ShortLog))
-                }
-                Exhausted::Short { leader, end } => {
-                    consumer.send(Message::ShortLog(partition, leader, end))?;
-                    continue;
-                }
-            };
-            if let Some((deadline, obstacle)) = obstacle {
-                if Instant::now() < deadline {
-                    continue;
-                }
-                let end = shared.delivery.end.offset(&partition).unwrap_or(position);
-                let reason = Reason::OutOfReach { partition: partition.clone(), position, end, obstacle };
-                shared.delivery.end.report(Event::Skipped(reason));
-            }
-            shared.delivery.end.set_exhausted(&partition, position);
-            shared.health.cancelled(&Operation::Partition(partition));
-        }
-        Ok(())
     }
 }
 

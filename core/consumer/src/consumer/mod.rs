@@ -22,6 +22,7 @@ pub(crate) mod aliases;
 mod commit;
 pub mod driver;
 mod end;
+mod end_probe;
 mod handler;
 mod health;
 mod peer_wait;

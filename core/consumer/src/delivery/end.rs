@@ -69,6 +69,12 @@ impl End {
         });
     }
 
+    pub(crate) fn abandon(&self, partition: &TopicPartition) {
+        if let Some(end) = self.0.lock_keeping_leases().buffer.get_mut(partition).and_then(|state| state.end.as_mut()) {
+            end.is_abandoned = true;
+        }
+    }
+
     /// Whether the application may write its last records during the stop, in a pipeline or a revocation callback.
     pub(crate) fn may_flush_in_stop(&self) -> bool {
         let inner = self.0.lock_keeping_leases();
@@ -105,7 +111,7 @@ impl End {
     /// The offsets of the records that are processed but not committed.
     pub(crate) fn uncommitted(&self) -> OffsetMap {
         let inner = self.0.lock();
-        inner.buffer.iter().filter_map(|(name, state)| Some((name.clone(), state.uncommitted()?))).collect()
+        existing(&inner).filter_map(|(name, state)| Some((name.clone(), state.uncommitted()?))).collect()
     }
 
     /// Begins a graceful stop and returns true, unless the status is no longer `expected`. `skipped` describes the
@@ -125,16 +131,24 @@ impl End {
     }
 }
 
+/// The assigned partitions that the brokers still have. Those of a deleted topic may stay assigned.
+fn existing(inner: &Inner) -> impl Iterator<Item = (&TopicPartition, &PartitionState)> {
+    inner
+        .buffer
+        .iter()
+        .filter(|(name, state)| !inner.topics.is_missing(&name.topic) && !state.end.is_some_and(|end| end.is_abandoned))
+}
+
 fn status(inner: &mut Inner) -> EndStatus {
     // A pending assignment callback may still seek.
     if inner.state != State::Running || inner.events.has_callback() || inner.has_poll_error() {
         return EndStatus::Busy;
     }
-    if !inner.buffer.is_fetched_to_end() {
+    if !existing(inner).all(|(_, state)| state.is_fetched_to_end()) {
         // A batch loop leaves records in the buffer while it waits for more.
         let is_awaited =
             |state: &PartitionState| state.queue.is_empty() || inner.polls.found_nothing && !state.is_parked();
-        let waiting = inner.buffer.iter().filter(|(_, state)| !state.is_fetched_to_end() && is_awaited(state));
+        let waiting = existing(inner).filter(|(_, state)| !state.is_fetched_to_end() && is_awaited(state));
         return EndStatus::Fetching(waiting.map(|(name, state)| (name.clone(), state.fetched)).collect());
     }
     // Outside a run, only the request for more records shows that the application is done with those it has.
@@ -144,7 +158,7 @@ fn status(inner: &mut Inner) -> EndStatus {
     }
     let is_verified =
         |state: &PartitionState| state.commits.limit.is_none() && state.end.is_some_and(|end| end.is_verified);
-    if !inner.buffer.values().all(is_verified) {
+    if !existing(inner).all(|(_, state)| is_verified(state)) {
         return EndStatus::Busy;
     }
     inner.revoke_all_leases();

@@ -177,12 +177,17 @@ impl Session {
         match (ticket, result.map(drop).map_err(Into::into)) {
             (Some(ticket), result) => self.member.on_located(ticket, result, self.metadata.extra_delay()),
             (None, Err(_)) => {
-                let is_unfetched = self.fetches.has_streams() || !self.member.state().is_assigned();
+                let is_unfetched = self.may_miss_deletion() || !self.member.state().is_assigned();
                 self.metadata.retry(self.fetches.awaits_metadata(), is_unfetched);
             }
             (None, Ok(())) => {}
         }
         Ok(())
+    }
+
+    /// Whether no fetch may fail if the topic is deleted. A stream stays open, and a job stops fetching at its end.
+    fn may_miss_deletion(&self) -> bool {
+        self.fetches.has_streams() || self.cx.settings.stop_at_end()
     }
 
     fn apply_metadata(&mut self, snapshot: &MetadataSnapshot) -> Result<()> {
@@ -215,7 +220,7 @@ impl Session {
                     leaders.of(number).map_or(number as usize >= leaders.count(), |leader| leader != source)
                 });
             }
-            Some(Err(failure)) if failure.error.means(&Meaning::TopicNotFound) && self.fetches.has_streams() => {
+            Some(Err(failure)) if failure.error.means(&Meaning::TopicNotFound) && self.may_miss_deletion() => {
                 self.on_metadata_error(failure)?;
                 self.metadata.refresh();
             }

@@ -38,6 +38,7 @@ pub(crate) enum Reason {
 pub(crate) enum Obstacle {
     Watermark,
     ShortLog,
+    Denied,
 }
 
 impl Obstacle {
@@ -48,6 +49,7 @@ impl Obstacle {
                  records, and so can a hung replica"
             }
             Self::ShortLog => "its log has become shorter",
+            Self::Denied => "the brokers keep reporting it as unknown",
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cursus_wire::BrokerError;
 use futures_util::future::join_all;
 
 use super::query::{Position, QueryClient};
@@ -19,6 +20,8 @@ pub(crate) enum Exhausted {
     Unreadable,
     /// The log has become shorter.
     Missing,
+    /// The brokers report the partition or its topic as unknown.
+    Denied,
     /// The log even ends before the position, which the fetcher must check.
     Short { leader: Address, end: u64 },
 }
@@ -71,6 +74,16 @@ impl QueryClient {
         &self,
         positions: &OffsetMap,
     ) -> Result<BTreeMap<TopicPartition, Exhausted>, RequestError> {
+        match self.find_exhausted(positions).await {
+            // The topic's metadata decides whether it was deleted. Meanwhile, the other topics' probes must not wait.
+            Err(RequestError::Broker(error)) if is_denial(&error) => {
+                Ok(positions.keys().map(|name| (name.clone(), Exhausted::Denied)).collect())
+            }
+            result => result,
+        }
+    }
+
+    async fn find_exhausted(&self, positions: &OffsetMap) -> Result<BTreeMap<TopicPartition, Exhausted>, RequestError> {
         let logs = self.raw_watermarks(positions.keys().map(|name| name.partition).collect()).await?;
         // Commits continue until the fetcher learns of a short log, so no further request may delay that.
         let short = BTreeMap::from_iter(positions.iter().filter_map(|(name, position)| {
@@ -96,6 +109,13 @@ impl QueryClient {
             };
             Some((name, cause))
         });
-        Ok(exhausted.collect())
+        let unlisted = positions.keys().filter(|name| !logs.contains_key(&name.partition));
+        Ok(exhausted.chain(unlisted.map(|name| (name.clone(), Exhausted::Denied))).collect())
     }
+}
+
+/// Whether an error says that a topic or partition does not exist. A failed fetch gives that only as its reason.
+pub(crate) fn is_denial(error: &BrokerError) -> bool {
+    let text = error.to_string();
+    ["topic_not_found", "partition_not_found", "does not exist"].iter().any(|denial| text.contains(denial))
 }

@@ -11,7 +11,7 @@ mod reset;
 mod start;
 
 pub(crate) use client::{GroupOffsets, is_fencing, observe_commits};
-pub(crate) use end::Exhausted;
+pub(crate) use end::{Exhausted, is_denial};
 pub(crate) use handover::Handover;
 pub(crate) use peers::{Holder, Peers};
 pub(crate) use query::{Position, QueryClient};

@@ -44,11 +44,13 @@ pub(crate) struct PartitionEnd {
     exhausted_at: Option<u64>,
     /// The log has been checked since the connection to its leader was last lost.
     pub(crate) is_verified: bool,
+    /// The brokers have denied the partition for too long, so it can be neither fetched nor checked.
+    pub(crate) is_abandoned: bool,
 }
 
 impl PartitionEnd {
     pub(crate) fn new(offset: u64) -> Self {
-        Self { offset, exhausted_at: None, is_verified: false }
+        Self { offset, exhausted_at: None, is_verified: false, is_abandoned: false }
     }
 
     /// Returns those of a batch's `records`, fetched from position `fetched`, that are below the end. Any other one shows

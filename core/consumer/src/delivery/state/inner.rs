@@ -337,7 +337,7 @@ impl Inner {
 
     /// Describes a partition's unfinished work, if a job can still commit it.
     fn remainder(&self, partition: &TopicPartition, state: &PartitionState) -> Option<Remainder> {
-        if !self.ends.has_group || self.is_closing() {
+        if !self.ends.has_group || self.is_closing() || self.topics.is_missing(&partition.topic) {
             return None;
         }
         let PartitionState { progress, commits, .. } = state;

@@ -83,6 +83,10 @@ impl Topics {
         missing.map(|(topic, _)| topic.clone()).collect()
     }
 
+    pub(crate) fn is_missing(&self, topic: &Topic) -> bool {
+        self.topics.get(topic).is_some_and(|state| state.is_missing)
+    }
+
     pub(crate) fn is_active(&self, topic: &Topic) -> bool {
         self.topics.get(topic).is_some_and(|state| !state.is_dropped)
     }
