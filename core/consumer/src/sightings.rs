@@ -11,7 +11,7 @@ use tokio::time::{Duration, Instant};
 pub(crate) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The time allowed for running brokers to elect a leader and replay their logs.
-const REPLAY_TIME: Duration = Duration::from_secs(60);
+pub(crate) const REPLAY_TIME: Duration = Duration::from_secs(60);
 
 /// Something that a recovering broker may wrongly deny.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,6 +48,8 @@ struct State {
     /// When something was first seen after that disconnect.
     resumed: Option<Instant>,
     last_recovering: Option<Instant>,
+    /// When a join or a commit first succeeded after the last sign of a restart.
+    first_write: Option<Instant>,
 }
 
 /// A series of denials that a restart may explain. All requests share it, so that a new one does not extend the wait.
@@ -74,11 +76,26 @@ impl Sightings {
         let mut state = self.state();
         state.last_disconnect = Some(Instant::now());
         state.resumed = None;
+        state.first_write = None;
     }
 
-    /// Records that the reachable brokers do not form a working cluster.
+    /// Records that no broker is reachable, or that the reachable ones do not form a working cluster.
     pub(crate) fn on_recovering(&self) {
-        self.state().last_recovering = Some(Instant::now());
+        let mut state = self.state();
+        state.last_recovering = Some(Instant::now());
+        state.first_write = None;
+    }
+
+    /// Records a new member's join or a commit. The Raft leader applies those only after it has replayed its log.
+    pub(crate) fn on_write(&self) {
+        self.state().first_write.get_or_insert_with(Instant::now);
+    }
+
+    /// Whether there are signs of a restart, and nothing shows that its replay had ended at this time.
+    pub(crate) fn may_have_been_replaying(&self, time: Instant) -> bool {
+        let state = self.state();
+        let has_signs = state.last_disconnect.is_some() || state.last_recovering.is_some();
+        has_signs && state.first_write.is_none_or(|written| written > time)
     }
 
     /// Returns the later of `start` and the time at which a connection was last lost.

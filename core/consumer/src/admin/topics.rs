@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cursus_wire::{Meaning, Topic};
 
 use super::client::{Admin, name};
-use crate::{error::Result, group::pattern::list_topics};
+use crate::{error::Result, transport::quorum::list_topics};
 
 /// A partition's leader and offsets.
 #[derive(Debug, Clone)]

@@ -143,7 +143,7 @@ impl EndWatch {
         let (end, settings) = (&consumer.shared().delivery.end, consumer.settings());
         // The wait for these commits has no limit, unlike that of a stop. If a rebalance fails them, reading continues.
         commit_finished(consumer, Some(settings.request_timeout())).await?;
-        if has_pending_commits(consumer).await? {
+        if has_pending_commits(consumer).await? || !consumer.shared().delivery.subscription.is_complete() {
             return Ok(());
         }
         let Some(peers) = self.settled_peers(consumer, version).await? else { return Ok(()) };

@@ -29,15 +29,20 @@ impl Subscription {
             let mut matched = inner.topics.subscribed();
             matched.retain(|topic| pattern.matches(topic.as_str()));
             inner.topics.pattern = Some((pattern, false));
+            inner.topics.is_pattern_complete = false;
             matched
         });
     }
 
     /// Sets the topics that match a pattern, unless the subscription has changed meanwhile.
-    pub(crate) fn resolve(&self, pattern: &Pattern, topics: BTreeSet<Topic>) {
+    pub(crate) fn resolve(&self, pattern: &Pattern, topics: BTreeSet<Topic>, is_complete: bool) {
         self.replace(|inner| match &mut inner.topics.pattern {
             Some((current, is_resolved)) if current == pattern => {
-                *is_resolved = true;
+                if std::mem::replace(is_resolved, true) {
+                    let added = &topics - &inner.topics.subscribed();
+                    inner.topics.found_later.extend(added);
+                }
+                inner.topics.is_pattern_complete = is_complete;
                 topics
             }
             _ => inner.topics.subscribed(),
@@ -59,6 +64,16 @@ impl Subscription {
     /// The subscribed pattern, and whether it has been matched against the cluster's topics.
     pub(crate) fn pattern(&self) -> Option<(Pattern, bool)> {
         self.0.lock().topics.pattern.clone()
+    }
+
+    /// False while a pattern may match existing topics that the consumer has not found.
+    pub(crate) fn is_complete(&self) -> bool {
+        let topics = &self.0.lock_keeping_leases().topics;
+        topics.pattern.is_none() || topics.is_pattern_complete
+    }
+
+    pub(crate) fn was_found_later(&self, topic: &Topic) -> bool {
+        self.0.lock_keeping_leases().topics.found_later.contains(topic)
     }
 
     pub(crate) fn topics(&self) -> BTreeSet<Topic> {

@@ -232,7 +232,8 @@ impl TopicMember {
 
     pub(crate) fn resolver(&self) -> OffsetResolver {
         let (reset, spelling) = (self.cx.settings.reset(), self.cx.settings.spelling());
-        OffsetResolver { reset, spelling, logs: self.queries().logs, offsets: self.offsets() }
+        let is_new_topic = self.cx.delivery.subscription.was_found_later(&self.topic);
+        OffsetResolver { reset, spelling, is_new_topic, logs: self.queries().logs, offsets: self.offsets() }
     }
 
     pub(crate) fn fencing(&self) -> &Fencing {
@@ -575,6 +576,9 @@ impl TopicMember {
                         Ok(_) => expiry.renew_by(&cx, coordinator.join(&request)).await.map_err(Into::into),
                         Err(error) => Err(error),
                     };
+                    if result.is_ok() && generation.is_none() {
+                        cx.health.sightings.on_write();
+                    }
                     Response::Request(ticket, result.map(Input::Joined))
                 });
             }

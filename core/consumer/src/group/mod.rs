@@ -10,6 +10,7 @@ mod cooperative;
 mod errors;
 mod expiry;
 mod interface;
+mod job_topics;
 mod lookup;
 mod manual;
 pub(crate) mod member;

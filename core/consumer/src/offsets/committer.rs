@@ -230,6 +230,7 @@ impl Committer {
         match outcome.result {
             Ok(reply) if reply.count < sent.offsets.len() => self.on_partial(&sent, reply.count),
             Ok(_) => {
+                self.cx.health.sightings.on_write();
                 self.cx.health.status().commits += 1;
                 self.rejections = 0;
                 self.clear_failure(Health::recovered);

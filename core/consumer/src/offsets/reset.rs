@@ -60,6 +60,8 @@ pub(super) async fn all_of<T>(
 pub(crate) struct OffsetResolver {
     pub(crate) reset: Reset,
     pub(crate) spelling: Spelling,
+    /// A pattern has found the topic after the consumer started.
+    pub(crate) is_new_topic: bool,
     pub(crate) logs: LogClient,
     /// The client for the group's committed offsets. `None` for a manual assignment.
     pub(crate) offsets: Option<GroupOffsets>,
@@ -98,6 +100,9 @@ impl OffsetResolver {
         let missed = self.missed_commits(&logs).await?;
         let mut all: Vec<_> = logs.into_iter().flatten().collect();
         let uncommitted = all.iter().filter(|(partition, _)| !missed.contains(partition));
+        let skipped =
+            uncommitted.clone().map(|(_, log)| self.logs.end(&log.bounds).saturating_sub(log.bounds.earliest));
+        let skipped = skipped.fold(0, u64::saturating_add);
         let ends = uncommitted.map(|(partition, log)| (*partition, self.logs.end(&log.bounds))).collect();
         let mut starts = self.pin_together(ends).await?;
         all.retain(|(partition, _)| !starts.contains_key(&TopicPartition::new(self.logs.topic.clone(), *partition)));
@@ -106,7 +111,20 @@ impl OffsetResolver {
                 chunk.iter().map(|(partition, log)| self.initial_one(*partition, log, missed.contains(partition)));
             starts.extend(all_of(resolved).await?);
         }
+        if self.is_new_topic && skipped > 0 {
+            self.warn_of_new_topic(skipped);
+        }
         Ok((starts, unresolved))
+    }
+
+    fn warn_of_new_topic(&self, skipped: u64) {
+        let (topic, policy) = (&self.logs.topic, self.spelling.spell("auto_offset_reset"));
+        tracing::warn!(
+            target: "cursus_consumer::stalled",
+            "skipping the first {skipped} offsets of topic {topic}, which were written before the pattern found it, \
+             because {policy} is latest. Read them with another group, and set {policy} to earliest to read new topics \
+             from their beginning"
+        );
     }
 
     /// Returns a start at the earliest retained offset for each partition, or at 0 if its leader does not report that

@@ -23,6 +23,27 @@ const GRACE: Duration = Duration::from_millis(250);
 /// How many made-up groups' coordinators are looked up if the brokers may not be listed.
 const COORDINATOR_SAMPLES: usize = 16;
 
+/// The same in a search for the Raft leader, which must miss no broker.
+const LEADER_SAMPLES: usize = 128;
+
+/// Lists all topics. In a cluster only the Raft leader answers LIST, so if the known brokers reject it, the remaining
+/// brokers are discovered and LIST is tried again.
+pub(crate) async fn list_topics(pool: &ConnectionPool) -> Result<reply::Topics, RequestError> {
+    let mut result = pool.call_any(&List {}).await;
+    if result.as_ref().is_err_and(|error| error.means(&Meaning::Unsupported)) {
+        let source = match pool.call_any(&ListCluster {}).await {
+            Err(error) if is_refusal(&error) => pool.call_any(&sample_request(0)).await?.1,
+            listed => listed?.1,
+        };
+        discover(pool, &source, LEADER_SAMPLES).await;
+        result = pool.call_any(&List {}).await;
+    }
+    if result.as_ref().is_err_and(|error| error.means(&Meaning::Transient)) {
+        pool.sightings().on_recovering();
+    }
+    result.map(|(topics, _)| topics)
+}
+
 /// Requests a topic's metadata from any broker, and records the evidence by which a denial is judged.
 pub(crate) async fn describe_topic(
     pool: &ConnectionPool,
@@ -59,15 +80,15 @@ pub(crate) async fn learn_cluster(pool: &ConnectionPool, source: &Address, leade
     if leaders.len() >= WITNESSES {
         pool.broker_list(|list| list.set_members(Some(leaders)));
     } else {
-        discover(pool, source).await;
+        discover(pool, source, COORDINATOR_SAMPLES).await;
     }
 }
 
 /// Asks `source` for the cluster's brokers. A temporary failure leaves the known ones as they are.
-async fn discover(pool: &ConnectionPool, source: &Address) {
+async fn discover(pool: &ConnectionPool, source: &Address, samples: usize) {
     let advertised = match pool.call(source, &ListCluster {}, None).await {
         Ok(cluster) => Ok(cluster.brokers.iter().filter_map(|broker| broker.client_addr.parse().ok()).collect()),
-        Err(error) if is_refusal(&error) => sample_coordinators(pool, source).await,
+        Err(error) if is_refusal(&error) => sample_coordinators(pool, source, samples).await,
         Err(error) => Err(error),
     };
     match advertised {
@@ -81,8 +102,12 @@ async fn discover(pool: &ConnectionPool, source: &Address) {
 }
 
 /// Finds brokers without the admin permission. Groups are spread over the brokers, and a lookup creates no group.
-async fn sample_coordinators(pool: &ConnectionPool, source: &Address) -> Result<Vec<Address>, RequestError> {
-    let requests = Vec::from_iter((0..COORDINATOR_SAMPLES).map(sample_request));
+async fn sample_coordinators(
+    pool: &ConnectionPool,
+    source: &Address,
+    samples: usize,
+) -> Result<Vec<Address>, RequestError> {
+    let requests = Vec::from_iter((0..samples).map(sample_request));
     let results = join_all(requests.iter().map(|request| pool.call(source, request, None))).await;
     results.into_iter().map(|result| result.map(|found| Address::new(found.host, found.port))).collect()
 }
@@ -122,7 +147,7 @@ pub(crate) async fn ask_witnesses<R: AnyRequest>(
 ) -> Result<Vec<(R::Reply, Address)>, RequestError> {
     let is_discovered = || pool.broker_list(|list| list.is_discovered(&BTreeSet::new()));
     if !is_discovered() {
-        discover(pool, source).await;
+        discover(pool, source, COORDINATOR_SAMPLES).await;
     }
     let members = pool.broker_list(|list| list.members());
     if members.len() < 2 && !is_discovered() && !has_raft_leader(pool, source).await {
@@ -164,7 +189,7 @@ pub(crate) async fn ask_witnesses<R: AnyRequest>(
                 );
                 pool.lone_broker.on_alone(&reason);
                 // Brokers may have been added, removed or moved.
-                discover(pool, source).await;
+                discover(pool, source, COORDINATOR_SAMPLES).await;
                 return Err(RequestError::Unsent(reason));
             }
         }

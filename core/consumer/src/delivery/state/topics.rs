@@ -15,6 +15,10 @@ pub(crate) struct Topics {
     former: BTreeSet<Topic>,
     /// The subscribed pattern, and whether it has been matched against the cluster's topics.
     pub(crate) pattern: Option<(Pattern, bool)>,
+    /// The pattern's topics are known to include all that existed when it was subscribed to.
+    pub(crate) is_pattern_complete: bool,
+    /// The subscribed topics that the pattern did not match at first.
+    pub(crate) found_later: BTreeSet<Topic>,
     /// An incremental rebalance is in progress.
     pub(crate) is_rebalancing: bool,
     pub(crate) has_had_partitions: bool,
@@ -49,6 +53,7 @@ impl Topics {
     }
 
     pub(crate) fn set(&mut self, topics: &BTreeSet<Topic>) {
+        self.found_later.retain(|topic| topics.contains(topic));
         for (topic, state) in &mut self.topics {
             state.is_resubscribed = state.is_dropped && topics.contains(topic);
             if !topics.contains(topic) {

@@ -1,0 +1,83 @@
+//! Decides when a job with a pattern knows every topic that existed at its start.
+//!
+//! A restarted Raft leader looks healthy while it replays its log, but lists only the topics that it has replayed. A join
+//! completes only after the replay, so a job lists the topics again once it has joined.
+
+use std::collections::BTreeSet;
+
+use cursus_assignment::Pattern;
+use cursus_wire::{Topic, reply};
+use tokio::time::{Instant, sleep};
+
+use crate::sightings::{REPLAY_TIME, Subject};
+use crate::transport::{RequestError, quorum};
+use crate::{absence::Absence, context::Context, types::State};
+
+#[derive(Default)]
+pub(super) struct JobTopics {
+    /// When the last listing was requested, if the job had joined its groups by then.
+    requested: Option<Instant>,
+    /// Since when the brokers have answered every such request.
+    answered_since: Option<Instant>,
+    /// The topics of the first listing that is known to be complete.
+    required: Option<BTreeSet<Topic>>,
+}
+
+impl JobTopics {
+    pub(super) fn on_request(&mut self, cx: &Context) {
+        self.requested = (cx.delivery.lifecycle.state() == State::Running).then(Instant::now);
+    }
+
+    pub(super) fn on_failure(&mut self) {
+        self.answered_since = None;
+    }
+
+    /// Records the matching topics, and returns whether the job now knows all that it must read.
+    pub(super) fn on_listed(&mut self, cx: &Context, topics: &BTreeSet<Topic>) -> bool {
+        // The job is left without topics only after it has waited for them.
+        if self.required.is_none() && (topics.is_empty() || self.follows_replay(cx)) {
+            self.required = Some(topics.clone());
+        }
+        self.required.is_some()
+    }
+
+    fn follows_replay(&mut self, cx: &Context) -> bool {
+        let Some(requested) = self.requested else { return false };
+        // A job that has joined and has nothing to commit gets no proof, and must allow time for a replay.
+        let has_waited = self.answered_since.get_or_insert(requested).elapsed() >= REPLAY_TIME;
+        has_waited || !cx.health.sightings.may_have_been_replaying(requested)
+    }
+
+    /// A job adds topics only until it has read the required ones, so that it ends although new ones keep appearing.
+    pub(super) fn accepts_new_topics(&self, cx: &Context) -> bool {
+        let Some(required) = &self.required else { return true };
+        let mut partitions = required.iter().flat_map(|topic| cx.delivery.assignment.of_topic(topic).into_values());
+        partitions.any(|partition| partition.has_undelivered || !partition.is_fetched_to_end)
+    }
+}
+
+/// Lists the topics until one matches, or until that counts as missing. A job without topics ends at once, and a
+/// recovering broker lists none.
+pub(super) async fn list_until_matched(cx: &Context, pattern: &Pattern) -> Result<reply::Topics, RequestError> {
+    let (mut absence, mut backoff) = (Absence::of(Subject::MatchingTopic), cx.backoff());
+    loop {
+        let requested = Instant::now();
+        let listed = quorum::list_topics(&cx.pool).await?;
+        if listed.topics.iter().any(|topic| pattern.matches(topic)) {
+            return Ok(listed);
+        }
+        if quorum::is_recovering(&cx.pool).await {
+            cx.health.sightings.on_recovering();
+        }
+        if absence.on_denial(cx, requested) {
+            tracing::warn!(
+                target: "cursus_consumer::stalled",
+                "the job has nothing to read, because no topic matches {:?}. Check the pattern and the permissions",
+                pattern.as_str()
+            );
+            absence.leave_job_incomplete_if_restarted(cx);
+            return Ok(listed);
+        }
+        sleep(absence.limit_delay(cx, backoff.next())).await;
+    }
+}
