@@ -8,13 +8,12 @@ use tokio_util::task::TaskTracker;
 
 use crate::protocol::{LocalScratchGroups, Localities, Negotiator};
 use crate::shared::Shared;
-use crate::transport::{ConnectionPool, ProbeConnections, RecentLeaders};
+use crate::transport::{ConnectionPool, RecentLeaders};
 use crate::{absence::Absence, sightings::Subject};
 
 pub(crate) struct Context {
     pub(crate) shared: Arc<Shared>,
     pub(crate) pool: Arc<ConnectionPool>,
-    pub(crate) probes: ProbeConnections,
     pub(crate) negotiator: Arc<Negotiator>,
     pub(crate) scratch_groups: LocalScratchGroups,
     pub(crate) localities: Localities,
@@ -32,19 +31,9 @@ impl Context {
         negotiator: Arc<Negotiator>,
         tasks: TaskTracker,
     ) -> Self {
-        let (probes, scratch_groups, localities, dead_letter_leaders) = Default::default();
+        let (scratch_groups, localities, dead_letter_leaders) = Default::default();
         let cooperative_support = Mutex::new(Absence::of(Subject::CooperativeGroups));
-        Self {
-            shared,
-            pool,
-            probes,
-            negotiator,
-            scratch_groups,
-            localities,
-            dead_letter_leaders,
-            cooperative_support,
-            tasks,
-        }
+        Self { shared, pool, negotiator, scratch_groups, localities, dead_letter_leaders, cooperative_support, tasks }
     }
 }
 

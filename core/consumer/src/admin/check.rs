@@ -182,7 +182,7 @@ impl Admin {
 /// Fetches at the end of each partition, because only a fetch proves both that the broker is the leader and that the
 /// client may read. The fetch names a throwaway group, which brokers do not create.
 async fn fetch_at_end(logs: &LogClient, leader: &Address, partitions: &[u32]) -> Result<(), RequestError> {
-    let connection = logs.pool.fresh(leader);
+    let connection = logs.prober(leader).connect(partitions).await?;
     let offsets = connection.call(&ListOffsets { topic: logs.topic.clone(), partition: None }, Duration::ZERO).await?;
     for &partition in partitions {
         let bounds = offsets.partitions.iter().find(|bounds| bounds.partition == partition);

@@ -20,7 +20,7 @@ use crate::{offsets::QueryClient, protocol::Negotiator, shared::Shared};
 pub struct Admin {
     pub(super) cx: Arc<Context>,
     pub(super) resolver: Arc<Resolver>,
-    timeout: Duration,
+    pub(super) timeout: Duration,
     handshake_errors: Mutex<mpsc::UnboundedReceiver<Error>>,
     _close_connections: DropGuard,
 }

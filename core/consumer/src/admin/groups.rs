@@ -88,7 +88,8 @@ impl Admin {
     /// Returns an existing group's members, and its lag in one topic.
     pub async fn describe_group(&self, group: &str, topic: &str) -> Result<GroupDescription> {
         let client = self.queries(Some(name(group)?), &name(topic)?);
-        let query = client.retry("the group description", || client.describe(std::slice::from_ref(&client)));
+        let deadline = Instant::now().checked_add(self.timeout);
+        let query = client.retry("the group description", || client.describe(std::slice::from_ref(&client), deadline));
         self.within(&format!("describe group {group}"), Box::pin(query)).await
     }
 

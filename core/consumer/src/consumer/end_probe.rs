@@ -18,6 +18,9 @@ const WATERMARK_TIMEOUT: Duration = Duration::from_secs(30);
 /// topic takes it out of the job.
 const DENIAL_GRACE: Duration = Duration::from_secs(30);
 
+/// How long the partial result of probes that have run out of time may take to arrive.
+const RESULT_MARGIN: Duration = Duration::from_secs(1);
+
 /// The obstacles that earlier probes have found.
 #[derive(Default)]
 pub(super) struct EndProbe {
@@ -40,8 +43,9 @@ impl EndProbe {
     /// Finishes the partitions that have nothing left to fetch from these positions.
     pub(super) async fn run(&mut self, consumer: &Consumer, positions: &OffsetMap, timeout: Duration) -> Result<()> {
         let (shared, requested) = (consumer.shared(), Instant::now());
-        let query = |responder| Query::Exhausted(positions.clone(), responder);
-        let result = consumer.query(query, Some(timeout), "the leaders did not return their end offsets").await;
+        let query = |responder| Query::Exhausted(positions.clone(), requested + timeout, responder);
+        let limit = timeout + RESULT_MARGIN;
+        let result = consumer.query(query, Some(limit), "the leaders did not return their end offsets").await;
         let cause_of = |partition: &TopicPartition| result.as_ref().ok()?.get(partition);
         self.short_since.retain(|partition, _| cause_of(partition) == Some(&Exhausted::Missing));
         self.denials.retain(|partition, _| cause_of(partition) == Some(&Exhausted::Denied));

@@ -153,7 +153,7 @@ impl Consumer {
         let owned = self.0.shared.delivery.assignment.active();
         let position = |owned: PartitionSnapshot| Position { offset: owned.position, more: owned.has_undelivered };
         let positions = owned.into_iter().map(|(partition, owned)| (partition, position(owned))).collect();
-        let query = |responder| Query::Lag(positions, responder);
+        let query = |responder| Query::Lag(positions, deadline(timeout), responder);
         self.query(query, timeout, "the leaders did not return their end offsets").await
     }
 
@@ -166,7 +166,7 @@ impl Consumer {
     /// the consumer's fatal error.
     pub async fn describe_group(&self, timeout: Option<Duration>) -> Result<GroupDescription> {
         self.check_group("a group description")?;
-        let query = |responder| Query::Group(responder);
+        let query = |responder| Query::Group(deadline(timeout), responder);
         self.query(query, timeout, "the coordinator did not describe the group").await
     }
 

@@ -55,11 +55,12 @@ pub(crate) struct CommitRequest {
 pub(crate) enum Query {
     Committed(TopicPartition, Responder<Option<u64>>),
     Bounds(BTreeSet<TopicPartition>, Responder<BTreeMap<TopicPartition, LogBounds>>),
-    Lag(BTreeMap<TopicPartition, Position>, Responder<OffsetMap>),
+    /// The lag from these positions, for a caller with this deadline.
+    Lag(BTreeMap<TopicPartition, Position>, Option<Instant>, Responder<OffsetMap>),
     Partitions(Topic, Responder<Vec<TopicPartition>>),
-    Group(Responder<GroupDescription>),
-    /// The partitions that have no record after these fetch positions.
-    Exhausted(OffsetMap, Responder<BTreeMap<TopicPartition, Exhausted>>),
+    Group(Option<Instant>, Responder<GroupDescription>),
+    /// The partitions that have no record after these fetch positions, as far as probes show by the deadline.
+    Exhausted(OffsetMap, Instant, Responder<BTreeMap<TopicPartition, Exhausted>>),
     /// The unfinished partitions of the consumer's groups that it does not have.
     Peers(Responder<Peers>),
     /// Whether any commit is queued or in flight.
@@ -143,11 +144,11 @@ impl Query {
                 let queries: Result<Vec<_>> = queries.collect();
                 respond(cx, responder, async { Ok(try_join_all(queries?).await?.into_iter().flatten().collect()) })
             }
-            Self::Lag(mut positions, responder) => {
+            Self::Lag(mut positions, deadline, responder) => {
                 let queries = try_join_all(members.iter().filter_map(|(topic, member)| {
                     let positions = take_topic(&mut positions, topic);
                     let client = (!positions.is_empty()).then(|| member.queries())?;
-                    Some(async move { client.retry("the lag", || client.lag(&positions)).await })
+                    Some(async move { client.retry("the lag", || client.lag(&positions, deadline)).await })
                 }));
                 respond(cx, responder, async { Ok(queries.await?.into_iter().flatten().collect()) })
             }
@@ -159,12 +160,17 @@ impl Query {
             Self::DeadLetters(topic, letters, responder) => {
                 respond(cx, responder, DeadLetterWriter::new(cx.clone(), topic, letters).run())
             }
-            Self::Exhausted(mut positions, responder) => {
-                let queries = try_join_all(members.iter().filter_map(|(topic, member)| {
-                    let positions = take_topic(&mut positions, topic);
-                    let client = (!positions.is_empty()).then(|| member.queries())?;
-                    Some(async move { client.retry("the watermarks", || client.exhausted(&positions)).await })
-                }));
+            Self::Exhausted(mut positions, deadline, responder) => {
+                let queries =
+                    try_join_all(
+                        members.iter().filter_map(|(topic, member)| {
+                            let positions = take_topic(&mut positions, topic);
+                            let client = (!positions.is_empty()).then(|| member.queries())?;
+                            Some(async move {
+                                client.retry("the watermarks", || client.exhausted(&positions, deadline)).await
+                            })
+                        }),
+                    );
                 respond(cx, responder, async { Ok(queries.await?.into_iter().flatten().collect()) })
             }
             Self::Peers(responder) => {
@@ -176,14 +182,14 @@ impl Query {
                     sessions.values().any(|session| !session.is_flushed() && !session.metadata.is_skipped());
                 respond(cx, responder, std::future::ready(Ok(is_pending)))
             }
-            Self::Group(responder) => {
+            Self::Group(deadline, responder) => {
                 let clients: Vec<_> = sessions.values().map(|session| session.member.queries()).collect();
                 respond(cx, responder, async move {
                     describable?;
                     if let Some(first) =
                         clients.first().filter(|first| clients.iter().all(|it| it.group == first.group))
                     {
-                        return first.retry("the group description", || first.describe(&clients)).await;
+                        return first.retry("the group description", || first.describe(&clients, deadline)).await;
                     }
                     let groups: Vec<_> = clients.iter().map(|client| client.group.as_str()).collect();
                     let (count, groups) = (groups.len(), groups.join(", "));

@@ -12,8 +12,9 @@ use tokio::time::Duration;
 use super::history::{Claim, SharedHistory};
 use super::truncation::{Evidence, MAX_REPEATS, Truncation};
 use super::{comparison::Comparison, fingerprints::Fingerprint, mismatch::wrong_partition};
+use crate::transport::{ProbeKind, RequestError};
 use crate::{address::Address, context::Context, delivery::PartitionSnapshot, metadata::LogClient};
-use crate::{settings::Reset, transport::RequestError, types::TopicPartition};
+use crate::{settings::Reset, types::TopicPartition};
 
 #[derive(Debug)]
 pub(super) enum Verdict {
@@ -223,7 +224,8 @@ impl Verifier {
             batch: Some(count),
             wait_ms: None,
         };
-        let connection = self.cx.probes.get(&self.cx.pool, &self.leader, &self.partition);
+        let partitions = std::slice::from_ref(&self.partition);
+        let connection = self.cx.pool.probe(&self.leader, ProbeKind::Position, partitions).await?;
         let result = connection.call(&request, Duration::ZERO).await;
         if let Some(problem) = result.as_ref().ok().and_then(|reply| wrong_partition(&self.partition, &reply.0)) {
             connection.poison();

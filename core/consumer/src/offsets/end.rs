@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cursus_wire::BrokerError;
 use futures_util::future::join_all;
+use tokio::time::Instant;
 
 use super::query::{Position, QueryClient};
 use super::reset::CONCURRENCY;
@@ -69,12 +70,13 @@ pub(super) async fn look_up_ends<F: Future<Output = Result<Option<u64>, RequestE
 
 impl QueryClient {
     /// Returns the partitions whose logs have no record after these fetch positions. If a log has a record beyond its
-    /// end offset, the fetcher finds that instead.
+    /// end offset, the fetcher finds that instead. Partitions that cannot be probed by `deadline` are left out.
     pub(crate) async fn exhausted(
         &self,
         positions: &OffsetMap,
+        deadline: Instant,
     ) -> Result<BTreeMap<TopicPartition, Exhausted>, RequestError> {
-        match self.find_exhausted(positions).await {
+        match self.find_exhausted(positions, deadline).await {
             // The topic's metadata decides whether it was deleted. Meanwhile, the other topics' probes must not wait.
             Err(RequestError::Broker(error)) if is_denial(&error) => {
                 Ok(positions.keys().map(|name| (name.clone(), Exhausted::Denied)).collect())
@@ -83,7 +85,11 @@ impl QueryClient {
         }
     }
 
-    async fn find_exhausted(&self, positions: &OffsetMap) -> Result<BTreeMap<TopicPartition, Exhausted>, RequestError> {
+    async fn find_exhausted(
+        &self,
+        positions: &OffsetMap,
+        deadline: Instant,
+    ) -> Result<BTreeMap<TopicPartition, Exhausted>, RequestError> {
         let logs = self.raw_watermarks(positions.keys().map(|name| name.partition).collect()).await?;
         // Commits continue until the fetcher learns of a short log, so no further request may delay that.
         let short = BTreeMap::from_iter(positions.iter().filter_map(|(name, position)| {
@@ -95,7 +101,7 @@ impl QueryClient {
         }
         let from =
             positions.iter().map(|(name, offset)| (name.clone(), Position { offset: *offset, more: false })).collect();
-        let lags = self.lag_in(&logs, &from).await?;
+        let lags = self.lag_in(&logs, &from, deadline - Instant::now()).await?;
         let exhausted = lags.into_iter().filter_map(|(name, lag)| {
             let (Watermarks { bounds, .. }, end) = (logs.get(&name.partition)?, self.cx.delivery.end.offset(&name)?);
             let cause = if lag > 0 {

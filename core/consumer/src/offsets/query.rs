@@ -1,20 +1,19 @@
 //! The application's queries about one topic: committed offsets, watermarks, lag and the group's description.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::sync::Arc;
 
 use cursus_wire::command::{FetchOffset, GroupStatus, Isolation};
 use cursus_wire::{BrokerError, Group, Meaning, Topic, reply as wire};
 use futures_util::future::try_join_all;
-use tokio::time::sleep;
+use tokio::time::{Duration, Instant, sleep, timeout};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{LogClient, Watermarks};
 use crate::transport::{Coordinator, RequestError, is_retryable};
 use crate::types::{GroupDescription, GroupMember, LogBounds, PartitionDescription, TopicPartition};
 use crate::{absence::Absence, sightings::Subject};
-use crate::{address::Address, context::Context, health::Operation};
+use crate::{address::Address, context::Context, health::Operation, protocol::RangeSearch};
 
 /// A position, and whether records after it are already buffered.
 #[derive(Debug, Clone, Copy)]
@@ -111,11 +110,17 @@ impl QueryClient {
 
     /// Returns each partition's lag from the given position. It is 0 if only control records or aborted records remain,
     /// because a `read_committed` consumer never reaches those offsets.
+    ///
+    /// Finding that out takes a probe per partition. The probes get half of the time until the caller's `deadline`, and
+    /// at most half of a request timeout.
     pub(crate) async fn lag(
         &self,
         positions: &BTreeMap<TopicPartition, Position>,
+        deadline: Option<Instant>,
     ) -> Result<BTreeMap<TopicPartition, u64>, RequestError> {
-        self.lag_in(&self.raw_watermarks(positions.keys().map(|name| name.partition).collect()).await?, positions).await
+        let logs = self.raw_watermarks(positions.keys().map(|name| name.partition).collect()).await?;
+        let remaining = deadline.map_or(Duration::MAX, |deadline| deadline - Instant::now());
+        self.lag_in(&logs, positions, remaining.min(self.cx.settings.request_timeout()) / 2).await
     }
 
     /// Requests the offsets as `read_uncommitted`, which saves one request per partition for its last stable offset. A
@@ -127,13 +132,16 @@ impl QueryClient {
         LogClient { isolation: Isolation::ReadUncommitted, ..self.logs.clone() }.watermarks(&partitions).await
     }
 
+    /// The lag of a partition that was not probed within `probe_time` is the plain difference of its offsets. That is
+    /// never too low, so a lag of 0 proves that no record is left.
     pub(super) async fn lag_in(
         &self,
         logs: &BTreeMap<u32, Watermarks>,
         positions: &BTreeMap<TopicPartition, Position>,
+        probe_time: Duration,
     ) -> Result<BTreeMap<TopicPartition, u64>, RequestError> {
         let mut lags = BTreeMap::new();
-        let mut to_probe: BTreeMap<&Address, BTreeMap<u32, Range<u64>>> = BTreeMap::new();
+        let mut to_probe: BTreeMap<&Address, RangeSearch> = BTreeMap::new();
         for (name, position) in positions {
             let Some(log) = logs.get(&name.partition) else { continue };
             if position.offset > log.bounds.log_end {
@@ -146,21 +154,28 @@ impl QueryClient {
             let from = position.offset.max(log.bounds.earliest);
             let lag = self.logs.end(&log.bounds).saturating_sub(from);
             if lag > 0 && !position.more {
-                to_probe.entry(&log.leader).or_default().insert(name.partition, from..from + lag);
+                to_probe.entry(&log.leader).or_default().ranges.insert(name.partition, from..from + lag);
             }
             lags.insert(name.clone(), lag);
         }
         let protocol = self.logs.negotiator.protocol();
         let probes =
-            to_probe.iter().map(|(leader, ranges)| protocol.without_visible_records(self.logs.prober(leader), ranges));
-        for partition in try_join_all(probes).await?.into_iter().flatten() {
+            to_probe.iter_mut().map(|(leader, search)| protocol.find_empty_ranges(self.logs.prober(leader), search));
+        if let Ok(result) = timeout(probe_time, try_join_all(probes)).await {
+            result?;
+        }
+        for partition in to_probe.into_values().flat_map(|search| search.empty) {
             lags.insert(self.partition(partition), 0);
         }
         Ok(lags)
     }
 
     /// Describes the group's members, and its progress in the topics of `clients`, which must be clients of this group.
-    pub(crate) async fn describe(&self, clients: &[Self]) -> Result<GroupDescription, RequestError> {
+    pub(crate) async fn describe(
+        &self,
+        clients: &[Self],
+        deadline: Option<Instant>,
+    ) -> Result<GroupDescription, RequestError> {
         let status = match self.coordinator.call(&GroupStatus { group: self.group.clone() }).await {
             // A group that was never joined has no members and no offsets.
             Err(error) if self.may_be_missing && error.means(&Meaning::GroupNotFound) => {
@@ -168,7 +183,8 @@ impl QueryClient {
             }
             result => result?,
         };
-        let mut partitions = BTreeMap::from_iter(try_join_all(clients.iter().map(Self::progress)).await?.concat());
+        let progress = try_join_all(clients.iter().map(|client| client.progress(deadline))).await?;
+        let mut partitions = BTreeMap::from_iter(progress.concat());
         let members = Vec::from_iter(status.members.iter().map(|member| self.member(&status, member)));
         for member in &members {
             for name in &member.partitions {
@@ -188,12 +204,15 @@ impl QueryClient {
     }
 
     /// Returns the committed offset and the lag of each partition, without its member.
-    async fn progress(&self) -> Result<Vec<(TopicPartition, PartitionDescription)>, RequestError> {
+    async fn progress(
+        &self,
+        deadline: Option<Instant>,
+    ) -> Result<Vec<(TopicPartition, PartitionDescription)>, RequestError> {
         let names = self.partitions().await?;
         let committed = try_join_all(names.iter().map(|name| self.committed(name.partition))).await?;
         let positions = committed.iter().map(|offset| Position { offset: offset.unwrap_or(0), more: false });
         let positions = names.iter().cloned().zip(positions).collect();
-        let lags = self.lag(&positions).await?;
+        let lags = self.lag(&positions, deadline).await?;
         let partitions = names.into_iter().zip(committed).map(|(name, committed)| {
             let lag = lags.get(&name).copied();
             (name, PartitionDescription { member: None, committed, lag })

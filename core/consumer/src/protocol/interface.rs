@@ -1,7 +1,6 @@
 //! The operations that each wire version implements in its own way.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 
 use cursus_net::BoxFuture;
@@ -11,7 +10,7 @@ use cursus_wire::publish::{NewEvent, PublishEvents};
 use cursus_wire::reply::{BatchCommitted, Bounds, Offset, StreamClose};
 
 use super::fencing::Fencing;
-use super::prober::Prober;
+use super::prober::{Prober, RangeSearch};
 use crate::error::Error;
 use crate::transport::{Connection, Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
 
@@ -84,13 +83,8 @@ pub(crate) trait Protocol: Send + Sync {
         reported: &'a [Bounds],
     ) -> BoxFuture<'a, Vec<Result<Bounds, RequestError>>>;
 
-    /// Returns the partitions whose offset range in `ranges` holds no record that a fetch would deliver, so that their
-    /// lag is zero.
-    fn without_visible_records<'a>(
-        &'a self,
-        prober: Prober<'a>,
-        ranges: &'a BTreeMap<u32, Range<u64>>,
-    ) -> Call<'a, Vec<u32>>;
+    /// Finds the partitions whose offset ranges hold no record that a fetch would deliver, so that their lag is zero.
+    fn find_empty_ranges<'a>(&'a self, prober: Prober<'a>, search: &'a mut RangeSearch) -> Call<'a, ()>;
 
     /// Checks that a member with an empty assignment really owns no partitions. The outer error is a failed request;
     /// the inner error is fatal to the consumer.

@@ -16,5 +16,5 @@ pub(crate) use fencing::Fencing;
 pub(crate) use interface::{CommitOutcome, Limits, Protocol, StreamEnd};
 pub(crate) use localities::Localities;
 pub(crate) use negotiator::Negotiator;
-pub(crate) use prober::Prober;
+pub(crate) use prober::{Prober, RangeSearch};
 pub(crate) use scratch::{LocalScratchGroups, scratch_group};

@@ -1,14 +1,17 @@
 //! Single-record fetches, which reveal facts about a log that no other request reports.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_wire::command::{Consume, Isolation};
 use cursus_wire::{Group, Meaning, Member, Topic};
-use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryFutureExt, future::try_join_all, stream::FuturesUnordered};
 
 use crate::address::Address;
-use crate::transport::{Connection, ConnectionPool, RequestError};
+use crate::transport::{Connection, ConnectionPool, ProbeConnection, ProbeKind, RequestError};
+use crate::types::TopicPartition;
 
 /// How many probes are in flight at once. Each response may hold a record of any size.
 const CONCURRENCY: usize = 8;
@@ -49,10 +52,11 @@ pub(crate) struct Prober<'a> {
 }
 
 impl Prober<'_> {
-    /// Opens a new connection, on which the broker has no read positions yet. A second fetch from a partition on that
-    /// connection continues after the first, whatever offset it requests.
-    pub(super) fn connect(&self) -> Connection {
-        self.pool.fresh(self.leader)
+    /// Returns a connection on which the broker has no read positions for these partitions yet. A second fetch from a
+    /// partition on that connection continues after the first, whatever offset it requests.
+    pub(crate) async fn connect(&self, partitions: &[u32]) -> Result<Arc<ProbeConnection>, RequestError> {
+        let names = Vec::from_iter(partitions.iter().map(|number| TopicPartition::new(self.topic.clone(), *number)));
+        self.pool.probe(self.leader, ProbeKind::Record, &names).await
     }
 
     pub(super) async fn fetch(
@@ -87,25 +91,48 @@ impl Prober<'_> {
     /// requests the end offset reveals this: it returns an earlier record only if a committed offset overrode the
     /// request.
     pub(super) async fn committed_before(self, ends: BTreeMap<u32, u64>) -> Result<Vec<u32>, RequestError> {
-        let connection = &self.connect();
-        filter_partitions(&ends, |partition, end| async move {
-            Ok(self.fetch(connection, partition, end).await?.is_before(end))
-        })
-        .await
+        let partitions = Vec::from_iter(ends.keys().copied());
+        let connection = self.connect(&partitions).await?;
+        let mut committed = Vec::new();
+        for chunk in partitions.chunks(CONCURRENCY) {
+            let probes =
+                try_join_all(chunk.iter().map(|number| self.fetch(&connection, *number, ends[number]))).await?;
+            let results = chunk.iter().zip(probes);
+            committed.extend(results.filter_map(|(number, probe)| probe.is_before(ends[number]).then_some(*number)));
+        }
+        Ok(committed)
     }
 }
 
-/// Returns the partitions that pass `check`, which runs for [`CONCURRENCY`] of them at a time.
-pub(super) async fn filter_partitions<T: Clone, F: Future<Output = Result<bool, RequestError>>>(
-    partitions: &BTreeMap<u32, T>,
-    check: impl Fn(u32, T) -> F,
-) -> Result<Vec<u32>, RequestError> {
-    let numbers: Vec<u32> = partitions.keys().copied().collect();
-    let mut passed = Vec::new();
-    for chunk in numbers.chunks(CONCURRENCY) {
-        let checks: Vec<F> = chunk.iter().map(|number| check(*number, partitions[number].clone())).collect();
-        let results = try_join_all(checks).await?;
-        passed.extend(chunk.iter().zip(results).filter_map(|(number, passes)| passes.then_some(*number)));
+/// A search for offset ranges that hold no record that a fetch would deliver. It keeps its findings if it is cancelled.
+#[derive(Default)]
+pub(crate) struct RangeSearch {
+    pub(crate) ranges: BTreeMap<u32, Range<u64>>,
+    /// The partitions whose ranges have proved to be empty.
+    pub(crate) empty: Vec<u32>,
+}
+
+impl RangeSearch {
+    pub(super) fn partitions(&self) -> Vec<u32> {
+        self.ranges.keys().copied().collect()
     }
-    Ok(passed)
+
+    /// Checks [`CONCURRENCY`] ranges at a time. The shortest go first, because they are the most likely to be empty.
+    pub(super) async fn run<F: Future<Output = Result<bool, RequestError>>>(
+        &mut self,
+        is_empty: impl Fn(u32, Range<u64>) -> F,
+    ) -> Result<(), RequestError> {
+        let mut ranges = Vec::from_iter(self.ranges.clone());
+        ranges.sort_by_key(|(_, range)| range.end - range.start);
+        for chunk in ranges.chunks(CONCURRENCY) {
+            let mut checks = FuturesUnordered::new();
+            for (partition, range) in chunk.iter().cloned() {
+                checks.push(is_empty(partition, range).map_ok(move |is_empty| is_empty.then_some(partition)));
+            }
+            while let Some(result) = checks.next().await {
+                self.empty.extend(result?);
+            }
+        }
+        Ok(())
+    }
 }

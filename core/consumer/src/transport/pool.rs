@@ -1,4 +1,5 @@
-//! The consumer's connections to each broker: one per [`Purpose`], and a bounded number for fetches and streams.
+//! The consumer's connections to each broker: one per [`Purpose`], and a bounded number for fetches, streams and
+//! probes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cursus_wire::extended::AnyRequest;
 use cursus_wire::{Meaning, Topic};
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::runtime::Handle;
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
@@ -23,6 +24,7 @@ use super::erased::{ErasedReply, ErasedRequest};
 use super::error::RequestError;
 use super::hedge::first_response;
 use super::lone_broker::LoneBroker;
+use super::probes::{ProbeConnection, ProbeKind, Probes};
 use super::request::{Conditions, Precondition};
 use super::routes::Routes;
 use super::stream::StreamPermit;
@@ -32,6 +34,10 @@ use crate::types::TopicPartition;
 
 /// How long `call_any` waits for one broker before it also tries the next.
 const NEXT_BROKER_DELAY: Duration = Duration::from_millis(500);
+
+/// The most control connections per broker and purpose, counting the replaced ones that are still in use. Each group
+/// replaces one when it joins or hedges, and a consumer may be in hundreds of groups.
+const MAX_CONTROL: usize = 4;
 
 pub(crate) struct ConnectionPool {
     context: Arc<TransportContext>,
@@ -43,6 +49,7 @@ pub(crate) struct ConnectionPool {
     /// Whether streams get extra time for their first frame. All streams share this flag; see [`StreamPermit`].
     slow_start: Arc<AtomicBool>,
     pub(super) lone_broker: LoneBroker,
+    probes: Probes,
     state: Mutex<PoolState>,
 }
 
@@ -61,11 +68,19 @@ pub(crate) enum Purpose {
 struct PoolState {
     brokers: BrokerList,
     control: BTreeMap<(Address, Purpose), Connection>,
+    /// Per broker and purpose, a token whose reference count tracks the number of open control connections.
+    open_control: BTreeMap<(Address, Purpose), Arc<()>>,
     fetching: BTreeMap<Address, Vec<PooledConnection>>,
     /// Per broker, a token whose reference count is the number of streams.
     streaming: BTreeMap<Address, Arc<()>>,
     /// Per broker, a token whose reference count tracks the number of long polls in flight.
     long_polls: BTreeMap<Address, Arc<()>>,
+}
+
+impl PoolState {
+    fn may_replace_control(&self, key: &(Address, Purpose)) -> bool {
+        self.open_control.get(key).is_none_or(|token| Arc::strong_count(token) <= MAX_CONTROL)
+    }
 }
 
 /// A pooled fetch connection, the number of partitions that use it now, and every partition that it has ever served.
@@ -165,6 +180,7 @@ impl ConnectionPool {
         let state = PoolState {
             brokers: BrokerList::new(bootstrap),
             control,
+            open_control: BTreeMap::new(),
             fetching,
             streaming,
             long_polls: BTreeMap::new(),
@@ -178,6 +194,7 @@ impl ConnectionPool {
             max_streams,
             slow_start: Arc::default(),
             lone_broker: LoneBroker::default(),
+            probes: Probes::default(),
             state: Mutex::new(state),
         }
     }
@@ -202,12 +219,17 @@ impl ConnectionPool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn open(&self, address: Address) -> Connection {
+    /// Opens a connection, which holds `permit` until its socket is closed.
+    pub(super) fn open(&self, address: Address, permit: impl Send + 'static) -> Connection {
         let (connection, drive) = Connection::open(address, Arc::clone(&self.context));
-        let cancelled = self.cancelled.clone();
-        let driven = async move { cancelled.run_until_cancelled_owned(drive).await };
-        self.tasks.spawn_on(driven.in_current_span(), &self.runtime);
+        self.spawn(drive.map(move |()| drop(permit)));
         connection
+    }
+
+    /// Spawns a task that ends with the consumer.
+    pub(super) fn spawn(&self, task: impl Future<Output: Send> + Send + 'static) {
+        let task = self.cancelled.clone().run_until_cancelled_owned(task);
+        self.tasks.spawn_on(task.in_current_span(), &self.runtime);
     }
 
     /// Returns a permit to open a stream, or `None` at `max_streams_per_broker`. Each stream needs a connection, and a
@@ -220,25 +242,31 @@ impl ConnectionPool {
             .then(|| StreamPermit::new(address.clone(), Arc::clone(&self.context), Arc::clone(&self.slow_start), token))
     }
 
-    /// Opens an unshared connection, for a request whose result depends on the read positions that the broker keeps per
-    /// connection.
-    pub(crate) fn fresh(&self, address: &Address) -> Connection {
-        self.open(address.clone())
+    /// Returns a connection for probes, on which only the caller reads from `partitions`. At the limit for this kind, it
+    /// waits for another connection to close, so the caller must not hold one.
+    pub(crate) async fn probe(
+        &self,
+        broker: &Address,
+        kind: ProbeKind,
+        partitions: &[TopicPartition],
+    ) -> Result<Arc<ProbeConnection>, RequestError> {
+        self.probes.get(self, broker, kind, partitions).await
     }
 
     /// Returns the control connection for a purpose, replacing it if it is dead or suspect.
     pub(crate) fn control(&self, address: &Address, purpose: Purpose) -> Connection {
         let mut state = self.state();
         let key = (address.clone(), purpose);
-        match state.control.get(&key) {
-            Some(connection) if !connection.is_dead() && !connection.is_suspect() => connection.clone(),
+        match state.control.get(&key).filter(|connection| !connection.is_dead()) {
+            Some(connection) if !connection.is_suspect() || !state.may_replace_control(&key) => connection.clone(),
             _ => {
                 // While adding a connection, also drop the dead ones and those to brokers that are no longer known.
-                let PoolState { brokers, control, .. } = &mut *state;
+                let PoolState { brokers, control, open_control, .. } = &mut *state;
+                open_control.retain(|_, token| Arc::strong_count(token) > 1);
                 control.retain(|(other, _), connection| {
                     !connection.is_dead() && (other == address || brokers.contains(other))
                 });
-                let connection = self.open(address.clone());
+                let connection = self.open(address.clone(), Arc::clone(open_control.entry(key.clone()).or_default()));
                 control.insert(key, connection.clone());
                 connection
             }
@@ -246,9 +274,12 @@ impl ConnectionPool {
     }
 
     /// Removes this broker's control connection for `purpose` from the pool, so that the next request opens a new one.
-    /// Requests in flight stay on the old one.
+    /// Requests in flight stay on the old one. At [`MAX_CONTROL`] it does nothing.
     pub(crate) fn reconnect(&self, address: &Address, purpose: Purpose) {
-        self.state().control.remove(&(address.clone(), purpose));
+        let (mut state, key) = (self.state(), (address.clone(), purpose));
+        if state.may_replace_control(&key) {
+            state.control.remove(&key);
+        }
     }
 
     /// Returns a handle to a pooled connection for fetching a partition.
@@ -287,7 +318,7 @@ impl ConnectionPool {
             connections.swap_remove(worst).evicted.store(true, Ordering::Relaxed);
         }
         let mut pooled = PooledConnection {
-            connection: self.open(address.clone()),
+            connection: self.open(address.clone(), ()),
             leases: Arc::default(),
             evicted: Arc::default(),
             served: BTreeSet::new(),
@@ -321,6 +352,7 @@ impl ConnectionPool {
         state.fetching.clear();
         state.streaming.clear();
         state.control.clear();
+        self.probes.close();
     }
 
     /// Adds the brokers of a metadata response.

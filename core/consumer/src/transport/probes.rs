@@ -1,35 +1,144 @@
-//! Short-lived connections that concurrent checks of logs share. A broker keeps a read position per connection and
-//! partition, so each connection serves a partition only once.
+//! The connections for probes: requests that inspect a log, and may be too slow to precede a commit or a heartbeat.
+//!
+//! Concurrent probes share a connection, and each broker gets only a few. A broker keeps a read position per connection
+//! and partition, which overrides the requested offset, so a connection serves the reads of a partition only once.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::ops::Deref;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use super::{connection::Connection, pool::ConnectionPool};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::{connection::Connection, error::RequestError, pool::ConnectionPool};
 use crate::{address::Address, types::TopicPartition};
 
-/// The newest connection to each broker.
-#[derive(Default)]
-pub(crate) struct ProbeConnections(Mutex<BTreeMap<Address, ProbeConnection>>);
-
-struct ProbeConnection {
-    connection: Weak<Connection>,
-    served: BTreeSet<TopicPartition>,
+/// Responses arrive in order, so probes that can be slow for different reasons have separate connections.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ProbeKind {
+    /// HELP and BROWSE_MESSAGES, which involve neither a read position nor another broker.
+    Browse,
+    /// Fetches from logs that seem empty. They normally leave no read position, but may wait for a coordinator.
+    EmptyLog,
+    /// The fetchers' checks of their positions, which delivery waits for.
+    Position,
+    /// Other fetches of single records, which may be large.
+    Record,
 }
 
-impl ProbeConnections {
-    /// Returns a connection that has not served this partition. It closes when its last user drops it.
-    pub(crate) fn get(&self, pool: &ConnectionPool, broker: &Address, partition: &TopicPartition) -> Arc<Connection> {
-        let mut brokers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        brokers.retain(|_, shared| shared.connection.strong_count() > 0);
-        if let Some(ProbeConnection { connection, served }) = brokers.get_mut(broker)
-            && let Some(connection) = connection.upgrade().filter(|connection| !connection.is_dead())
-            && served.insert(partition.clone())
-        {
-            return connection;
+impl ProbeKind {
+    /// Whether a connection can serve a partition repeatedly, so that one is enough and is worth keeping open.
+    fn is_reusable(self) -> bool {
+        matches!(self, Self::Browse | Self::EmptyLog)
+    }
+
+    fn max_connections(self) -> usize {
+        if self.is_reusable() { 1 } else { 2 }
+    }
+}
+
+/// A connection that closes when its last user drops it.
+pub(crate) struct ProbeConnection {
+    connection: Connection,
+    /// The partitions for which the broker may keep a read position.
+    served: Mutex<BTreeSet<TopicPartition>>,
+}
+
+impl ProbeConnection {
+    fn served(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
+        self.served.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn has_served(&self, partition: &TopicPartition) -> bool {
+        self.served().contains(partition)
+    }
+
+    pub(crate) fn mark_served(&self, partitions: &[TopicPartition]) {
+        self.served().extend(partitions.iter().cloned());
+    }
+
+    fn can_serve(&self, partitions: &[TopicPartition]) -> bool {
+        !self.is_dead() && !partitions.iter().any(|partition| self.has_served(partition))
+    }
+}
+
+impl Deref for ProbeConnection {
+    type Target = Connection;
+    fn deref(&self) -> &Connection {
+        &self.connection
+    }
+}
+
+/// The connections of one kind to one broker.
+struct Lane {
+    /// Only this connection gets new users, so that the others close. Callers queue at the lock while it is replaced.
+    newest: tokio::sync::Mutex<Weak<ProbeConnection>>,
+    /// Each connection holds a permit until its socket is closed.
+    permits: Arc<Semaphore>,
+}
+
+#[derive(Default)]
+pub(super) struct Probes {
+    lanes: Mutex<BTreeMap<(Address, ProbeKind), Arc<Lane>>>,
+    closed: CancellationToken,
+}
+
+impl Probes {
+    pub(super) async fn get(
+        &self,
+        pool: &ConnectionPool,
+        broker: &Address,
+        kind: ProbeKind,
+        partitions: &[TopicPartition],
+    ) -> Result<Arc<ProbeConnection>, RequestError> {
+        let lane = self.lane(broker, kind);
+        let acquire = async {
+            let mut newest = lane.newest.lock().await;
+            let shared = newest.upgrade().filter(|connection| connection.can_serve(partitions));
+            let connection = match shared {
+                Some(connection) => connection,
+                None => self.open(pool, broker, kind, &lane).await,
+            };
+            connection.mark_served(partitions);
+            *newest = Arc::downgrade(&connection);
+            connection
+        };
+        timeout(pool.request_timeout(), acquire)
+            .await
+            .map_err(|_| RequestError::Unsent(format!("{broker}: timed out waiting for a connection")))
+    }
+
+    /// Stops keeping idle connections open.
+    pub(super) fn close(&self) {
+        self.closed.cancel();
+    }
+
+    fn lane(&self, broker: &Address, kind: ProbeKind) -> Arc<Lane> {
+        let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        lanes.retain(|_, lane| Arc::strong_count(lane) > 1 || Arc::strong_count(&lane.permits) > 1);
+        let lane = lanes.entry((broker.clone(), kind)).or_insert_with(|| {
+            Arc::new(Lane { newest: Default::default(), permits: Arc::new(Semaphore::new(kind.max_connections())) })
+        });
+        Arc::clone(lane)
+    }
+
+    async fn open(
+        &self,
+        pool: &ConnectionPool,
+        broker: &Address,
+        kind: ProbeKind,
+        lane: &Lane,
+    ) -> Arc<ProbeConnection> {
+        let permit = Arc::clone(&lane.permits).acquire_owned().await.expect("the semaphore is never closed");
+        let connection = pool.open(broker.clone(), permit);
+        let connection = Arc::new(ProbeConnection { connection, served: Mutex::default() });
+        if kind.is_reusable() {
+            // Probes are not hedged, so a connection is kept only until its silence would make it suspect.
+            let (kept, idle_time) = (Arc::clone(&connection), pool.hedge_delay());
+            let keep = async move { kept.silence(Instant::now(), idle_time).await };
+            pool.spawn(self.closed.clone().run_until_cancelled_owned(keep));
         }
-        let connection = Arc::new(pool.fresh(broker));
-        let served = BTreeSet::from([partition.clone()]);
-        brokers.insert(broker.clone(), ProbeConnection { connection: Arc::downgrade(&connection), served });
         connection
     }
 }

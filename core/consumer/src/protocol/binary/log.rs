@@ -1,8 +1,8 @@
 //! Wire v2 lookups for which LIST_OFFSETS is not enough: reliable log bounds, and whether an offset range has records
 //! to deliver.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_wire::Meaning;
@@ -11,8 +11,9 @@ use cursus_wire::extended::{AnyRequest, BrowseMessages, Help};
 use cursus_wire::reply::{Bounds, BrowsePage};
 use futures_util::future::join_all;
 
-use crate::protocol::prober::{Probe, Prober, filter_partitions};
-use crate::transport::{Connection, RequestError, is_retryable};
+use crate::protocol::prober::{Probe, Prober, RangeSearch};
+use crate::transport::{Connection, ProbeConnection, ProbeKind, RequestError, is_retryable};
+use crate::types::TopicPartition;
 
 /// How many requests are in flight at once if their responses normally hold no record.
 const PIPELINE_DEPTH: usize = 256;
@@ -24,19 +25,13 @@ const MAX_EMPTY_PAGES: u64 = 16;
 /// Corrects the bounds that LIST_OFFSETS reported, which can be wrong in two ways: a partition that is still recovering
 /// appears empty, and `latest` may be inside an open transaction.
 pub(super) async fn verify_bounds(prober: Prober<'_>, reported: &[Bounds]) -> Vec<Result<Bounds, RequestError>> {
-    let needs_stable_end = prober.isolation == Isolation::ReadCommitted;
-    if !needs_stable_end && reported.iter().all(|bounds| bounds.log_end > 0) {
-        return reported.iter().copied().map(Ok).collect();
-    }
-    let connection = &prober.connect();
-    let browses = &if needs_stable_end { can_browse(connection).await } else { Ok(false) };
+    let browser = &connect_to_browse(prober).await;
     let verify = |bounds: Bounds| async move {
-        let bounds =
-            if bounds.log_end == 0 { verify_empty(prober, connection, bounds.partition).await? } else { bounds };
-        if browses.clone()? && bounds.latest > 0 {
-            with_stable_end(prober, connection, bounds).await
-        } else {
-            Ok(bounds)
+        let browser = browser.clone()?;
+        let bounds = if bounds.log_end == 0 { verify_empty(prober, bounds.partition).await? } else { bounds };
+        match browser {
+            Some(connection) if bounds.latest > 0 => with_stable_end(prober, &connection, bounds).await,
+            _ => Ok(bounds),
         }
     };
     let mut verified = Vec::new();
@@ -57,7 +52,22 @@ async fn with_stable_end(prober: Prober<'_>, connection: &Connection, bounds: Bo
 
 /// Returns the real bounds of a partition that was reported as empty. It fetches first, because only a fetch
 /// distinguishes an empty partition from one that is still recovering.
-async fn verify_empty(prober: Prober<'_>, connection: &Connection, partition: u32) -> Result<Bounds, RequestError> {
+async fn verify_empty(prober: Prober<'_>, partition: u32) -> Result<Bounds, RequestError> {
+    let shared = prober.pool.probe(prober.leader, ProbeKind::EmptyLog, &[]).await?;
+    let bounds = fetch_then_list(prober, &shared, partition).await?;
+    // Another check has found a record, so this one's fetch may have started after the last record.
+    if bounds.log_end == 0 && shared.has_served(&TopicPartition::new(prober.topic.clone(), partition)) {
+        let unused = prober.connect(&[partition]).await?;
+        return fetch_then_list(prober, &unused, partition).await;
+    }
+    Ok(bounds)
+}
+
+async fn fetch_then_list(
+    prober: Prober<'_>,
+    connection: &ProbeConnection,
+    partition: u32,
+) -> Result<Bounds, RequestError> {
     let not_ready = |cause: &str| {
         RequestError::Unsent(format!("the offsets of {}-{partition} are not available yet: {cause}", prober.topic))
     };
@@ -70,6 +80,9 @@ async fn verify_empty(prober: Prober<'_>, connection: &Connection, partition: u3
         Err(RequestError::Broker(error)) if error.meaning() == Meaning::Unauthorized => false,
         Err(error) => return Err(not_ready(&error.to_string())),
     };
+    if has_records {
+        connection.mark_served(&[TopicPartition::new(prober.topic.clone(), partition)]);
+    }
     // The partition serves fetches, so it has recovered by now: ask for its bounds again.
     let request = ListOffsets { topic: prober.topic.clone(), partition: Some(partition) };
     let reply = connection.call(&request, Duration::ZERO).await?;
@@ -77,19 +90,25 @@ async fn verify_empty(prober: Prober<'_>, connection: &Connection, partition: u3
     reply.partitions.into_iter().find(is_plausible).ok_or_else(|| not_ready("the partition is recovering"))
 }
 
-/// Returns the partitions whose offset range has no record that a fetch would deliver. One empty fetch does not prove
+/// Finds the partitions whose offset range has no record that a fetch would deliver. One empty fetch does not prove
 /// that, because it may have covered only aborted records with visible ones after them. BROWSE_MESSAGES scans the whole
 /// range, so it is used if possible.
-pub(super) async fn without_visible_records(
-    prober: Prober<'_>,
-    ranges: &BTreeMap<u32, Range<u64>>,
-) -> Result<Vec<u32>, RequestError> {
-    let connection = &prober.connect();
-    if prober.isolation == Isolation::ReadCommitted && can_browse(connection).await? {
-        filter_partitions(ranges, |partition, range| is_empty_by_browse(prober, connection, partition, range)).await
-    } else {
-        filter_partitions(ranges, |partition, range| is_empty_by_fetch(prober, connection, partition, range)).await
+pub(super) async fn find_empty_ranges(prober: Prober<'_>, search: &mut RangeSearch) -> Result<(), RequestError> {
+    if let Some(connection) = &connect_to_browse(prober).await? {
+        return search.run(|partition, range| is_empty_by_browse(prober, connection, partition, range)).await;
     }
+    let connection = &prober.connect(&search.partitions()).await?;
+    search.run(|partition, range| is_empty_by_fetch(prober, connection, partition, range)).await
+}
+
+/// Returns the connection for BROWSE_MESSAGES, unless the broker lacks that command or it would hide uncommitted records
+/// that the consumer reads.
+async fn connect_to_browse(prober: Prober<'_>) -> Result<Option<Arc<ProbeConnection>>, RequestError> {
+    if prober.isolation != Isolation::ReadCommitted {
+        return Ok(None);
+    }
+    let connection = prober.pool.probe(prober.leader, ProbeKind::Browse, &[]).await?;
+    Ok(can_browse(&connection).await?.then_some(connection))
 }
 
 /// Whether the broker's HELP response lists BROWSE_MESSAGES. Just trying the command is unsafe, because a broker closes
@@ -130,7 +149,10 @@ async fn is_empty_by_browse(
     match browse(prober, connection, partition, range.clone()).await {
         Ok(page) => Ok(!page.has_more),
         Err(RequestError::Broker(error)) if error.code == "record_too_large" => Ok(false),
-        Err(RequestError::Broker(_)) => is_empty_by_fetch(prober, connection, partition, range).await,
+        Err(RequestError::Broker(_)) => {
+            let connection = prober.connect(&[partition]).await?;
+            is_empty_by_fetch(prober, &connection, partition, range).await
+        }
         Err(error) => Err(error),
     }
 }

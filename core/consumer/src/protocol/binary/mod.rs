@@ -8,7 +8,6 @@ mod publish;
 
 use std::collections::BTreeMap;
 use std::future::ready;
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -22,7 +21,7 @@ use cursus_wire::reply::{Bounds, Offset, StreamClose};
 
 use super::fencing::Fencing;
 use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
-use super::prober::Prober;
+use super::prober::{Prober, RangeSearch};
 use crate::error::Error;
 use crate::settings::Settings;
 use crate::transport::{Connection, Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
@@ -129,12 +128,8 @@ impl Protocol for BinaryProtocol {
         Box::pin(log::verify_bounds(prober, reported))
     }
 
-    fn without_visible_records<'a>(
-        &'a self,
-        prober: Prober<'a>,
-        ranges: &'a BTreeMap<u32, Range<u64>>,
-    ) -> Call<'a, Vec<u32>> {
-        Box::pin(log::without_visible_records(prober, ranges))
+    fn find_empty_ranges<'a>(&'a self, prober: Prober<'a>, search: &'a mut RangeSearch) -> Call<'a, ()> {
+        Box::pin(log::find_empty_ranges(prober, search))
     }
 
     fn check_empty_assignment<'a>(

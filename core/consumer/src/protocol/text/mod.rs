@@ -5,7 +5,6 @@ mod handshake;
 
 use std::collections::BTreeMap;
 use std::future::ready;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use cursus_wire::{Group, MAX_BODY};
 
 use super::fencing::Fencing;
 use super::interface::{Call, CommitOutcome, Limits, Protocol, StreamEnd};
-use super::prober::{Prober, filter_partitions};
+use super::prober::{Prober, RangeSearch};
 use crate::error::Error;
 use crate::settings::Settings;
 use crate::transport::{Connection, Coordinator, Dialer, FramedSocket, HandshakeError, Precondition, RequestError};
@@ -119,17 +118,14 @@ impl Protocol for TextProtocol {
 
     /// Checks each offset range for visible records with one single-record fetch. That is conclusive, because a v1
     /// fetch skips any number of aborted and control records.
-    fn without_visible_records<'a>(
-        &'a self,
-        prober: Prober<'a>,
-        ranges: &'a BTreeMap<u32, Range<u64>>,
-    ) -> Call<'a, Vec<u32>> {
+    fn find_empty_ranges<'a>(&'a self, prober: Prober<'a>, search: &'a mut RangeSearch) -> Call<'a, ()> {
         Box::pin(async move {
-            let connection = &prober.connect();
-            filter_partitions(ranges, |partition, range| async move {
-                Ok(!prober.fetch(connection, partition, range.start).await?.is_before(range.end))
-            })
-            .await
+            let connection = &prober.connect(&search.partitions()).await?;
+            search
+                .run(|partition, range| async move {
+                    Ok(!prober.fetch(connection, partition, range.start).await?.is_before(range.end))
+                })
+                .await
         })
     }
 
