@@ -149,3 +149,17 @@ TEST(a_job_whose_final_flush_throws_has_not_reached_the_end) {
     }
   }
 }
+
+TEST(a_broker_error_that_closes_the_consumer_is_fatal) {
+  cluster cluster(1);
+  cluster.fill(3);
+  cursus::check(cursus_embedded_fail_next(cluster, "BATCH_COMMIT", 1000, "coordinator_error"));
+  cursus::consumer job(cluster.settings().set("stop_at_end", true));
+  bool is_fatal = false;
+  try {
+    job.run([](const cursus::record &) {});
+  } catch (const cursus::error &error) {
+    is_fatal = error.code() == CURSUS_ERR_BROKER && error.is_fatal();
+  }
+  CHECK(is_fatal);
+}

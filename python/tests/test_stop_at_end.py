@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from blocking_adapter import BlockingAdapter
 from conftest import MakeCluster, MakeConsumer, Run
-from cursus_consumer import BrokerResponseError, AsyncConsumer, Consumer, Record, State, TopicPartition
+from cursus_consumer import AsyncConsumer, BrokerResponseError, Consumer, Record, State, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, positions, until
 

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use tokio::time::{Duration, Instant};
 
 use super::Consumer;
+use crate::absence::Absence;
 use crate::engine::{Message, Query};
 use crate::job::{Event, Obstacle, Reason};
+use crate::sightings::{REPLAY_TIME, Subject};
 use crate::types::{OffsetMap, TopicPartition};
-use crate::{absence::Absence, sightings::Subject};
 use crate::{error::Result, health::Operation, offsets::Exhausted, shared::Shared};
 
 /// How long a high watermark may stay below the end offset. A hung follower can hold it back for this long.
@@ -98,7 +99,8 @@ impl EndProbe {
 
 /// How long a job repeats a request that fails because a topic or partition is unknown.
 pub(super) fn denial_timeout(shared: &Shared) -> Duration {
-    missing_timeout(shared) + DENIAL_GRACE
+    let may_recover = shared.health.sightings.may_have_been_replaying(Instant::now());
+    missing_timeout(shared) + DENIAL_GRACE + if may_recover { REPLAY_TIME } else { Duration::ZERO }
 }
 
 fn missing_timeout(shared: &Shared) -> Duration {

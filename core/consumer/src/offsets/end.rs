@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cursus_wire::BrokerError;
+use cursus_wire::{BrokerError, Meaning};
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
@@ -120,8 +120,7 @@ impl QueryClient {
     }
 }
 
-/// Whether an error says that a topic or partition does not exist. A failed fetch gives that only as its reason.
+/// Whether an error says that a topic or partition does not exist.
 pub(crate) fn is_denial(error: &BrokerError) -> bool {
-    let text = error.to_string();
-    ["topic_not_found", "partition_not_found", "does not exist"].iter().any(|denial| text.contains(denial))
+    error.meaning() == Meaning::TopicNotFound || error.to_string().contains("partition_not_found")
 }
