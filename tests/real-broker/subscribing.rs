@@ -1,8 +1,11 @@
 //! Several topics in one consumer, each by a group of its own.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use cursus_consumer::{Commit, Consumer, Topic, TopicPartition, Value};
+use futures_util::future::join_all;
+use tokio::time::sleep;
 
 use crate::consumers::{closed, started, until, within_timeout};
 use crate::fixture::{Fixture, unique};
@@ -74,8 +77,49 @@ async fn a_pattern_picks_up_a_topic_that_is_created_later() {
     closed(&consumer).await;
 }
 
+async fn count_records(job: &Consumer) -> usize {
+    let (mut records, mut seen) = (job.records(), BTreeSet::new());
+    while let Some(record) = within_timeout("a record or the end", records.next()).await.unwrap() {
+        seen.insert((record.partition().clone(), record.offset()));
+    }
+    seen.len()
+}
+
+async fn pattern_jobs_that_start_during_a_restart_read_every_topic() {
+    let (mut fixture, mark) = (Fixture::with_faults().await, unique("restarted"));
+    another(&mut fixture, &mark).await;
+    // The Raft leader lists only the first topic while it replays these.
+    for _ in 0..20 {
+        fixture.create_topic(&unique("filler").parse().unwrap(), 8).await;
+    }
+    another(&mut fixture, &mark).await;
+    // A killed broker loses the records that it has not flushed.
+    sleep(Duration::from_secs(2)).await;
+
+    let (cluster, fixture, mark) = (fixture.cluster(), &fixture, &mark);
+    fixture.brokers.iter().for_each(|broker| cluster.kill(broker));
+    let jobs = (0..10).map(|_| async move {
+        let job = fixture.alone(&[
+            ("topic", Value::Unset),
+            ("group_id", unique("job").as_str().into()),
+            ("group_template", "{group}.{topic}".into()),
+            ("stop_at_end", true.into()),
+            // Frequent listings make sure that one falls into the replay.
+            ("retry_backoff_max_ms", 200u64.into()),
+        ]);
+        job.subscribe_pattern(&format!("{mark}.*")).unwrap();
+        (count_records(&job).await, job.reached_end())
+    });
+    let restart = async {
+        sleep(Duration::from_secs(1)).await;
+        fixture.brokers.iter().for_each(|broker| cluster.start(broker));
+    };
+    assert_eq!(tokio::join!(join_all(jobs), restart).0, [(40, true); 10]);
+}
+
 crate::harness::tests! {
     one thread:
         two_topics_are_read_and_committed_and_one_is_dropped,
         a_pattern_picks_up_a_topic_that_is_created_later;
+    two threads: pattern_jobs_that_start_during_a_restart_read_every_topic;
 }

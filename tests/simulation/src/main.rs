@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use cursus_simulation::{
-    Checks, HandlerOutcome, Outcome, Plan, run, run_handlers, run_incidents, run_lost_tails, run_progress, shrink,
+    Checks, HandlerOutcome, Outcome, Plan, run, run_handlers, run_incidents, run_lost_tails, run_pattern_jobs,
+    run_progress, shrink,
 };
 use cursus_wire::WireVersion;
 
@@ -55,6 +56,10 @@ struct Arguments {
     /// With a restart of the whole cluster, from which one broker returns early and denies the topic.
     #[arg(long, conflicts_with_all = ["plan", "handlers", "incidents", "progress", "lost_tails"])]
     cluster_restart: bool,
+    /// With a job that subscribes to a pattern while the whole cluster restarts. Each seed chooses its wire version.
+    #[arg(long, conflicts_with_all = ["plan", "subscription", "cooperative", "multi_topic", "wire_version", "shrink"])]
+    #[arg(conflicts_with_all = ["handlers", "incidents", "progress", "lost_tails", "cluster_restart"])]
+    pattern_jobs: bool,
     /// The wire protocol of the brokers: 1 or 2.
     #[arg(long, default_value_t = WireVersion::V2, value_name = "VERSION", conflicts_with = "plan")]
     #[arg(default_value_if("subscription", "true", "1"))]
@@ -121,6 +126,9 @@ fn main() -> ExitCode {
     }
     if arguments.incidents {
         return trials(&arguments, "incidents", run_incidents);
+    }
+    if arguments.pattern_jobs {
+        return trials(&arguments, "pattern jobs", run_pattern_jobs);
     }
     if arguments.progress {
         return progress(&arguments);

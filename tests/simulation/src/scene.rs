@@ -27,6 +27,11 @@ pub struct Scene {
     hosts: AtomicUsize,
 }
 
+/// The most connections that a consumer may have to one broker, as the manual states.
+pub fn connection_limit(settings: &Settings) -> usize {
+    (settings.max_streams_per_broker() + 2 * settings.max_connections_per_broker() + 18) as usize
+}
+
 /// Plays a scene to its end.
 pub fn play<T>(options: impl Into<ClusterConfig>, scene: impl AsyncFnOnce(&Scene) -> T) -> T {
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
@@ -99,6 +104,21 @@ impl Scene {
     /// How many connections there are, as far as the brokers know.
     pub fn connections(&self) -> usize {
         self.network.total_connections()
+    }
+
+    /// The most connections that a consumer has had to one broker at a time.
+    pub fn peak_connections(&self, consumer: usize) -> usize {
+        self.network.peak_connections(consumer)
+    }
+
+    /// How many connections were ever opened.
+    pub fn opened_connections(&self) -> u64 {
+        self.network.opened_connections()
+    }
+
+    /// Adds this time to every round trip.
+    pub fn add_round_trip(&self, time: Duration) {
+        self.network.slow_down(time / 2);
     }
 
     /// Total bytes that consumers have read.

@@ -122,7 +122,8 @@ pub(super) fn list(state: &State, at: At, principal: Option<&str>) -> TextResult
         return Err(format!("unknown_command command={}", quote("LIST internal_token=embedded")).into());
     }
     let mut topics = state.topics.names();
-    topics.retain(|name| state.topic(name, at).is_some_and(|topic| topic.policy.may_read(principal)));
+    topics.truncate((topics.len() as f64 * state.replayed_share(at)) as usize);
+    topics.retain(|name| state.topics.get(name).is_some_and(|topic| topic.policy.may_read(principal)));
     Ok(Topics { topics }.to_text())
 }
 

@@ -201,6 +201,17 @@ impl State {
         self.is_starting(at) || self.recovered(at.broker).is_some_and(|until| at.now < until)
     }
 
+    /// The share of its Raft log that a broker has replayed. It grows during the second half of a recovery.
+    pub(crate) fn replayed_share(&self, at: At) -> f64 {
+        if self.is_starting(at) {
+            return 0.0;
+        }
+        match self.brokers.get(at.broker).and_then(|broker| broker.recovery) {
+            Some((from, until)) if at.now < until => 1.0 - 2.0 * (until - at.now).div_duration_f64(until - from),
+            _ => 1.0,
+        }
+    }
+
     /// Whether a restarted broker is in the first half of its recovery time, when it does not know the other brokers
     /// yet.
     pub(crate) fn is_starting(&self, at: At) -> bool {

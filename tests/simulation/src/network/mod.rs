@@ -89,9 +89,17 @@ pub(crate) struct Wires {
     tap: Option<Arc<dyn Tap>>,
     /// Total bytes that members have read.
     taken: u64,
+    /// The most connections that each host has had to one broker at a time.
+    peaks: BTreeMap<usize, usize>,
 }
 
 impl Wires {
+    fn update_peak(&mut self, host: usize, port: u16) {
+        let is_open = |found: &&Connection| (found.host, found.port) == (host, port) && !found.to_member.reader_closed;
+        let peak = self.peaks.entry(host).or_default();
+        *peak = self.connections.values().filter(is_open).count().max(*peak);
+    }
+
     fn delay(&mut self) -> Duration {
         let most = if self.draw.one_in(20) { 40_000 } else { 3_000 };
         self.slower + Duration::from_micros(self.draw.below(most))
@@ -135,6 +143,7 @@ impl SimulatedNetwork {
             full_until: BTreeMap::new(),
             tap: None,
             taken: 0,
+            peaks: BTreeMap::new(),
         };
         Self { wires: Arc::new(Mutex::new(wires)), changed: Arc::new(Notify::new()) }
     }
@@ -220,6 +229,16 @@ impl SimulatedNetwork {
         self.lock().taken
     }
 
+    /// The most connections that a host has had to one broker at a time.
+    pub(crate) fn peak_connections(&self, host: usize) -> usize {
+        self.lock().peaks.get(&host).copied().unwrap_or(0)
+    }
+
+    /// The number of connections that were ever opened.
+    pub(crate) fn opened_connections(&self) -> u64 {
+        self.lock().next
+    }
+
     /// The number of connections of all hosts.
     pub(crate) fn total_connections(&self) -> usize {
         self.lock().connections.len()
@@ -271,6 +290,7 @@ impl Network for Host {
                 ends: 2,
             };
             wires.connections.insert(id, connection);
+            wires.update_peak(self.host, address.port());
             if let Some(tap) = &wires.tap {
                 tap.opened(id, address);
             }

@@ -424,6 +424,11 @@ impl<'a> World<'a> {
         for task in closing.into_iter().chain(tasks) {
             self.oracle.join(format_args!("host {host}"), task).await;
         }
+        self.oracle.check("connections per broker are bounded");
+        let (peak, limit) = (self.network.peak_connections(host), crate::connection_limit(consumer.settings()));
+        if peak > limit {
+            self.oracle.fail(format_args!("host {host} had {peak} connections to one broker, and may have {limit}"));
+        }
         drop(consumer);
         self.oracle.forget(host);
     }

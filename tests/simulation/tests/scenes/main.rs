@@ -2,6 +2,7 @@
 
 mod beyond;
 mod cluster_restarts;
+mod connections;
 mod dead_letters;
 mod fast_handlers;
 mod half_open;
@@ -9,18 +10,21 @@ mod handlers;
 mod idle;
 mod incidents;
 mod job_timers;
+mod job_verdicts;
 mod jobs;
 mod letter_contents;
 mod lost_tail;
 mod lost_tail_commits;
 mod lost_tail_contents;
 mod name_lookups;
+mod patterns;
 mod restarts;
 mod rolling;
 mod sessions;
 mod slow;
 mod streams;
 mod topics;
+mod warnings;
 
 use cursus_embedded::{ClusterConfig, Options, WireVersion};
 

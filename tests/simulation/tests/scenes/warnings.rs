@@ -1,0 +1,45 @@
+//! Captures the warnings that an application sees without configuring its logging.
+
+use std::cell::RefCell;
+use std::fmt::Debug;
+use std::sync::Once;
+
+use tracing::{Event, Metadata, field::Field};
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
+use tracing_subscriber::registry::Registry;
+
+thread_local! {
+    /// A scene runs on one thread.
+    static LINES: RefCell<Vec<String>> = RefCell::default();
+}
+
+pub(crate) struct Warnings;
+
+impl Warnings {
+    pub(crate) fn capture() -> Self {
+        static INSTALL: Once = Once::new();
+        INSTALL.call_once(|| {
+            tracing::subscriber::set_global_default(Registry::default().with(Self)).unwrap();
+            // Another scene may have reached a warning just before the subscriber took effect, which disables it.
+            tracing::callsite::rebuild_interest_cache();
+        });
+        LINES.take();
+        Self
+    }
+
+    pub(crate) fn containing(&self, text: &str) -> Vec<String> {
+        LINES.with_borrow(|lines| lines.iter().filter(|line| line.contains(text)).cloned().collect())
+    }
+}
+
+impl Layer<Registry> for Warnings {
+    fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, Registry>) -> bool {
+        metadata.target() == "cursus_consumer::stalled"
+    }
+
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, Registry>) {
+        event.record(&mut |_: &Field, value: &dyn Debug| {
+            LINES.with_borrow_mut(|lines| lines.push(format!("{value:?}")))
+        });
+    }
+}
