@@ -145,7 +145,7 @@ impl GroupSession {
                         // Repeat the join only if the group lists this member.
                         checks::is_member(&coordinator, &request.member).await?;
                     }
-                    Ok(coordinator.join(&request).await?)
+                    Ok(coordinator.join(&request).await.inspect(|_| cx.health.sightings.on_write())?)
                 })
             }
         };

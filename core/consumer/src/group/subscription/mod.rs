@@ -258,7 +258,10 @@ impl GroupProtocol for SubscriptionGroup {
             // The consumer closed while this heartbeat was in flight. The heartbeat may have added the member to the
             // group, so leave.
             Response::Subscribed(..) if self.phase != Phase::Member => self.send_leave(self.phase, Vec::new()),
-            Response::Subscribed(sequence, Ok(reply)) => self.on_assignment(sequence, &reply, members),
+            Response::Subscribed(sequence, Ok(reply)) => {
+                self.cx.health.sightings.on_write();
+                self.on_assignment(sequence, &reply, members);
+            }
             Response::Subscribed(_, Err(error)) => return self.on_error(error, members),
             _ => {}
         }
