@@ -27,7 +27,7 @@ use super::lone_broker::LoneBroker;
 use super::probes::{ProbeConnection, ProbeKind, Probes};
 use super::request::{Conditions, Precondition};
 use super::routes::Routes;
-use super::stream::StreamPermit;
+use super::stream::{Reachability, StreamPermit};
 use crate::address::Address;
 use crate::sightings::Sightings;
 use crate::types::TopicPartition;
@@ -72,7 +72,7 @@ struct PoolState {
     open_control: BTreeMap<(Address, Purpose), Arc<()>>,
     fetching: BTreeMap<Address, Vec<PooledConnection>>,
     /// Per broker, a token whose reference count is the number of streams.
-    streaming: BTreeMap<Address, Arc<()>>,
+    streaming: BTreeMap<Address, Arc<Reachability>>,
     /// Per broker, a token whose reference count tracks the number of long polls in flight.
     long_polls: BTreeMap<Address, Arc<()>>,
 }

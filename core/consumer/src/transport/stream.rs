@@ -23,6 +23,26 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// After this much silence a second connection is opened. If that succeeds, the stream's connection is considered dead.
 const PROBE_AFTER: Duration = Duration::from_millis(7_500);
 
+/// Checks for a broker's silent streams whether it accepts new connections. Concurrent checks share one connection.
+#[derive(Clone, Default)]
+pub(super) struct Reachability {
+    /// When the last check ended, and its result.
+    last: Arc<tokio::sync::Mutex<Option<(Instant, bool)>>>,
+}
+
+impl Reachability {
+    async fn check(&self, address: &Address, context: &TransportContext) -> bool {
+        let requested = Instant::now();
+        let mut last = self.last.lock().await;
+        if let Some((_, is_reachable)) = last.filter(|(ended, _)| *ended >= requested) {
+            return is_reachable;
+        }
+        let is_reachable = connect(address, context).await.is_ok();
+        *last = Some((Instant::now(), is_reachable));
+        is_reachable
+    }
+}
+
 pub(crate) struct StreamPermit {
     address: Address,
     context: Arc<TransportContext>,
@@ -35,7 +55,7 @@ pub(crate) struct StreamPermit {
     /// The number of keep-alives since the last record.
     pub(crate) idle: Arc<AtomicU32>,
     /// While this reference exists, the stream counts towards `max_streams_per_broker`.
-    _token: Arc<()>,
+    token: Arc<Reachability>,
 }
 
 impl StreamPermit {
@@ -43,10 +63,10 @@ impl StreamPermit {
         address: Address,
         context: Arc<TransportContext>,
         slow_start: Arc<AtomicBool>,
-        token: &Arc<()>,
+        token: &Arc<Reachability>,
     ) -> Self {
         let (blackholed, idle) = (Arc::default(), Arc::default());
-        Self { address, context, blackholed, slow_start, idle, _token: Arc::clone(token) }
+        Self { address, context, blackholed, slow_start, idle, token: Arc::clone(token) }
     }
 
     /// Whether the stream ended because its connection went silent while the broker was reachable.
@@ -73,7 +93,8 @@ impl StreamPermit {
         let (address, context) = (self.address.clone(), Arc::clone(&self.context));
         let (blackholed, slow_start) = (Arc::clone(&self.blackholed), Arc::clone(&self.slow_start));
         let may_probe = !slow_start.load(Ordering::Relaxed);
-        Ok(Stream { address, context, connection, has_frames: false, may_probe, blackholed, slow_start })
+        let reachability = Reachability::clone(&self.token);
+        Ok(Stream { address, context, connection, has_frames: false, may_probe, reachability, blackholed, slow_start })
     }
 }
 
@@ -84,6 +105,7 @@ pub(crate) struct Stream {
     connection: FramedSocket,
     has_frames: bool,
     may_probe: bool,
+    reachability: Reachability,
     blackholed: Arc<AtomicBool>,
     slow_start: Arc<AtomicBool>,
 }
@@ -94,12 +116,12 @@ impl Stream {
         let (address, context) = (&self.address, &self.context);
         let probe = async {
             sleep(PROBE_AFTER).await;
-            connect(address, context).await
+            self.reachability.check(address, context).await
         };
         let head = tokio::select! {
             biased;
             head = timeout(IDLE_TIMEOUT, self.connection.next_head()) => head,
-            Ok(_) = probe, if self.may_probe => {
+            true = probe, if self.may_probe => {
                 self.slow_start.store(!self.has_frames, Ordering::Relaxed);
                 self.blackholed.store(true, Ordering::Relaxed);
                 return Err(self.lost("the stream went silent although the broker accepts new connections"));
