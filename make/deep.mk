@@ -36,6 +36,7 @@ deep: ## Run all of the long test suites; takes most of a day
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --lost-tails --cooperative"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),100000) ARGS="--keep-going --progress"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --cluster-restart --wire-version 1"
+	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --pattern-jobs"
 	$(MAKE) explore
 	$(MAKE) test-node test-node-packaging test-node-versions test-c test-c-variants RELEASE=1
 	$(MAKE) pythons
