@@ -125,7 +125,7 @@ impl EndWatch {
             EndStatus::Finished { version } => self.commit_and_stop(consumer, version).await,
         };
         self.next_request = Instant::now() + self.backoff.next();
-        result
+        result.inspect(|()| self.denied_since = None)
     }
 
     fn warn_of_acks(&mut self, consumer: &Consumer, count: u64) {

@@ -100,7 +100,8 @@ impl EndProbe {
 /// How long a job repeats a request that fails because a topic or partition is unknown.
 pub(super) fn denial_timeout(shared: &Shared) -> Duration {
     let may_recover = shared.health.sightings.may_have_been_replaying(Instant::now());
-    missing_timeout(shared) + DENIAL_GRACE + if may_recover { REPLAY_TIME } else { Duration::ZERO }
+    let next_refresh = Duration::from_millis(shared.settings.metadata_refresh_ms());
+    next_refresh + missing_timeout(shared) + DENIAL_GRACE + if may_recover { REPLAY_TIME } else { Duration::ZERO }
 }
 
 fn missing_timeout(shared: &Shared) -> Duration {

@@ -139,12 +139,17 @@ fn existing(inner: &Inner) -> impl Iterator<Item = (&TopicPartition, &PartitionS
         .filter(|(name, state)| !inner.topics.is_missing(&name.topic) && !state.end.is_some_and(|end| end.is_abandoned))
 }
 
+/// Whether no partition has anything more to fetch, because of `stop_at_end`.
+pub(super) fn is_fetched_to_end(inner: &Inner) -> bool {
+    existing(inner).all(|(_, state)| state.is_fetched_to_end())
+}
+
 fn status(inner: &mut Inner) -> EndStatus {
     // A pending assignment callback may still seek.
     if inner.state != State::Running || inner.events.has_callback() || inner.has_poll_error() {
         return EndStatus::Busy;
     }
-    if !existing(inner).all(|(_, state)| state.is_fetched_to_end()) {
+    if !is_fetched_to_end(inner) {
         // A batch loop leaves records in the buffer while it waits for more.
         let is_awaited =
             |state: &PartitionState| state.queue.is_empty() || inner.polls.found_nothing && !state.is_parked();

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tokio::time::{Duration, Instant, sleep_until};
 
-use super::PollTimer;
 use super::state::{FinishRule, Grant, Holder, Inner, IteratorState, Lease, Monitor, concurrent_use};
+use super::{PollTimer, end::is_fetched_to_end};
 use crate::batch::{Batch, Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{Iteration, Rebalance, State, listed};
@@ -133,7 +133,7 @@ impl Polls {
                 // Treat a half-full buffer as full: prefetching may stop well below the limit, and then the batch could
                 // not grow.
                 let limit = (self.0.config.max_buffered / 2).min(self.0.config.max_poll_bytes as u64);
-                timer.is_due(available, bytes >= limit || inner.buffer.is_fetched_to_end(), now).then_some(())?;
+                timer.is_due(available, bytes >= limit || is_fetched_to_end(inner), now).then_some(())?;
             }
             self.dequeue(inner, max).inspect(|batch| inner.loops.set_current(iterator.id(), batch.slices()))
         })

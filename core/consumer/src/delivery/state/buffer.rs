@@ -126,11 +126,6 @@ impl Buffer {
         !self.order.is_empty()
     }
 
-    /// Whether no partition has anything more to fetch, because of `stop_at_end`.
-    pub(crate) fn is_fetched_to_end(&self) -> bool {
-        self.partitions.values().all(PartitionState::is_fetched_to_end)
-    }
-
     pub(crate) fn version(&self) -> u64 {
         self.version
     }

@@ -337,7 +337,8 @@ impl Inner {
 
     /// Describes a partition's unfinished work, if a job can still commit it.
     fn remainder(&self, partition: &TopicPartition, state: &PartitionState) -> Option<Remainder> {
-        if !self.ends.has_group || self.is_closing() || self.topics.is_missing(&partition.topic) {
+        let has_left_pattern = self.topics.pattern.is_some() && self.topics.is_missing(&partition.topic);
+        if !self.ends.has_group || self.is_closing() || has_left_pattern {
             return None;
         }
         let PartitionState { progress, commits, .. } = state;
