@@ -29,7 +29,7 @@ pub struct Scene {
 
 /// The most connections that a consumer may have to one broker, as the manual states.
 pub fn connection_limit(settings: &Settings) -> usize {
-    (settings.max_streams_per_broker() + 2 * settings.max_connections_per_broker() + 19) as usize
+    (settings.max_streams_per_broker() + 2 * settings.max_connections_per_broker() + 21) as usize
 }
 
 /// Plays a scene to its end.

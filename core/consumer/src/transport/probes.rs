@@ -14,6 +14,9 @@ use tokio_util::sync::CancellationToken;
 use super::{connection::Connection, error::RequestError, pool::ConnectionPool};
 use crate::{address::Address, types::TopicPartition};
 
+/// The most connections of one kind to one broker.
+const MAX_CONNECTIONS: usize = 2;
+
 /// Responses arrive in order, so probes that can be slow for different reasons have separate connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProbeKind {
@@ -28,13 +31,9 @@ pub(crate) enum ProbeKind {
 }
 
 impl ProbeKind {
-    /// Whether a connection can serve a partition repeatedly, so that one is enough and is worth keeping open.
+    /// Whether a connection can serve a partition repeatedly, so that it is worth keeping open.
     fn is_reusable(self) -> bool {
         matches!(self, Self::Browse | Self::EmptyLog)
-    }
-
-    fn max_connections(self) -> usize {
-        if self.is_reusable() { 1 } else { 2 }
     }
 }
 
@@ -59,7 +58,7 @@ impl ProbeConnection {
     }
 
     fn can_serve(&self, partitions: &[TopicPartition]) -> bool {
-        !self.is_dead() && !partitions.iter().any(|partition| self.has_served(partition))
+        !self.is_dead() && !self.is_suspect() && !partitions.iter().any(|partition| self.has_served(partition))
     }
 }
 
@@ -118,7 +117,7 @@ impl Probes {
         let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
         lanes.retain(|_, lane| Arc::strong_count(lane) > 1 || Arc::strong_count(&lane.permits) > 1);
         let lane = lanes.entry((broker.clone(), kind)).or_insert_with(|| {
-            Arc::new(Lane { newest: Default::default(), permits: Arc::new(Semaphore::new(kind.max_connections())) })
+            Arc::new(Lane { newest: Default::default(), permits: Arc::new(Semaphore::new(MAX_CONNECTIONS)) })
         });
         Arc::clone(lane)
     }

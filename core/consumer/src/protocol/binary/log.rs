@@ -54,13 +54,14 @@ async fn with_stable_end(prober: Prober<'_>, connection: &Connection, bounds: Bo
 /// distinguishes an empty partition from one that is still recovering.
 async fn verify_empty(prober: Prober<'_>, partition: u32) -> Result<Bounds, RequestError> {
     let shared = prober.pool.probe(prober.leader, ProbeKind::EmptyLog, &[]).await?;
-    let bounds = fetch_then_list(prober, &shared, partition).await?;
-    // Another check has found a record, so this one's fetch may have started after the last record.
-    if bounds.log_end == 0 && shared.has_served(&TopicPartition::new(prober.topic.clone(), partition)) {
+    let result = fetch_then_list(prober, &shared, partition).await;
+    let has_records = result.as_ref().is_ok_and(|bounds| bounds.log_end > 0);
+    // Once a check has found a record, later fetches on this connection start after it, and prove nothing.
+    if !has_records && shared.has_served(&TopicPartition::new(prober.topic.clone(), partition)) {
         let unused = prober.connect(&[partition]).await?;
         return fetch_then_list(prober, &unused, partition).await;
     }
-    Ok(bounds)
+    result
 }
 
 async fn fetch_then_list(
