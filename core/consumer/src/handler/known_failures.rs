@@ -10,6 +10,9 @@ use super::{failure::Retry, item::Failed};
 
 const MAX_KINDS: usize = 256;
 
+const CODE_LABELS: &[&str] =
+    &["code", "err", "errno", "error", "failed", "http", "rc", "returned", "sqlstate", "status", "with"];
+
 const NEW_KIND: &str = "That record failed after the stop, and the run had not given up on that kind of failure before. \
                         The stop may have caused it, so the partition's next owner tries the record again";
 const UNKNOWN_KIND: &str = "That record failed after the stop, and the failure or one of its causes has no location. \
@@ -45,7 +48,14 @@ fn kind_of(failed: &Failed) -> Option<u64> {
         Some("") => return None,
         Some(signature) => signature.hash(&mut hasher),
         // In Rust and C, one line often reports every error of a client, and only the text has the type and the causes.
-        None => failed.cause.split_whitespace().filter(|word| !is_value(word)).for_each(|word| word.hash(&mut hasher)),
+        None => {
+            let words = failed.cause.split_whitespace();
+            for (previous, word) in std::iter::once(":").chain(words.clone()).zip(words) {
+                if !is_value(word) || may_be_code(previous, word) {
+                    word.hash(&mut hasher);
+                }
+            }
+        }
     }
     Some(hasher.finish())
 }
@@ -53,6 +63,12 @@ fn kind_of(failed: &Failed) -> Option<u64> {
 /// Whether a word of a message probably comes from the record, as an id does.
 fn is_value(word: &str) -> bool {
     word.contains(|it: char| it.is_ascii_digit()) || word.starts_with(['"', '\'', '`', '{'])
+}
+
+/// Whether a value stands where clients put an error's code or its cause.
+fn may_be_code(previous: &str, word: &str) -> bool {
+    let label = previous.trim_matches(|it: char| !it.is_alphabetic()).to_lowercase();
+    previous.ends_with([':', '=']) || word.contains(['=', '(', '[']) || CODE_LABELS.contains(&label.as_str())
 }
 
 #[cfg(test)]
@@ -77,6 +93,9 @@ mod tests {
             (signed("", "bad"), signed("", "bad"), Some(UNKNOWN_KIND)),
             (at("a", "order 7f of \"ada\" is bad"), at("a", "order c12 of \"ben\" is bad"), None),
             (at("a", "not saved: Db(Invalid)"), at("a", "not saved: Db(Closed)"), Some(NEW_KIND)),
+            (at("a", "cannot insert, rc=19"), at("a", "cannot insert, rc=21"), Some(NEW_KIND)),
+            (at("a", "got HTTP 400"), at("a", "got HTTP 503"), Some(NEW_KIND)),
+            (at("a", "not saved: 'invalid'"), at("a", "not saved: 'closed'"), Some(NEW_KIND)),
             (at("a", "bad"), at("b", "bad"), Some(NEW_KIND)),
             (Failure::permanent("bad").with_location("a"), at("a", "bad"), Some(NEW_KIND)),
             (at("", "bad"), at("", "bad"), Some(UNKNOWN_KIND)),
