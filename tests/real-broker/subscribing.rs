@@ -90,7 +90,7 @@ async fn pattern_jobs_that_start_during_a_restart_read_every_topic() {
     another(&mut fixture, &mark).await;
     // The Raft leader lists only the first topic while it replays these.
     for _ in 0..20 {
-        fixture.create_topic(&unique("filler").parse().unwrap(), 8).await;
+        fixture.create_topic(&unique("filler").parse().unwrap(), 3).await;
     }
     another(&mut fixture, &mark).await;
     // A killed broker loses the records that it has not flushed.
@@ -115,6 +115,7 @@ async fn pattern_jobs_that_start_during_a_restart_read_every_topic() {
         fixture.brokers.iter().for_each(|broker| cluster.start(broker));
     };
     assert_eq!(tokio::join!(join_all(jobs), restart).0, [(40, true); 10]);
+    cluster.settled(fixture).await;
 }
 
 crate::harness::tests! {
