@@ -28,8 +28,9 @@ def signal_group(runner: subprocess.Popen[bytes], number: int) -> None:
 def running(command: list[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
     """Start a command in its own process group, and end that group afterwards."""
     with log.open("wb") as output:
+        # Linux shares the CPU equally between sessions, so a new one would undo the low priority of background builds.
         runner = subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
+            command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, preexec_fn=os.setpgrp
         )
     try:
         yield runner
