@@ -132,7 +132,8 @@ async fn lag_probes_many_partitions_over_one_connection() {
         let connections: BTreeSet<u64> = looks.iter().map(|request| request.connection).collect();
         assert_eq!((looks.len(), connections.len()), (64, 1), "{looks:#?}");
         let opened = requests.iter().filter(|request| request.command == "NEGOTIATE").count();
-        assert_eq!(opened, 1, "connections were opened");
+        // On Wire v2, the connection of the first query is normally still open.
+        assert!(opened <= 1, "{opened} connections were opened");
         closed(&consumer).await;
     }
 }

@@ -39,7 +39,7 @@ impl Layer<Registry> for Warnings {
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, Registry>) {
         event.record(&mut |_: &Field, value: &dyn Debug| {
-            LINES.with_borrow_mut(|lines| lines.push(format!("{value:?}")))
+            LINES.with_borrow_mut(|lines| lines.push(format!("{value:?}")));
         });
     }
 }
