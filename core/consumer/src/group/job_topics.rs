@@ -61,11 +61,17 @@ impl JobTopics {
 /// recovering broker lists none.
 pub(super) async fn list_until_matched(cx: &Context, pattern: &Pattern) -> Result<reply::Topics, RequestError> {
     let (mut absence, mut backoff) = (Absence::of(Subject::MatchingTopic), cx.backoff());
+    let (started, mut last_count) = (Instant::now(), 0);
     loop {
         let requested = Instant::now();
         let listed = quorum::list_topics(&cx.pool).await?;
         if listed.topics.iter().any(|topic| pattern.matches(topic)) {
             return Ok(listed);
+        }
+        // A growing list may be the only sign of a replay, so the wait starts again.
+        let has_grown = std::mem::replace(&mut last_count, listed.topics.len()) < listed.topics.len();
+        if has_grown && started.elapsed() < REPLAY_TIME && !cx.settings.is_missing_timeout_explicit() {
+            absence.clear();
         }
         if quorum::is_recovering(&cx.pool).await {
             cx.health.sightings.on_recovering();

@@ -34,7 +34,8 @@ pub(crate) fn admin(scene: &Scene, consumer: &Consumer) -> Admin {
 
 #[test]
 fn a_job_reads_the_topics_that_a_replaying_leader_did_not_list() {
-    for seed in 0..40 {
+    // In the last two, the job starts during a replay that lists another topic first.
+    for seed in (0..40).chain([159, 254]) {
         assert_eq!(run_pattern_jobs(seed).err(), None, "`make simulate SEED={seed} ARGS=--pattern-jobs`");
     }
 }
@@ -91,6 +92,24 @@ fn a_job_ends_although_topics_appear_faster_than_it_reads_them() {
             biased;
             () = producer => panic!("the job does not end"),
             () = reader => assert!(job.reached_end()),
+        }
+    });
+}
+
+#[test]
+fn a_job_with_a_typo_ends_although_other_topics_keep_appearing() {
+    play(config(3, V1), async |scene| {
+        let job = pattern_job(scene);
+        let producer = async {
+            for number in 0..70 {
+                create(scene, &format!("other{number}"), 1, 1);
+                sleep(SECOND).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = producer => panic!("the job does not end"),
+            count = count(&job) => assert_eq!(count, 0),
         }
     });
 }
