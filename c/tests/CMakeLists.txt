@@ -87,7 +87,7 @@ if(WIN32)
   return()
 endif()
 
-# What only `make test-variants` builds. It runs the tests that have the label `variant`.
+# The programs that only `make test-variants` builds. It runs the tests that have the label `variant`.
 add_custom_target(variants)
 
 # Compile the headers in every supported standard.

@@ -33,7 +33,7 @@ pub(crate) enum Reason {
     LateCommit,
 }
 
-/// What keeps a partition from reaching its end offset.
+/// The broker condition that keeps a partition from reaching its end offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Obstacle {
     Watermark,

@@ -122,7 +122,7 @@ impl Resolver {
     }
 }
 
-/// What is known about one broker's host name.
+/// The resolver's state for one broker's host name.
 struct Name(Mutex<NameState>);
 
 struct NameState {
