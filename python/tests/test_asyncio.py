@@ -152,6 +152,19 @@ def test_cancelled_loop_redelivers_its_current_record(cluster: EmbeddedCluster, 
     run(main())
 
 
+def test_concurrent_queries_answer_beside_waiting_polls(run: Run, consumer: AsyncConsumer) -> None:
+    async def main() -> None:
+        async with consumer:
+            await consumer.start()
+            polls = [asyncio.create_task(consumer.poll()) for _ in range(100)]
+            answers = await asyncio.gather(*(consumer.lag() for _ in range(100)))
+            assert answers == [await consumer.lag()] * 100
+            assert all(poll.cancel() for poll in polls)
+            await asyncio.gather(*polls, return_exceptions=True)
+
+    run(main())
+
+
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no descriptors to count")
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 def test_waits_use_no_threads_and_leak_no_descriptors(cluster: EmbeddedCluster, loop: str) -> None:
