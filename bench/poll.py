@@ -26,11 +26,14 @@ HANDLERS: dict[str, Any] = {
     "key-timeout": {"ordering": "key", "concurrency": 64, "handler_timeout": 30},
     "unordered": {"ordering": "none", "concurrency": 64},
 }
+# The concurrency of each handler that parses JSON three times.
+CPU_BOUND = {"cpu-key": 64, "cpu-key-serial": 1}
 SETTINGS: dict[str, Any] = {
     "iterate": {"enable_auto_commit": True},
     "parse": {"enable_auto_commit": True},
+    "cpu-loop": {"enable_auto_commit": True},
     "ack": {"commit_mode": "ack"},
-    **{name: {"commit_mode": "ack"} for name in [*HANDLERS, "batch-handler", "slow", "wait"]},
+    **{name: {"commit_mode": "ack"} for name in [*HANDLERS, *CPU_BOUND, "batch-handler", "slow", "wait"]},
 }
 
 
@@ -145,6 +148,29 @@ def handler(options: Any, consumer: Consumer, records: int) -> None:
             consumer.stop()
 
     consumer.run(handle, **options)
+
+
+def cpu_bound_loop(consumer: Consumer, records: int) -> None:
+    """Iterate over the consumer, and parse every value three times."""
+    for record in consumer:
+        for _ in range(3):
+            json.loads(record.value)
+        records -= 1
+        if not records:
+            break
+
+
+def cpu_bound_handler(concurrency: int, consumer: Consumer, records: int) -> None:
+    """Run a keyed handler that parses the value three times."""
+    countdown = itertools.count(records - 1, -1)
+
+    def handle(record: Record) -> None:
+        for _ in range(3):
+            json.loads(record.value)
+        if not next(countdown):
+            consumer.stop()
+
+    consumer.run(handle, ordering="key", concurrency=concurrency)
 
 
 def waiting_handler(consumer: Consumer, records: int) -> None:
@@ -309,6 +335,8 @@ PROGRAMS: dict[str, Callable[[Consumer, int], None]] = {
     "parse": parse,
     "batch-handler": batch_handler,
     "wait": waiting_handler,
+    "cpu-loop": cpu_bound_loop,
+    **{name: partial(cpu_bound_handler, concurrency) for name, concurrency in CPU_BOUND.items()},
     "bad": partial(bad_records, 0),
     "bad-retries": partial(bad_records, 3),
     **{name: partial(handler, options) for name, options in HANDLERS.items()},

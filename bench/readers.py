@@ -21,6 +21,8 @@ HANDLERS = {
 }
 WITH_METRICS = f"{HANDLER}, metrics"
 WAITING = f"{HANDLER} and waits 1 ms, by key"
+CPU_BOUND_LOOP = f"{PARSING_LOOP} 3 times"
+CPU_BOUND = {f"{HANDLER} 3 times, by key": "cpu-key", f"{HANDLER} 3 times, by key, 1 thread": "cpu-key-serial"}
 # These need the embedded cluster's dead-letter topic.
 BAD_RECORDS = {f"{HANDLER}, by key, 2 % bad": "bad", f"{HANDLER}, by key, 2 % bad, 3 retries": "bad-retries"}
 
@@ -36,6 +38,8 @@ PYTHON = {
     **WORKLOADS,
     **BAD_RECORDS,
     WAITING: "wait",
+    CPU_BOUND_LOOP: "cpu-loop",
+    **CPU_BOUND,
 }
 NODE = {
     "batches": "batches",
@@ -49,7 +53,7 @@ LANGUAGES = ("Rust", "C", "Python", "asyncio", "Node")
 # Parsing is slow, so the programs that parse read a smaller topic: `--records` divided by this number.
 PARSING_DIVISORS = {"Rust": 4, "C": 4, "Python": 10, "asyncio": 10, "Node": 4}
 # By default, that leaves as many records as the Kafka clients read.
-WAITING_DIVISOR = 40
+SLOWEST_DIVISOR = 40
 
 # Kafka clients read 100-byte records from librdkafka's mock cluster, up to its retention limit.
 RDKAFKA = HERE / "rdkafka"
@@ -82,6 +86,8 @@ PAIRS = [
     ),
     *((name, f"{NODE_RDKAFKA}, record loop") for name in ("Node, record by record", "Node, record loop")),
     (f"Python, {WAITING}", f"{CONFLUENT}, {WAITING}"),
+    *((f"Python, {name}", f"Python, {CPU_BOUND_LOOP}") for name in CPU_BOUND),
+    *((f"Python, {name}", f"Python, {HANDLER}, by key") for name in BAD_RECORDS),
     ("Node, record loop", "plain JavaScript"),
     *((f"engine, precompressed, {name}", "engine, precompressed, snappy") for name in ("gzip", "lz4", "broker-lz4")),
 ]
@@ -138,8 +144,8 @@ def beside(tree: Path, binaries: Path) -> list[Program]:
 
 def divisor(program: Program) -> int:
     """Return the number that `--records` is divided by for a program."""
-    if program.name.endswith(WAITING):
-        return WAITING_DIVISOR
+    if program.name.endswith((WAITING, CPU_BOUND_LOOP, *CPU_BOUND)):
+        return SLOWEST_DIVISOR
     return PARSING_DIVISORS.get(program.name.partition(",")[0], 1) if "parses JSON" in program.name else 1
 
 

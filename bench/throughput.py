@@ -199,7 +199,7 @@ def main() -> None:
             [
                 program
                 for program in measured
-                if not re.search("10 ms|metrics|precompressed|timeout|% bad", program.name)
+                if not re.search("10 ms|metrics|precompressed|timeout|% bad|3 times", program.name)
             ],
             title,
             arguments.chart,
