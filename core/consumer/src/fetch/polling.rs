@@ -37,7 +37,8 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> En
     loop {
         fetcher.sizer.sync_with_topic();
         let control = fetcher.control_connection();
-        let reservation = match fetcher.reserve(fetcher.sizer.estimate(), lost(&lease.connection, &control)).await {
+        let reserved = fetcher.reserve(fetcher.sizer.estimate(), lost(&lease.connection, &control));
+        let reservation = match lease.until_evicted(reserved).await.unwrap_or(Err(End::Restart)) {
             Ok(reservation) => reservation,
             Err(end) => return end,
         };
@@ -117,9 +118,10 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> En
             // The fetch was no long poll, or the broker returned early. Back off to avoid a busy loop.
             let longest = if may_wait { fetcher.wait.min(SHORT_POLL_INTERVAL) } else { fetcher.wait }.max(FIRST_DELAY);
             if delay == longest && !may_wait {
-                fetcher.idle.wait(&lease.connection, fetcher.partition.partition, fetcher.position, delay).await;
+                let idle = fetcher.idle.wait(&lease.connection, fetcher.partition.partition, fetcher.position, delay);
+                lease.until_evicted(idle).await;
             } else {
-                sleep(delay).await;
+                lease.until_evicted(sleep(delay)).await;
             }
             delay = (delay * 2).min(longest);
         }

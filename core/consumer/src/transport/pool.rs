@@ -87,7 +87,7 @@ impl PoolState {
 struct PooledConnection {
     connection: Connection,
     leases: Arc<AtomicUsize>,
-    evicted: Arc<AtomicBool>,
+    evicted: CancellationToken,
     served: BTreeSet<TopicPartition>,
 }
 
@@ -95,7 +95,7 @@ impl PooledConnection {
     fn lease(&mut self, pool: &Arc<ConnectionPool>, partition: &TopicPartition) -> ConnectionLease {
         self.served.insert(partition.clone());
         self.leases.fetch_add(1, Ordering::Relaxed);
-        let (leases, evicted) = (Arc::clone(&self.leases), Arc::clone(&self.evicted));
+        let (leases, evicted) = (Arc::clone(&self.leases), self.evicted.clone());
         ConnectionLease { connection: self.connection.clone(), pool: Arc::clone(pool), leases, evicted }
     }
 }
@@ -106,7 +106,7 @@ pub(crate) struct ConnectionLease {
     pub(crate) connection: Connection,
     pool: Arc<ConnectionPool>,
     pub(super) leases: Arc<AtomicUsize>,
-    evicted: Arc<AtomicBool>,
+    evicted: CancellationToken,
 }
 
 impl ConnectionLease {
@@ -129,7 +129,12 @@ impl ConnectionLease {
     /// Whether the pool has removed the connection to make room for a new one. The fetcher must then request another
     /// connection.
     pub(crate) fn is_evicted(&self) -> bool {
-        self.evicted.load(Ordering::Relaxed)
+        self.evicted.is_cancelled()
+    }
+
+    /// Cuts a wait short if the connection is evicted, because it stays open until every lease is dropped.
+    pub(crate) fn until_evicted<F: Future>(&self, wait: F) -> impl Future<Output = Option<F::Output>> {
+        self.evicted.run_until_cancelled(wait)
     }
 
     /// Waits until this connection has been silent for `duration` while another connection to the broker works. Returns
@@ -315,12 +320,12 @@ impl ConnectionPool {
             // or else the one that the fewest partitions use.
             let worst = |i: &usize| (is_trusted(&connections[*i].connection), leases(&connections[*i]));
             let worst = (0..connections.len()).min_by_key(worst).unwrap_or(0);
-            connections.swap_remove(worst).evicted.store(true, Ordering::Relaxed);
+            connections.swap_remove(worst).evicted.cancel();
         }
         let mut pooled = PooledConnection {
             connection: self.open(address.clone(), ()),
             leases: Arc::default(),
-            evicted: Arc::default(),
+            evicted: CancellationToken::new(),
             served: BTreeSet::new(),
         };
         let lease = pooled.lease(self, partition);

@@ -75,24 +75,55 @@ fn a_member_of_100_groups_recovers_from_half_open_connections_within_the_limit()
     });
 }
 
-#[test]
-fn seeks_beside_paused_partitions_stay_within_the_limit() {
+/// Seeks each partition until the pooled connections are used up, so that the pool evicts those of other partitions.
+fn seek_every_partition(max_connections: u64, max_streams: u64, is_paused: bool) {
     play(config(1, V1), async |scene| {
         create(scene, "t", 60, 60);
-        let settings = [("mode", "polling".into()), ("max_streams_per_broker", 1u64.into())];
-        let consumer = scene.consumer(&settings);
+        let consumer = scene.consumer(&[
+            ("max_connections_per_broker", max_connections.into()),
+            ("max_streams_per_broker", max_streams.into()),
+        ]);
         assert_eq!(poll(&consumer, 3).await.len(), 60);
         let partitions = consumer.assignment();
-        consumer.pause(&partitions).unwrap();
-        for paused in &partitions[1..] {
-            for partition in [&partitions[0], paused] {
+        if is_paused {
+            consumer.pause(&partitions).unwrap();
+        }
+        for partition in &partitions {
+            for _ in 0..=max_connections {
                 consumer.seek(partition, 0).unwrap();
-                sleep(SECOND).await;
+                sleep(SECOND / 100).await;
             }
         }
         consumer.resume(&partitions).unwrap();
         assert_eq!(poll(&consumer, 3).await.len(), 60);
-        assert!(scene.peak_connections(0) <= connection_limit(consumer.settings()), "{}", scene.peak_connections(0));
+        let (peak, limit) = (scene.peak_connections(0), connection_limit(consumer.settings()));
+        assert!(peak <= limit, "{peak} of {limit} connections; paused: {is_paused}");
+    });
+}
+
+#[test]
+fn seeks_beside_paused_or_idle_partitions_stay_within_the_limit() {
+    for (max_connections, max_streams) in [(1, 1), (4, 32)] {
+        for is_paused in [true, false] {
+            seek_every_partition(max_connections, max_streams, is_paused);
+        }
+    }
+}
+
+#[test]
+fn a_query_avoids_the_connection_of_a_stuck_probe() {
+    play(config(1, V2), async |scene| {
+        let consumer = idle_consumer(scene).await;
+        let (_hold, partitions) = (scene.cluster.hold("BROWSE_MESSAGES"), consumer.assignment());
+        let later = async {
+            sleep(5 * SECOND).await;
+            consumer.end_offsets(&partitions, Some(SECOND)).await.unwrap()
+        };
+        tokio::select! {
+            biased;
+            _ = consumer.end_offsets(&partitions, None) => panic!("the first probe is not stuck"),
+            ends = later => assert_eq!(ends.values().sum::<u64>(), 1),
+        }
     });
 }
 
