@@ -55,6 +55,17 @@ pub(super) async fn all_of<T>(
     failed.map_or(Ok(all), Err)
 }
 
+/// Warns if a group that has committed offset 0 must start later, at `earliest`.
+pub(super) fn warn_if_zero_is_deleted(partition: &TopicPartition, earliest: u64) {
+    if earliest > 0 {
+        tracing::warn!(
+            target: "cursus_consumer::stalled",
+            "the committed offset 0 of {partition} has been deleted, probably by retention, so {earliest} unread offsets \
+             are skipped. Reading continues at offset {earliest}"
+        );
+    }
+}
+
 /// Applies `auto_offset_reset`.
 #[derive(Clone)]
 pub(crate) struct OffsetResolver {
@@ -185,7 +196,11 @@ impl OffsetResolver {
                 Reset::Latest => Some(self.pin(offsets, partition, 0).await?).filter(|offset| *offset > 0),
                 _ => offsets.fetch(partition).await?,
             };
-            return Ok(self.start(partition, committed.unwrap_or(log.bounds.earliest), committed));
+            let (name, start) = self.start(partition, committed.unwrap_or(log.bounds.earliest), committed);
+            if committed.is_none() {
+                warn_if_zero_is_deleted(&name, start.position);
+            }
+            return Ok((name, start));
         }
         match self.reset {
             Reset::Error => Err(ResetError::Fatal(Error::new(

@@ -6,7 +6,7 @@ use futures_util::future::try_join_all;
 
 use super::client::{GroupOffsets, is_fencing};
 use super::end::look_up_ends;
-use super::reset::{CONCURRENCY, OffsetResolver, ResetError, Starts, all_of};
+use super::reset::{CONCURRENCY, OffsetResolver, ResetError, Starts, all_of, warn_if_zero_is_deleted};
 use crate::transport::{RequestError, is_retryable};
 use crate::{delivery::Start, protocol::Fencing, shared::Shared, types::TopicPartition};
 
@@ -77,14 +77,7 @@ impl StartLookup {
         let zero =
             starts.iter().filter(|(_, start)| start.committed == Some(0)).map(|(name, _)| name.partition).collect();
         for (partition, start) in self.resolver.earliest(&zero, Some(0)).await {
-            if start.position > 0 {
-                tracing::warn!(
-                    target: "cursus_consumer::stalled",
-                    "the committed offset 0 of {partition} has been deleted, probably by retention, so {0} unread offsets \
-                     are skipped. Reading continues at offset {0}",
-                    start.position
-                );
-            }
+            warn_if_zero_is_deleted(&partition, start.position);
             starts.insert(partition, start);
         }
         let (resolved, mut unresolved) =

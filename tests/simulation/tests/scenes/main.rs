@@ -19,6 +19,7 @@ mod lost_tail_contents;
 mod name_lookups;
 mod patterns;
 mod restarts;
+mod retention;
 mod rolling;
 mod sessions;
 mod slow;

@@ -1,0 +1,45 @@
+//! A consumer warns if retention has deleted records that its group was meant to read.
+
+use cursus_embedded::WireVersion::{V1, V2};
+use cursus_simulation::play;
+
+use crate::lost_tail::{config, poll};
+use crate::warnings::Warnings;
+
+#[test]
+fn a_committed_zero_warns_only_if_it_has_been_deleted() {
+    for version in [V1, V2] {
+        for (reset, earliest) in [("latest", 0), ("latest", 6), ("latest", 10), ("error", 6)] {
+            play(config(3, version), async |scene| {
+                let warnings = Warnings::capture();
+                scene.cluster.create_topic("t", 1).unwrap();
+                let first = scene.consumer(&[("auto_offset_reset", "latest".into())]);
+                first.start(None).await.unwrap();
+                first.close(None).await;
+                scene.cluster.fill("t", 10, 10).unwrap();
+                scene.cluster.delete_records("t", 0, earliest).unwrap();
+
+                let second = scene.consumer(&[("auto_offset_reset", reset.into())]);
+                assert_eq!(poll(&second, 5).await.len() as u64, 10 - earliest);
+                let found = warnings.containing(&format!("{earliest} unread offsets"));
+                assert_eq!(found.len(), usize::from(earliest > 0), "{version}, {reset}, {earliest}");
+            });
+        }
+    }
+}
+
+#[test]
+fn a_new_group_does_not_warn_of_deleted_records() {
+    for version in [V1, V2] {
+        for (reset, records) in [("earliest", 4), ("latest", 0)] {
+            play(config(3, version), async |scene| {
+                let warnings = Warnings::capture();
+                scene.cluster.create_topic("t", 1).unwrap();
+                scene.cluster.fill("t", 10, 10).unwrap();
+                scene.cluster.delete_records("t", 0, 6).unwrap();
+                let consumer = scene.consumer(&[("auto_offset_reset", reset.into())]);
+                assert_eq!((poll(&consumer, 5).await.len(), warnings.containing("")), (records, vec![]));
+            });
+        }
+    }
+}
