@@ -1,7 +1,7 @@
 //! A job's verdict when topics vanish and its last commits are late, and the reasons that it logs.
 
 use cursus_consumer::driver::RebalanceEvent;
-use cursus_consumer::{Commit, Consumer, ErrorKind, Rebalance};
+use cursus_consumer::{Batching, Commit, Consumer, ErrorKind, Rebalance};
 use cursus_embedded::WireVersion::{V1, V2};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep, timeout};
@@ -86,6 +86,36 @@ fn a_deleted_topic_makes_a_job_incomplete_only_if_it_was_named() {
             });
         }
     }
+}
+
+#[test]
+fn the_last_batch_does_not_wait_for_a_deleted_topic() {
+    play_both(async |scene, _| {
+        create(scene, "t-deleted", 1, 5);
+        scene.cluster.hold_watermark("t-deleted", 0, Some(0)).unwrap();
+        let job = subscriber(scene, &[("stop_at_end", true.into())]);
+        job.subscribe(["t", "t-deleted"]).unwrap();
+        job.start(None).await.unwrap();
+        scene.cluster.delete_topic("t-deleted").unwrap();
+        let mut batches = job.batches_of(Batching::new(100, 200 * SECOND).unwrap());
+        let batch = timeout(30 * SECOND, batches.next()).await.expect("the batch comes early");
+        assert_eq!(batch.unwrap().unwrap().len(), 5);
+    });
+}
+
+#[test]
+fn a_job_still_owes_the_commit_of_a_named_topic_that_vanishes_in_the_flush() {
+    play_both(async |scene, _| {
+        scene.cluster.create_topic("t-empty", 1).unwrap();
+        let job = subscriber(scene, &[("stop_at_end", true.into()), ("commit_mode", "manual".into())]);
+        job.subscribe(["t", "t-empty"]).unwrap();
+        let flush = until_flush(&job).await;
+        scene.cluster.delete_topic("t").unwrap();
+        sleep(30 * SECOND).await;
+        drop(job.commit_async(Commit::All, None));
+        flush.done();
+        assert!(!tokio::join!(fail_commits(scene, 30), job.close(None), verdict(&job)).2);
+    });
 }
 
 #[test]
