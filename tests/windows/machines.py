@@ -91,6 +91,7 @@ class Wine(AbstractContextManager):
             run("micromamba", "create", "--quiet", "--yes", "--prefix", folder, *options)
             options = ["--platform=win_amd64", f"--python-version={PYTHON_VERSION}", "--only-binary=:all:"]
             pip_install(folder / "Lib/site-packages", *options, "pip", *PYTEST)
+        shutil.copy(Path(__file__).with_name("wine_wakeups.py"), folder / "Lib/site-packages/sitecustomize.py")
         self.run(
             self.python,
             "-m",
