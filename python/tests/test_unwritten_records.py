@@ -70,6 +70,8 @@ def test_a_program_of_the_manual_commits_nothing_on_a_full_disk(cluster, start, 
     language, source = PROGRAMS[name]
     program = start(command(language, source.replace(ADDRESS, cluster.brokers[0]), tmp_path))
     (assert_waits if "UnavailableError" in source else assert_fails)(cluster, program)
+    if name.startswith("README.md"):
+        assert not (cluster.group("billing") or cluster.group("shipping")).members
 
 
 @pytest.mark.parametrize("name", ["worker", "streams"])
