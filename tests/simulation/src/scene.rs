@@ -1,5 +1,6 @@
 //! Scripted tests on the simulated network and clock. They are fast, and independent of machine load.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
@@ -34,18 +35,27 @@ pub fn connection_limit(settings: &Settings) -> usize {
 
 /// Plays a scene to its end.
 pub fn play<T>(options: impl Into<ClusterConfig>, scene: impl AsyncFnOnce(&Scene) -> T) -> T {
+    let mut output = None;
+    let slot = &mut output;
+    play_boxed(options.into(), Box::new(move |set| Box::pin(async move { *slot = Some(scene(&set).await) })));
+    output.expect("the scene has finished")
+}
+
+type BoxedScene<'a> = Box<dyn FnOnce(Scene) -> Pin<Box<dyn Future<Output = ()> + 'a>> + 'a>;
+
+/// Not generic, so that the runtime and the cluster's start are compiled once instead of once per scene.
+fn play_boxed(mut options: ClusterConfig, scene: BoxedScene<'_>) {
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
     runtime.block_on(async {
         let draw = Draw::seeded(1);
         let network = SimulatedNetwork::new(draw.fork());
-        let mut options = options.into();
         (options.port, options.date) = (Some(FIRST_PORT), Some(UNIX_EPOCH));
         (options.network, options.randomness) = (network.brokers(), draw.fork().randomness());
         options.log_wrong_wire_version = false;
         let cluster = Cluster::start_with(options).await.expect("a cluster on a simulated network");
         let set = Scene { cluster, network, draw, hosts: AtomicUsize::new(0) };
-        timeout(STUCK, scene(&set)).await.expect("the scene did not finish in a simulated hour")
-    })
+        timeout(STUCK, scene(set)).await.expect("the scene did not finish in a simulated hour");
+    });
 }
 
 impl Scene {
