@@ -1,7 +1,7 @@
 # The tests.
 
 .PHONY: test test-core test-rust test-simulation test-variants test-fetch-modes test-node-versions test-python test-node test-c build-rust-tests build-c-tests
-.PHONY: test-python-variants test-node-packaging test-c-variants
+.PHONY: test-python-variants test-node-packaging test-c-variants build-simulation
 
 # How many Python, Rust or C tests run at a time. Most of them wait on timers, so this may exceed the number of cores.
 TEST_JOBS ?= 6
@@ -43,8 +43,10 @@ test-fetch-modes: build-rust-tests
 
 SIMULATION_TEST := cargo test $(WORKSPACE) --config .cargo/simulation.toml --no-fail-fast --test seeds --test scenes
 
-test-simulation: $(VENV)/pyvenv.cfg ## Run a sample of the simulation, which needs an optimised build of the engine
+build-simulation: $(VENV)/pyvenv.cfg
 	$(SIMULATION_TEST) --no-run
+
+test-simulation: build-simulation ## Run a sample of the simulation, which needs an optimised build of the engine
 	@$(SUITE) $@ Rust $(SIMULATION_TEST)
 
 # Hundreds of tests start an interpreter. Without a bytecode cache, each would compile its imports, because pip does not.
