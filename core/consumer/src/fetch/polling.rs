@@ -38,7 +38,12 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> En
         fetcher.sizer.sync_with_topic();
         let control = fetcher.control_connection();
         let reserved = fetcher.reserve(fetcher.sizer.estimate(), lost(&lease.connection, &control));
-        let reservation = match lease.until_evicted(reserved).await.unwrap_or(Err(End::Restart)) {
+        let Some(reserved) = lease.until_evicted(reserved).await else {
+            // Let the connection close, but keep waiting: a restart downloads records to verify the position.
+            drop(lease);
+            return fetcher.reserve(fetcher.sizer.estimate(), control.lost()).await.err().unwrap_or(End::Restart);
+        };
+        let reservation = match reserved {
             Ok(reservation) => reservation,
             Err(end) => return end,
         };

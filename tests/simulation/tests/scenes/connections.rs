@@ -4,7 +4,7 @@ use cursus_consumer::{Commit, Consumer, TopicPartition};
 use cursus_embedded::WireVersion::{V1, V2};
 use cursus_simulation::{Scene, connection_limit, play};
 use futures_util::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Duration, sleep, timeout};
 
 use crate::jobs::{complete, count};
 use crate::lost_tail::{SECOND, config, poll};
@@ -76,7 +76,7 @@ fn a_member_of_100_groups_recovers_from_half_open_connections_within_the_limit()
 }
 
 /// Seeks each partition until the pooled connections are used up, so that the pool evicts those of other partitions.
-fn seek_every_partition(max_connections: u64, max_streams: u64, is_paused: bool) {
+fn seek_every_partition(max_connections: u64, max_streams: u64, is_paused: bool, round_trip: Duration) {
     play(config(1, V1), async |scene| {
         create(scene, "t", 60, 60);
         let consumer = scene.consumer(&[
@@ -85,6 +85,7 @@ fn seek_every_partition(max_connections: u64, max_streams: u64, is_paused: bool)
         ]);
         assert_eq!(poll(&consumer, 3).await.len(), 60);
         let partitions = consumer.assignment();
+        scene.add_round_trip(round_trip);
         if is_paused {
             consumer.pause(&partitions).unwrap();
         }
@@ -95,9 +96,9 @@ fn seek_every_partition(max_connections: u64, max_streams: u64, is_paused: bool)
             }
         }
         consumer.resume(&partitions).unwrap();
-        assert_eq!(poll(&consumer, 3).await.len(), 60);
+        assert_eq!(poll(&consumer, 5).await.len(), 60);
         let (peak, limit) = (scene.peak_connections(0), connection_limit(consumer.settings()));
-        assert!(peak <= limit, "{peak} of {limit} connections; paused: {is_paused}");
+        assert!(peak <= limit, "{peak} of {limit} connections; paused: {is_paused}, {round_trip:?}");
     });
 }
 
@@ -105,9 +106,34 @@ fn seek_every_partition(max_connections: u64, max_streams: u64, is_paused: bool)
 fn seeks_beside_paused_or_idle_partitions_stay_within_the_limit() {
     for (max_connections, max_streams) in [(1, 1), (4, 32)] {
         for is_paused in [true, false] {
-            seek_every_partition(max_connections, max_streams, is_paused);
+            for round_trip in [Duration::ZERO, SECOND / 5] {
+                seek_every_partition(max_connections, max_streams, is_paused, round_trip);
+            }
         }
     }
+}
+
+#[test]
+fn repeated_seeks_cause_no_fetches_for_paused_partitions() {
+    play(config(1, V1), async |scene| {
+        create(scene, "t", 60, 60);
+        let consumer = scene.consumer(&[("mode", "polling".into())]);
+        assert_eq!(poll(&consumer, 3).await.len(), 60);
+        let partitions = consumer.assignment();
+        consumer.pause(&partitions[1..]).unwrap();
+        sleep(2 * SECOND).await;
+        scene.cluster.clear_requests();
+        for _ in 0..10 {
+            consumer.seek(&partitions[0], 0).unwrap();
+            assert_eq!(poll(&consumer, 1).await.len(), 1);
+        }
+        for request in scene.cluster.requests().iter().filter(|request| request.command == "CONSUME") {
+            assert!(request.text.contains(" partition=0 "), "{}", request.text);
+        }
+        scene.cluster.fill("t", 60, 10).unwrap();
+        consumer.resume(&partitions).unwrap();
+        assert_eq!(poll(&consumer, 3).await.len(), 60);
+    });
 }
 
 #[test]
