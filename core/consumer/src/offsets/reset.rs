@@ -197,7 +197,8 @@ impl OffsetResolver {
                 _ => offsets.fetch(partition).await?,
             };
             let (name, start) = self.start(partition, committed.unwrap_or(log.bounds.earliest), committed);
-            if committed.is_none() {
+            // A high watermark before the log's start looks like a commit too.
+            if committed.is_none() && end >= log.bounds.earliest {
                 warn_if_zero_is_deleted(&name, start.position);
             }
             return Ok((name, start));

@@ -1,4 +1,4 @@
-//! A consumer warns if retention has deleted records that its group was meant to read.
+//! The warning that retention has deleted the offset 0 that `auto_offset_reset=latest` committed.
 
 use cursus_embedded::WireVersion::{V1, V2};
 use cursus_simulation::play;
@@ -41,5 +41,20 @@ fn a_new_group_does_not_warn_of_deleted_records() {
                 assert_eq!((poll(&consumer, 5).await.len(), warnings.containing("")), (records, vec![]));
             });
         }
+    }
+}
+
+#[test]
+fn a_stale_watermark_is_not_reported_as_a_deleted_commit() {
+    for (version, watermark) in [(V1, 0), (V1, 3), (V2, 0)] {
+        play(config(3, version), async |scene| {
+            let warnings = Warnings::capture();
+            scene.cluster.create_topic("t", 1).unwrap();
+            scene.cluster.fill("t", 10, 10).unwrap();
+            scene.cluster.delete_records("t", 0, 6).unwrap();
+            scene.cluster.hold_watermark("t", 0, Some(watermark)).unwrap();
+            scene.consumer(&[("auto_offset_reset", "latest".into())]).start(None).await.unwrap();
+            assert!(warnings.containing("the committed offset 0").is_empty(), "{version}, {watermark}");
+        });
     }
 }
