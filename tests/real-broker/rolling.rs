@@ -125,7 +125,11 @@ impl Round {
         let counts =
             Vec::from_iter((0..PARTITIONS).map(|partition| seen.of(partition).range(..expected).count() as u64));
         if !job.reached_end() || counts.iter().any(|count| *count < expected) {
-            self.problems.borrow_mut().push(format!("a job ended with {counts:?} of {expected} records each"));
+            let (reached_end, ends) = (job.reached_end(), self.fixture.ends().await);
+            self.problems.borrow_mut().push(format!(
+                "a job ended with {counts:?} of {expected} records each and reached_end={reached_end}; \
+                 the leaders' logs end at {ends:?}"
+            ));
         }
         self.jobs.update(|count| count + 1);
     }

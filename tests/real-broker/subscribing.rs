@@ -114,8 +114,14 @@ async fn pattern_jobs_that_start_during_a_restart_read_every_topic() {
         sleep(Duration::from_secs(1)).await;
         fixture.brokers.iter().for_each(|broker| cluster.start(broker));
     };
-    assert_eq!(tokio::join!(join_all(jobs), restart).0, [(40, true); 10]);
+    let (results, ()) = tokio::join!(join_all(jobs), restart);
     cluster.settled(fixture).await;
+    assert_eq!(
+        fixture.ends().await,
+        [(0, 10), (1, 10)].into(),
+        "the brokers lost records: see RAFT_SNAPSHOT_THRESHOLD in docs/internals/real-broker.md"
+    );
+    assert_eq!(results, [(40, true); 10]);
 }
 
 crate::harness::tests! {
