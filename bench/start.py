@@ -77,7 +77,7 @@ def main() -> None:
         "wheel": next((folder / ".venv/wheel").glob("*.whl"), None),
         "Python package": Path(importlib.util.find_spec("cursus_consumer").origin or "").parent,  # type: ignore[union-attr]
         "Node addon": next((folder / "node").glob("*.node"), None),
-        "C library, shared": next((folder / "target/c/lib").glob("libcursus_consumer.so*"), None),
+        "C library, shared": next((folder / "target/c/lib").glob("libcursus_consumer.so"), None),
         "confluent_kafka": next(Path(sys.prefix).glob("lib/*/site-packages/confluent_kafka.libs"), None),
         "node-rdkafka": next((HERE / "rdkafka/node_modules").glob("node-rdkafka/build/Release/*.node"), None),
     }
