@@ -25,6 +25,7 @@ instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions p
 	$(BIN)/python bench/instructions.py
 
 deep: ## Run all of the long test suites; takes most of a day
+	$(MAKE) test-variants test-simulation
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),80000) ARGS=--keep-going
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --wire-version 1"
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --subscription"

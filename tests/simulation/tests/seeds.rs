@@ -1,4 +1,4 @@
-//! A few hundred seeds on every change; `make simulate` runs as many as are wanted.
+//! A few hundred seeds, or the first `CURSUS_TEST_SEEDS` of each sample; `make simulate` runs as many as are wanted.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -43,7 +43,13 @@ fn no_seed_contradicts_the_contract_in_a_cluster_restart() {
     check(4000..4030, |seed| Plan::drawn(seed).with_cluster_restart());
 }
 
-fn check(seeds: std::ops::Range<u64>, drawn: fn(u64) -> Plan) {
+fn check(mut seeds: std::ops::Range<u64>, drawn: fn(u64) -> Plan) {
+    if let Ok(limit) = std::env::var("CURSUS_TEST_SEEDS") {
+        let Ok(limit @ 1..) = limit.parse::<u64>() else {
+            panic!("CURSUS_TEST_SEEDS must be a positive integer, not {limit:?}");
+        };
+        seeds.end = seeds.end.min(seeds.start.saturating_add(limit));
+    }
     let (next, found) = (AtomicU64::new(seeds.start), std::sync::Mutex::new(Vec::new()));
     let threads = std::thread::available_parallelism().map_or(1, Into::into);
     std::thread::scope(|scope| {
