@@ -1,13 +1,13 @@
 //! A consumer's connections are bounded, however many calls and topics it has, and slow probes delay nothing else.
 
-use cursus_consumer::{Commit, Consumer, TopicPartition};
+use cursus_consumer::{Commit, Consumer, TopicPartition, Value};
 use cursus_embedded::WireVersion::{V1, V2};
 use cursus_simulation::{Scene, connection_limit, play};
 use futures_util::future::join_all;
 use tokio::time::{Duration, sleep, timeout};
 
 use crate::jobs::{complete, count};
-use crate::lost_tail::{SECOND, config, poll};
+use crate::lost_tail::{SECOND, config, partition, poll};
 use crate::patterns::{admin, create, pattern_job, subscriber};
 
 /// Returns a consumer that has read the one record of three partitions.
@@ -150,6 +150,34 @@ fn a_query_avoids_the_connection_of_a_stuck_probe() {
             _ = consumer.end_offsets(&partitions, None) => panic!("the first probe is not stuck"),
             ends = later => assert_eq!(ends.values().sum::<u64>(), 1),
         }
+    });
+}
+
+#[test]
+fn a_query_of_an_emptied_log_ignores_the_read_position_of_an_earlier_probe() {
+    play(config(1, V2), async |scene| {
+        create(scene, "t", 1, 0);
+        let consumer = scene.consumer(&[("mode", "polling".into()), ("group_id", Value::Unset)]);
+        consumer.assign([(partition(), Some(0))]).unwrap();
+        consumer.start(None).await.unwrap();
+        let partitions = consumer.assignment();
+        consumer.pause(&partitions).unwrap();
+        sleep(5 * SECOND).await;
+        let end = async || consumer.end_offsets(&partitions, Some(SECOND)).await.unwrap()[&partitions[0]];
+        let probe = scene.cluster.hold("CONSUME");
+        let write = async {
+            probe.reached().await;
+            scene.cluster.fill("t", 1, 10).unwrap();
+            probe.release();
+        };
+        assert_eq!(tokio::join!(end(), write).0, 1);
+        scene.cluster.truncate_topic("t").unwrap();
+        scene.cluster.clear_requests();
+        // The embedded cluster would answer a fetch beyond the end with an empty batch.
+        scene.cluster.fail_next("CONSUME", 1, "OFFSET_OUT_OF_RANGE requested=1 earliest=0 latest=0").unwrap();
+        assert_eq!(end().await, 0);
+        let fetches = Vec::from_iter(scene.cluster.requests().into_iter().filter(|it| it.command == "CONSUME"));
+        assert_ne!(fetches[0].connection, fetches[1].connection, "the retry needs a new read position");
     });
 }
 

@@ -135,6 +135,21 @@ fn a_denied_probe_is_retried_until_the_denial_has_lasted() {
 }
 
 #[test]
+fn a_denied_probe_is_retried_until_the_next_metadata_refresh() {
+    play_both(async |scene, _| {
+        scene.cluster.append_marker("t", 0).unwrap();
+        let job = job(scene, &[("metadata_refresh_ms", 120_000u64.into())]);
+        job.start(None).await.unwrap();
+        scene.cluster.fail_next("LIST_OFFSETS", 10_000, "topic_not_found topic=t").unwrap();
+        let recovery = async {
+            sleep(100 * SECOND).await;
+            scene.cluster.clear_faults();
+        };
+        assert_eq!((tokio::join!(count(&job), recovery).0, job.reached_end()), (5, true));
+    });
+}
+
+#[test]
 fn a_job_waits_for_a_queued_commit() {
     for is_in_flush in [false, true] {
         play_both(async |scene, _| {

@@ -57,6 +57,26 @@ fn consumers_that_found_no_broker_wait_for_a_topic_although_the_cluster_looks_he
 }
 
 #[test]
+fn a_job_keeps_listing_after_a_replay_has_deleted_its_only_topic() {
+    play(config(1, V1), async |scene| {
+        create(scene, "t-deleted", 1, 0);
+        scene.cluster.kill_broker(0).await.unwrap();
+        let job = subscriber(scene, &[("stop_at_end", true.into()), ("topic_missing_timeout_ms", 1_000u64.into())]);
+        let replay = async {
+            sleep(3 * SECOND).await;
+            scene.cluster.restart_broker(0).await.unwrap();
+            let lookup = scene.cluster.hold("METADATA");
+            lookup.reached().await;
+            scene.cluster.delete_topic("t-deleted").unwrap();
+            lookup.release();
+            sleep(20 * SECOND).await;
+            create(scene, "t", 1, 10);
+        };
+        assert_eq!((tokio::join!(count(&job), replay).0, job.reached_end()), (10, false));
+    });
+}
+
+#[test]
 fn a_healthy_cluster_delays_no_job_and_no_typo() {
     for version in [V1, V2] {
         for (topic, records, seconds) in [("t", 10, 0), ("other", 0, 5)] {
