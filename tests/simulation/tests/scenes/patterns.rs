@@ -72,6 +72,7 @@ fn a_job_keeps_listing_after_a_replay_has_deleted_its_only_topic() {
             sleep(20 * SECOND).await;
             create(scene, "t", 1, 10);
         };
+        // The job is incomplete, because the restart could also explain the missing topic.
         assert_eq!((tokio::join!(count(&job), replay).0, job.reached_end()), (10, false));
     });
 }
