@@ -435,39 +435,17 @@ TEST(invalid_run_options_are_rejected_by_name) {
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "1 or more", consumer.batches(0));
 }
 
-/**
- * Splits one batch, whose records 0 and 2 are bad. Record 1 stops the consumer, and record 3 finds its pool closed.
- * Returns the committed offset.
- */
-static std::uint64_t committed_after_stop(void (*report)(const std::string &, const cursus::call &)) {
+TEST(the_cause_of_a_failure_includes_its_nested_exceptions) {
   cluster cluster(1);
-  cluster.fill(4);
+  cluster.fill(1);
   cursus::consumer consumer(cluster.settings());
-  cursus::run_options options;
-  options.split_on_failure = true;
-  const auto handle = [&](const cursus::batch &batch, const cursus::call &call) {
-    const auto offset = batch[0].offset();
-    if (offset == 1) return static_cast<void>(consumer.stop());
-    report(offset == 3 ? "the pool is closed" : "order " + shown(offset) + " is bad", call);
-  };
-  consumer.run_batches(handle, options, [](const cursus::batch &, std::exception_ptr) {});
-  return cluster.committed();
-}
-
-TEST(a_stop_tells_a_bad_record_from_a_closed_pool_if_the_failure_has_a_location) {
-  const auto unlocated = [](const std::string &message, const cursus::call &) { throw rejected(message); };
-  const auto located = [](const std::string &message, const cursus::call &call) {
-    cursus_call_set_location(call.get(), __FILE__, __LINE__, nullptr);
-    throw rejected("not saved: " + message);
-  };
-  const auto nested = [](const std::string &message, const cursus::call &) {
+  const auto handle = [](const cursus::record &) {
     try {
-      throw rejected(message);
+      throw rejected("no customer");
     } catch (const rejected &) {
       std::throw_with_nested(cursus::permanent_error("not saved"));
     }
   };
-  EQUAL(committed_after_stop(unlocated), 2u);
-  EQUAL(committed_after_stop(located), 3u);
-  EQUAL(committed_after_stop(nested), 3u);
+  FAILS(CURSUS_ERR_HANDLER_FAILED, "not saved; caused by no customer",
+        consumer.run(handle, {}, [](const cursus::record &, std::exception_ptr) { throw rejected("not reported"); }));
 }

@@ -12,7 +12,6 @@ import { type native, registerError } from './engine.js'
 import { warnOfUnknownFields, warnOnce } from './options.js'
 import { typeName } from './partition.js'
 import type { Batch, Record } from './records.js'
-import { signatureOf } from './signatures.js'
 
 /** The method by which an error classifies itself. Every copy of this package uses the same symbol. */
 const RETRY = Symbol.for('cursus-consumer.retry')
@@ -102,7 +101,7 @@ export interface ErrorPredicates {
 
 /** Describes and classifies whatever a handler threw. Throws if a predicate does. @internal */
 export function toFailure(error: unknown, predicates: ErrorPredicates): native.FailureArg {
-  return { ...describeError(error), signature: orElse(() => signatureOf(error), ''), ...classify(error, predicates) }
+  return { ...describeError(error), ...classify(error, predicates) }
 }
 
 function classify(error: unknown, predicates: ErrorPredicates): Retry {

@@ -1,5 +1,5 @@
 /**
- * Reads an error's stack for the log, for dead letters and for the kind of a failure.
+ * Reads an error's stack for the log and for dead letters. Nothing but their text depends on it.
  *
  * A bundler may rename this package's functions and put them in the application's file, so their frames are recognised
  * by position.
@@ -54,12 +54,6 @@ export function locationOf(frames: string[]): string {
   const place = places.find(({ file }) => !/^node:|node_modules/.test(file)) ?? places[0]
   if (place === undefined) return ''
   return `${basename(place.file)}:${place.line}${place.name === undefined ? '' : ` in ${place.name}`}`
-}
-
-/** The positions of the frames. Node's own are left out, because they depend on what else the event loop was doing. */
-export function positionsOf(frames: string[]): string[] {
-  const places = frames.flatMap((frame) => placeOf(frame) ?? []).filter(({ file }) => !file.startsWith('node:'))
-  return places.map(({ file, line, column }) => `${file}:${line}:${column}`)
 }
 
 function allFrames(error: unknown): string[] {

@@ -98,12 +98,10 @@ pub struct FailureArg {
     pub retry_after_ms: Option<f64>,
     pub location: String,
     pub traceback: String,
-    pub signature: String,
 }
 
 impl From<FailureArg> for Failure {
-    fn from(given: FailureArg) -> Self {
-        let FailureArg { cause, permanent, unavailable, retry_after_ms, location, traceback, signature } = given;
+    fn from(FailureArg { cause, permanent, unavailable, retry_after_ms, location, traceback }: FailureArg) -> Self {
         let failure = match retry_after_ms.map(duration) {
             Some(Ok(delay)) if unavailable == Some(true) => Self::unavailable_for(delay, cause),
             _ if unavailable == Some(true) => Self::unavailable(cause),
@@ -112,6 +110,6 @@ impl From<FailureArg> for Failure {
             Some(Err(_)) => Self::retry_after_backoff(cause),
             None => Self::new(cause),
         };
-        failure.with_location(location).with_traceback(&traceback).with_signature(&signature)
+        failure.with_location(location).with_traceback(&traceback)
     }
 }

@@ -14,7 +14,6 @@ pub(crate) struct FailureArg<'py> {
     delay: Option<Seconds>,
     location: Bound<'py, PyString>,
     traceback: Bound<'py, PyString>,
-    signature: String,
 }
 
 impl From<FailureArg<'_>> for Failure {
@@ -28,9 +27,6 @@ impl From<FailureArg<'_>> for Failure {
             ("retry_after", None) => Self::retry_after_backoff(cause),
             (_, None) => Self::new(cause),
         };
-        failure
-            .with_location(given.location.to_string_lossy())
-            .with_traceback(&given.traceback.to_string_lossy())
-            .with_signature(&given.signature)
+        failure.with_location(given.location.to_string_lossy()).with_traceback(&given.traceback.to_string_lossy())
     }
 }

@@ -9,7 +9,6 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from cursus_consumer._delays import delay_seconds
 from cursus_consumer._handlers.matching import Matcher
-from cursus_consumer._handlers.signatures import signature_of
 from cursus_consumer._handlers.tracebacks import format_location, format_traceback, frames_of
 from cursus_consumer._native import Batch
 from cursus_consumer._typing import ErrorTypes
@@ -39,7 +38,6 @@ class Failure(NamedTuple):
     delay: float | None
     location: str
     traceback: str
-    signature: str
 
 
 class CallErrors(NamedTuple):
@@ -62,7 +60,7 @@ class Classifier:
         kind, delay, path = max(classified, key=lambda found: (found[0], found[1] or 0))
         frames = [frame for part in path for frame in frames_of(part)]
         location, traceback = format_location(frames), format_traceback(frames, path[-1])
-        return Failure(_describe(error), kind.name.lower(), delay, location, traceback, signature_of(error))
+        return Failure(_describe(error), kind.name.lower(), delay, location, traceback)
 
     def _kind(self, path: tuple[Exception, ...]) -> _Kind:
         def matches(types: type | tuple[type, ...]) -> bool:

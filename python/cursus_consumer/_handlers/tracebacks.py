@@ -11,18 +11,18 @@ from types import CodeType
 Frame = tuple[CodeType, int]
 """A function and a line number."""
 
-PACKAGE = f"{Path(__file__).parent.parent}{os.sep}"
+_PACKAGE = f"{Path(__file__).parent.parent}{os.sep}"
 _STANDARD_LIBRARY = (f"{Path(walk_tb.__code__.co_filename).parent}{os.sep}", "<frozen ")
 _MAX_BYTES = 4_000
 _MAX_CAUSES = 5
 # An exception's traceback grows each time that it is raised again, as a failed future's is.
-MAX_FRAMES = 2_000
+_MAX_FRAMES = 2_000
 
 
 def frames_of(error: BaseException) -> list[Frame]:
     """Return the frames of a traceback that are outside this package, innermost last."""
-    frames = islice(walk_tb(error.__traceback__), MAX_FRAMES)
-    return [(frame.f_code, line) for frame, line in frames if not frame.f_code.co_filename.startswith(PACKAGE)]
+    frames = islice(walk_tb(error.__traceback__), _MAX_FRAMES)
+    return [(frame.f_code, line) for frame, line in frames if not frame.f_code.co_filename.startswith(_PACKAGE)]
 
 
 def _causes_of(error: BaseException) -> list[BaseException]:
@@ -38,7 +38,7 @@ def _causes_of(error: BaseException) -> list[BaseException]:
 def release_locals(error: BaseException) -> None:
     """Free the variables that an error's traceback keeps alive, such as a connection that earlier records need."""
     for part in (error, error.__context__, *_causes_of(error)):
-        for frame, _ in islice(walk_tb(part.__traceback__ if part is not None else None), MAX_FRAMES):
+        for frame, _ in islice(walk_tb(part.__traceback__ if part is not None else None), _MAX_FRAMES):
             # Clearing a suspended coroutine's frame would close it. A running function's frame refuses.
             if not frame.f_code.co_flags & (CO_GENERATOR | CO_COROUTINE | CO_ASYNC_GENERATOR):
                 with suppress(RuntimeError):

@@ -37,7 +37,6 @@ pub struct Failure {
     pub(super) retry: Retry,
     pub(super) location: String,
     pub(super) traceback: Option<Arc<str>>,
-    pub(super) signature: Option<Arc<str>>,
 }
 
 impl Failure {
@@ -99,22 +98,15 @@ impl Failure {
         Self { traceback: (!traceback.is_empty()).then(|| traceback.into()), ..self }
     }
 
-    /// For the bindings: identifies the types and locations of the error and its causes. An empty text means that they
-    /// are unknown.
+    /// Does nothing. It remains for programs that were written for 0.6.0.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_signature(self, signature: &str) -> Self {
-        Self { signature: Some(signature.into()), ..self }
+    pub fn with_signature(self, _signature: &str) -> Self {
+        self
     }
 
     pub(super) fn unlocated(cause: impl fmt::Display) -> Self {
-        Self {
-            cause: cause.to_string(),
-            retry: Retry::WithBackoff,
-            location: String::new(),
-            traceback: None,
-            signature: None,
-        }
+        Self { cause: cause.to_string(), retry: Retry::WithBackoff, location: String::new(), traceback: None }
     }
 
     /// Describes an error of any type: by its message if the type is a common one, and otherwise by the type's name.

@@ -41,7 +41,6 @@ pub(super) struct Failed {
     pub(super) location: Option<Arc<str>>,
     /// Not redacted yet, because few tracebacks are logged.
     pub(super) traceback: Option<Arc<str>>,
-    pub(super) signature: Option<Arc<str>>,
     pub(super) retry: Retry,
     pub(super) is_timeout: bool,
     pub(super) kept: Option<KeptError>,
@@ -67,7 +66,6 @@ impl Failed {
             cause: redaction::cause(&failure.cause, values).into(),
             location: (!failure.location.is_empty()).then(|| redaction::one_line(&failure.location).into()),
             traceback: failure.traceback.clone(),
-            signature: failure.signature.clone(),
             retry: failure.retry,
             is_timeout: false,
             kept: None,

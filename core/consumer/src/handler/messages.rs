@@ -34,6 +34,16 @@ pub(super) fn waiting_message(
     format!("records are waiting ({count}){state}, because {explanation}. The oldest has waited {time} s: {last}")
 }
 
+/// Says why a stop leaves this item to the partition's next owner.
+pub(super) fn failed_after_stop(item: &Item) -> &'static str {
+    if item.is_permanent() {
+        return "That record failed after the stop, which may be the cause, so the partition's next owner retries it";
+    }
+    "That record failed after the stop, which may be the cause, so the partition's next owner retries it. To repeat \
+     fewer records, report a bad record as a permanent failure (PermanentError in Python and Node), which skips its \
+     retries"
+}
+
 fn place(item: &Item) -> String {
     let place = format!("at offset {} of {}", item.offset(), item.partition());
     if item.is_waiting && item.action != Action::Fail {

@@ -12,7 +12,6 @@ mod failure;
 mod history;
 mod item;
 mod kept_errors;
-mod known_failures;
 mod lanes;
 mod letters;
 mod limits;

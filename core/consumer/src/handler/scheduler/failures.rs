@@ -51,6 +51,9 @@ impl Scheduler {
             return self.end_run(item, Ending::CallbackFailed { handler_cause }, view);
         }
         if item.is_given_up {
+            if item.follows_stop {
+                return self.leave_to_next_owner(item, view);
+            }
             // The failure callback reported an outage earlier. Call it again, without spending the budget twice.
             item.action = Action::Report;
             return self.failed_items.push_back(item);
@@ -66,10 +69,8 @@ impl Scheduler {
         if let Some(delay) = self.policy.retry_delay(&item, &*self.shared.environment.randomness) {
             item.attempt = item.attempt.saturating_add(1);
             self.put_back(item.again(), Some(delay), view);
-        } else if item.follows_stop
-            && let Some(doubt) = item.failed.as_ref().and_then(|failed| self.known_failures.doubt(failed))
-        {
-            self.leave_to_next_owner(item, doubt, view);
+        } else if item.follows_stop {
+            self.leave_to_next_owner(item, view);
         } else if self.policy.splits(&item) {
             self.put_back(item.split(), None, view);
         } else if !self.policy.can_give_up() && (self.budget.is_none() || item.is_permanent()) {
@@ -79,8 +80,10 @@ impl Scheduler {
         }
     }
 
-    /// Leaves an item that failed after a stop uncommitted. `reason` appears in the stop's warning.
-    fn leave_to_next_owner(&mut self, mut item: Item, reason: &'static str, view: &mut HandlerView<'_>) {
+    /// Leaves an item uncommitted whose call started after a stop and failed. The application may have closed what the
+    /// handler needs, and that can cause the same error as a bad record does.
+    fn leave_to_next_owner(&mut self, mut item: Item, view: &mut HandlerView<'_>) {
+        let reason = messages::failed_after_stop(&item);
         if let Some(queue) = self.queue_for_rest(&mut item, view) {
             view.progress(&queue.name).leave(item.offset(), reason);
             queue.leave_unfinished(item);
@@ -128,9 +131,6 @@ impl Scheduler {
         }
         queue.count_failure(&item);
         item.is_given_up = true;
-        if let Some(failed) = item.failed.as_ref().filter(|_| view.stop_deadline().is_none()) {
-            self.known_failures.insert(failed);
-        }
         if self.policy.has_failure_callback {
             item.action = Action::Report;
             self.failed_items.push_back(item);
@@ -139,15 +139,8 @@ impl Scheduler {
         }
     }
 
-    /// Queues the item for the next job to fail the run with, unless the run already has a result or the item
-    /// failed after a stop.
+    /// Queues the item for the next job to fail the run with, unless the run already has a result.
     fn end_run(&mut self, mut item: Item, ending: Ending, view: &mut HandlerView<'_>) {
-        if item.follows_stop {
-            // The application may have closed what the failure callback needs. That must not fail a graceful stop.
-            let reason = "That record failed after the stop, and its failure callback failed too or the partition \
-                          reached its limit of consecutive failures";
-            return self.leave_to_next_owner(item, reason, view);
-        }
         item.action = Action::Fail;
         item.ending = Some(Box::new(ending));
         if self.result.is_none() {

@@ -10,7 +10,6 @@ use tokio::time::{Duration, Instant};
 use super::admission::{Admission, Gate, Turn};
 use super::history::{FailureHistory, RETENTION};
 use super::item::{Action, Failed, Item};
-use super::known_failures::KnownFailures;
 use super::letters::Write;
 use super::limits::FailureBudget;
 use super::log::{FailureLog, FailureReport};
@@ -97,7 +96,6 @@ pub(super) struct Scheduler {
     budget: Option<FailureBudget>,
     waiting: WaitingRecords,
     outage: OutageEvidence,
-    known_failures: KnownFailures,
     /// The histories of the partitions that the run has lost, each with the time of that loss.
     lost_histories: BTreeMap<TopicPartition, (Instant, FailureHistory)>,
     /// Only for calls that have a timeout and share an event loop.
@@ -115,7 +113,6 @@ impl Scheduler {
             budget: policy.options.max_failures_per_minute.map(|limit| FailureBudget::new(limit, ratio)),
             waiting: WaitingRecords::default(),
             outage: OutageEvidence::new(policy.options.max_failure_ratio.is_some()),
-            known_failures: KnownFailures::default(),
             policy,
             now,
             version: None,
