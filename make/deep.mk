@@ -1,6 +1,6 @@
 # Benchmarks, and the test suites that are too slow for CI.
 
-.PHONY: bench instructions deep release-check check-fresh-clone check-monitoring simulate explore pythons faults sanitize fuzz soak mutants
+.PHONY: bench instructions deep release-check check-fresh-clone check-monitoring simulate simulations list-simulations explore pythons faults sanitize fuzz soak mutants
 
 target/c/bench-json.o: bench/json.cpp $(VENV)/.test
 	@mkdir -p $(@D)
@@ -26,18 +26,7 @@ instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions p
 
 deep: ## Run all of the long test suites; takes most of a day
 	$(MAKE) test-variants test-simulation
-	$(MAKE) simulate SEEDS=$(or $(SEEDS),80000) ARGS=--keep-going
-	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --wire-version 1"
-	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --subscription"
-	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --cooperative"
-	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --multi-topic"
-	$(MAKE) simulate SEEDS=$(or $(SEEDS),10000) ARGS="--keep-going --handlers"
-	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --incidents"
-	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --lost-tails"
-	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --lost-tails --cooperative"
-	$(MAKE) simulate SEEDS=$(or $(SEEDS),100000) ARGS="--keep-going --progress"
-	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --cluster-restart --wire-version 1"
-	$(MAKE) simulate SEEDS=$(or $(SEEDS),5000) ARGS="--keep-going --pattern-jobs"
+	$(MAKE) simulations
 	$(MAKE) explore
 	$(MAKE) test-node test-node-packaging test-node-versions test-c test-c-variants RELEASE=1
 	$(MAKE) pythons
@@ -64,6 +53,31 @@ check-monitoring: dev target/c/metrics $(VENV)/.test $(PROMETHEUS) ## Scrape the
 
 simulate: ## Run consumers through random faults on a simulated network and clock; SEEDS=10000 runs, or SEED=n to trace one; ARGS=--help lists options
 	cargo run --release --locked -p cursus-simulation -- $(if $(SEED),--seed $(SEED),--seeds $(or $(SEEDS),10000)) $(ARGS)
+
+# The simulations of `make deep` and the weekly workflow. Each has its number of seeds, and then its options.
+simulation.classic := 80000
+simulation.wire-v1 := 10000 --wire-version 1
+simulation.subscription := 10000 --subscription
+simulation.cooperative := 10000 --cooperative
+simulation.multi-topic := 10000 --multi-topic
+simulation.handlers := 10000 --handlers
+simulation.incidents := 5000 --incidents
+simulation.lost-tails := 5000 --lost-tails
+simulation.lost-tails-cooperative := 5000 --lost-tails --cooperative
+simulation.progress := 100000 --progress
+simulation.cluster-restart := 5000 --cluster-restart --wire-version 1
+simulation.pattern-jobs := 5000 --pattern-jobs
+SIMULATIONS := $(sort $(patsubst simulation.%,%,$(filter simulation.%,$(.VARIABLES))))
+
+simulations: $(SIMULATIONS:%=simulation-%) ## Run every kind of simulation; takes hours; SIMULATIONS='name ...' selects some, SEEDS=n sets their size and FROM=n the first seed
+
+simulation-%:
+	$(if $(simulation.$*),,$(error There is no simulation "$*": `make list-simulations` prints the names))
+	$(MAKE) simulate SEEDS=$(or $(SEEDS),$(firstword $(simulation.$*))) \
+		ARGS="--keep-going --from $(or $(FROM),0) $(wordlist 2,$(words $(simulation.$*)),$(simulation.$*))"
+
+list-simulations:
+	@echo $(SIMULATIONS)
 
 explore: ## Check the state machines under every event order; takes minutes and 3 GB of memory
 	cargo test --release --locked -p cursus-consumer -p cursus-assignment --lib -- --ignored --nocapture exploration interleavings

@@ -27,28 +27,31 @@ jobs:
       - uses: ./.github/actions/setup
       - run: make lint-toolchain LINT_RUST=stable
 
+  list-simulations:
+    runs-on: ubuntu-latest
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v6
+        with: { persist-credentials: false }
+      - id: list
+        run: echo "names=$(make list-simulations | jq --raw-input --compact-output 'split(" ")')" >>"$GITHUB_OUTPUT"
+
+  # To fit the time limit, each simulation of `make deep` gets a job of its own and 10,000 seeds.
   simulate:
+    needs: list-simulations
     strategy:
       fail-fast: false
       matrix:
-        options:
-          - --wire-version 1
-          - --wire-version 2
-          - --subscription
-          - --cooperative
-          - --multi-topic
-          - --handlers
-          - --incidents
-          - --lost-tails --wire-version 2
-          - --lost-tails --cooperative
-          - --progress
+        name: ${{ fromJSON(needs.list-simulations.outputs.names) }}
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v6
         with: { persist-credentials: false }
       # Each run has its own seeds.
-      - run: make simulate SEEDS=10000 ARGS="--keep-going --from ${{ github.run_number }}0000 ${{ matrix.options }}"
+      - run: make simulations SIMULATIONS=${{ matrix.name }} SEEDS=10000 FROM=${{ github.run_number }}0000
 
   fuzz:
     runs-on: ubuntu-latest
