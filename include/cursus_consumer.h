@@ -500,7 +500,8 @@ void cursus_settings_set_mode(cursus_settings_t *settings,
 /**
  * Where to start if a partition has no committed offset, or its position is outside the log, as
  * after retention. `earliest`: the oldest retained record. `latest`: the end of the log, which is
- * committed immediately. `error`: close the consumer with an error, unless the log is empty.
+ * committed immediately. `error`: close the consumer with an error, unless the log is empty. A
+ * committed offset of 0 always starts at the oldest retained record.
  *
  * One of earliest, latest, error. Default: earliest.
  */
@@ -597,7 +598,8 @@ void cursus_settings_set_fetch_wait_ms(cursus_settings_t *settings, uint64_t val
 void cursus_settings_set_max_buffered_bytes(cursus_settings_t *settings, uint64_t value);
 
 /**
- * The maximum number of fetch connections per broker. Additional partitions share them.
+ * The maximum number of fetch connections per broker. Additional partitions share them. The number
+ * can double while connections are being replaced.
  *
  * From 1 to 256. Default: 4.
  */
@@ -654,8 +656,7 @@ void cursus_settings_set_metadata_refresh_ms(cursus_settings_t *settings,
 
 /**
  * How long every reachable broker must report a topic as unknown before it counts as missing, in
- * milliseconds. If unset, that is 5 seconds, or up to 15 minutes while the cluster seems to be
- * restarting.
+ * milliseconds. If unset, that is 5 seconds, or longer while the cluster seems to be restarting.
  *
  * From 0 to 3600000. Not set by default.
  */

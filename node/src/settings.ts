@@ -44,7 +44,7 @@ export interface ConsumerSettings {
   /**
    * Where to start if a partition has no committed offset, or its position is outside the log, as after retention. `earliest`:
    * the oldest retained record. `latest`: the end of the log, which is committed immediately. `error`: close the consumer with an
-   * error, unless the log is empty. `earliest` by default.
+   * error, unless the log is empty. A committed offset of 0 always starts at the oldest retained record. `earliest` by default.
    */
   readonly autoOffsetReset?: 'earliest' | 'latest' | 'error' | null | undefined
   /**
@@ -93,7 +93,10 @@ export interface ConsumerSettings {
    * exceed it. 67108864 by default; from 1 to 1099511627776.
    */
   readonly maxBufferedBytes?: number | null | undefined
-  /** The maximum number of fetch connections per broker. Additional partitions share them. 4 by default; from 1 to 256. */
+  /**
+   * The maximum number of fetch connections per broker. Additional partitions share them. The number can double while connections
+   * are being replaced. 4 by default; from 1 to 256.
+   */
   readonly maxConnectionsPerBroker?: number | null | undefined
   /**
    * The maximum number of streams per broker, each with its own connection. Additional partitions use fetch requests. By default,
@@ -118,7 +121,7 @@ export interface ConsumerSettings {
   readonly metadataRefreshMs?: number | null | undefined
   /**
    * How long every reachable broker must report a topic as unknown before it counts as missing, in milliseconds. If unset, that
-   * is 5 seconds, or up to 15 minutes while the cluster seems to be restarting. Not set by default; from 0 to 3600000.
+   * is 5 seconds, or longer while the cluster seems to be restarting. Not set by default; from 0 to 3600000.
    */
   readonly topicMissingTimeoutMs?: number | null | undefined
   /** Whether to connect with TLS. The consumer verifies each broker's certificate and host name. `false` by default. */

@@ -46,7 +46,8 @@ class OptionalSettings(TypedDict, total=False):
     auto_offset_reset: Literal["earliest", "latest", "error"] | None
     """Where to start if a partition has no committed offset, or its position is outside the log, as after retention.
     `earliest`: the oldest retained record. `latest`: the end of the log, which is committed immediately. `error`: close
-    the consumer with an error, unless the log is empty.
+    the consumer with an error, unless the log is empty. A committed offset of 0 always starts at the oldest retained
+    record.
     `earliest` by default.
     """
     read_isolation: Literal["read_committed", "read_uncommitted"] | None
@@ -98,7 +99,8 @@ class OptionalSettings(TypedDict, total=False):
     67108864 by default; from 1 to 1099511627776.
     """
     max_connections_per_broker: int | None
-    """The maximum number of fetch connections per broker. Additional partitions share them.
+    """The maximum number of fetch connections per broker. Additional partitions share them. The number can double while
+    connections are being replaced.
     4 by default; from 1 to 256.
     """
     max_streams_per_broker: int | None
@@ -127,7 +129,7 @@ class OptionalSettings(TypedDict, total=False):
     """
     topic_missing_timeout_ms: int | None
     """How long every reachable broker must report a topic as unknown before it counts as missing, in milliseconds. If
-    unset, that is 5 seconds, or up to 15 minutes while the cluster seems to be restarting.
+    unset, that is 5 seconds, or longer while the cluster seems to be restarting.
     Not set by default; from 0 to 3600000.
     """
     tls: bool | None

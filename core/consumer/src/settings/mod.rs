@@ -185,6 +185,7 @@ settings! {
     /// Where to start if a partition has no committed offset, or its position is outside the log, as after retention.
     /// `earliest`: the oldest retained record. `latest`: the end of the log, which is committed immediately.
     /// `error`: close the consumer with an error, unless the log is empty.
+    /// A committed offset of 0 always starts at the oldest retained record.
     auto_offset_reset: String => &str = Kind::Choice(&["earliest", "latest", "error"]), Some("earliest");
     /// The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted` returns the
     /// raw log.
@@ -217,6 +218,7 @@ settings! {
     /// (backpressure). One frame may exceed it.
     max_buffered_bytes: u64 => u64 = Kind::Integer { min: 1, max: 1 << 40 }, Some("67108864");
     /// The maximum number of fetch connections per broker. Additional partitions share them.
+    /// The number can double while connections are being replaced.
     max_connections_per_broker: u64 => u64 = Kind::Integer { min: 1, max: 256 }, Some("4");
     /// The maximum number of streams per broker, each with its own connection. Additional partitions use fetch
     /// requests. By default, a broker accepts 1,000 connections in total.
@@ -233,7 +235,7 @@ settings! {
     /// The interval between checks for leader changes, truncated logs and unassigned partitions, in milliseconds.
     metadata_refresh_ms: u64 => u64 = Kind::Integer { min: 100, max: 3_600_000 }, Some("10000");
     /// How long every reachable broker must report a topic as unknown before it counts as missing, in
-    /// milliseconds. If unset, that is 5 seconds, or up to 15 minutes while the cluster seems to be restarting.
+    /// milliseconds. If unset, that is 5 seconds, or longer while the cluster seems to be restarting.
     topic_missing_timeout_ms: u64 => u64 = Kind::Integer { min: 0, max: 3_600_000 }, Some("5000");
     /// Whether to connect with TLS. The consumer verifies each broker's certificate and host name.
     tls: bool => bool = Kind::Boolean, Some("false");

@@ -75,6 +75,7 @@ pub extern "C" fn cursus_settings_set_mode(settings: Option<&cursus_settings_t>,
 /// Where to start if a partition has no committed offset, or its position is outside the log, as after retention.
 /// `earliest`: the oldest retained record. `latest`: the end of the log, which is committed immediately.
 /// `error`: close the consumer with an error, unless the log is empty.
+/// A committed offset of 0 always starts at the oldest retained record.
 ///
 /// One of earliest, latest, error. Default: earliest.
 #[unsafe(no_mangle)]
@@ -173,6 +174,7 @@ pub extern "C" fn cursus_settings_set_max_buffered_bytes(settings: Option<&cursu
 }
 
 /// The maximum number of fetch connections per broker. Additional partitions share them.
+/// The number can double while connections are being replaced.
 ///
 /// From 1 to 256. Default: 4.
 #[unsafe(no_mangle)]
@@ -231,7 +233,7 @@ pub extern "C" fn cursus_settings_set_metadata_refresh_ms(settings: Option<&curs
 }
 
 /// How long every reachable broker must report a topic as unknown before it counts as missing, in
-/// milliseconds. If unset, that is 5 seconds, or up to 15 minutes while the cluster seems to be restarting.
+/// milliseconds. If unset, that is 5 seconds, or longer while the cluster seems to be restarting.
 ///
 /// From 0 to 3600000. Not set by default.
 #[unsafe(no_mangle)]
