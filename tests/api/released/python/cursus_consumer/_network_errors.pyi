@@ -5,10 +5,13 @@ _NETWORK_ERRNOS = (errno.EADDRNOTAVAIL, errno.EHOSTDOWN, errno.EHOSTUNREACH, err
 _NETWORK_SQL_STATES = ('08', '57P0', '53300')
 _PROTOCOL_VIOLATION = '08P01'
 _CLOSED_MESSAGES = ('connection already closed', 'connection is closed', 'the underlying connection is closed')
+_MONGO_SHUTDOWN_CODES = (91, 11600)
 _RECORD_CLASSES = {'ArithmeticError', 'AssertionError', 'AttributeError', 'ClientResponseError', 'DataError', 'FileNotFoundError', 'HTTPError', 'IntegrityError', 'InvalidURL', 'LookupError', 'TypeError', 'ValueError'}
 def is_network_error(error: BaseException) -> bool:
     ...
 def _is_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
+    ...
+def _is_mongo_shutdown(error: BaseException) -> bool:
     ...
 def _sql_state(error: BaseException) -> str:
     ...

@@ -1,16 +1,20 @@
 ...
 import os
+import sys
 import time
+from _queue import SimpleQueue
 from contextvars import Context
 from inspect import iscoroutinefunction
-from queue import SimpleQueue
 from threading import Thread
 from cursus_consumer._handlers import enclosing_runs
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._native import Job
+from cursus_consumer.errors import InvalidStateError
 class ThreadRun(BaseRun):
     ...
+    def check_host(self) -> None:
+        ...
     def check_function(self, name: str, function: object) -> None:
         ...
     def run(self) -> None:
