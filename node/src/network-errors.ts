@@ -62,6 +62,9 @@ const NAMES = new Set<unknown>([
   'MongoNetworkTimeoutError',
   'MongoPoolClearedError',
   'MongoServerSelectionError',
+  // Sequelize's own timeouts, which wrap no error of the driver.
+  'SequelizeConnectionAcquireTimeoutError',
+  'SequelizeConnectionTimedOutError',
 ])
 
 /**
@@ -82,8 +85,6 @@ const MESSAGES = new Set<unknown>([
   'Command timed out',
   'Connection is closed.',
   "Stream isn't writeable and enableOfflineQueue options is false",
-  // Redis is starting.
-  'LOADING Redis is loading the dataset in memory',
   // node-redis.
   'Command timed out after Nms waiting to be sent',
   'Socket closed unexpectedly',
@@ -91,6 +92,9 @@ const MESSAGES = new Set<unknown>([
   // mysql2.
   "Can't add new command when connection is in closed state",
 ])
+
+/** The classes of a server's error reply in ioredis and node-redis. */
+const REDIS_REPLIES = new Set(['ErrorReply', 'ReplyError', 'SimpleError'])
 
 const GRPC_UNAVAILABLE = 14
 
@@ -111,6 +115,7 @@ interface ErrorFields {
   readonly cause?: unknown
   readonly errors?: unknown
   readonly errorResponse?: unknown
+  readonly original?: unknown
   readonly previousErrors?: unknown
   readonly config?: { readonly signal?: AbortSignal }
 }
@@ -122,14 +127,14 @@ interface ErrorFields {
  *
  *     await consumer.run(handler, { unavailableOn: isNetworkError })
  *
- * It knows the errors of Node's sockets, `fetch`, axios, gRPC, pg, mysql2, ioredis, node-redis and MongoDB. It is false
- * for an HTTP status, a malformed URL, an SQL error and a cancelled handler call.
+ * It knows the errors of Node's sockets, `fetch`, axios, gRPC, pg, mysql2, Sequelize, ioredis, node-redis and MongoDB.
+ * It is false for an HTTP status, a malformed URL, an SQL error and a cancelled handler call.
  */
 export function isNetworkError(error: unknown): boolean {
   const errors = new Set([error])
   for (const next of errors) {
     const fields = Object(next) as ErrorFields
-    if (orElse(() => matches(fields) || isBrokenConnection(fields), false)) return true
+    if (orElse(() => matches(fields) || isBrokenConnection(fields) || isRedisLoading(fields), false)) return true
     if (errors.size < MAX_ERRORS) for (const cause of orElse(() => causesOf(fields), [])) errors.add(cause)
   }
   return false
@@ -152,10 +157,20 @@ function isBrokenConnection({ message, code, cause, isAxiosError, fatal }: Error
   return code === 'EPIPE' && (isAxiosError === true || fatal === true)
 }
 
-function causesOf({ name, code, cause, errors, errorResponse, previousErrors, config }: ErrorFields): unknown[] {
+/** A reply's first word is its code. The rest differs between Redis and the servers that are compatible with it. */
+function isRedisLoading(error: ErrorFields): boolean {
+  const message = String(error.message)
+  if (!message.startsWith('LOADING ')) return false
+  // A minifier renames the classes. The usual wording then tells a reply from a message that quotes a record.
+  return REDIS_REPLIES.has(error.constructor.name) || message.endsWith(' is loading the dataset in memory')
+}
+
+function causesOf(error: ErrorFields): unknown[] {
+  const { name, code, cause, errors, errorResponse, original, previousErrors, config } = error
   // axios does not pass on why its signal was aborted.
   if (code === 'ERR_CANCELED') return [cause, config?.signal?.reason]
   if (name === 'MongoBulkWriteError') return [cause, errorResponse]
+  if (typeof name === 'string' && name.startsWith('Sequelize')) return [cause, original]
   // ioredis lists why a transaction was discarded in `previousErrors`.
   const members = errors ?? previousErrors
   return Array.isArray(members) ? [cause, ...(members as unknown[])] : [cause]

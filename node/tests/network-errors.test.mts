@@ -137,6 +137,7 @@ void test('a child process that rejects its input is not a network error', async
 })
 
 void test('the errors of clients that are not installed here are recognised by their fields', () => {
+  class SimpleError extends Error {}
   const outages = [
     { code: 14, message: '14 UNAVAILABLE: No connection established' },
     { name: 'MaxRetriesPerRequestError' },
@@ -149,6 +150,12 @@ void test('the errors of clients that are not installed here are recognised by t
     { code: '08P01', severity: 'FATAL' },
     { message: 'LOADING Redis is loading the dataset in memory' },
     { name: 'ReplyError', previousErrors: [{ message: 'LOADING Redis is loading the dataset in memory' }] },
+    { message: 'LOADING Valkey is loading the dataset in memory' },
+    new SimpleError('LOADING not ready yet'),
+    { name: 'SequelizeConnectionRefusedError', original: { code: 'ECONNREFUSED' } },
+    { name: 'SequelizeDatabaseError', original: { code: '57P01' } },
+    { name: 'SequelizeConnectionAcquireTimeoutError' },
+    { name: 'SequelizeConnectionTimedOutError' },
     { code: 'ER_SERVER_SHUTDOWN' },
     { name: 'MongoServerError', code: 91 },
     { name: 'MongoServerError', code: 11600 },
@@ -159,6 +166,10 @@ void test('the errors of clients that are not installed here are recognised by t
     { code: 12, message: '12 UNIMPLEMENTED' },
     { code: 91, message: 'Command failed: convert' },
     { message: 'LOADING is not a status of an order' },
+    new SimpleError("ERR unknown command 'LOADING '"),
+    { name: 'SequelizeDatabaseError', original: { code: '42601', message: 'syntax error' } },
+    { name: 'SequelizeUniqueConstraintError', errors: [{}], original: { code: 'ER_DUP_ENTRY' } },
+    { name: 'ValidationError', original: { code: '08001', city: 'Barcelona' } },
     { name: 'ReplyError', previousErrors: [{ message: 'ERR wrong number of arguments' }] },
     { name: 'MongoBulkWriteError', errorResponse: { code: 11000 } },
   ]

@@ -36,6 +36,14 @@ _PROTOCOL_VIOLATION = "08P01"
 _CLOSED_MESSAGES = ("connection already closed", "connection is closed", "the underlying connection is closed")
 # ShutdownInProgress and InterruptedAtShutdown.
 _MONGO_SHUTDOWN_CODES = (91, 11600)
+_MYSQL_CODES = (
+    1040,  # ER_CON_COUNT_ERROR
+    1053,  # ER_SERVER_SHUTDOWN
+    2002,  # CR_CONNECTION_ERROR
+    2003,  # CR_CONN_HOST_ERROR
+    2006,  # CR_SERVER_GONE_ERROR
+    2013,  # CR_SERVER_LOST
+)
 # Bad data, a missing file and an HTTP status. In an `except` block, these are a fallback's own failure.
 _RECORD_CLASSES = {
     "ArithmeticError",
@@ -56,9 +64,9 @@ _RECORD_CLASSES = {
 def is_network_error(error: BaseException) -> bool:
     """Return True if the error or one of its causes is a failed connection or a timeout. Pass it as `unavailable_on`.
 
-    It knows the standard library, httpx, requests, urllib3, aiohttp, botocore, gRPC, redis, pymongo, psycopg, asyncpg
-    and SQLAlchemy, and looks inside exception groups and wrappers such as tenacity's. An HTTP status, a malformed URL,
-    a rejected SQL statement and a missing file are not network errors.
+    It knows the standard library, httpx, requests, urllib3, aiohttp, botocore, gRPC, redis, pymongo, psycopg, asyncpg,
+    mysqlclient, PyMySQL and SQLAlchemy, and looks inside exception groups and wrappers such as tenacity's. An HTTP
+    status, a malformed URL, a rejected SQL statement and a missing file are not network errors.
     """
     pending, seen = [error], set()
     while pending:
@@ -79,7 +87,9 @@ def _is_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
     if ("pymongo", "OperationFailure") in classes:
         return _is_mongo_shutdown(error)
     if isinstance(error, OSError):
-        return error.errno in _NETWORK_ERRNOS
+        return error.errno in _NETWORK_ERRNOS or _is_failure_of_every_address(error)
+    if _is_mysql_outage(error, classes):
+        return True
     if state := _sql_state(error):
         return _is_fatal(error) if state == _PROTOCOL_VIOLATION else state.startswith(_NETWORK_SQL_STATES)
     if ("grpc", "RpcError") in classes:
@@ -91,6 +101,18 @@ def _is_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
     if classes & {("psycopg2", "InterfaceError"), ("asyncpg", "InterfaceError")}:
         return str(error).rpartition("(): ")[2] in _CLOSED_MESSAGES
     return ("sqlalchemy", "DBAPIError") in classes and getattr(error, "connection_invalidated", False)
+
+
+def _is_failure_of_every_address(error: OSError) -> bool:
+    """Recognise asyncio's error for a host with several addresses. It keeps only the text of each failed connection."""
+    return type(error) is OSError and str(error).startswith("Multiple exceptions: [")
+
+
+def _is_mysql_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
+    if not classes & {("MySQLdb", "Error"), ("pymysql", "Error")}:
+        return False
+    is_connection_closed = error.args == (0, "")
+    return is_connection_closed or next(iter(error.args), None) in _MYSQL_CODES
 
 
 def _is_mongo_shutdown(error: BaseException) -> bool:

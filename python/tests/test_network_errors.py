@@ -111,10 +111,11 @@ def test_redis_outage(fault):
         assert is_network_error(error_of(client.get, "key"))
 
 
-def test_redis_is_starting():
+@pytest.mark.parametrize("server", [b"Redis", b"Valkey"])
+def test_redis_is_starting(server):
     import redis
 
-    reply = b"-LOADING Redis is loading the dataset in memory\r\n"
+    reply = b"-LOADING %b is loading the dataset in memory\r\n" % server
     with scripted_server(reply) as port, redis.Redis("127.0.0.1", port, retry=None) as client:
         error = error_of(client.get, "key")
     assert "loading" in str(error) and is_network_error(error)
@@ -191,12 +192,46 @@ def test_a_terminated_session_is_an_outage_and_a_rejected_statement_is_not(execu
     assert is_network_error(error_of(execute, database, "SELECT pg_terminate_backend(pg_backend_pid())"))
     for statement, message in {
         "CREATE TABLE t (id int UNIQUE); INSERT INTO t VALUES (1), (1)": "duplicate key",
+        "SELEC 1": "syntax error",
         "SELECT 'connection refused'::int": "invalid input",
         "SELECT repeat('ab', 2000000000)": "too large",
         "SET statement_timeout = 1; SELECT pg_sleep(10)": "statement timeout",
     }.items():
         error = error_of(execute, database, statement)
         assert message in str(error) and not is_network_error(error)
+
+
+def test_a_host_whose_two_addresses_refuse_connections(monkeypatch):
+    with scripted_server("refuse") as first, scripted_server("refuse") as second:
+        addresses = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port)) for port in (first, second)]
+        monkeypatch.setattr(socket, "getaddrinfo", lambda *_: addresses)
+        url = f"postgresql://test@localhost:{first}/test"
+        for error in (error_of(asyncio.open_connection, "localhost", first), error_of(with_asyncpg, url, "SELECT 1")):
+            assert "Multiple exceptions" in str(error) and is_network_error(error)
+            assert not any(map(is_network_error, [ValueError(str(error)), OSError(f"cannot parse {error}")]))
+
+
+@pytest.mark.parametrize("module", ["MySQLdb", "pymysql.err", "application"])
+def test_imitated_mysql_errors(module):
+    outages = [
+        (0, ""),
+        (1040, "Too many connections"),
+        (1053, "Server shutdown in progress"),
+        (2002, "Can't connect to local server through socket"),
+        (2003, "Can't connect to MySQL server"),
+        (2006, "Server has gone away"),
+        (2013, "Lost connection to server during query"),
+    ]
+    others = [
+        (),
+        ("not enough arguments for format string",),
+        (1054, "Unknown column 'x' in 'SELECT'"),
+        (1062, "Duplicate entry '2013' for key 'PRIMARY'"),
+        (1064, "You have an error in your SQL syntax"),
+    ]
+    error_type = type("Error", (Exception,), {"__module__": module})
+    recognised = [arguments for arguments in outages + others if is_network_error(error_type(*arguments))]
+    assert recognised == ([] if module == "application" else outages)
 
 
 def test_too_many_parameters_are_no_outage(database):
