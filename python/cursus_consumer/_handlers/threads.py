@@ -19,13 +19,19 @@ class ThreadRun(BaseRun):
     """One `run` or `run_batches` call of `Consumer`. It starts handler threads on demand and reuses them."""
 
     def check_host(self) -> None:
-        """Refuse gevent's threads. They are greenlets, which never run while `run` waits in native code."""
-        monkey = sys.modules.get("gevent.monkey")
-        if monkey is not None and monkey.is_module_patched("threading"):
-            raise InvalidStateError(
-                "handlers need native threads, but gevent has patched the threading module: "
-                "call monkey.patch_all(thread=False, queue=False) instead"
-            )
+        """Refuse green threads, which never run while `run` waits in native code."""
+        gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
+        # A patched socket belongs to one thread, so the handlers could not share a connection.
+        if gevent is not None and gevent.is_module_patched("threading"):
+            library, remedy = "gevent", "monkey.patch_all(thread=False, queue=False, socket=False, ssl=False)"
+        elif eventlet is not None and eventlet.is_monkey_patched("thread"):
+            library, remedy = "eventlet", "eventlet.monkey_patch(thread=False, socket=False)"
+        else:
+            return
+        raise InvalidStateError(
+            f"handlers need native threads, but {library} has patched the threading module: "
+            f"use a poll loop, or call {remedy} instead"
+        )
 
     def check_function(self, name: str, function: object) -> None:
         """Raise `TypeError` like the base class, and also for a coroutine function, which a thread cannot await."""
