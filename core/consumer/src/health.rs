@@ -106,6 +106,7 @@ pub(crate) struct Status {
     pub(crate) offset_gaps: u64,
     pub(crate) lost_records: u64,
     pub(crate) log_truncations: u64,
+    pub(crate) fetched_bytes: u64,
     pub(crate) fetch_seconds: Histogram,
     pub(crate) commit_seconds: Histogram,
     pub(crate) last_error: Option<String>,

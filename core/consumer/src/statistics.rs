@@ -172,7 +172,7 @@ statistics! {
     /// The age of the oldest delivered record that waits for its acknowledgement or handler, in seconds; absent if there
     /// is none, or neither `ack` nor handlers are used.
     oldest_unacknowledged_seconds: Option<f64> = Number;
-    /// Bytes of fetched record batches, after decompression.
+    /// Bytes of fetched record batches, after decompression, including those that were discarded.
     bytes: u64 = Integer;
     /// The number of commit requests that failed, including those that were retried.
     commit_failures: u64 = Integer;

@@ -5,6 +5,7 @@
 //! of its time between faults. Network and randomness are injected, and the core's `select!` calls have a fixed order.
 
 mod application;
+pub mod catch_up;
 mod draw;
 pub mod failure_costs;
 mod handlers;

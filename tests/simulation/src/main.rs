@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use cursus_simulation::catch_up::run_catch_up;
 use cursus_simulation::{
     Checks, HandlerOutcome, Outcome, Plan, run, run_handlers, run_incidents, run_lost_tails, run_pattern_jobs,
     run_progress, shrink,
@@ -60,6 +61,10 @@ struct Arguments {
     #[arg(long, conflicts_with_all = ["plan", "subscription", "cooperative", "multi_topic", "wire_version", "shrink"])]
     #[arg(conflicts_with_all = ["handlers", "incidents", "progress", "lost_tails", "cluster_restart"])]
     pattern_jobs: bool,
+    /// With a slow or pausing service that works off a backlog, without faults. Bounds its bytes and connections.
+    #[arg(long, conflicts_with_all = ["plan", "subscription", "cooperative", "multi_topic", "wire_version", "shrink"])]
+    #[arg(conflicts_with_all = ["handlers", "incidents", "progress", "lost_tails", "cluster_restart", "pattern_jobs"])]
+    catch_up: bool,
     /// The wire protocol of the brokers: 1 or 2.
     #[arg(long, default_value_t = WireVersion::V2, value_name = "VERSION", conflicts_with = "plan")]
     #[arg(default_value_if("subscription", "true", "1"))]
@@ -129,6 +134,9 @@ fn main() -> ExitCode {
     }
     if arguments.pattern_jobs {
         return trials(&arguments, "pattern jobs", run_pattern_jobs);
+    }
+    if arguments.catch_up {
+        return trials(&arguments, "backlogs", run_catch_up);
     }
     if arguments.progress {
         return progress(&arguments);

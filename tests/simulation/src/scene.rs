@@ -136,6 +136,16 @@ impl Scene {
         self.network.taken()
     }
 
+    /// Total bytes that brokers have written, whether or not a consumer has read them.
+    pub fn sent(&self) -> u64 {
+        self.network.sent()
+    }
+
+    /// Sets how many bytes a connection holds in each direction before its writer blocks. The default is 64 KiB.
+    pub fn set_socket_buffer(&self, bytes: usize) {
+        self.network.set_socket_buffer(bytes);
+    }
+
     /// How many members a group has.
     pub fn members(&self, group: &str) -> usize {
         self.cluster.group(group).map_or(0, |group| group.members.len())

@@ -242,7 +242,7 @@ impl Consumer {
             given_up: status.repeats.into_iter().chain(status.given_up).collect(),
             wire_version: status.wire_version.map(u64::from),
             oldest_unacknowledged_seconds: unacknowledged.values().map(|(_, age)| age.as_secs_f64()).reduce(f64::max),
-            bytes: counts.bytes,
+            bytes: status.fetched_bytes,
             commit_failures: status.commit_failures,
             offset_gaps: status.offset_gaps,
             lost_records: status.lost_records,

@@ -62,9 +62,6 @@ impl Handlers {
         let result = action(&mut view);
         let HandlerView { notifies, requests, .. } = view;
         self.0.notify_if(notifies, inner);
-        if notifies {
-            self.0.resumed.notify_waiters();
-        }
         (result, requests)
     }
 }

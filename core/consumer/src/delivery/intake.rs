@@ -6,40 +6,53 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use cursus_wire::RecordBatch;
 use tokio::sync::{futures::OwnedNotified, oneshot};
 
-use super::state::{Counts, Monitor, Stale};
+use super::state::{Counts, Demand, Monitor, Size, Stale};
 use crate::batch::AssignmentEpoch;
 use crate::types::TopicPartition;
 
 pub(crate) struct Intake(pub(super) Arc<Monitor>);
 
 impl Intake {
-    /// Waits until the partition is neither paused nor at its end, and `estimate` bytes are available. Cancel safe.
+    /// Waits until the partition is neither paused nor at its end, may read ahead, and has memory for that. Cancel safe.
     pub(crate) async fn reserve(
         &self,
         partition: &TopicPartition,
         epoch: AssignmentEpoch,
         fetch_epoch: u64,
-        estimate: u64,
+        demand: Demand,
     ) -> Result<Reservation, Stale> {
-        let (monitor, estimate) = (&self.0, estimate.min(self.0.config.max_buffered));
-        let queued = loop {
+        let monitor = &self.0;
+        let granted = loop {
             let resumed = monitor.resumed.notified();
             {
                 let buffer = &mut monitor.lock().buffer;
                 let state = buffer.current(partition, epoch).filter(|state| state.fetch_epoch == fetch_epoch);
-                let state = state.ok_or(Stale)?;
-                if !state.is_parked() && !state.is_fetched_to_end() {
-                    let is_starved = state.buffered == 0;
-                    break buffer.budget.reserve(partition, estimate, is_starved).inspect(|_| buffer.grant());
+                if !state.ok_or(Stale)?.is_fetched_to_end() {
+                    break buffer.request(partition, demand).ok_or(Stale)?;
                 }
             }
             resumed.await;
         };
-        if let Some(granted) = queued {
-            // The wait fails if the consumer closes, because that drops the channel's sender.
-            (&mut Queued { monitor, estimate, granted }.granted).await.map_err(|_| Stale)?;
-        }
-        Ok(Reservation(Arc::new(Reserved { monitor: monitor.clone(), bytes: estimate.into(), arriving: 0.into() })))
+        // The channel's sender is dropped if the fetcher becomes stale or the consumer closes.
+        let Size { records, bytes } = (&mut Queued { monitor, granted }.granted).await.map_err(|_| Stale)?;
+        Ok(Reservation(Arc::new(Reserved {
+            monitor: monitor.clone(),
+            records,
+            bytes: bytes.into(),
+            arriving: 0.into(),
+        })))
+    }
+
+    /// The bytes that a partition may buffer even if memory is scarce.
+    pub(crate) fn share(&self, partition: &TopicPartition) -> u64 {
+        let buffer = &self.0.lock_keeping_leases().buffer;
+        buffer.get(partition).map_or(0, |state| buffer.budget.read_ahead.share(state))
+    }
+
+    /// Whether a stream's frame would take a partition beyond its read-ahead.
+    pub(crate) fn is_too_far_ahead(&self, partition: &TopicPartition, bytes: u64) -> bool {
+        let buffer = &self.0.lock().buffer;
+        buffer.get(partition).is_some_and(|state| buffer.budget.is_too_far_ahead(state, bytes))
     }
 
     /// Adds fetched records to the buffer and releases the memory reserved for them. Returns the next offset to fetch.
@@ -76,6 +89,7 @@ pub(crate) struct Reservation(Arc<Reserved>);
 /// The memory reserved for one fetch. Its counters change only under the delivery lock.
 struct Reserved {
     monitor: Arc<Monitor>,
+    records: u32,
     bytes: AtomicU64,
     /// The total size of the responses being read. There can be two if the fetch was hedged (sent on a second
     /// connection).
@@ -89,6 +103,11 @@ pub(crate) struct Arrival {
 }
 
 impl Reservation {
+    /// How many records a fetch may request.
+    pub(crate) fn records(&self) -> u32 {
+        self.0.records
+    }
+
     pub(crate) fn arrival(&self) -> Arrival {
         Arrival { reserved: Arc::clone(&self.0), length: 0.into() }
     }
@@ -105,13 +124,13 @@ impl Arrival {
     }
 
     fn try_admit(&self, length: u64) -> Option<OwnedNotified> {
-        let Reserved { monitor, bytes, arriving } = &*self.reserved;
+        let Reserved { monitor, bytes, arriving, .. } = &*self.reserved;
         let buffer = &mut monitor.lock().buffer;
         // Grow the reservation to the response's actual size before waiting, so that new fetches cannot take the memory
         // that becomes free.
         buffer.budget.grow(length.saturating_sub(bytes.fetch_max(length, Relaxed)));
         while !buffer.budget.admit(length, arriving.load(Relaxed)) {
-            if !buffer.evict_parked() {
+            if !buffer.evict_for(length) {
                 return Some(buffer.budget.freed());
             }
         }
@@ -143,15 +162,14 @@ impl Drop for Reserved {
 /// it.
 struct Queued<'a> {
     monitor: &'a Monitor,
-    estimate: u64,
-    granted: oneshot::Receiver<()>,
+    granted: oneshot::Receiver<Size>,
 }
 
 impl Drop for Queued<'_> {
     fn drop(&mut self) {
         self.granted.close();
-        if self.granted.try_recv().is_ok() {
-            release(self.monitor, self.estimate, 0);
+        if let Ok(size) = self.granted.try_recv() {
+            release(self.monitor, size.bytes, 0);
         }
     }
 }

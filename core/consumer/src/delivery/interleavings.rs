@@ -87,7 +87,7 @@ fn run(order: &[Call], max_buffered: u64) {
                 let Some(state) = fetcher.state else { continue };
                 let delivery = &delivery;
                 fetcher.waits = Some(Box::pin(async move {
-                    delivery.intake.reserve(&tp(0), state.epoch, state.fetch_epoch, ESTIMATE).await
+                    delivery.intake.reserve(&tp(0), state.epoch, state.fetch_epoch, Demand::Frame(ESTIMATE)).await
                 }));
                 fetcher.poll_reservation();
             }
@@ -296,7 +296,8 @@ fn real_threads_never_see_a_record_of_an_ended_assignment() {
     let fetcher = || {
         while is_running() {
             let Some(state) = delivery.assignment.get(&tp(0)) else { continue };
-            let reserved = delivery.intake.reserve(&tp(0), state.epoch, state.fetch_epoch, ESTIMATE).now_or_never();
+            let reserved =
+                delivery.intake.reserve(&tp(0), state.epoch, state.fetch_epoch, Demand::Frame(ESTIMATE)).now_or_never();
             if let Some(Ok(reservation)) = reserved {
                 let batch = frame("t", 0, state.fetched..state.fetched + 2);
                 let _ = delivery.intake.push(&tp(0), state.epoch, state.fetch_epoch, batch, reservation);

@@ -42,7 +42,7 @@ pub(crate) use intake::Reservation;
 pub use notifications::{RebalanceEvent, WakeUp};
 pub use poll_timer::{PollTimer, PollTimerPause};
 pub(crate) use polls::PollGuard;
-pub(crate) use state::{Activity, PartitionSnapshot, Progress, RunOrder, Stale, Start};
+pub(crate) use state::{Activity, Demand, PartitionSnapshot, Progress, RunOrder, Stale, Start};
 pub use state::{Changed, IteratorState, Lease};
 pub(crate) use stop::stop_work_at;
 

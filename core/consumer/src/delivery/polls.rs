@@ -133,7 +133,12 @@ impl Polls {
                 // Treat a half-full buffer as full: prefetching may stop well below the limit, and then the batch could
                 // not grow.
                 let limit = (self.0.config.max_buffered / 2).min(self.0.config.max_poll_bytes as u64);
-                timer.is_due(available, bytes >= limit || is_fetched_to_end(inner), now).then_some(())?;
+                if !timer.is_due(available, bytes >= limit || is_fetched_to_end(inner), now) {
+                    if available > 0 {
+                        inner.buffer.fill_batch();
+                    }
+                    return None;
+                }
             }
             self.dequeue(inner, max).inspect(|batch| inner.loops.set_current(iterator.id(), batch.slices()))
         })

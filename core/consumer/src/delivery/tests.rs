@@ -56,8 +56,11 @@ pub(super) fn push(
     offsets: std::ops::Range<u64>,
 ) -> Result<u64, Stale> {
     let fetch_epoch = delivery.assignment.get(&tp(partition)).map_or(0, |owned| owned.fetch_epoch);
-    let reservation =
-        delivery.intake.reserve(&tp(partition), epoch, fetch_epoch, 1).now_or_never().expect("memory is available")?;
+    let reservation = delivery
+        .intake
+        .reserve(&tp(partition), epoch, fetch_epoch, Demand::Frame(1))
+        .now_or_never()
+        .expect("memory is available")?;
     delivery.intake.push(&tp(partition), epoch, fetch_epoch, frame("t", partition, offsets), reservation)
 }
 
@@ -222,7 +225,7 @@ fn memory_is_granted_in_order_and_one_frame_may_exceed_the_limit() {
     let delivery = delivery(100, false);
     install(&delivery, &[(0, 0)]);
     let (partition, epoch) = (tp(0), epoch(&delivery, 0));
-    let reserve = |bytes| delivery.intake.reserve(&partition, epoch, 0, bytes);
+    let reserve = |bytes| delivery.intake.reserve(&partition, epoch, 0, Demand::Frame(bytes));
     let first = reserve(u64::MAX).now_or_never().expect("an empty buffer grants any reservation");
     assert!(!delivery.intake.has_waiters(), "no reservation is waiting");
     let mut second = Box::pin(reserve(60));
@@ -433,7 +436,7 @@ fn gaps_inside_a_frame_do_not_block_acks() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0)]);
     let epoch = epoch(&delivery, 0);
-    let reservation = delivery.intake.reserve(&tp(0), epoch, 0, 1).now_or_never().unwrap().unwrap();
+    let reservation = delivery.intake.reserve(&tp(0), epoch, 0, Demand::Frame(1)).now_or_never().unwrap().unwrap();
     delivery.intake.push(&tp(0), epoch, 0, frame("t", 0, [0, 1, 3, 4]), reservation).unwrap();
     let batch = delivery.polls.try_next(100).unwrap().unwrap();
     for (index, expected) in [(0, 1), (1, 3), (2, 4), (3, 5)] {

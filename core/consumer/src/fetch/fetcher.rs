@@ -10,7 +10,7 @@ use tokio::time::{Duration, Instant, sleep_until};
 
 use super::verifier::{Verdict, Verifier};
 use super::{idle::IdleWatch, sizing::FetchSizer, truncation::Truncation};
-use crate::delivery::{Delivery, Reservation, Stale};
+use crate::delivery::{Delivery, Demand, Reservation, Stale};
 use crate::health::{Health, Operation};
 use crate::transport::{Connection, ConnectionLease, Purpose, RequestError};
 use crate::{batch::AssignmentEpoch, types::TopicPartition};
@@ -30,7 +30,7 @@ pub(crate) enum End {
         fallback: Option<Fallback>,
         reason: String,
     },
-    /// The stream has a backlog. Fetch requests drain it faster.
+    /// The stream has a backlog. Fetch requests drain it faster, and only as far as the partition may read ahead.
     Backlog,
     /// The leader's log ends at this offset, before the position, and may still catch up.
     Behind(u64),
@@ -167,14 +167,20 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Waits until the partition may buffer `bytes` more. If the connection is `lost` first, the fetcher must restart to
+    /// The largest fetch that this fetcher would send next.
+    pub(super) fn demand(&self) -> Demand {
+        let poll_records = self.verifier.cx.settings.max_poll_records();
+        Demand::Fetch { records: self.sizer.records(), record_bytes: self.sizer.record_bytes(), poll_records }
+    }
+
+    /// Waits until the partition may buffer more. If the connection is `lost` first, the fetcher must restart to
     /// check the log, because the application keeps committing the records that it has.
     pub(super) fn reserve(
         &self,
-        bytes: u64,
+        demand: Demand,
         lost: impl Future<Output = ()>,
     ) -> impl Future<Output = Result<Reservation, End>> {
-        let reserved = self.delivery.intake.reserve(&self.partition, self.epoch, self.fetch_epoch, bytes);
+        let reserved = self.delivery.intake.reserve(&self.partition, self.epoch, self.fetch_epoch, demand);
         let earliest_restart = Instant::now() + Duration::from_millis(self.verifier.cx.settings.retry_backoff_ms());
         async move {
             tokio::select! {

@@ -5,6 +5,7 @@
 //! that the log has not been truncated below the position.
 
 mod comparison;
+mod download;
 mod fetcher;
 mod fingerprints;
 mod history;

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicU32;
 use tokio::time::{Duration, Instant};
 
 use super::fetcher::Fallback;
+use crate::delivery::PartitionSnapshot;
 
 /// How long to use fetch requests after streaming has failed. Each new attempt to stream can stall the partition, so
 /// the delay is long and doubles.
@@ -21,6 +22,8 @@ pub(super) struct Mode {
     pub(super) keep_alives: Arc<AtomicU32>,
     pub(super) is_caught_up: bool,
     pub(super) fallback: Option<Fallback>,
+    /// The partition's seek epoch when the last fetcher started.
+    seek_epoch: u64,
     no_stream_until: Option<Instant>,
     /// How often streaming was suspended since a stream last worked.
     suspensions: u32,
@@ -40,6 +43,15 @@ pub(super) struct Mode {
 impl Mode {
     pub(super) fn new(is_caught_up: bool) -> Self {
         Self { is_caught_up, ..Self::default() }
+    }
+
+    /// Records that a fetcher starts. After a seek or in a pause it begins with fetch requests, because a stream would
+    /// send a backlog that the application may never take.
+    pub(super) fn on_start(&mut self, state: &PartitionSnapshot) {
+        let has_moved = std::mem::replace(&mut self.seek_epoch, state.seek_epoch) != state.seek_epoch;
+        if has_moved || state.is_parked && self.fallback.is_none() {
+            self.is_caught_up = false;
+        }
     }
 
     pub(super) fn may_stream(&self, now: Instant) -> bool {

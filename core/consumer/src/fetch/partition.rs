@@ -160,6 +160,7 @@ impl PartitionFetch {
     ) -> oneshot::Receiver<Exit> {
         let (cx, mode, now) = (&self.cx, &mut self.mode, Instant::now());
         let (settings, protocol) = (&cx.settings, cx.negotiator.protocol());
+        mode.on_start(state);
         let may_stream = settings.is_streaming() && mode.may_stream(now) && !state.is_fetched_to_end;
         let permit = may_stream.then(|| cx.pool.stream_permit(&leader)).flatten();
         let mut fallback = mode.fallback.take().filter(|Fallback { lease, fetch_epoch }| {

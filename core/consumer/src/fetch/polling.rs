@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use cursus_net::BoxFuture;
 use cursus_wire::{Meaning, Request};
-use cursus_wire::{command::Consume, extended::Fenced};
+use cursus_wire::{command::Consume, command::ListOffsets, extended::Fenced};
 use futures_util::TryFutureExt;
 use tokio::time::{Instant, sleep};
 
 use super::fetcher::{End, Fallback, Fetcher};
-use super::mismatch::wrong_partition;
-use crate::delivery::Reservation;
-use crate::transport::{Conditions, Connection, ConnectionLease, RequestError, first_response};
+use super::{download::Download, mismatch::wrong_partition};
+use crate::transport::{Conditions, Connection, ConnectionLease, Head, RequestError, first_response};
+use crate::{delivery::Reservation, health::Health, types::TopicPartition};
 
 /// The first delay after an empty response to a fetch without a long poll.
 const FIRST_DELAY: Duration = Duration::from_millis(20);
@@ -21,6 +21,9 @@ const FIRST_DELAY: Duration = Duration::from_millis(20);
 /// The longest pause between empty fetches when a long poll was wanted, but the broker returned early or too many long
 /// polls were already in flight.
 const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A waiting fetcher's connection is idle for at most three times as long. By default, brokers close it after a minute.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> End {
     let mut delay = FIRST_DELAY;
@@ -37,11 +40,11 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> En
     loop {
         fetcher.sizer.sync_with_topic();
         let control = fetcher.control_connection();
-        let reserved = fetcher.reserve(fetcher.sizer.estimate(), lost(&lease.connection, &control));
+        let reserved = fetcher.reserve(fetcher.demand(), lost(&lease.connection, &control, &fetcher.partition));
         let Some(reserved) = lease.until_evicted(reserved).await else {
             // Let the connection close, but keep waiting: a restart downloads records to verify the position.
             drop(lease);
-            return fetcher.reserve(fetcher.sizer.estimate(), control.lost()).await.err().unwrap_or(End::Restart);
+            return fetcher.reserve(fetcher.demand(), control.lost()).await.err().unwrap_or(End::Restart);
         };
         let reservation = match reserved {
             Ok(reservation) => reservation,
@@ -55,7 +58,7 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> En
         if !lease.is_usable() {
             return End::Restart;
         }
-        let records = fetcher.sizer.records();
+        let records = reservation.records();
         // Do not long-poll while another partition waits for buffer memory, because the reservation is held during the
         // wait.
         let may_wait = lease.is_exclusive() && !fetcher.may_switch() && !fetcher.delivery.intake.has_waiters();
@@ -137,12 +140,28 @@ fn no_connection(lease: &ConnectionLease) -> End {
     End::Lost(lease.connection.failure().to_string())
 }
 
-/// Waits until a connection has ended, or may have ended unnoticed.
-async fn lost(connection: &Connection, control: &Connection) {
+/// Keeps a connection open, and waits until it has ended, or may have ended unnoticed.
+async fn lost(connection: &Connection, control: &Connection, partition: &TopicPartition) {
     tokio::select! {
         biased;
         () = connection.lost() => {}
         () = lost_while_paused(connection, control) => {}
+        () = keep_alive(connection, partition) => {}
+    }
+}
+
+/// Sends a small request whenever the connection is idle. If the broker closed it, each of its fetchers would download
+/// records again to verify its position.
+async fn keep_alive(connection: &Connection, partition: &TopicPartition) {
+    // The fetchers of a connection look at different times, so that only the first sends a request.
+    let interval = KEEP_ALIVE + KEEP_ALIVE * (partition.partition % 100) / 100;
+    loop {
+        sleep(interval).await;
+        if !connection.is_active_since(Instant::now() - KEEP_ALIVE) && !connection.is_paused() {
+            let request = ListOffsets { topic: partition.topic.clone(), partition: Some(partition.partition) };
+            // A rejection serves as well, and any other failure ends the connection.
+            let _ = connection.call(&request, Duration::ZERO).await;
+        }
     }
 }
 
@@ -168,7 +187,8 @@ async fn hedged_fetch(
     // When the response began to be read. Measuring from then excludes the wait for memory and for earlier responses.
     let admitted = Arc::new(Mutex::new(sent));
     let (connection, request) = (lease.connection.clone(), Fenced(request, fetcher.tokens.clone()));
-    let mut first = pin!(fetch_on(&connection, &request, time, reservation, &admitted));
+    let health = Arc::clone(&fetcher.health);
+    let mut first = pin!(fetch_on(&connection, &request, time, reservation, &admitted, &health));
     let hedge = tokio::select! {
         biased;
         result = &mut first => {
@@ -189,7 +209,7 @@ async fn hedged_fetch(
     let other = hedge.connection.clone();
     let again = Fenced(Consume { group: Some(fetcher.scratch_group.clone()), ..request.0.clone() }, Vec::new());
     let first = first.map_ok(|reply| (reply, false));
-    let second = pin!(fetch_on(&other, &again, time, reservation, &admitted).map_ok(|reply| (reply, true)));
+    let second = pin!(fetch_on(&other, &again, time, reservation, &admitted, &health).map_ok(|reply| (reply, true)));
     let (reply, moved) = first_response(first, second).await?;
     if moved {
         (*lease, fetcher.group, fetcher.tokens) = (hedge, None, Vec::new());
@@ -208,18 +228,24 @@ async fn fetch_on(
     time: Duration,
     reservation: &Reservation,
     admitted: &Arc<Mutex<Instant>>,
+    health: &Arc<Health>,
 ) -> Result<<Consume as Request>::Reply, RequestError> {
     let (arrival, admitted) = (Arc::new(reservation.arrival()), Arc::clone(admitted));
-    let arriving = Arc::clone(&arrival);
-    let admit = move |length| -> BoxFuture<'static, ()> {
+    let download = Arc::new(Download::new(Arc::clone(health)));
+    let (arriving, downloading) = (Arc::clone(&arrival), Arc::clone(&download));
+    let admit = move |head: Head| -> BoxFuture<'static, ()> {
+        downloading.on_head(head);
         let (arrival, admitted) = (Arc::clone(&arriving), Arc::clone(&admitted));
         Box::pin(async move {
-            arrival.admit(length as u64).await;
+            arrival.admit(head.memory() as u64).await;
             *admitted.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
         })
     };
     let conditions = Conditions { admit: Some(Box::new(admit)), ..Conditions::default() };
     let result = connection.call_within(request, time, conditions).await;
+    if matches!(&result, Ok(reply) if reply.0.is_empty()) || matches!(result, Err(RequestError::Broker(_))) {
+        download.on_no_records();
+    }
     if result.is_err() {
         arrival.lost();
     }

@@ -43,6 +43,10 @@ const FIRST_RECORDS: u32 = 8;
 /// fetch still requests at least one.
 const FIRST_RECORDS_IN_TOTAL: usize = 128;
 
+/// A small share limits a stream's frames to no fewer records. Otherwise live traffic would fill them, and pass for a
+/// backlog.
+const MIN_FRAME_RECORDS: u64 = 4;
+
 /// The assumed size of a record until one has been seen.
 const UNKNOWN_RECORD: u64 = 64 << 10;
 
@@ -91,8 +95,18 @@ impl FetchSizer {
         self.next
     }
 
+    /// The records per frame of a stream whose partition may buffer `share` bytes.
+    pub(super) fn frame_records(&self, share: u64) -> u32 {
+        (share / 2 / self.record_bytes).max(MIN_FRAME_RECORDS).min(self.next.into()) as u32
+    }
+
+    pub(super) fn record_bytes(&self) -> u64 {
+        self.record_bytes
+    }
+
     /// The expected size of the next response.
-    pub(crate) fn estimate(&self) -> u64 {
+    #[cfg(test)]
+    fn estimate(&self) -> u64 {
         (u64::from(self.next) * self.record_bytes).min(self.max_response)
     }
 
@@ -142,18 +156,18 @@ impl FetchSizer {
     }
 
     /// Whether a stream that was opened for `records` records per frame should be reopened, because over eight times as
-    /// many would fit the target size.
-    pub(super) fn outgrew(&mut self, records: u32) -> bool {
+    /// many would fit the target size and the partition's `share`.
+    pub(super) fn outgrew(&mut self, records: u32, share: u64) -> bool {
         self.resize(self.max_records);
-        self.next / 8 > records
+        self.frame_records(share) / 8 > records
     }
 
     /// Whether a stream's first frame is so far above the target size that the stream should be reopened for fewer records
     /// without reading it. Streams that start together would otherwise all keep the batch size that they guessed.
-    pub(super) fn rejects_first_frame(&mut self, bytes: u64) -> bool {
-        let is_oversized = !self.known && self.next > 1 && bytes > 2 * TARGET_BYTES;
+    pub(super) fn rejects_first_frame(&mut self, records: u32, bytes: u64) -> bool {
+        let is_oversized = !self.known && records > 1 && bytes > 2 * TARGET_BYTES;
         if is_oversized {
-            (self.record_bytes, self.known) = (bytes / u64::from(self.next), true);
+            (self.record_bytes, self.known) = (bytes / u64::from(records), true);
             self.resize(self.next);
         }
         is_oversized

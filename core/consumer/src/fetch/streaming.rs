@@ -6,7 +6,8 @@ use cursus_wire::{Meaning, command::Stream as Request, extended::Fenced, reply::
 use tokio::time::{Duration, Instant, timeout};
 
 use super::fetcher::{End, Fetcher};
-use super::mismatch::wrong_partition;
+use super::{download::Download, mismatch::wrong_partition};
+use crate::delivery::Demand;
 use crate::transport::{RequestError, StreamPermit};
 
 /// This many full frames in a row indicate a backlog, which fetch requests drain faster: a broker streams at most half as
@@ -28,13 +29,15 @@ pub(super) async fn run(fetcher: &mut Fetcher, permit: &StreamPermit) -> End {
         Ok(end) => end,
         Err(error) if error.means(&Meaning::NoStreamLeft) => fetcher.no_stream(error.to_string()),
         Err(RequestError::Broker(error)) => End::Rejected(error),
-        Err(error) if permit.is_blackholed() || matches!(error, RequestError::Withdrawn(_)) => End::Restart,
+        Err(_) if permit.is_blackholed() => End::Restart,
+        // The broker has given up on a full socket. A new stream would fill one again.
+        Err(RequestError::Withdrawn(_)) => End::Backlog,
         Err(error) => End::Lost(error.to_string()),
     }
 }
 
 async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, RequestError> {
-    let records = fetcher.sizer.records();
+    let records = fetcher.sizer.frame_records(fetcher.delivery.intake.share(&fetcher.partition));
     let request = Request {
         topic: fetcher.partition.topic.clone(),
         partition: fetcher.partition.partition,
@@ -69,15 +72,26 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
         } else {
             permit.idle.store(0, Ordering::Relaxed);
         }
-        if fetcher.sizer.rejects_first_frame(head.memory() as u64) {
+        let (download, bytes) = (Download::new(fetcher.health.clone()), head.memory() as u64);
+        download.on_head(head);
+        if fetcher.sizer.rejects_first_frame(records, bytes) {
             break End::Restart;
         }
+        // The application has fallen behind. Leave now, before the broker fills the socket with further frames.
+        if !head.is_empty() && fetcher.delivery.intake.is_too_far_ahead(&fetcher.partition, bytes) {
+            break End::Backlog;
+        }
         // The payload stays in the socket until memory is available, which applies backpressure.
-        let reservation = match fetcher.reserve(head.memory() as u64, control.lost()).await {
+        let reservation = match fetcher.reserve(Demand::Frame(bytes), control.lost()).await {
             Ok(reservation) => reservation,
             Err(end) => break end,
         };
-        match stream.next().await? {
+        let frame = stream.next().await;
+        if matches!(frame, Ok(StreamFrame::Close(_)) | Err(RequestError::Broker(_))) {
+            download.on_no_records();
+        }
+        drop(download);
+        match frame? {
             StreamFrame::KeepAlive => {
                 fetcher.on_response();
                 // Keep-alives have a timer of their own, so they also arrive between the frames of a backlog. A stream
@@ -101,7 +115,7 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
                 if full == BACKLOG_FRAMES {
                     break End::Backlog;
                 }
-                if fetcher.sizer.outgrew(records)
+                if fetcher.sizer.outgrew(records, fetcher.delivery.intake.share(&fetcher.partition))
                     || head.memory() > OVERSIZED_FRAME && fetcher.sizer.records() < records
                 {
                     break End::Restart;

@@ -233,7 +233,10 @@ impl Verifier {
         }
         match result {
             Ok(reply) if reply.0.is_empty() => Ok(Found::End(offset)),
-            Ok(reply) => Ok(Found::Records((0..reply.0.len()).map(|index| Fingerprint::of(&reply.0, index)).collect())),
+            Ok(reply) => {
+                self.cx.health.status().fetched_bytes += reply.0.frame().len() as u64;
+                Ok(Found::Records((0..reply.0.len()).map(|index| Fingerprint::of(&reply.0, index)).collect()))
+            }
             Err(RequestError::Broker(error)) => match error.meaning() {
                 Meaning::OutOfRange { earliest, .. } if offset < earliest => Ok(Found::Earliest(earliest)),
                 Meaning::OutOfRange { latest, .. } => Ok(Found::End(latest.min(offset))),

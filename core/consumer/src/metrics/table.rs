@@ -19,7 +19,7 @@ macro_rules! metrics {
 metrics! {
     /// Records delivered to polls, loops and handlers.
     messages_received_total, "messaging.client.consumed.messages", "{message}" = Counter(|it| it.records);
-    /// Bytes of fetched record batches, after decompression.
+    /// Bytes of fetched record batches, after decompression, including those that were discarded.
     bytes_received_total, "cursus.consumer.received", "By" = Counter(|it| it.bytes);
     /// Commits that the broker accepted.
     commit_total, "cursus.consumer.commits", "{commit}" = Counter(|it| it.commits);

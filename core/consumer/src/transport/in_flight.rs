@@ -280,7 +280,7 @@ async fn receive(connection: &mut FramedSocket, in_flight: &mut VecDeque<InFligh
     let Some(index) = in_flight.iter().position(is_answered) else { return Ok(Received::Unsolicited) };
     let InFlight { admission, responder, .. } = &mut in_flight[index];
     if let MemoryGrant::NotRequested(admit) = admission {
-        *admission = MemoryGrant::Waiting(admit(head.memory()));
+        *admission = MemoryGrant::Waiting(admit(head));
     }
     if let MemoryGrant::Waiting(admitted) = admission {
         connection.pause();

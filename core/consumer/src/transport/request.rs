@@ -8,7 +8,7 @@ use cursus_wire::extended::AnyCommand;
 use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant};
 
-use super::codec::Response;
+use super::codec::{Head, Response};
 use super::error::RequestError;
 
 pub(super) type Responder = oneshot::Sender<Result<Response, RequestError>>;
@@ -75,4 +75,4 @@ impl Precondition {
 
 /// A function that waits until a response of the given size fits in the consumer's buffer. Until then the response
 /// stays in the socket, which applies backpressure.
-pub(crate) type Admit = Box<dyn Fn(usize) -> BoxFuture<'static, ()> + Send + Sync>;
+pub(crate) type Admit = Box<dyn Fn(Head) -> BoxFuture<'static, ()> + Send + Sync>;

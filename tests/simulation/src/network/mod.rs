@@ -89,6 +89,10 @@ pub(crate) struct Wires {
     tap: Option<Arc<dyn Tap>>,
     /// Total bytes that members have read.
     taken: u64,
+    /// Total bytes that brokers have written.
+    sent: u64,
+    /// Bytes in flight before a writer blocks.
+    socket_buffer: usize,
     /// The most connections that each host has had to one broker at a time.
     peaks: BTreeMap<usize, usize>,
 }
@@ -143,6 +147,8 @@ impl SimulatedNetwork {
             full_until: BTreeMap::new(),
             tap: None,
             taken: 0,
+            sent: 0,
+            socket_buffer: 64 << 10,
             peaks: BTreeMap::new(),
         };
         Self { wires: Arc::new(Mutex::new(wires)), changed: Arc::new(Notify::new()) }
@@ -227,6 +233,15 @@ impl SimulatedNetwork {
     /// Total bytes that members have read.
     pub(crate) fn taken(&self) -> u64 {
         self.lock().taken
+    }
+
+    /// Total bytes that brokers have written.
+    pub(crate) fn sent(&self) -> u64 {
+        self.lock().sent
+    }
+
+    pub(crate) fn set_socket_buffer(&self, bytes: usize) {
+        self.lock().socket_buffer = bytes;
     }
 
     /// The most connections that a host has had to one broker at a time.

@@ -10,9 +10,6 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{Direction, SimulatedNetwork, Wires};
 
-/// Bytes in flight before a writer blocks.
-const SEND_BUFFER: usize = 64 << 10;
-
 pub(super) struct SimulatedSocket {
     network: SimulatedNetwork,
     id: u64,
@@ -135,11 +132,11 @@ impl AsyncWrite for SimulatedSocket {
         if pipe.reader_closed || pipe.ended.is_some() {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        if pipe.queued >= SEND_BUFFER {
+        if pipe.queued >= wires.socket_buffer {
             pipe.writer = Some(context.waker().clone());
             return Poll::Pending;
         }
-        let count = bytes.len().min(SEND_BUFFER - pipe.queued);
+        let count = bytes.len().min(wires.socket_buffer - pipe.queued);
         let last = pipe.queue.back().map_or(sent, |(at, _)| *at);
         let at = last.max(sent);
         let at = if self.way == Direction::ToMember { wires.through(host, at, count) } else { at };
@@ -149,6 +146,9 @@ impl AsyncWrite for SimulatedSocket {
         let pipe = connection.pipe(self.way);
         pipe.queue.push_back((at, Bytes::copy_from_slice(&bytes[..count])));
         pipe.queued += count;
+        if self.way == Direction::ToMember {
+            wires.sent += count as u64;
+        }
         if let Some(reader) = pipe.reader.take() {
             reader.wake();
         }

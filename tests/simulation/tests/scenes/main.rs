@@ -1,6 +1,7 @@
 //! Scripted scenarios that random schedules rarely produce.
 
 mod beyond;
+mod catch_up;
 mod cluster_restarts;
 mod connections;
 mod dead_letters;
@@ -18,6 +19,7 @@ mod lost_tail_commits;
 mod lost_tail_contents;
 mod name_lookups;
 mod patterns;
+mod read_ahead;
 mod restarts;
 mod retention;
 mod rolling;

@@ -1,16 +1,20 @@
 //! The memory budget: enforces `max_buffered_bytes`, and queues the fetchers that wait for memory.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use tokio::sync::{Notify, futures::OwnedNotified, oneshot};
 
 use super::partition::PartitionState;
-use crate::types::TopicPartition;
+use super::read_ahead::{Demand, ReadAhead, Size, three_quarters};
+use crate::{batch::AssignmentEpoch, types::TopicPartition};
+
+type Partitions = BTreeMap<TopicPartition, PartitionState>;
 
 #[derive(Default)]
 pub(crate) struct Budget {
     limit: u64,
+    pub(crate) read_ahead: ReadAhead,
     /// Bytes that were fetched but not delivered.
     buffered: u64,
     /// The part of `buffered` that belongs to paused partitions and can be evicted.
@@ -29,16 +33,34 @@ pub(crate) struct Budget {
     freed: Arc<Notify>,
 }
 
-struct Waiter {
+/// A fetcher that waits. Dropping this tells it to stop.
+#[derive(Debug)]
+pub(super) struct Waiter {
     partition: TopicPartition,
-    estimate: u64,
+    /// The assignment epoch and the fetch epoch.
+    epochs: (AssignmentEpoch, u64),
+    demand: Demand,
     sequence: u64,
-    granted: oneshot::Sender<()>,
+    granted: oneshot::Sender<Size>,
+}
+
+impl Waiter {
+    fn is_current(&self, state: &PartitionState) -> bool {
+        self.epochs == (state.epoch, state.fetch_epoch) && !self.granted.is_closed()
+    }
+}
+
+/// The first fetcher of a queue.
+#[derive(Clone, Copy)]
+struct Candidate {
+    is_starved: bool,
+    sequence: u64,
+    size: Size,
 }
 
 impl Budget {
     pub(super) fn new(limit: u64) -> Self {
-        Self { limit, ..Self::default() }
+        Self { limit, read_ahead: ReadAhead::new(limit), ..Self::default() }
     }
 
     pub(crate) fn buffered(&self) -> u64 {
@@ -50,8 +72,16 @@ impl Budget {
         (self.reserved, self.arriving)
     }
 
-    pub(super) fn has_parked(&self) -> bool {
-        self.parked > 0
+    /// Whether parked records must make way for `bytes` that have to wait. Otherwise the application frees that memory
+    /// by reading the other partitions, which have at least a quarter of the buffer.
+    pub(super) fn must_evict_for(&self, bytes: u64) -> bool {
+        self.parked > three_quarters(self.limit).min(self.limit.saturating_sub(bytes))
+    }
+
+    /// Whether a stream's frame would take a partition beyond its read-ahead.
+    pub(crate) fn is_too_far_ahead(&self, state: &PartitionState, bytes: u64) -> bool {
+        let is_needed = state.buffered == 0 || self.read_ahead.is_batch_filling;
+        !is_needed && state.buffered + bytes > self.read_ahead.allowance(state, self.buffered)
     }
 
     pub(super) fn add(&mut self, partition: &mut PartitionState, bytes: u64) {
@@ -74,29 +104,47 @@ impl Budget {
     }
 
     /// Whether a partition that already has buffered records may fetch more. Such fetches fill at most three quarters
-    /// of the buffer, which leaves memory for new records of other partitions.
+    /// of what parked partitions leave, which keeps memory for new records of other partitions.
     fn may_prefetch(&self, estimate: u64) -> bool {
         let backlog = self.buffered - self.parked;
-        backlog == 0 || backlog.saturating_add(estimate) <= self.limit - self.limit / 4
+        backlog == 0 || backlog.saturating_add(estimate) <= three_quarters(self.limit.saturating_sub(self.parked))
     }
 
-    /// Reserves memory now and returns `None`, or returns a channel that fires once the memory has been reserved.
-    pub(crate) fn reserve(
+    /// Adds a waiting fetcher. Returns a channel that fires once [`grant`](Self::grant) has reserved its memory.
+    pub(super) fn request(
         &mut self,
         partition: &TopicPartition,
-        estimate: u64,
-        is_starved: bool,
-    ) -> Option<oneshot::Receiver<()>> {
-        let is_first = self.starved.is_empty() && self.prefetching.is_empty();
-        if is_first && self.fits(estimate) && (is_starved || self.may_prefetch(estimate)) {
-            self.reserved += estimate;
-            return None;
-        }
+        state: &mut PartitionState,
+        demand: Demand,
+    ) -> oneshot::Receiver<Size> {
         let (granted, receiver) = oneshot::channel();
         self.last_sequence += 1;
-        let queue = if is_starved { &mut self.starved } else { &mut self.prefetching };
-        queue.push_back(Waiter { partition: partition.clone(), estimate, sequence: self.last_sequence, granted });
-        Some(receiver)
+        let (epochs, sequence) = ((state.epoch, state.fetch_epoch), self.last_sequence);
+        state.deferred.push(Waiter { partition: partition.clone(), epochs, demand, sequence, granted });
+        self.review_deferred(state);
+        receiver
+    }
+
+    /// Queues a partition's deferred fetcher if it may now read ahead, or stops it if it is stale.
+    pub(super) fn review_deferred(&mut self, state: &mut PartitionState) {
+        for index in (0..state.deferred.len()).rev() {
+            let waiter = &state.deferred[index];
+            if !waiter.is_current(state) {
+                state.deferred.remove(index);
+            } else if self.read_ahead.size(waiter.demand, state, self.buffered).is_some() {
+                self.enqueue(state.deferred.remove(index), state.buffered == 0);
+            }
+        }
+    }
+
+    fn queue(&mut self, is_starved: bool) -> &mut VecDeque<Waiter> {
+        if is_starved { &mut self.starved } else { &mut self.prefetching }
+    }
+
+    /// A fetcher keeps its place in the order, so that pauses cannot starve it.
+    fn enqueue(&mut self, waiter: Waiter, is_starved: bool) {
+        let queue = self.queue(is_starved);
+        queue.insert(queue.partition_point(|other| other.sequence < waiter.sequence), waiter);
     }
 
     /// Enlarges a reservation, even beyond the limit.
@@ -129,33 +177,39 @@ impl Budget {
         self.starved.iter().chain(&self.prefetching).any(|waiter| !waiter.granted.is_closed())
     }
 
-    /// Reserves memory for the waiting fetchers, oldest first. Returns false if the next one's estimate does not fit.
-    pub(super) fn grant(&mut self) -> bool {
+    /// Reserves memory for the queued fetchers, oldest first. Returns the bytes that the next one has to wait for.
+    pub(super) fn grant(&mut self, partitions: &mut Partitions) -> Option<u64> {
         if std::mem::take(&mut self.has_blocked_response) {
             self.freed.notify_waiters();
         }
-        while let Some(estimate) = self.next_queue().front().map(|waiter| waiter.estimate) {
-            if !self.fits(estimate) {
-                return false;
+        loop {
+            let (starved, prefetching) = (self.first(true, partitions), self.first(false, partitions));
+            let allowed = prefetching.filter(|next| self.may_prefetch(next.size.bytes));
+            let Some(next) = starved.into_iter().chain(allowed).min_by_key(|next| next.sequence) else {
+                return prefetching.map(|next| next.size.bytes);
+            };
+            if !self.fits(next.size.bytes) {
+                return Some(next.size.bytes);
             }
-            let Some(waiter) = self.next_queue().pop_front() else { break };
-            self.reserved += waiter.granted.send(()).map_or(0, |()| waiter.estimate);
+            let waiter = self.queue(next.is_starved).pop_front()?;
+            self.reserved += waiter.granted.send(next.size).map_or(0, |()| next.size.bytes);
         }
-        true
     }
 
-    /// Returns the queue, `starved` or `prefetching`, whose first fetcher has waited longest. Returns `starved` if
-    /// `may_prefetch` rejects the first fetcher in `prefetching`.
-    fn next_queue(&mut self) -> &mut VecDeque<Waiter> {
-        for queue in [&mut self.starved, &mut self.prefetching] {
-            while queue.front().is_some_and(|waiter| waiter.granted.is_closed()) {
-                queue.pop_front();
+    /// Sizes the fetch of a queue's first fetcher, after removing those that are stale or may no longer read ahead.
+    fn first(&mut self, is_starved: bool, partitions: &mut Partitions) -> Option<Candidate> {
+        loop {
+            let waiter = self.queue(is_starved).pop_front()?;
+            let Some(state) = partitions.get_mut(&waiter.partition).filter(|state| waiter.is_current(state)) else {
+                continue;
+            };
+            if let Some(size) = self.read_ahead.size(waiter.demand, state, self.buffered) {
+                let sequence = waiter.sequence;
+                self.queue(is_starved).push_front(waiter);
+                return Some(Candidate { is_starved, sequence, size });
             }
+            state.deferred.push(waiter);
         }
-        let oldest = |queue: &VecDeque<Waiter>| queue.front().map_or(u64::MAX, |waiter| waiter.sequence);
-        let is_full = self.prefetching.front().is_some_and(|waiter| !self.may_prefetch(waiter.estimate));
-        let is_older = oldest(&self.starved) < oldest(&self.prefetching);
-        if is_full || is_older { &mut self.starved } else { &mut self.prefetching }
     }
 
     /// Moves a partition's waiting fetcher to `starved`, because the partition has no buffered records left. The
@@ -163,7 +217,7 @@ impl Budget {
     pub(super) fn mark_starved(&mut self, partition: &TopicPartition) {
         while let Some(index) = self.prefetching.iter().position(|waiter| waiter.partition == *partition) {
             let Some(waiter) = self.prefetching.remove(index) else { break };
-            self.starved.insert(self.starved.partition_point(|other| other.sequence < waiter.sequence), waiter);
+            self.enqueue(waiter, true);
         }
     }
 

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cursus_wire::{RecordBatch, Topic};
-use tokio::time::Instant;
+use tokio::{sync::oneshot, time::Instant};
 
 use super::partition::{PartitionState, Start};
+use super::read_ahead::{Demand, Size};
 use super::{budget::Budget, end::PartitionEnd, finish_rule::FinishRule, round_robin::RoundRobin};
 use crate::batch::{AssignmentEpoch, Frame, Slice};
 use crate::types::TopicPartition;
@@ -19,7 +20,6 @@ pub(crate) struct Stale;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Counts {
     pub(crate) records: u64,
-    pub(crate) bytes: u64,
     /// The number of fetched records that were discarded because they were below the fetch position.
     pub(crate) dropped: u64,
     /// The number of offsets that fetches passed over because the broker returned no record for them.
@@ -89,6 +89,7 @@ impl Buffer {
         let mut state = PartitionState::new(AssignmentEpoch(self.last_epoch), start);
         state.end = end.map(PartitionEnd::new);
         self.partitions.insert(partition.clone(), state);
+        self.budget.read_ahead.partitions = self.partitions.len();
     }
 
     pub(super) fn remove(
@@ -97,7 +98,11 @@ impl Buffer {
     ) -> BTreeMap<TopicPartition, PartitionState> {
         self.version += 1;
         let mut removed: BTreeMap<_, _> = self.partitions.extract_if(.., |name, state| which(name, state)).collect();
-        removed.values_mut().for_each(|state| clear_queue(state, &mut self.budget));
+        for state in removed.values_mut() {
+            clear_queue(state, &mut self.budget);
+            state.deferred.clear();
+        }
+        self.budget.read_ahead.partitions = self.partitions.len();
         self.order.retain(|partition| !removed.contains_key(partition));
         removed
     }
@@ -109,6 +114,7 @@ impl Buffer {
         for (partition, state) in self.partitions.iter_mut().filter(|(name, state)| which(name) && !state.revoking) {
             state.revoking = true;
             discard_prefetched(state, &mut self.budget);
+            state.deferred.clear();
             stopped.push(partition.clone());
         }
         self.order.retain(|partition| !which(partition));
@@ -118,7 +124,10 @@ impl Buffer {
     /// Discards all records and fails the waiting fetchers. Offsets remain for the final commit.
     pub(crate) fn seal(&mut self) {
         self.order = RoundRobin::default();
-        self.partitions.values_mut().for_each(|state| clear_queue(state, &mut self.budget));
+        for state in self.partitions.values_mut() {
+            clear_queue(state, &mut self.budget);
+            state.deferred.clear();
+        }
         self.budget.reject_waiters();
     }
 
@@ -201,7 +210,6 @@ impl Buffer {
         let wanted = state.progress.unskipped(&(state.fetched..next));
         state.fetched = next;
         state.log_end.on_records(next);
-        self.counts.bytes += batch.frame().len() as u64;
         let frame = Arc::new(Frame::new(batch, Arc::clone(&self.held)));
         let seek_epoch = state.progress.seek_epoch();
         for offsets in wanted {
@@ -244,14 +252,17 @@ impl Buffer {
         }
         self.order.advance(count, state.queue.is_empty());
         // Handlers work through a frame of every partition at once, so their frames count whole until they are done.
-        state.retained += share(&slice);
+        let bytes = share(&slice);
+        state.retained += bytes;
         if is_frame_done || rule != FinishRule::Handler {
             release_retained(state, &mut self.budget);
         }
         self.counts.records += count as u64;
+        self.budget.read_ahead.on_taken(&mut state.usage, count as u64, bytes);
         if state.buffered == 0 {
             self.budget.mark_starved(&slice.partition);
         }
+        self.budget.review_deferred(state);
         if rule == FinishRule::Handler {
             slice.offset_runs().for_each(|offsets| state.progress.enqueue(offsets));
         } else if rule.allows_any_order() {
@@ -322,6 +333,9 @@ impl Buffer {
             (true, false) if !state.queue.is_empty() => self.order.add(partition),
             _ => {}
         }
+        if !state.is_parked() {
+            self.budget.review_deferred(state);
+        }
         (!state.is_parked() && std::mem::take(&mut state.evicted)).then_some(state.epoch)
     }
 
@@ -358,8 +372,11 @@ impl Buffer {
         self.version += 1;
         change(state);
         state.evicted = false;
+        state.usage.on_seek();
+        self.budget.read_ahead.on_discarded(state.buffered);
         discard_prefetched(state, &mut self.budget);
         state.fetched = state.progress.position();
+        state.deferred.clear();
         self.order.remove(partition);
         Some(state)
     }
@@ -391,25 +408,44 @@ impl Buffer {
         if empty {
             self.order.remove(partition);
         }
+        self.budget.review_deferred(state);
         beyond
+    }
+
+    /// Asks for memory for a partition's fetcher. The channel fires once it has been reserved.
+    pub(crate) fn request(&mut self, partition: &TopicPartition, demand: Demand) -> Option<oneshot::Receiver<Size>> {
+        let granted = self.budget.request(partition, self.partitions.get_mut(partition)?, demand);
+        self.grant();
+        Some(granted)
+    }
+
+    /// Lifts the partitions' limits on read-ahead until the next record is taken, so that an iterator's batch can fill.
+    pub(crate) fn fill_batch(&mut self) {
+        if !std::mem::replace(&mut self.budget.read_ahead.is_batch_filling, true) {
+            for state in self.partitions.values_mut().filter(|state| !state.is_parked()) {
+                self.budget.review_deferred(state);
+            }
+            self.grant();
+        }
     }
 
     /// Grants memory to waiting fetchers, evicting the records of paused partitions if necessary.
     pub(crate) fn grant(&mut self) {
-        while !self.budget.grant() && self.evict_parked() {}
+        while self.budget.grant(&mut self.partitions).is_some_and(|bytes| self.evict_for(bytes)) {}
     }
 
-    /// Discards the buffered records of paused and throttled partitions. Returns true if that freed memory.
-    pub(crate) fn evict_parked(&mut self) -> bool {
-        if !self.budget.has_parked() {
+    /// Discards the buffered records of the largest parked partition, if `bytes` that have to wait depend on that.
+    /// Returns true if it did.
+    pub(crate) fn evict_for(&mut self, bytes: u64) -> bool {
+        if !self.budget.must_evict_for(bytes) {
             return false;
         }
-        let before = self.budget.buffered();
-        for state in self.partitions.values_mut().filter(|state| state.is_parked() && !state.queue.is_empty()) {
-            state.evicted = true;
-            discard_prefetched(state, &mut self.budget);
-        }
-        self.budget.buffered() < before
+        let parked = self.partitions.values_mut().filter(|state| state.is_parked() && !state.queue.is_empty());
+        let Some(state) = parked.max_by_key(|state| state.buffered) else { return false };
+        state.evicted = true;
+        self.budget.read_ahead.on_discarded(state.buffered);
+        discard_prefetched(state, &mut self.budget);
+        true
     }
 }
 

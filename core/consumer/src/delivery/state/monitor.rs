@@ -25,7 +25,7 @@ pub(crate) struct Monitor {
     /// The number of `WakeUp` callbacks waiting to be called. It is usually 0, and then [`notify`](Self::notify) skips
     /// the lock.
     pub(crate) armed: AtomicUsize,
-    /// Wakes the fetchers of paused partitions.
+    /// Wakes the fetchers that have reached the end offset of `stop_at_end`.
     pub(crate) resumed: Notify,
     pub(crate) config: Config,
 }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use tokio::time::Instant;
 
+use super::{budget::Waiter, read_ahead::Usage};
 use super::{commits::CommitHistory, end::PartitionEnd, log_end::LogEnd, progress::Progress};
 use crate::batch::{AssignmentEpoch, Slice};
 
@@ -23,6 +24,9 @@ pub(crate) struct PartitionState {
     pub(crate) buffered: u64,
     /// The part of `buffered` that belongs to records which handlers have taken from the first buffered frame.
     pub(super) retained: u64,
+    pub(super) usage: Usage,
+    /// The fetchers that wait until the partition is resumed, or the application has taken more of its records.
+    pub(super) deferred: Vec<Waiter>,
     pub(crate) paused: bool,
     /// Paused internally, because the partition's handlers have stalled.
     pub(crate) throttled: bool,

@@ -4,7 +4,7 @@ use super::*;
 use crate::delivery::intake::Arrival;
 
 async fn reserve(delivery: &Arc<Delivery>, partition: u32, bytes: u64) -> Result<Reservation, Stale> {
-    delivery.intake.reserve(&tp(partition), epoch(delivery, partition), 0, bytes).await
+    delivery.intake.reserve(&tp(partition), epoch(delivery, partition), 0, Demand::Frame(bytes)).await
 }
 
 #[test]
@@ -16,16 +16,20 @@ fn a_backlog_leaves_memory_for_partitions_with_an_empty_queue() {
     let (backlog, other) = (tp(0), tp(1));
     let mut next = 0;
     let waiting = loop {
-        let mut reserving = Box::pin(delivery.intake.reserve(&backlog, zero, 0, size));
+        let mut reserving = Box::pin(delivery.intake.reserve(&backlog, zero, 0, Demand::Frame(size)));
         let Some(reservation) = (&mut reserving).now_or_never() else { break reserving };
         delivery.intake.push(&backlog, zero, 0, frame("t", 0, next..next + 10), reservation.unwrap()).unwrap();
         next += 10;
     };
     assert!((50..=60).contains(&next), "three quarters of the buffer: {next}");
-    let reservation =
-        delivery.intake.reserve(&other, one, 0, size).now_or_never().expect("the last quarter is for others").unwrap();
+    let reservation = delivery
+        .intake
+        .reserve(&other, one, 0, Demand::Frame(size))
+        .now_or_never()
+        .expect("the last quarter is for others")
+        .unwrap();
     delivery.intake.push(&other, one, 0, frame("t", 1, 0..10), reservation).unwrap();
-    let mut more = Box::pin(delivery.intake.reserve(&other, one, 0, size));
+    let mut more = Box::pin(delivery.intake.reserve(&other, one, 0, Demand::Frame(size)));
     assert!((&mut more).now_or_never().is_none(), "this partition now has buffered records too");
     while delivery.assignment.get(&other).unwrap().buffered > 0 {
         delivery.polls.try_next(10).unwrap().unwrap();
@@ -42,38 +46,53 @@ fn records_evicted_from_a_throttled_partition_are_fetched_again() {
     let (zero, one, other) = (epoch(&delivery, 0), epoch(&delivery, 1), tp(1));
     push(&delivery, 0, zero, 0..10).unwrap();
     delivery.handlers.access(|view| view.set_throttled(&tp(0), true));
-    drop(delivery.intake.reserve(&other, one, 0, size).now_or_never().expect("throttled records are evicted"));
+    drop(
+        delivery
+            .intake
+            .reserve(&other, one, 0, Demand::Frame(size))
+            .now_or_never()
+            .expect("throttled records are evicted"),
+    );
     let ((), requests) = delivery.handlers.access(|view| view.set_throttled(&tp(0), false));
     assert_eq!(requests.refetch, [(tp(0), zero)], "the fetcher must be restarted");
     delivery.flow.pause(&[tp(0)]).unwrap();
     assert!(delivery.flow.resume(&[tp(0)]).unwrap().is_empty(), "the fetcher is restarted only once");
 }
 
+/// Buffers frames of ten records until the partition has `frames` of them.
+fn fill(delivery: &Arc<Delivery>, partition: u32, frames: u64) {
+    for start in (100..).step_by(10).take(frames as usize) {
+        push(delivery, partition, epoch(delivery, partition), start..start + 10).unwrap();
+    }
+}
+
 #[test]
-fn paused_records_do_not_count_towards_the_prefetch_limit() {
-    let size = frame("t", 0, 0..10).frame().len() as u64;
+fn paused_records_stay_while_the_other_partitions_have_a_quarter_of_the_buffer() {
+    let size = frame("t", 0, 100..110).frame().len() as u64;
     let delivery = delivery(8 * size, false);
     install(&delivery, &[(0, 0), (1, 0)]);
-    let (zero, one) = (epoch(&delivery, 0), epoch(&delivery, 1));
-    let fill = |partition: u32, epoch: AssignmentEpoch, start: u64| {
-        let reservation = delivery.intake.reserve(&tp(partition), epoch, 0, size).now_or_never();
-        let reservation =
-            reservation.unwrap_or_else(|| panic!("no memory for offset {start} of partition {partition}")).unwrap();
-        delivery.intake.push(&tp(partition), epoch, 0, frame("t", partition, start..start + 10), reservation).unwrap();
-    };
-    for start in 0..5 {
-        fill(0, zero, start * 10);
-    }
+    fill(&delivery, 0, 5);
     delivery.flow.pause(&[tp(0)]).unwrap();
-    for start in 0..5 {
-        fill(1, one, start * 10);
+    fill(&delivery, 1, 2);
+    let mut more = Box::pin(reserve(&delivery, 1, size));
+    assert!((&mut more).now_or_never().is_none());
+    delivery.polls.try_next(10).unwrap().unwrap();
+    assert!(more.now_or_never().unwrap().is_ok(), "the poll has freed the memory");
+    assert_eq!(delivery.flow.resume(&[tp(0)]).unwrap(), []);
+}
+
+#[test]
+fn only_the_largest_paused_partition_is_evicted() {
+    let size = frame("t", 0, 100..110).frame().len() as u64;
+    let delivery = delivery(8 * size, false);
+    install(&delivery, &[(0, 0), (1, 0), (2, 0), (3, 0)]);
+    for (partition, frames) in [(0, 2), (1, 4), (2, 1)] {
+        fill(&delivery, partition, frames);
     }
-    assert_eq!(
-        delivery.intake.counts().buffered_bytes,
-        delivery.assignment.get(&tp(1)).unwrap().buffered,
-        "the other partition's records were evicted"
-    );
-    assert_eq!(delivery.flow.resume(&[tp(0)]).unwrap().len(), 1, "it is fetched again");
+    let paused = [0, 1, 2].map(tp);
+    delivery.flow.pause(&paused).unwrap();
+    assert!(reserve(&delivery, 3, 2 * size).now_or_never().unwrap().is_ok());
+    assert_eq!(delivery.flow.resume(&paused).unwrap(), [(tp(1), epoch(&delivery, 1))]);
 }
 
 #[test]

@@ -12,7 +12,8 @@ fn a_seek_discards_buffered_records_and_later_stored_offsets() {
     delivery.polls.begin().unwrap();
     let batch = delivery.polls.try_next(5).unwrap().unwrap();
     let old_turn = delivery.assignment.get(&tp(0)).unwrap().fetch_epoch;
-    let reservation = delivery.intake.reserve(&tp(0), epoch, old_turn, 1).now_or_never().unwrap().unwrap();
+    let reservation =
+        delivery.intake.reserve(&tp(0), epoch, old_turn, Demand::Frame(1)).now_or_never().unwrap().unwrap();
     delivery.flow.seek(&tp(0), 2).unwrap();
     let late = delivery.intake.push(&tp(0), epoch, old_turn, frame("t", 0, 10..12), reservation);
     assert_eq!(late, Err(Stale), "the fetch started before the seek");
@@ -53,7 +54,7 @@ fn paused_records_are_delivered_in_order_after_resume() {
     push(&delivery, 0, zero, 0..3).unwrap();
     push(&delivery, 1, one, 0..2).unwrap();
     assert_eq!(offsets(&delivery.polls.try_next(1).unwrap().unwrap()), [(0, 0)]);
-    let asked = delivery.intake.reserve(&tp(0), zero, 0, 1).now_or_never().unwrap().unwrap();
+    let asked = delivery.intake.reserve(&tp(0), zero, 0, Demand::Frame(1)).now_or_never().unwrap().unwrap();
     delivery.flow.pause(&[tp(0)]).unwrap();
     delivery.flow.pause(&[tp(0)]).unwrap();
     assert_eq!(delivery.flow.paused(), [tp(0)]);
@@ -61,7 +62,7 @@ fn paused_records_are_delivered_in_order_after_resume() {
     assert_eq!(offsets(&delivery.polls.try_next(100).unwrap().unwrap()), [(1, 0), (1, 1)]);
     assert!(delivery.polls.try_next(100).unwrap().is_none());
     let partition = tp(0);
-    let mut fetcher = Box::pin(delivery.intake.reserve(&partition, zero, 0, 1));
+    let mut fetcher = Box::pin(delivery.intake.reserve(&partition, zero, 0, Demand::Frame(1)));
     assert!((&mut fetcher).now_or_never().is_none(), "a paused partition is not fetched");
     assert_eq!(delivery.flow.pause(&[tp(1), tp(9)]).unwrap_err().kind(), ErrorKind::InvalidState);
     assert_eq!(delivery.flow.paused(), [tp(0)], "pause is atomic");
@@ -84,11 +85,11 @@ fn paused_records_are_evicted_under_pressure_and_fetched_again() {
     let batch = delivery.polls.try_next(1).unwrap().unwrap();
     delivery.flow.pause(&[tp(0)]).unwrap();
     let (partition, paused) = (tp(1), tp(0));
-    let mut other = Box::pin(delivery.intake.reserve(&partition, epoch(&delivery, 1), 0, size));
+    let mut other = Box::pin(delivery.intake.reserve(&partition, epoch(&delivery, 1), 0, Demand::Frame(size)));
     assert!((&mut other).now_or_never().is_some(), "a paused partition does not starve others");
     let owned = delivery.assignment.get(&tp(0)).unwrap();
     assert_eq!((owned.position, owned.fetched, owned.buffered), (1, 1, 0));
-    assert_eq!(delivery.intake.reserve(&paused, zero, 0, 1).now_or_never().unwrap().err(), Some(Stale));
+    assert_eq!(delivery.intake.reserve(&paused, zero, 0, Demand::Frame(1)).now_or_never().unwrap().err(), Some(Stale));
     delivery.polls.requeue(&batch);
     delivery.flow.resume(&[tp(0)]).unwrap();
     push(&delivery, 0, zero, 0..10).unwrap();

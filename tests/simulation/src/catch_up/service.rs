@@ -1,0 +1,164 @@
+//! The applications that work off a backlog.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use cursus_consumer::{Batch, Batching, Consumer, Failure, Handler, Ordering, Record, RunOptions, TopicPartition};
+use tokio::time::{Duration, Instant, sleep};
+
+use crate::draw::Draw;
+
+const TICK: Duration = Duration::from_millis(10);
+
+/// How an application consumes. A duration is the time for one record, unless stated.
+#[derive(Debug, Clone, Copy)]
+pub enum Service {
+    /// A record handler.
+    Handler(Ordering, Duration),
+    /// A handler that takes this long for a batch of 500.
+    Batches(Duration),
+    /// A handler with `max_calls_per_second`.
+    RateLimited(u32),
+    /// A handler whose dependency is unavailable to every fourth partition, until the others are finished.
+    PartlyUnavailable(Duration),
+    /// A poll loop.
+    Loop(Duration),
+    /// A poll loop that pauses all partitions while it works.
+    PausesAll(Duration),
+    /// A poll loop with a worker for each partition. It pauses a partition that is this many records ahead of its worker.
+    PausesEach(Duration, u32),
+    /// A poll loop in `ack` mode, which calls `nack` for one in this many records and sleeps.
+    Nacks(Duration, u64),
+}
+
+/// What an application has done so far.
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    /// How often each offset of each partition was processed.
+    pub(super) calls: Vec<Vec<u8>>,
+    pub(super) processed: u64,
+    pub(super) nacks: u64,
+}
+
+#[derive(Clone)]
+pub(super) struct Application {
+    consumer: Consumer,
+    tally: Arc<Mutex<Tally>>,
+    /// The records of the partitions that [`Service::PartlyUnavailable`] can always handle.
+    available: u64,
+}
+
+impl Application {
+    pub(super) fn new(consumer: Consumer, partitions: u32, records_each: u64) -> Self {
+        let tally = Tally { calls: vec![vec![0; records_each as usize]; partitions as usize], ..Tally::default() };
+        let available = u64::from(partitions - partitions / 4) * records_each;
+        Self { consumer, tally: Arc::new(Mutex::new(tally)), available }
+    }
+
+    pub(super) fn tally(&self) -> MutexGuard<'_, Tally> {
+        self.tally.lock().expect("nothing panics under this lock")
+    }
+
+    fn process(&self, record: &Record) {
+        let mut tally = self.tally();
+        tally.calls[record.partition().partition as usize][record.offset() as usize] += 1;
+        tally.processed += 1;
+    }
+
+    /// Consumes until it is cancelled or fails.
+    pub(super) async fn run(&self, service: Service) -> Result<(), Box<dyn std::error::Error>> {
+        let options = RunOptions::default();
+        match service {
+            Service::Handler(ordering, time) => self.handle(options.ordering(ordering), time, false).await?,
+            Service::RateLimited(rate) => {
+                self.handle(options.max_calls_per_second(rate.into()), Duration::ZERO, false).await?;
+            }
+            Service::PartlyUnavailable(time) => self.handle(options, time, true).await?,
+            Service::Batches(time) => self.handle_batches(time).await?,
+            Service::Loop(time) => self.poll(time, false).await?,
+            Service::PausesAll(time) => self.poll(time, true).await?,
+            Service::PausesEach(time, ahead) => self.pause_each(time, ahead).await?,
+            Service::Nacks(time, one_in) => self.nack(time, one_in).await?,
+        }
+        Ok(())
+    }
+
+    async fn handle(&self, options: RunOptions, time: Duration, has_outage: bool) -> Result<(), String> {
+        let this = self.clone();
+        let handler = Handler::records(move |record| {
+            let this = this.clone();
+            async move {
+                if has_outage && record.partition().partition % 4 == 3 && this.tally().processed < this.available {
+                    return Err(Failure::unavailable("no connection"));
+                }
+                sleep(time).await;
+                this.process(&record);
+                Ok(())
+            }
+        });
+        self.consumer.run_with(options, handler).await.map_err(|error| format!("{error:?}"))
+    }
+
+    async fn handle_batches(&self, time: Duration) -> Result<(), String> {
+        let this = self.clone();
+        let batching = Batching::new(500, 10 * TICK).expect("the size is positive");
+        let handler = Handler::batches(batching, move |batch: Batch| {
+            let this = this.clone();
+            async move {
+                sleep(time * batch.len() as u32 / 500).await;
+                records(&batch).for_each(|record| this.process(&record));
+                Ok::<_, Failure>(())
+            }
+        });
+        self.consumer.run_with(RunOptions::default(), handler).await.map_err(|error| format!("{error:?}"))
+    }
+
+    async fn poll(&self, time: Duration, pauses: bool) -> cursus_consumer::Result<()> {
+        loop {
+            let batch = self.consumer.poll(None).await?;
+            let paused = if pauses { self.consumer.assignment() } else { Vec::new() };
+            self.consumer.pause(&paused)?;
+            sleep(time * batch.len() as u32).await;
+            records(&batch).for_each(|record| self.process(&record));
+            self.consumer.resume(&paused)?;
+        }
+    }
+
+    async fn pause_each(&self, time: Duration, ahead: u32) -> cursus_consumer::Result<()> {
+        let mut busy_until = BTreeMap::<TopicPartition, Instant>::new();
+        loop {
+            let batch = self.consumer.poll(Some(10 * TICK)).await?;
+            let now = Instant::now();
+            for record in records(&batch) {
+                let until = busy_until.entry(record.partition().clone()).or_insert(now);
+                *until = now.max(*until) + time;
+                self.process(&record);
+            }
+            let full = busy_until.iter().filter(|(_, until)| **until > now + time * ahead);
+            self.consumer.pause(&full.map(|(name, _)| name.clone()).collect::<Vec<_>>())?;
+            let idle = busy_until.extract_if(.., |_, until| *until <= now);
+            self.consumer.resume(&idle.map(|(name, _)| name).collect::<Vec<_>>())?;
+        }
+    }
+
+    async fn nack(&self, time: Duration, one_in: u64) -> cursus_consumer::Result<()> {
+        let draw = Draw::seeded(1);
+        loop {
+            for record in records(&self.consumer.poll(None).await?) {
+                sleep(time).await;
+                if draw.one_in(one_in) {
+                    self.consumer.nack(&record)?;
+                    self.tally().nacks += 1;
+                    sleep(50 * TICK).await;
+                    break;
+                }
+                self.process(&record);
+                self.consumer.ack(&record)?;
+            }
+        }
+    }
+}
+
+fn records(batch: &Batch) -> impl Iterator<Item = Record> {
+    (0..batch.len()).filter_map(|index| batch.get(index))
+}

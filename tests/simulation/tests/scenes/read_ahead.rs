@@ -1,0 +1,115 @@
+//! The limits on read-ahead neither slow a busy partition nor shorten batches, and discarded responses are counted.
+
+use std::time::Duration;
+
+use cursus_consumer::{Batching, Consumer};
+use cursus_simulation::{Scene, play};
+use tokio::time::{Instant, sleep};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn append(scene: &Scene, partition: u32, records: usize) {
+    let value = "v".repeat(1_000);
+    scene.cluster.produce("t", partition, (0..records).map(|key| (key.to_string(), value.clone()))).unwrap();
+}
+
+async fn started(scene: &Scene) -> Consumer {
+    scene.set_socket_buffer(4 << 20);
+    scene.add_round_trip(SECOND / 100);
+    let consumer = scene.consumer(&[]);
+    consumer.start(None).await.unwrap();
+    sleep(10 * SECOND).await;
+    consumer
+}
+
+/// Returns the simulated time for a burst on one partition, beside others that are idle or paused with a backlog.
+fn burst(partitions: u32, backlog_of_others: usize) -> Duration {
+    const RECORDS: usize = 300_000;
+    play(crate::default_cluster(), async |scene| {
+        scene.cluster.create_topic("t", partitions).unwrap();
+        if backlog_of_others > 0 {
+            (1..partitions).for_each(|partition| append(scene, partition, backlog_of_others));
+        }
+        let consumer = started(scene).await;
+        if backlog_of_others > 0 {
+            consumer.pause(&consumer.assignment()[1..]).unwrap();
+        }
+        append(scene, 0, RECORDS);
+        let mut received = consumer.poll(None).await.unwrap().len();
+        let start = Instant::now();
+        while received < RECORDS {
+            received += consumer.poll(None).await.unwrap().len();
+            sleep(SECOND / 500).await;
+        }
+        start.elapsed()
+    })
+}
+
+#[test]
+fn a_busy_partition_keeps_its_speed_among_199_idle_or_paused_ones() {
+    let (alone, idle, paused) = (burst(1, 0), burst(200, 0), burst(200, 1_000));
+    assert!(idle.max(paused).mul_f64(0.8) <= alone, "{idle:?} and {paused:?}, against {alone:?}");
+}
+
+#[test]
+fn batches_fill_up_after_a_seek() {
+    play(crate::default_cluster(), async |scene| {
+        scene.cluster.create_topic("t", 200).unwrap();
+        append(scene, 0, 20_000);
+        let consumer = started(scene).await;
+        consumer.seek(&consumer.assignment()[0], 100).unwrap();
+        let mut batches = consumer.batches_of(Batching::new(3_000, SECOND).unwrap());
+        for _ in 0..5 {
+            assert_eq!(batches.next().await.unwrap().unwrap().len(), 3_000);
+        }
+    });
+}
+
+#[test]
+fn a_seek_fetches_about_one_batch() {
+    play(crate::default_cluster(), async |scene| {
+        scene.cluster.create_topic("t", 1).unwrap();
+        append(scene, 0, 20_000);
+        let consumer = started(scene).await;
+        for offset in [5_000, 10, 12_000] {
+            let before = scene.sent();
+            consumer.seek(&consumer.assignment()[0], offset).unwrap();
+            assert_eq!(consumer.poll(None).await.unwrap().iter().next().unwrap().offset(), offset);
+            sleep(5 * SECOND).await;
+            assert!(scene.sent() - before < 600_000, "{} bytes", scene.sent() - before);
+        }
+    });
+}
+
+#[test]
+fn a_long_pause_opens_no_connection() {
+    play(crate::default_cluster(), async |scene| {
+        scene.cluster.create_topic("t", 20).unwrap();
+        scene.cluster.fill("t", 100_000, 1_000).unwrap();
+        let consumer = started(scene).await;
+        consumer.pause(&consumer.assignment()).unwrap();
+        assert!(consumer.poll(Some(30 * SECOND)).await.unwrap().is_empty());
+        let before = scene.opened_connections();
+        assert!(consumer.poll(Some(600 * SECOND)).await.unwrap().is_empty());
+        assert_eq!(scene.opened_connections(), before);
+    });
+}
+
+#[test]
+fn the_bytes_statistic_includes_discarded_responses() {
+    play(crate::default_cluster(), async |scene| {
+        scene.cluster.create_topic("t", 40).unwrap();
+        scene.cluster.fill("t", 40_000, 1_000).unwrap();
+        let consumer = scene.consumer(&[("mode", "polling".into())]);
+        consumer.start(None).await.unwrap();
+        for round in 0..30 {
+            for partition in consumer.assignment() {
+                consumer.seek(&partition, round).unwrap();
+                sleep(SECOND / 500).await;
+            }
+        }
+        sleep(5 * SECOND).await;
+        let (counted, read) = (consumer.statistics().bytes, scene.taken());
+        assert!((read * 95 / 100..read * 105 / 100).contains(&counted), "{counted} of {read} bytes");
+    });
+}
