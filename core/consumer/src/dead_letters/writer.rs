@@ -101,6 +101,10 @@ impl DeadLetterWriter {
         let batch = PublishEvents { topic: self.topic.clone(), partition, acks: "all", events: records };
         let connection = pool.control(leader, Purpose::DeadLetters);
         let Err(error) = self.cx.negotiator.protocol().publish(&connection, batch).await else { return Ok(()) };
+        // The connection may lead to another broker. No redirect would show that, because brokers forward a batch.
+        if matches!(error, RequestError::Broker(_)) {
+            pool.reconnect(leader, Purpose::DeadLetters);
+        }
 
         // Only METADATA and the permission check are believed about these two errors. A broker that has just lost the
         // partition forwards the batch without the client's principal, and one that has just started knows no topics.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cursus_wire::command::ProtocolInfo;
 use cursus_wire::extended::AnyRequest;
-use cursus_wire::{Meaning, ReplyError};
+use cursus_wire::{BrokerError, Meaning, ReplyError};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -97,6 +97,26 @@ impl Connection {
         self.liveness.is_suspect()
     }
 
+    /// Whether the broker has redirected a request to this connection's own address. The address then led to another
+    /// broker when the connection was opened, as after an IP address is reused, and only a new connection can help.
+    pub(super) fn is_misrouted(&self) -> bool {
+        self.liveness.misrouted.is_cancelled()
+    }
+
+    /// Cuts a wait short if the connection turns out to be [misrouted](Self::is_misrouted).
+    pub(super) async fn until_misrouted(&self, wait: impl Future<Output = ()>) {
+        self.liveness.misrouted.run_until_cancelled(wait).await;
+    }
+
+    fn is_redirect_to_self(&self, error: &BrokerError) -> bool {
+        let target = match error.meaning() {
+            Meaning::NotCoordinator(Some((host, port))) => Some(Address::new(host, port)),
+            Meaning::NotLeader(Some(leader)) => leader.parse().ok(),
+            _ => None,
+        };
+        target.is_some_and(|target| self.context.routes.locate(target, &self.address) == self.address)
+    }
+
     /// Whether the connection was opened or received data after `then`.
     pub(crate) fn is_active_since(&self, then: Instant) -> bool {
         self.liveness.is_active_since(then)
@@ -126,6 +146,9 @@ impl Connection {
     ) -> Result<ErasedReply, RequestError> {
         let started = Instant::now();
         let result = self.round_trip(request, timeout, conditions).await;
+        if matches!(&result, Err(RequestError::Broker(error)) if self.is_redirect_to_self(error)) {
+            self.liveness.misrouted.cancel();
+        }
         let outage = &self.context.health.outage;
         match &result {
             Ok(_) if !DISCOVERY.contains(&request.name) => outage.record_progress(),

@@ -248,7 +248,8 @@ impl Coordinator {
                         last = error.to_string();
                         let hint =
                             hint.map(|(host, port)| self.pool.routes().locate(Address::new(host, port), &address));
-                        // A redirect to the same broker is useless, so discover the coordinator again.
+                        // After a redirect to the same address, discover the coordinator again. The pool replaces the
+                        // connection.
                         self.set(hint.filter(|hint| *hint != address));
                     }
                     _ => {

@@ -13,6 +13,8 @@ pub(crate) struct Liveness {
     activity: Mutex<Activity>,
     /// Cancelled when the connection ends, if it was ever established.
     pub(super) lost: CancellationToken,
+    /// Cancelled when the connection turns out to lead to the wrong broker.
+    pub(super) misrouted: CancellationToken,
     /// The error of requests that arrive after the connection has failed. It is set before the connection is marked as
     /// dead.
     pub(super) failure: OnceLock<RequestError>,
@@ -30,7 +32,12 @@ struct Activity {
 impl Default for Liveness {
     fn default() -> Self {
         let activity = Activity { last: Instant::now(), is_paused: false, suspected: None };
-        Self { activity: Mutex::new(activity), lost: CancellationToken::new(), failure: OnceLock::new() }
+        Self {
+            activity: Mutex::new(activity),
+            lost: CancellationToken::new(),
+            misrouted: CancellationToken::new(),
+            failure: OnceLock::new(),
+        }
     }
 }
 

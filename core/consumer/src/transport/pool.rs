@@ -258,12 +258,13 @@ impl ConnectionPool {
         self.probes.get(self, broker, kind, partitions).await
     }
 
-    /// Returns the control connection for a purpose, replacing it if it is dead or suspect.
+    /// Returns the control connection for a purpose, replacing it if it is dead, suspect or misrouted.
     pub(crate) fn control(&self, address: &Address, purpose: Purpose) -> Connection {
         let mut state = self.state();
         let key = (address.clone(), purpose);
+        let is_trusted = |connection: &Connection| !connection.is_suspect() && !connection.is_misrouted();
         match state.control.get(&key).filter(|connection| !connection.is_dead()) {
-            Some(connection) if !connection.is_suspect() || !state.may_replace_control(&key) => connection.clone(),
+            Some(connection) if is_trusted(connection) || !state.may_replace_control(&key) => connection.clone(),
             _ => {
                 // While adding a connection, also drop the dead ones and those to brokers that are no longer known.
                 let PoolState { brokers, control, open_control, .. } = &mut *state;

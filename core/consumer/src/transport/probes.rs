@@ -58,7 +58,10 @@ impl ProbeConnection {
     }
 
     fn can_serve(&self, partitions: &[TopicPartition]) -> bool {
-        !self.is_dead() && !self.is_suspect() && !partitions.iter().any(|partition| self.has_served(partition))
+        !self.is_dead()
+            && !self.is_suspect()
+            && !self.is_misrouted()
+            && !partitions.iter().any(|partition| self.has_served(partition))
     }
 }
 
@@ -135,7 +138,7 @@ impl Probes {
         if kind.is_reusable() {
             // Probes are not hedged, so a connection is kept only until its silence would make it suspect.
             let (kept, idle_time) = (Arc::clone(&connection), pool.hedge_delay());
-            let keep = async move { kept.silence(Instant::now(), idle_time).await };
+            let keep = async move { kept.until_misrouted(kept.silence(Instant::now(), idle_time)).await };
             pool.spawn(self.closed.clone().run_until_cancelled_owned(keep));
         }
         connection

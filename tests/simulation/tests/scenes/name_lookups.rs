@@ -1,4 +1,4 @@
-//! Brokers that have host names, with slow, stuck and failing lookups, and with silent addresses.
+//! Brokers that have host names, with slow, stuck and failing lookups, and with silent and reused addresses.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use cursus_consumer::admin::Admin;
-use cursus_consumer::{Commit, Consumer, Environment, Settings, Value};
+use cursus_consumer::{Commit, Consumer, Environment, Failure, Handler, Record, RunOptions, Settings, Value};
 use cursus_embedded::{Options, WireVersion};
 use cursus_net::{BoxFuture, Listener, Network, Socket, SplitMix};
-use cursus_simulation::{Scene, play};
+use cursus_simulation::{Scene, connection_limit, play};
 use tokio::time::{Instant, sleep};
 
 const FIRST: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
@@ -33,6 +33,8 @@ struct State {
     error: Option<io::ErrorKind>,
     stuck: Option<&'static str>,
     silent: Vec<IpAddr>,
+    /// The port that every new connection reaches, whichever broker it was meant for.
+    misrouted_to: Option<u16>,
     silent_attempts: usize,
     stuck_lookups: usize,
     /// Each lookup holds a clone of its name's token.
@@ -84,7 +86,7 @@ impl Network for Dns {
             Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) })
         } else {
             state.first_connection.entry(address.port()).or_insert_with(Instant::now);
-            self.network.connect((Ipv4Addr::LOCALHOST, address.port()).into())
+            self.network.connect((Ipv4Addr::LOCALHOST, state.misrouted_to.unwrap_or(address.port())).into())
         }
     }
 
@@ -282,5 +284,67 @@ fn the_check_names_a_silent_address_but_not_one_that_refuses() {
         }
         *dns.state() = State { addresses: vec![FIRST, SECOND], silent: vec![FIRST, SECOND], ..State::default() };
         assert!(matches!(&check(&dns).await[..], [Err(text)] if text.contains("no connection within")));
+    });
+}
+
+/// Makes every name lead to broker 0 for the next three seconds.
+fn misroute(scene: &Scene, dns: &Arc<Dns>) {
+    dns.state().misrouted_to = Some(9000);
+    scene.cluster.cut_connections(None).unwrap();
+    let dns = Arc::clone(dns);
+    tokio::spawn(async move {
+        sleep(Duration::from_secs(3)).await;
+        dns.state().misrouted_to = None;
+    });
+}
+
+#[test]
+fn commits_resume_after_the_coordinators_name_has_led_to_another_broker() {
+    with_names(48, async |scene, dns| {
+        scene.cluster.move_coordinator("g", 1).unwrap();
+        let consumer = dns.consumer(&[]);
+        assert_reads_within(5, scene, &consumer).await;
+        misroute(scene, &dns);
+        assert_reads_within(15, scene, &consumer).await;
+        // Broker 0 has had the connections for all three.
+        assert!(scene.peak_connections(0) <= 3 * connection_limit(consumer.settings()));
+    });
+}
+
+#[test]
+fn probes_resume_after_a_leaders_name_has_led_to_another_broker() {
+    for records in [0, 10] {
+        with_names(1, async |scene, dns| {
+            scene.cluster.move_coordinator("g", 0).unwrap();
+            scene.cluster.move_leader("t", 0, 1).unwrap();
+            scene.cluster.fill("t", records, 10).unwrap();
+            misroute(scene, &dns);
+            let consumer = dns.consumer(&[("auto_offset_reset", "latest".into())]);
+            consumer.start(Some(Duration::from_secs(10))).await.unwrap();
+            sleep(Duration::from_secs(10)).await;
+            assert_reads_within(5, scene, &consumer).await;
+        });
+    }
+}
+
+#[test]
+fn a_dead_letter_reaches_its_leader_after_the_name_has_led_to_another_broker() {
+    with_names(1, async |scene, dns| {
+        scene.cluster.create_topic("dead", 1).unwrap();
+        scene.cluster.move_leader("dead", 0, 1).unwrap();
+        scene.cluster.move_leader("t", 0, 0).unwrap();
+        scene.cluster.move_coordinator("g", 0).unwrap();
+        scene.cluster.fill("t", 1, 10).unwrap();
+        // A real broker forwards the batch without the client's principal.
+        scene.cluster.fail_next("BATCH", usize::MAX, "NOT_AUTHORIZED_FOR_TOPIC").unwrap();
+        misroute(scene, &dns);
+        let consumer = dns.consumer(&[]);
+        let handler = Handler::records(|_: Record| async { Err::<(), _>(Failure::new("bad")) });
+        tokio::spawn(async move { consumer.run_with(RunOptions::default().dead_letter_topic("dead"), handler).await });
+        sleep(Duration::from_secs(10)).await;
+        let writes = scene.cluster.requests().into_iter().filter(|request| request.command == "BATCH");
+        let mut brokers = Vec::from_iter(writes.map(|request| request.broker));
+        brokers.dedup();
+        assert_eq!(brokers, [0, 1]);
     });
 }
