@@ -60,7 +60,10 @@ from cursus_consumer.errors import (
 )
 
 if TYPE_CHECKING:
+    # Only the native module imports `testing` and `threads`. Bundlers such as PyInstaller find them here.
+    from cursus_consumer import testing as _testing  # noqa: F401
     from cursus_consumer._asyncio import AsyncConsumer
+    from cursus_consumer._handlers import threads as _threads  # noqa: F401
     from cursus_consumer._to_thread import to_thread
 
 __all__ = [
