@@ -8,7 +8,14 @@ from typing import Any
 
 import pytest
 from conftest import MakeConsumer
-from cursus_consumer import Consumer, InvalidArgumentError, InvalidSettingError, TimedOutError, TopicPartition
+from cursus_consumer import (
+    AsyncConsumer,
+    Consumer,
+    InvalidArgumentError,
+    InvalidSettingError,
+    TimedOutError,
+    TopicPartition,
+)
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, duration
 
@@ -19,6 +26,7 @@ NEEDED: dict[str, Any] = {"brokers": ["127.0.0.1:9000"], "topic": "orders", "gro
     ("settings", "message"),
     [
         ({"grup_id": "x"}, 'no setting "grup_id": did you mean group_id'),
+        ({"topics": ["a", "b"]}, "To read several topics, call subscribe"),
         ({"bootstrap_servers": "x"}, "The settings are brokers, topic, group_id"),
         ({"mode": "push"}, "it must be one of auto, polling, streaming"),
         (
@@ -195,3 +203,10 @@ def test_error_chains_the_exception_being_handled() -> None:
 def test_topics_must_be_strings(topics: Any, kind: str) -> None:
     with pytest.raises(TypeError, match=f"topics must be a str or an iterable of str, not {kind}"):
         Consumer(brokers=["127.0.0.1:9000"], group_id="billing").subscribe(topics)
+
+
+@pytest.mark.parametrize("consumer_class", [Consumer, AsyncConsumer])
+@pytest.mark.parametrize("argument", [NEEDED, "orders"])
+def test_positional_settings_point_to_keyword_arguments(consumer_class: Any, argument: object) -> None:
+    with pytest.raises(TypeError, match=r"keyword arguments.*\*\*settings"):
+        consumer_class(argument)

@@ -79,7 +79,7 @@ def test_poll_before_assign_fails(standalone: Consumer) -> None:
         lambda: next(standalone.batches()),
     ]
     for call in calls:
-        with pytest.raises(InvalidStateError, match="without a group_id, assign partitions first"):
+        with pytest.raises(InvalidStateError, match="set group_id to join a group, or assign partitions"):
             call()
     assert standalone.state == "new"
 

@@ -78,6 +78,7 @@ def test_process_environment_is_the_default(cluster: EmbeddedCluster, monkeypatc
     [
         ("CURSUS_CONSUMER_MAX_POLL_RECORDS", "many", "it must be a whole number from 1"),
         ("CURSUS_CONSUMER_TLS", "perhaps", "it must be true or false"),
+        ("CURSUS_CONSUMER_TOPICS", "a,b", "To read several topics, call subscribe."),
         ("CURSUS_CONSUMER_GROUP", "billing", "did you mean CURSUS_CONSUMER_GROUP_ID?"),
     ],
 )

@@ -80,14 +80,16 @@ fn run_on_threads<'py>(
 #[pymethods]
 impl Consumer {
     #[new]
-    #[pyo3(signature = (*, key_deserializer=None, value_deserializer=None, **settings))]
+    #[pyo3(signature = (*positional, key_deserializer=None, value_deserializer=None, **settings))]
+    #[pyo3(text_signature = "(*, key_deserializer=None, value_deserializer=None, **settings)")]
     fn new(
         py: Python<'_>,
+        positional: &Bound<'_, PyTuple>,
         key_deserializer: Option<Bound<'_, PyAny>>,
         value_deserializer: Option<Bound<'_, PyAny>>,
         settings: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<PyClassInitializer<Self>> {
-        let base = BaseConsumer::new(py, key_deserializer, value_deserializer, settings)?;
+        let base = BaseConsumer::new(py, positional, key_deserializer, value_deserializer, settings)?;
         Ok(PyClassInitializer::from(base).add_subclass(Self))
     }
 

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use cursus_bindings_common::Client;
 use cursus_consumer::{Consumer, Error, ErrorKind, State};
 use pyo3::PyTraverseError;
-use pyo3::exceptions::PyResourceWarning;
+use pyo3::exceptions::{PyResourceWarning, PyTypeError};
 use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyString};
+use pyo3::types::{PyDict, PyString, PyTuple};
 
 use crate::arguments::{CLOSE, MaxRecords, Seconds, Unsigned};
 use crate::asyncio::AsyncCalls;
@@ -93,13 +93,21 @@ fn warn_unclosed(py: Python<'_>, consumer: &str) {
 #[pymethods]
 impl BaseConsumer {
     #[new]
-    #[pyo3(signature = (*, key_deserializer=None, value_deserializer=None, **settings))]
+    #[pyo3(signature = (*positional, key_deserializer=None, value_deserializer=None, **settings))]
+    #[pyo3(text_signature = "(*, key_deserializer=None, value_deserializer=None, **settings)")]
     pub(crate) fn new(
         py: Python<'_>,
+        positional: &Bound<'_, PyTuple>,
         key_deserializer: Option<Bound<'_, PyAny>>,
         value_deserializer: Option<Bound<'_, PyAny>>,
         settings: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Self> {
+        if !positional.is_empty() {
+            return Err(PyTypeError::new_err(
+                "a consumer takes its settings as keyword arguments, such as brokers=[...] and topic=\"orders\". \
+                 Pass a dict as **settings",
+            ));
+        }
         let deserializers = DeserializersRef::new(key_deserializer, value_deserializer)?;
         logging::start(py)?;
         // Import this now, because the process may have no descriptor left when a callback returns.

@@ -122,7 +122,7 @@ impl Consumer {
             let settings = self.settings();
             let message = match settings.group_id() {
                 Some(_) => format!("subscribe to a topic first, or set {}", settings.spelled("topic")),
-                None => format!("without a {}, assign partitions first", settings.spelled("group_id")),
+                None => format!("set {} to join a group, or assign partitions first", settings.spelled("group_id")),
             };
             return Err(Error::new(ErrorKind::InvalidState, format!("there is nothing to read: {message}")));
         }

@@ -37,6 +37,11 @@ impl Spelling {
 /// Kafka setting names that are too different from ours to be matched by similarity.
 const KAFKA_NAMES: [(&str, &str); 2] = [("bootstrapservers", "brokers"), ("dlqtopic", "dead_letter_topic")];
 
+/// Returns a sentence for an unknown name that stands for a method, or else an empty string.
+pub(super) fn method_hint(typed: &str) -> &'static str {
+    if typed.eq_ignore_ascii_case("topics") { "To read several topics, call subscribe. " } else { "" }
+}
+
 /// Suggests a setting for an unknown name: its Kafka equivalent, the setting for the run option of that name, a name
 /// that contains it, or a similar name.
 pub(super) fn nearest(typed: &str, options: &[RunOption]) -> Option<&'static str> {

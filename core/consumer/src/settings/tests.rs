@@ -57,11 +57,11 @@ fn misspelled_name_gets_a_suggestion() {
         ("session_timeout_ms", "expected_session_timeout_ms"),
         ("tls_ca", "tls_ca_file"),
         ("token", "auth_token"),
-        ("topics", "topic"),
     ] {
         let message = refused(&[(typed, "x".into())]);
         assert!(message.contains(&format!("did you mean {meant}? The settings are brokers, topic")), "{message}");
     }
+    assert!(refused(&[("topics", "x".into())]).contains("did you mean topic? To read several topics, call subscribe."));
     assert!(refused(&[("x", "x".into())]).contains("\"x\": The settings are"));
 }
 
