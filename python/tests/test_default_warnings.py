@@ -32,3 +32,9 @@ def test_retention_before_a_group_exists_does_not_warn(cluster):
     cluster.produce("orders", ["v"] * 100, 0)
     cluster.delete_records("orders", 0, 55)
     assert warnings_of(cluster, "consumer.poll()") == []
+
+
+def test_a_missing_topic_in_a_list_warns(cluster):
+    body = "consumer.subscribe(['orders', 'typo']); consumer.start()"
+    [warning] = warnings_of(cluster, body, group_template="{group}.{topic}", topic_missing_timeout_ms=100)
+    assert 'cannot read topic "typo"' in warning

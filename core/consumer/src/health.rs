@@ -218,6 +218,15 @@ impl Health {
         }
     }
 
+    /// Records that the brokers deny a topic, a group or a feature. That has its own warning, and explains the lack of
+    /// progress better than an earlier connection error, unless some operation still gets no response.
+    pub(crate) fn on_denial(&self) {
+        let is_unreachable = self.status().failures.values().any(|failure| failure.unreachable);
+        if !is_unreachable {
+            self.outage.dismiss();
+        }
+    }
+
     pub(crate) fn recovered(&self, operation: &Operation) {
         if self.status().failures.remove(operation).is_some() {
             tracing::info!(target: "cursus_consumer::brokers", "{operation} works again");

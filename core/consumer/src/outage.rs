@@ -51,6 +51,11 @@ impl Outage {
         (state.has_response, state.unreachable) = (true, None);
     }
 
+    /// Forgets the failures so far, so that only new ones lead to a warning.
+    pub(crate) fn dismiss(&self) {
+        self.state().since = None;
+    }
+
     /// Records that a request that any broker could have served got no response.
     pub(crate) fn record_unreachable(&self, cause: &str) {
         self.state().unreachable = Some(cause.to_owned());

@@ -103,9 +103,14 @@ impl Sightings {
         self.state().last_disconnect.map_or(start, |last_disconnect| last_disconnect.max(start))
     }
 
-    /// Whether there are signs of a restart that would explain a denial, however long the consumer has waited.
-    pub(crate) fn suspects_restart(&self, subject: &Subject) -> bool {
-        self.state().suspects_restart(subject)
+    /// Whether a denial of the subject has been doubted since it was last seen.
+    pub(crate) fn has_doubted(&self, subject: &Subject) -> bool {
+        self.state().doubts.contains_key(subject)
+    }
+
+    /// Whether the consumer saw the subject before a restart, so that it doubts denials even on a working cluster.
+    pub(crate) fn has_vanished_in_a_restart(&self, subject: &Subject) -> bool {
+        self.state().has_vanished_in_a_restart(subject)
     }
 
     /// Records a denial, and returns whether a restart may still explain it.

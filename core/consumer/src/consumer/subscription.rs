@@ -20,7 +20,7 @@ impl Consumer {
     /// Records of a removed topic can be committed until the rebalance listener has handled the revocation, for at most
     /// `revocation_timeout_ms`. Those marked as processed are committed automatically.
     ///
-    /// If a topic does not exist, the consumer waits for it and reports that in its statistics. If it is the only topic
+    /// If a topic does not exist, the consumer waits for it and logs a warning. If it is the only topic
     /// that the group can read, the consumer closes with [`ErrorKind::UnknownTopic`].
     ///
     /// A multi-topic group accepts only its registered topics. A classic or cooperative group reads one topic: the one

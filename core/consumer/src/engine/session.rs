@@ -238,9 +238,18 @@ impl Session {
         if self.member.state().is_assigned() && !self.metadata.is_searching() {
             self.monitor.probe();
             if is_full_check {
-                let coordinator = self.member.state().is_classic().then(|| self.member.coordinator().clone());
+                let coordinator = self.checks_group_partitions().then(|| self.member.coordinator().clone());
                 self.monitor.check(coordinator, observe_commits(self.cx.clone(), self.member.offsets()));
             }
+        }
+    }
+
+    /// Whether to look for partitions that the group does not assign. The description of a multi-topic group lists all
+    /// topics, so each topic requests it only until its own count matches.
+    fn checks_group_partitions(&self) -> bool {
+        match self.member.fencing() {
+            Fencing::Registration(_) => !self.monitor.group_assigns(self.metadata.leaders.count()),
+            _ => self.member.state().is_classic(),
         }
     }
 

@@ -7,11 +7,16 @@ use std::collections::BTreeSet;
 
 use cursus_assignment::Pattern;
 use cursus_wire::{Topic, reply};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Duration, Instant, sleep};
 
+use super::pattern_warnings::NO_MATCH_REMEDY;
 use crate::sightings::{REPLAY_TIME, Subject};
 use crate::transport::{RequestError, quorum};
-use crate::{absence::Absence, context::Context, types::State};
+use crate::{absence::Absence, context::Context, delivery::EndStatus, types::State};
+
+/// How long a job that has read everything may wait for a replay before a warning is logged. Its last commit normally
+/// ends the wait sooner.
+const WARN_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct JobTopics {
@@ -21,6 +26,9 @@ pub(super) struct JobTopics {
     answered_since: Option<Instant>,
     /// The topics of the first listing that is known to be complete.
     required: Option<BTreeSet<Topic>>,
+    /// Since when the job has had nothing to do but wait for such a listing.
+    idle_since: Option<Instant>,
+    has_warned: bool,
 }
 
 impl JobTopics {
@@ -39,7 +47,31 @@ impl JobTopics {
         if self.required.is_none() && (is_first && topics.is_empty() || self.follows_replay(cx)) {
             self.required = Some(topics.clone());
         }
+        if self.is_searching() {
+            self.warn_if_idle(cx);
+        }
         self.required.is_some()
+    }
+
+    /// Whether the next listing may still show topics that existed at the job's start.
+    pub(super) fn is_searching(&self) -> bool {
+        self.required.is_none()
+    }
+
+    fn warn_if_idle(&mut self, cx: &Context) {
+        if !matches!(cx.delivery.end.status(), EndStatus::Finished { .. }) {
+            self.idle_since = None;
+            return;
+        }
+        let has_lasted = self.idle_since.get_or_insert_with(Instant::now).elapsed() >= WARN_AFTER;
+        if has_lasted && !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(
+                target: "cursus_consumer::stalled",
+                "the job has read its topics, but waits up to {} s for more, because it has lost a connection and \
+                 restarted brokers list their topics only gradually. Subscribe to topics by name to avoid this wait",
+                REPLAY_TIME.as_secs()
+            );
+        }
     }
 
     fn follows_replay(&mut self, cx: &Context) -> bool {
@@ -79,7 +111,7 @@ pub(super) async fn list_until_matched(cx: &Context, pattern: &Pattern) -> Resul
         if absence.on_denial(cx, requested) {
             tracing::warn!(
                 target: "cursus_consumer::stalled",
-                "the job has nothing to read, because no topic matches {:?}. Check the pattern and the permissions",
+                "the job has nothing to read, because no topic matches {:?}. {NO_MATCH_REMEDY}",
                 pattern.as_str()
             );
             absence.leave_job_incomplete_if_restarted(cx);

@@ -17,6 +17,7 @@ pub(crate) mod member;
 mod membership;
 mod multi_topic;
 pub(crate) mod pattern;
+mod pattern_warnings;
 pub(crate) mod revocation;
 mod selector;
 mod subscription;

@@ -7,6 +7,7 @@ use cursus_wire::{Topic, reply};
 use tokio::time::{Duration, Instant};
 
 use super::job_topics::{JobTopics, list_until_matched};
+use super::pattern_warnings::PatternWarnings;
 use crate::context::{Context, Spawner};
 use crate::transport::{RequestError, quorum::list_topics};
 use crate::{backoff::Backoff, health::Operation};
@@ -27,6 +28,7 @@ pub(crate) struct PatternResolver {
     is_retry_scheduled: bool,
     /// Set with `stop_at_end`.
     job: Option<JobTopics>,
+    warnings: PatternWarnings,
     failing_since: Option<Instant>,
     has_warned: bool,
 }
@@ -40,6 +42,7 @@ impl PatternResolver {
             is_listing: false,
             is_retry_scheduled: false,
             job: None,
+            warnings: PatternWarnings::default(),
             failing_since: None,
             has_warned: false,
         }
@@ -52,6 +55,9 @@ impl PatternResolver {
         };
         if std::mem::replace(&mut self.is_listing, true) {
             return;
+        }
+        if !is_resolved {
+            self.warnings = PatternWarnings::default();
         }
         let cx = Arc::clone(&self.cx);
         let is_new_job = cx.settings.stop_at_end() && !is_resolved;
@@ -98,6 +104,12 @@ impl PatternResolver {
         }
         topics.extend(existing);
         topics.retain(|topic| pattern.matches(topic.as_str()) && cx.settings.group_of(topic).is_ok());
+        self.warnings.check_names(cx, pattern, &listed.topics, self.job.as_ref().is_some_and(JobTopics::is_searching));
+        if self.job.is_none()
+            && let Some(delay) = self.warnings.check_first_topic(pattern, !topics.is_empty())
+        {
+            self.spawner.after(delay, Response::RetryDue);
+        }
         let is_complete = self.job.as_mut().is_none_or(|job| job.on_listed(cx, &topics));
         cx.delivery.subscription.resolve(pattern, topics, is_complete);
     }

@@ -15,6 +15,8 @@ pub(crate) enum Reason {
     MissingTopic(Topic),
     /// A pattern has given up on topics that may be missing only because of a restart.
     DeniedInRestart(Subject),
+    /// A pattern matches topics whose names the consumer rejects. The text has the first name and the remedy.
+    RejectedTopics(String),
     OutOfReach {
         partition: TopicPartition,
         position: u64,
@@ -77,6 +79,7 @@ impl Reason {
                 "brokers that may still be recovering from a restart report {subject} as missing. Check the brokers, \
                  and run it again"
             )),
+            Self::RejectedTopics(explanation) => incomplete(explanation),
             Self::OutOfReach { partition, position, end, obstacle } => format!(
                 "the job ends {partition} at offset {position} instead of {end}, because {}. Check the brokers, and \
                  run it again",

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use cursus_wire::{Group, reply::Bounds};
+use cursus_wire::{Group, Topic, reply::Bounds, reply::GroupStatus};
 use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
@@ -54,11 +54,22 @@ pub(crate) struct LogMonitor {
     /// The partitions whose fetch position differed from the log end at the last check. Each entry has that position,
     /// and the log end at which the partition's stream was last reopened, if it was.
     off_end: BTreeMap<TopicPartition, (u64, Option<u64>)>,
+    /// How many of the topic's partitions the group assigned when it was last described.
+    group_partitions: Option<usize>,
 }
 
 impl LogMonitor {
     pub(crate) fn new(cx: Arc<Context>, client: LogClient, group: Group, spawner: Spawner<Response>) -> Self {
-        Self { cx, spawner, client, group, is_checking: false, is_probing: false, off_end: BTreeMap::new() }
+        Self {
+            cx,
+            spawner,
+            client,
+            group,
+            is_checking: false,
+            is_probing: false,
+            off_end: BTreeMap::new(),
+            group_partitions: None,
+        }
     }
 
     /// Requests the leaders, the watermarks and, given a coordinator, the group's partition count. `before_watermarks`
@@ -86,10 +97,15 @@ impl LogMonitor {
                 }
             };
             let (watermarks, _) = client.unverified_with(&metadata, &partitions, &on_bounds).await;
-            let count = async { Some(coordinator?.status().await.ok()?.partition_count) };
+            let count = async { assigned_count(&coordinator?.status().await.ok()?, &client.topic) };
             Ok(Report { metadata, positions, requested, watermarks, group_partitions: count.await })
         };
         self.spawner.spawn(async { Response::Check(report.await) });
+    }
+
+    /// Whether the group is known to assign this many of the topic's partitions.
+    pub(crate) fn group_assigns(&self, count: usize) -> bool {
+        self.group_partitions == Some(count)
     }
 
     /// Requests metadata after a delay unless a record arrives first. This detects a deleted topic, because brokers
@@ -187,7 +203,8 @@ impl LogMonitor {
         true
     }
 
-    fn report_unassigned(&self, count: usize, assigned: usize) {
+    fn report_unassigned(&mut self, count: usize, assigned: usize) {
+        self.group_partitions = Some(assigned);
         let (topic, group) = (&self.client.topic, &self.group);
         let operation = Operation::UnassignedPartitions(topic.clone());
         if assigned == 0 || assigned >= count {
@@ -197,6 +214,22 @@ impl LogMonitor {
             "topic {topic} has {count} partitions, but group {group} assigns only the {assigned} that existed when it was created. \
              Use another group to consume the others"
         );
+        let is_known = self.cx.health.status().failures.contains_key(&operation);
+        // A job names the unread partitions when it ends.
+        if !is_known && !self.cx.settings.stop_at_end() {
+            tracing::warn!(target: "cursus_consumer::stalled", "{reason}");
+        }
         self.cx.health.failed(operation, &reason);
     }
+}
+
+/// Returns how many of a topic's partitions a group assigns. A multi-topic group shows that only in its members'
+/// assignments, once they are complete.
+fn assigned_count(status: &GroupStatus, topic: &Topic) -> Option<usize> {
+    if status.topics.is_empty() && status.topic_pattern.is_empty() {
+        return Some(status.partition_count);
+    }
+    let assigned = || status.topic_assignments.values().flatten();
+    let is_complete = assigned().count() >= status.partition_count;
+    is_complete.then(|| assigned().filter(|(name, _)| name == topic.as_str()).count())
 }

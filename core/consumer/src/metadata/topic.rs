@@ -12,6 +12,9 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::{absence::Absence, sightings::Subject};
 use crate::{backoff::Backoff, health::Operation, transport::RequestError};
 
+/// How long a topic may be denied before a warning is logged, if `topic_missing_timeout_ms` is longer.
+const WARN_AFTER: Duration = Duration::from_secs(10);
+
 pub(crate) struct Response {
     /// The id that matches this response to a request of the group membership state machine. `None` for a leader
     /// refresh.
@@ -39,6 +42,7 @@ pub(crate) struct TopicMetadata {
     /// The topic counts as missing, and the consumer runs without it.
     is_skipped: bool,
     was_missing: bool,
+    has_warned: bool,
 }
 
 impl TopicMetadata {
@@ -54,6 +58,7 @@ impl TopicMetadata {
             is_refreshing: false,
             is_skipped: false,
             was_missing: false,
+            has_warned: false,
         }
     }
 
@@ -96,6 +101,7 @@ impl TopicMetadata {
 
     pub(crate) fn update(&mut self, snapshot: &MetadataSnapshot) -> Changes {
         self.clear_failure();
+        self.has_warned = false;
         self.leaders.update(snapshot);
         let is_truncated = self.lifecycle.update(snapshot.lifecycle_epoch);
         Changes { has_reappeared: std::mem::take(&mut self.was_missing), is_truncated }
@@ -128,7 +134,13 @@ impl TopicMetadata {
             return Ok(());
         };
         self.was_missing = true;
-        if !self.is_skipped && !self.absence.on_denial(&self.cx, *requested) {
+        if self.is_skipped {
+            health.on_denial();
+        } else if !self.absence.on_denial(&self.cx, *requested) {
+            // The wait after a restart has a warning of its own.
+            if self.absence.duration() >= Some(WARN_AFTER) && !self.absence.follows_restart(&self.cx) {
+                self.warn_of_absence();
+            }
             return Ok(());
         }
         if !self.is_skipped && subscription.pattern().is_some() {
@@ -137,6 +149,10 @@ impl TopicMetadata {
         if is_optional || subscription.pattern().is_some() || subscription.topics().len() > 1 {
             subscription.set_missing(topic, true);
             self.is_skipped = true;
+            // A job names its missing topics when it ends.
+            if !self.cx.settings.stop_at_end() {
+                self.warn_of_absence();
+            }
             return Ok(());
         }
         let message = format!(
@@ -145,6 +161,17 @@ impl TopicMetadata {
             self.absence.duration().unwrap_or_default()
         );
         Err(Error::from_broker(ErrorKind::UnknownTopic, message, cause.clone()))
+    }
+
+    /// Warns once until the topic appears. A pattern's topics may be deleted without any fault.
+    fn warn_of_absence(&mut self) {
+        if self.cx.delivery.subscription.pattern().is_none() && !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(
+                target: "cursus_consumer::stalled",
+                "cannot read topic {:?}, because the brokers report it as missing. Check its name, or create it",
+                self.client.topic.as_str()
+            );
+        }
     }
 
     /// Returns the delay to add to each retry. It is nonzero if the consumer runs without this topic because it is

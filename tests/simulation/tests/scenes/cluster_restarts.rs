@@ -355,7 +355,8 @@ fn a_job_with_a_pattern_waits_until_the_brokers_list_their_topics_again() {
             kill(scene, 0..3).await;
             restart_after(2, scene, 0..3).await;
             let job = job_with_pattern(scene, pattern, Value::Unset);
-            assert_eq!((count(&job).await, job.reached_end()), (expected, true));
+            // Without a match, the job cannot tell a typo from a long replay.
+            assert_eq!((count(&job).await, job.reached_end()), (expected, expected > 0));
         });
     }
 }

@@ -27,6 +27,7 @@ mod sessions;
 mod slow;
 mod streams;
 mod topics;
+mod unread;
 mod warnings;
 
 use cursus_embedded::{ClusterConfig, Options, WireVersion};

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::fmt::Debug;
 use std::sync::Once;
 
-use tracing::{Event, Metadata, field::Field};
+use tracing::{Event, Level, Metadata, field::Field};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::registry::Registry;
 
@@ -30,11 +30,24 @@ impl Warnings {
     pub(crate) fn containing(&self, text: &str) -> Vec<String> {
         LINES.with_borrow(|lines| lines.iter().filter(|line| line.contains(text)).cloned().collect())
     }
+
+    /// Checks that there is exactly one warning, and that it has all these parts.
+    #[track_caller]
+    pub(crate) fn assert_one(&self, parts: &[&str]) {
+        let lines = self.containing("");
+        assert!(lines.len() == 1 && parts.iter().all(|part| lines[0].contains(part)), "{lines:?}");
+    }
+
+    #[track_caller]
+    pub(crate) fn assert_none(&self) {
+        assert_eq!(self.containing(""), Vec::<String>::new());
+    }
 }
 
 impl Layer<Registry> for Warnings {
     fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, Registry>) -> bool {
-        metadata.target() == "cursus_consumer::stalled"
+        *metadata.level() == Level::WARN
+            && matches!(metadata.target(), "cursus_consumer::stalled" | "cursus_consumer::outage")
     }
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, Registry>) {
