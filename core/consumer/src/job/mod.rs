@@ -59,7 +59,8 @@ pub(crate) struct Remainder {
     pub(crate) is_flushing: bool,
 }
 
-pub(crate) struct Job {
+/// A job's phase, and the evidence for its verdict.
+pub(crate) struct JobOutcome {
     phase: Phase,
     reasons: BTreeSet<Reason>,
     /// The commits that the verdict waits for.
@@ -69,7 +70,7 @@ pub(crate) struct Job {
     spelling: Spelling,
 }
 
-impl Job {
+impl JobOutcome {
     pub(crate) fn new(spelling: Spelling) -> Self {
         Self {
             phase: Phase::Reading,

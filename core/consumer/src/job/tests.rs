@@ -63,7 +63,7 @@ fn events_lead_to_one_verdict() {
         (vec![EndReached, closing(clean()), CallbackFailed], Done, Some(Reason::FlushFailed)),
     ];
     for (events, phase, reason) in table {
-        let mut job = Job::new(Spelling::Snake);
+        let mut job = JobOutcome::new(Spelling::Snake);
         events.iter().cloned().for_each(|event| job.on(event));
         if phase == Done {
             assert_eq!(job.reached_end(), reason.is_none(), "{events:?}");

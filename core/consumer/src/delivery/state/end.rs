@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use cursus_wire::RecordBatch;
 
-use crate::job::{Event, Job};
+use crate::job::{Event, JobOutcome};
 use crate::types::{OffsetMap, TopicPartition};
 
 /// The state of `stop_at_end` that outlives an assignment.
@@ -19,7 +19,7 @@ pub(crate) struct Ends {
     /// The application acknowledges its last records only after it has seen the stop begin.
     pub(crate) acks_follow_stop: bool,
     /// `None` without `stop_at_end`.
-    pub(crate) job: Option<Job>,
+    pub(crate) job: Option<JobOutcome>,
     pub(crate) has_group: bool,
 }
 
@@ -31,7 +31,7 @@ impl Ends {
     }
 
     pub(crate) fn is_finishing(&self) -> bool {
-        self.job.as_ref().is_some_and(Job::is_finishing)
+        self.job.as_ref().is_some_and(JobOutcome::is_finishing)
     }
 }
 
