@@ -21,8 +21,8 @@ use crate::{environment::Environment, shared::Shared};
 pub(crate) mod aliases;
 mod commit;
 pub mod driver;
-mod end;
 mod end_probe;
+mod end_watch;
 mod handler;
 mod health;
 mod peer_wait;
@@ -152,7 +152,7 @@ impl Consumer {
                 engine.run().await;
             };
             if settings.stop_at_end() {
-                self.0.shared.environment.runtime.spawn(end::stop_at_end(self).instrument(span.clone()));
+                self.0.shared.environment.runtime.spawn(end_watch::stop_at_end(self).instrument(span.clone()));
             }
             self.0.shared.environment.runtime.spawn(running.instrument(span));
         }

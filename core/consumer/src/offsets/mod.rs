@@ -3,7 +3,7 @@
 mod client;
 mod commit_queue;
 pub(crate) mod committer;
-mod end;
+mod end_lookup;
 mod handover;
 mod peers;
 mod query;
@@ -11,7 +11,7 @@ mod reset;
 mod start;
 
 pub(crate) use client::{GroupOffsets, is_fencing, observe_commits};
-pub(crate) use end::{Exhausted, is_denial};
+pub(crate) use end_lookup::{Exhausted, is_denial};
 pub(crate) use handover::Handover;
 pub(crate) use peers::{Holder, Peers};
 pub(crate) use query::{Position, QueryClient};

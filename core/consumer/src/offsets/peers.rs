@@ -6,7 +6,7 @@ use cursus_wire::{Meaning, Member, reply::GroupStatus};
 use futures_util::future::try_join_all;
 use tokio::time::timeout;
 
-use super::{end::look_up_ends, query::QueryClient, reset::CONCURRENCY};
+use super::{end_lookup::look_up_ends, query::QueryClient, reset::CONCURRENCY};
 use crate::transport::{RequestError, is_retryable};
 use crate::types::TopicPartition;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::try_join_all;
 
 use super::client::{GroupOffsets, is_fencing};
-use super::end::look_up_ends;
+use super::end_lookup::look_up_ends;
 use super::reset::{CONCURRENCY, OffsetResolver, ResetError, Starts, all_of, warn_if_zero_is_deleted};
 use crate::transport::{RequestError, is_retryable};
 use crate::{delivery::Start, protocol::Fencing, shared::Shared, types::TopicPartition};
