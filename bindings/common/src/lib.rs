@@ -15,6 +15,7 @@ pub mod logging;
 mod network;
 pub mod panic;
 pub mod poll;
+mod resources;
 pub mod run;
 pub mod runtime;
 pub mod signals;

@@ -8,7 +8,7 @@ use std::{io, thread};
 use cursus_net::{BoxFuture, Listener, Network, Socket, Tcp};
 use tokio::sync::oneshot;
 
-use crate::runtime::resource_exhausted;
+use crate::resources::resource_exhausted;
 use crate::signals::with_signals_blocked;
 
 pub(crate) struct SystemNetwork;

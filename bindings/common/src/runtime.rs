@@ -5,11 +5,12 @@ use std::time::Duration;
 use std::{io, mem, thread};
 
 use arc_swap::ArcSwapOption;
-use cursus_consumer::{Environment, Error, ErrorKind, Result};
+use cursus_consumer::{Environment, Result};
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::fork;
 use crate::network::SystemNetwork;
+use crate::resources::resource_exhausted;
 use crate::signals::{block_signals, with_signals_blocked};
 
 /// Two threads are enough for network I/O and decoding, and leave the other cores to the application.
@@ -83,13 +84,6 @@ fn check_threads() -> Result<()> {
         joined.into_iter().collect::<io::Result<()>>()
     })
     .map_err(|error| resource_exhausted("threads", &error))
-}
-
-/// Builds the error for an exhausted operating system resource.
-pub(crate) fn resource_exhausted(resource: &str, error: &io::Error) -> Error {
-    let message =
-        format!("the process has run out of {resource}: {error}. Raise its resource limits or use fewer {resource}");
-    Error::new(ErrorKind::Internal, message)
 }
 
 #[cfg(test)]

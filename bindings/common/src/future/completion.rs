@@ -45,7 +45,7 @@ mod pipe {
 
     use cursus_consumer::Result;
 
-    use crate::{fork, runtime};
+    use crate::{fork, resources::resource_exhausted};
 
     /// The finished tasks of one event loop. The pipe holds one byte while there are any, so it never blocks.
     #[derive(Debug)]
@@ -59,7 +59,7 @@ mod pipe {
     impl CompletionPipe {
         /// Opens the pipe, which fails if the process has no free descriptors.
         pub fn new() -> Result<Self> {
-            let (reader, writer) = io::pipe().map_err(|error| runtime::resource_exhausted("files", &error))?;
+            let (reader, writer) = io::pipe().map_err(|error| resource_exhausted("files", &error))?;
             Ok(Self { reader, writer, completed: Mutex::default(), process: fork::process_id() })
         }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tokio::time::{Duration, Instant, sleep};
 
 use super::end_probe::{EndProbe, denial_timeout};
+use super::last_commits::{commit_finished, has_pending_commits};
 use super::peer_wait::{PeerWait, log_unfinished, unassigned};
 use super::{CLOSE_TIMEOUT, Consumer, close_deadline, stop::close_when_settled};
 use crate::delivery::EndStatus;
@@ -168,29 +169,6 @@ impl EndWatch {
         let wait = self.peer_wait.insert(wait.unwrap_or_else(|| PeerWait::new(version)));
         Ok(wait.is_over(consumer.shared(), &peers).then_some(peers))
     }
-}
-
-/// Commits the records that were finished during the flush, and waits for the commits that the application has queued.
-pub(super) async fn await_last_commits(consumer: &Consumer) {
-    // The job learns of a failure from the offsets that stay unconfirmed.
-    let _ = commit_finished(consumer, None).await;
-    while has_pending_commits(consumer).await.unwrap_or(false) {
-        sleep(CHECK_INTERVAL).await;
-    }
-}
-
-async fn commit_finished(consumer: &Consumer, timeout: Option<Duration>) -> Result<()> {
-    let offsets = consumer.shared().delivery.end.uncommitted();
-    if offsets.is_empty() || consumer.settings().group_id().is_none() {
-        return Ok(());
-    }
-    // Unlike the application's commits, this one must not count as a late commit if a close overtakes it.
-    let offsets = consumer.shared().delivery.offsets.of_explicit(&offsets)?;
-    consumer.queue_commit(offsets, true, timeout)?.await
-}
-
-async fn has_pending_commits(consumer: &Consumer) -> Result<bool> {
-    consumer.query(Query::HasPendingCommits, None, "the engine did not respond").await
 }
 
 /// Allows for the confirmation of the leaders, which may wait for brokers that are down, and for the requests after it.

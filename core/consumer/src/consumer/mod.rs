@@ -25,6 +25,7 @@ mod end_probe;
 mod end_watch;
 mod handler;
 mod health;
+mod last_commits;
 mod peer_wait;
 mod poll;
 mod query;

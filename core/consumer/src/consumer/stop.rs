@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::{Consumer, close_deadline, end_watch::await_last_commits};
+use super::{Consumer, close_deadline, last_commits::await_last_commits};
 use crate::{delivery::stop_work_at, job::Event};
 
 /// A deadline that is further away than this stands for no timeout.

@@ -11,7 +11,7 @@ use cursus_wire::extended::AnyRequest;
 use cursus_wire::{Meaning, Topic};
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::runtime::Handle;
-use tokio::time::{Duration, Instant};
+use tokio::time::{Duration, Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
@@ -225,14 +225,14 @@ impl ConnectionPool {
     }
 
     /// Opens a connection, which holds `permit` until its socket is closed.
-    pub(super) fn open(&self, address: Address, permit: impl Send + 'static) -> Connection {
+    fn open(&self, address: Address, permit: impl Send + 'static) -> Connection {
         let (connection, drive) = Connection::open(address, Arc::clone(&self.context));
         self.spawn(drive.map(move |()| drop(permit)));
         connection
     }
 
     /// Spawns a task that ends with the consumer.
-    pub(super) fn spawn(&self, task: impl Future<Output: Send> + Send + 'static) {
+    fn spawn(&self, task: impl Future<Output: Send> + Send + 'static) {
         let task = self.cancelled.clone().run_until_cancelled_owned(task);
         self.tasks.spawn_on(task.in_current_span(), &self.runtime);
     }
@@ -255,7 +255,17 @@ impl ConnectionPool {
         kind: ProbeKind,
         partitions: &[TopicPartition],
     ) -> Result<Arc<ProbeConnection>, RequestError> {
-        self.probes.get(self, broker, kind, partitions).await
+        let open = |permit| {
+            let connection = Arc::new(ProbeConnection::new(self.open(broker.clone(), permit)));
+            if kind.is_reusable() {
+                // Probes are not hedged, so a connection is kept only until its silence would make it suspect.
+                self.spawn(self.probes.keep_open(Arc::clone(&connection), self.hedge_delay()));
+            }
+            connection
+        };
+        timeout(self.request_timeout(), self.probes.get(broker, kind, partitions, open))
+            .await
+            .map_err(|_| RequestError::Unsent(format!("{broker}: timed out waiting for a connection")))
     }
 
     /// Returns the control connection for a purpose, replacing it if it is dead, suspect or misrouted.

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::{connection::Connection, error::RequestError, pool::ConnectionPool};
+use super::connection::Connection;
 use crate::{address::Address, types::TopicPartition};
 
 /// The most connections of one kind to one broker.
@@ -32,7 +32,7 @@ pub(crate) enum ProbeKind {
 
 impl ProbeKind {
     /// Whether a connection can serve a partition repeatedly, so that it is worth keeping open.
-    fn is_reusable(self) -> bool {
+    pub(super) fn is_reusable(self) -> bool {
         matches!(self, Self::Browse | Self::EmptyLog)
     }
 }
@@ -45,6 +45,10 @@ pub(crate) struct ProbeConnection {
 }
 
 impl ProbeConnection {
+    pub(super) fn new(connection: Connection) -> Self {
+        Self { connection, served: Mutex::default() }
+    }
+
     fn served(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
         self.served.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -87,28 +91,34 @@ pub(super) struct Probes {
 }
 
 impl Probes {
+    /// Returns a connection that can serve `partitions`. If there is none, it waits for a permit and calls `open`.
     pub(super) async fn get(
         &self,
-        pool: &ConnectionPool,
         broker: &Address,
         kind: ProbeKind,
         partitions: &[TopicPartition],
-    ) -> Result<Arc<ProbeConnection>, RequestError> {
+        open: impl FnOnce(OwnedSemaphorePermit) -> Arc<ProbeConnection>,
+    ) -> Arc<ProbeConnection> {
         let lane = self.lane(broker, kind);
-        let acquire = async {
-            let mut newest = lane.newest.lock().await;
-            let shared = newest.upgrade().filter(|connection| connection.can_serve(partitions));
-            let connection = match shared {
-                Some(connection) => connection,
-                None => self.open(pool, broker, kind, &lane).await,
-            };
-            connection.mark_served(partitions);
-            *newest = Arc::downgrade(&connection);
-            connection
+        let mut newest = lane.newest.lock().await;
+        let shared = newest.upgrade().filter(|connection| connection.can_serve(partitions));
+        let connection = match shared {
+            Some(connection) => connection,
+            None => open(Arc::clone(&lane.permits).acquire_owned().await.expect("the semaphore is never closed")),
         };
-        timeout(pool.request_timeout(), acquire)
-            .await
-            .map_err(|_| RequestError::Unsent(format!("{broker}: timed out waiting for a connection")))
+        connection.mark_served(partitions);
+        *newest = Arc::downgrade(&connection);
+        connection
+    }
+
+    /// Returns a task that keeps a connection open until it has been silent for `idle_time`.
+    pub(super) fn keep_open(
+        &self,
+        kept: Arc<ProbeConnection>,
+        idle_time: Duration,
+    ) -> impl Future<Output = Option<()>> + use<> {
+        let keep = async move { kept.until_misrouted(kept.silence(Instant::now(), idle_time)).await };
+        self.closed.clone().run_until_cancelled_owned(keep)
     }
 
     /// Stops keeping idle connections open.
@@ -123,24 +133,5 @@ impl Probes {
             Arc::new(Lane { newest: Default::default(), permits: Arc::new(Semaphore::new(MAX_CONNECTIONS)) })
         });
         Arc::clone(lane)
-    }
-
-    async fn open(
-        &self,
-        pool: &ConnectionPool,
-        broker: &Address,
-        kind: ProbeKind,
-        lane: &Lane,
-    ) -> Arc<ProbeConnection> {
-        let permit = Arc::clone(&lane.permits).acquire_owned().await.expect("the semaphore is never closed");
-        let connection = pool.open(broker.clone(), permit);
-        let connection = Arc::new(ProbeConnection { connection, served: Mutex::default() });
-        if kind.is_reusable() {
-            // Probes are not hedged, so a connection is kept only until its silence would make it suspect.
-            let (kept, idle_time) = (Arc::clone(&connection), pool.hedge_delay());
-            let keep = async move { kept.until_misrouted(kept.silence(Instant::now(), idle_time)).await };
-            pool.spawn(self.closed.clone().run_until_cancelled_owned(keep));
-        }
-        connection
     }
 }
