@@ -306,6 +306,11 @@ impl BrokerError {
         self.is_or_wraps("unstable_offset_commit")
     }
 
+    /// Whether the broker doesn't know the requested partition.
+    pub fn is_partition_not_found(&self) -> bool {
+        self.is_or_wraps("partition_not_found")
+    }
+
     /// Whether the group accepts only members that use the cooperative protocol.
     pub fn requires_cooperative_protocol(&self) -> bool {
         self.is_or_wraps("cooperative_protocol_required")

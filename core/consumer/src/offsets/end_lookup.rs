@@ -122,5 +122,5 @@ impl QueryClient {
 
 /// Whether an error says that a topic or partition does not exist.
 pub(crate) fn is_denial(error: &BrokerError) -> bool {
-    error.meaning() == Meaning::TopicNotFound || error.to_string().contains("partition_not_found")
+    error.meaning() == Meaning::TopicNotFound || error.is_partition_not_found()
 }
