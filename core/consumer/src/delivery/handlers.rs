@@ -1,7 +1,7 @@
 //! The interface through which the handler scheduler takes records from the buffer. Polls fail while handlers are
 //! attached.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cursus_wire::Topic;
@@ -208,9 +208,16 @@ impl HandlerView<'_> {
         self.inner.topics.member_of(&partition.topic).cloned()
     }
 
-    /// The assignment epochs of the partitions that have records to deliver.
-    pub(crate) fn deliverable(&self) -> Vec<AssignmentEpoch> {
-        self.inner.buffer.deliverable().map(|state| state.epoch).collect()
+    /// The assignment epochs of the partitions that have received records or were marked since the last call.
+    pub(crate) fn take_changed(&mut self) -> BTreeSet<AssignmentEpoch> {
+        std::mem::take(&mut self.inner.buffer.changed)
+    }
+
+    /// Wakes the scheduler's background task for this partition.
+    pub(crate) fn mark_changed(&mut self, partition: &TopicPartition) {
+        let epoch = self.inner.buffer.get(partition).map(|state| state.epoch);
+        self.inner.buffer.changed.extend(epoch);
+        self.notify();
     }
 
     /// Whether `stop_at_end` leaves no further record to dequeue.

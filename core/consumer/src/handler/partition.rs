@@ -63,6 +63,8 @@ pub(super) struct PartitionQueue {
     pub(super) has_cut_batch: bool,
     /// The partition is in the scheduler's round-robin queue.
     pub(super) is_listed: bool,
+    /// The earliest time for which the queue has set the scheduler's timer.
+    pub(super) due: Option<Instant>,
 }
 
 impl PartitionQueue {
@@ -93,6 +95,7 @@ impl PartitionQueue {
             drain: None,
             has_cut_batch: false,
             is_listed: false,
+            due: None,
         }
     }
 
@@ -136,6 +139,11 @@ impl PartitionQueue {
         }
     }
 
+    #[inline]
+    pub(super) fn wake_by(&mut self, time: Option<Instant>) {
+        self.due = self.due.into_iter().chain(time).min();
+    }
+
     pub(super) fn is_draining(&self) -> bool {
         self.drain.is_some()
     }
@@ -177,7 +185,7 @@ impl PartitionQueue {
         if is_oversized {
             self.dequeue(view, now);
             // The window is full now, so the background task must time its stall.
-            view.notify();
+            view.mark_changed(&self.name);
         }
         self.lanes.expire(now, is_oversized);
         let mut item = self.lanes.take(self.limit(), now)?;

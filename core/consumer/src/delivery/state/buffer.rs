@@ -1,6 +1,6 @@
 //! The record queues of the assigned partitions. Keeps them consistent with the delivery order and the memory budget.
 
-use std::collections::{BTreeMap, btree_map};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -36,6 +36,8 @@ pub(crate) struct Buffer {
     /// partition is added, removed, revoked, repositioned, paused or resumed.
     version: u64,
     order: RoundRobin,
+    /// The partitions that the handler scheduler has yet to look at, usually because records have arrived.
+    pub(crate) changed: BTreeSet<AssignmentEpoch>,
     pub(crate) budget: Budget,
     counts: Counts,
     /// The size of the frames that the application still references.
@@ -99,6 +101,7 @@ impl Buffer {
         self.version += 1;
         let mut removed: BTreeMap<_, _> = self.partitions.extract_if(.., |name, state| which(name, state)).collect();
         for state in removed.values_mut() {
+            self.changed.remove(&state.epoch);
             clear_queue(state, &mut self.budget);
             state.deferred.clear();
         }
@@ -224,6 +227,7 @@ impl Buffer {
             }
             state.queue.push_back(slice);
         }
+        self.changed.insert(epoch);
         Ok((state.fetched, !state.is_parked()))
     }
 
@@ -312,6 +316,7 @@ impl Buffer {
         self.budget.add(state, share(&slice));
         let at = state.queue.partition_point(|other| other.next_offset() <= slice.first_offset());
         state.queue.insert(at, slice);
+        self.changed.insert(state.epoch);
     }
 
     /// Changes a partition's `paused`, `throttled` or `suspended` flag. Returns its assignment epoch if evicted records
@@ -386,6 +391,7 @@ impl Buffer {
     pub(crate) fn skip_to(&mut self, partition: &TopicPartition, offset: u64) -> bool {
         let Some(state) = self.partitions.get_mut(partition) else { return false };
         state.progress.advance_to(offset);
+        self.changed.insert(state.epoch);
         release_retained(state, &mut self.budget);
         while let Some(front) = state.queue.front_mut() {
             let bytes = share(front);

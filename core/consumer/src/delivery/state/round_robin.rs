@@ -62,7 +62,9 @@ impl RoundRobin {
     }
 
     pub(super) fn remove(&mut self, partition: &TopicPartition) {
-        if let Some(at) = self.partitions.iter().position(|other| other == partition) {
+        // Numbers compare faster than topic names, and handlers search here for every slice that they take.
+        let is_same = |other: &TopicPartition| other.partition == partition.partition && other.topic == partition.topic;
+        if let Some(at) = self.partitions.iter().position(is_same) {
             self.partitions.remove(at);
             if at == 0 {
                 self.delivered = 0;

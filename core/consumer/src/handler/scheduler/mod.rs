@@ -307,6 +307,7 @@ impl Scheduler {
             budget.earn(queue.window.pass(view.progress(&queue.name).first_unfinished()));
         }
         let deadline = queue.advance(view, self.now);
+        queue.wake_by(deadline);
         if queue.is_drained(view) {
             view.release(&queue.name);
             self.lost_histories.insert(queue.name.clone(), (self.now, std::mem::take(&mut queue.history)));
@@ -329,6 +330,7 @@ impl Scheduler {
             self.runnable.push_back(epoch);
         } else {
             let due = queue.lanes.next_deadline();
+            queue.wake_by(due);
             self.set_timer(TimerKind::Queues, due, view);
         }
     }
@@ -354,13 +356,21 @@ impl Scheduler {
         }
         // `enter` asks the gate after every operation.
         self.timers.take_expired(TimerKind::Gate, self.now);
+        let mut changed = view.take_changed();
+        if self.timers.take_expired(TimerKind::Queues, self.now) {
+            for (epoch, queue) in &mut self.queues {
+                if queue.due.take_if(|due| *due <= self.now).is_some() {
+                    changed.insert(*epoch);
+                } else if let Some(due) = queue.due {
+                    self.timers.set(TimerKind::Queues, due);
+                }
+            }
+        }
         // A partition can reach its end without a further record, which completes its last batch.
-        let may_have_ended = self.policy.batching.is_some() && self.shared.settings.stop_at_end();
-        let changed = if self.timers.take_expired(TimerKind::Queues, self.now) || may_have_ended {
-            self.queues.keys().copied().collect()
-        } else {
-            view.deliverable()
-        };
+        if self.policy.batching.is_some() && self.shared.settings.stop_at_end() {
+            let incomplete = self.queues.iter().filter(|(_, queue)| queue.lanes.has_incomplete_batch());
+            changed.extend(incomplete.map(|(epoch, _)| *epoch));
+        }
         for epoch in changed {
             self.advance(epoch, view);
         }
