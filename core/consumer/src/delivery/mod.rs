@@ -12,7 +12,7 @@
 //!   back into the buffer.
 
 mod assignment;
-mod end;
+mod end_status;
 mod flow;
 mod handlers;
 mod intake;
@@ -35,7 +35,7 @@ use std::sync::Arc;
 
 use cursus_wire::Topic;
 
-pub(crate) use end::EndStatus;
+pub(crate) use end_status::EndStatus;
 pub(crate) use flow::Refetch;
 pub(crate) use handlers::{EngineRequests, HandlerView, HeldPartition, Version};
 pub(crate) use intake::Reservation;
@@ -62,7 +62,7 @@ pub(crate) struct Delivery {
     pub(crate) statistics: statistics::Statistics,
     pub(crate) redelivery: redelivery::Redelivery,
     pub(crate) stop: stop::Stop,
-    pub(crate) end: end::End,
+    pub(crate) end: end_status::End,
     pub(crate) notifications: notifications::Notifications,
 }
 
@@ -90,7 +90,7 @@ impl Delivery {
             statistics: statistics::Statistics(monitor.clone()),
             redelivery: redelivery::Redelivery(monitor.clone()),
             stop: stop::Stop(monitor.clone()),
-            end: end::End(monitor.clone()),
+            end: end_status::End(monitor.clone()),
             notifications: notifications::Notifications(monitor),
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::time::{Duration, Instant, sleep_until};
 
 use super::state::{FinishRule, Grant, Holder, Inner, IteratorState, Lease, Monitor, concurrent_use};
-use super::{PollTimer, end::is_fetched_to_end};
+use super::{PollTimer, end_status::is_fetched_to_end};
 use crate::batch::{Batch, Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{Iteration, Rebalance, State, listed};

@@ -9,7 +9,7 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::partition::{PartitionState, Start};
 use super::read_ahead::{Demand, Size};
-use super::{budget::Budget, end::PartitionEnd, finish_rule::FinishRule, round_robin::RoundRobin};
+use super::{budget::Budget, end_offsets::PartitionEnd, finish_rule::FinishRule, round_robin::RoundRobin};
 use crate::batch::{AssignmentEpoch, Frame, Slice};
 use crate::types::TopicPartition;
 

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::leases::{self, Grant, Holder};
 use super::{activity::Activity, finish_rule::FinishRule, partition::PartitionState};
-use super::{batch_history, buffer, end, events, loops, poll_state, topics, wakers};
+use super::{batch_history, buffer, end_offsets, events, loops, poll_state, topics, wakers};
 use crate::batch::Slice;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Repeats;
@@ -40,7 +40,7 @@ pub(crate) struct Inner {
     /// The dead-letter topic of the current run.
     pub(crate) dead_letter_topic: Option<Topic>,
     pub(crate) batches: batch_history::BatchHistory,
-    pub(crate) ends: end::Ends,
+    pub(crate) ends: end_offsets::Ends,
     pub(crate) loops: loops::Loops,
     pub(crate) events: events::PendingEvents,
     pub(crate) wakers: wakers::Wakers,

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use tokio::time::Instant;
 
 use super::{budget::Waiter, read_ahead::Usage};
-use super::{commits::CommitHistory, end::PartitionEnd, log_end::LogEnd, progress::Progress};
+use super::{commits::CommitHistory, end_offsets::PartitionEnd, log_end::LogEnd, progress::Progress};
 use crate::batch::{AssignmentEpoch, Slice};
 
 /// An assigned partition's buffered records, progress and flags. See the [module documentation](crate::delivery) for the
