@@ -67,6 +67,7 @@ simulation.lost-tails-cooperative := 5000 --lost-tails --cooperative
 simulation.progress := 100000 --progress
 simulation.cluster-restart := 5000 --cluster-restart --wire-version 1
 simulation.pattern-jobs := 5000 --pattern-jobs
+simulation.catch-up := 1000 --catch-up
 SIMULATIONS := $(sort $(patsubst simulation.%,%,$(filter simulation.%,$(.VARIABLES))))
 
 simulations: $(SIMULATIONS:%=simulation-%) ## Run every kind of simulation; takes hours; SIMULATIONS='name ...' selects some, SEEDS=n sets their size and FROM=n the first seed

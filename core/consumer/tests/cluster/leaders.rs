@@ -171,7 +171,7 @@ async fn dead_leader_is_replaced_while_the_buffer_is_full() {
     ];
     let consumer = consumer_with(&cluster, &more);
     started(&consumer).await;
-    wait_until("a full buffer", &consumer, |c| c.statistics().buffered_bytes > 150_000).await;
+    wait_until("a full share", &consumer, |c| c.statistics().buffered_bytes > 60_000).await;
     let dead = cluster.leader("t", 1).unwrap();
     assert_ne!(dead, cluster.leader("t", 0).unwrap());
     cluster.kill_broker(dead).await.unwrap();

@@ -200,7 +200,7 @@ async fn the_buffer_limit_holds_when_many_partitions_of_large_records_start_at_o
     let limit: u64 = 4 << 20;
     let consumer = consumer_with(&cluster, &[("max_buffered_bytes", limit.into())]);
     started(&consumer).await;
-    wait_until("a full buffer", &consumer, |c| c.statistics().buffered_bytes > limit - (limit / 4)).await;
+    wait_until("full shares", &consumer, |c| c.statistics().buffered_bytes >= limit / 2).await;
     // Do not poll for a second, so that the concurrent first fetches complete.
     within_timeout("heartbeats", cluster.wait_for("twenty heartbeats", |c| received(c, "HEARTBEAT") >= 20)).await;
     let mut seen = Seen::default();

@@ -115,15 +115,17 @@ async fn after_a_stream_error_an_idle_partition_is_streamed_again_with_full_batc
 #[tokio::test]
 async fn a_disconnect_during_backpressure_is_not_a_failure() {
     let cluster = start(options_with(|config| config.request_timeout = Duration::from_secs(2)), 1, 0).await;
-    cluster.fill("t", 64, 1 << 20).unwrap();
     let given = [("mode", "streaming".into()), ("max_buffered_bytes", 1u64.into()), ("fetch_batch_size", 1u64.into())];
     let consumer = consumer_with(&cluster, &given);
     started(&consumer).await;
     wait_for_requests(&cluster, "STREAM", 1).await;
+    consumer.pause(&consumer.assignment()).unwrap();
     let open = cluster.connections(0);
+    cluster.fill("t", 64, 1 << 20).unwrap();
     cluster.wait_for("the write timeout", |cluster| cluster.connections(0) < open).await;
+    consumer.resume(&consumer.assignment()).unwrap();
     assert_eq!(offsets(&consumer, 64).await, Vec::from_iter(0..64));
-    assert!(received(&cluster, "STREAM") > 1);
+    wait_for_requests(&cluster, "STREAM", 2).await;
     assert_eq!((consumer.statistics().reconnects, consumer.statistics().last_error), (0, None));
     closed(&consumer).await;
     cluster.stop().await;
