@@ -489,8 +489,8 @@ void cursus_settings_set_consumer_id(cursus_settings_t *settings,
 /**
  * The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has
  * the broker push records on one connection per partition, for the lowest latency, and polls only
- * through a backlog that the broker paces. `auto` polls until it has caught up, then streams.
- * Delivery guarantees are the same.
+ * through a backlog that the broker paces or the application cannot keep up with. `auto` polls
+ * until it has caught up, then streams. Delivery guarantees are the same.
  *
  * One of auto, polling, streaming. Default: auto.
  */
@@ -2323,7 +2323,7 @@ bool cursus_stats_wire_version(const cursus_stats_t *stats, uint64_t *value);
 bool cursus_stats_oldest_unacknowledged_seconds(const cursus_stats_t *stats,
                                                 double *value);
 
-/** Bytes of fetched record batches, after decompression. */
+/** Bytes of fetched record batches, after decompression, including those that were discarded. */
 uint64_t cursus_stats_bytes(const cursus_stats_t *stats);
 
 /** The number of commit requests that failed, including those that were retried. */

@@ -100,7 +100,7 @@ export interface Statistics {
    * neither `ack` nor handlers are used.
    */
   readonly oldestUnacknowledgedSeconds: number | undefined
-  /** Bytes of fetched record batches, after decompression. */
+  /** Bytes of fetched record batches, after decompression, including those that were discarded. */
   readonly bytes: number
   /** The number of commit requests that failed, including those that were retried. */
   readonly commitFailures: number

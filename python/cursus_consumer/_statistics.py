@@ -100,7 +100,7 @@ class Statistics(JsonForm):
     is none, or neither `ack` nor handlers are used.
     """
     bytes: int = 0
-    """Bytes of fetched record batches, after decompression."""
+    """Bytes of fetched record batches, after decompression, including those that were discarded."""
     commit_failures: int = 0
     """The number of commit requests that failed, including those that were retried."""
     offset_gaps: int = 0

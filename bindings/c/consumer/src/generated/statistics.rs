@@ -171,7 +171,7 @@ pub extern "C" fn cursus_stats_oldest_unacknowledged_seconds(
     value.put_some(stats.and_then(|stats| stats.number("oldest_unacknowledged_seconds")))
 }
 
-/// Bytes of fetched record batches, after decompression.
+/// Bytes of fetched record batches, after decompression, including those that were discarded.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_stats_bytes(stats: Option<&cursus_stats_t>) -> u64 {
     stats.map_or(0, |stats| stats.integer("bytes").unwrap_or_default())
