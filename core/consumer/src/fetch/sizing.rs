@@ -45,7 +45,7 @@ const FIRST_RECORDS_IN_TOTAL: usize = 128;
 
 /// A small share limits a stream's frames to no fewer records. Otherwise live traffic would fill them, and pass for a
 /// backlog.
-const MIN_FRAME_RECORDS: u64 = 4;
+pub(super) const MIN_FRAME_RECORDS: u32 = 4;
 
 /// The assumed size of a record until one has been seen.
 const UNKNOWN_RECORD: u64 = 64 << 10;
@@ -97,7 +97,7 @@ impl FetchSizer {
 
     /// The records per frame of a stream whose partition may buffer `share` bytes.
     pub(super) fn frame_records(&self, share: u64) -> u32 {
-        (share / 2 / self.record_bytes).max(MIN_FRAME_RECORDS).min(self.next.into()) as u32
+        (share / 2 / self.record_bytes).max(MIN_FRAME_RECORDS.into()).min(self.next.into()) as u32
     }
 
     pub(super) fn record_bytes(&self) -> u64 {

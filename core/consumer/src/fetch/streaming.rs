@@ -6,7 +6,7 @@ use cursus_wire::{Meaning, command::Stream as Request, extended::Fenced, reply::
 use tokio::time::{Duration, Instant, timeout};
 
 use super::fetcher::{End, Fetcher};
-use super::{download::Download, mismatch::wrong_partition};
+use super::{download::Download, mismatch::wrong_partition, sizing::MIN_FRAME_RECORDS};
 use crate::delivery::Demand;
 use crate::transport::{RequestError, StreamPermit};
 
@@ -77,12 +77,17 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
         if fetcher.sizer.rejects_first_frame(records, bytes) {
             break End::Restart;
         }
-        // The application has fallen behind. Leave now, before the broker fills the socket with further frames.
+        let mut demand = Demand::Frame(bytes);
         if !head.is_empty() && fetcher.delivery.intake.is_too_far_ahead(&fetcher.partition, bytes) {
-            break End::Backlog;
+            // The application has fallen behind. Leave now, before the broker fills the socket with further frames.
+            if records > MIN_FRAME_RECORDS {
+                break End::Backlog;
+            }
+            // With records this large, verifying a new connection costs as much as a frame. Wait as a fetch would.
+            demand = Demand::Fetch { records: 1, record_bytes: bytes, poll_records: 1 };
         }
         // The payload stays in the socket until memory is available, which applies backpressure.
-        let reservation = match fetcher.reserve(Demand::Frame(bytes), control.lost()).await {
+        let reservation = match fetcher.reserve(demand, control.lost()).await {
             Ok(reservation) => reservation,
             Err(end) => break end,
         };
