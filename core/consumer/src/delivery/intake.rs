@@ -73,9 +73,9 @@ impl Intake {
         result.map(|(next, _)| next)
     }
 
-    /// Whether any fetcher waits for memory.
-    pub(crate) fn has_waiters(&self) -> bool {
-        self.0.lock().buffer.budget.has_waiters()
+    /// Whether any fetcher waits for memory, or soon may.
+    pub(crate) fn is_contended(&self) -> bool {
+        self.0.lock().buffer.budget.is_contended()
     }
 
     pub(crate) fn counts(&self) -> Counts {

@@ -132,7 +132,7 @@ impl Polls {
                 let bytes: u64 = inner.buffer.deliverable().map(|state| state.buffered).sum();
                 // Treat a half-full buffer as full: prefetching may stop well below the limit, and then the batch could
                 // not grow.
-                let limit = (self.0.config.max_buffered / 2).min(self.0.config.max_poll_bytes as u64);
+                let limit = (inner.buffer.budget.unparked_limit() / 2).min(self.0.config.max_poll_bytes as u64);
                 if !timer.is_due(available, bytes >= limit || is_fetched_to_end(inner), now) {
                     if available > 0 {
                         inner.buffer.fill_batch();

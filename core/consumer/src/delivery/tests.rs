@@ -227,23 +227,23 @@ fn memory_is_granted_in_order_and_one_frame_may_exceed_the_limit() {
     let (partition, epoch) = (tp(0), epoch(&delivery, 0));
     let reserve = |bytes| delivery.intake.reserve(&partition, epoch, 0, Demand::Frame(bytes));
     let first = reserve(u64::MAX).now_or_never().expect("an empty buffer grants any reservation");
-    assert!(!delivery.intake.has_waiters(), "no reservation is waiting");
+    assert!(!delivery.intake.is_contended(), "no reservation is waiting");
     let mut second = Box::pin(reserve(60));
     let mut third = Box::pin(reserve(30));
     let mut fourth = Box::pin(reserve(30));
     assert!((&mut second).now_or_never().is_none());
     assert!((&mut third).now_or_never().is_none());
     assert!((&mut fourth).now_or_never().is_none());
-    assert!(delivery.intake.has_waiters());
+    assert!(delivery.intake.is_contended());
     drop(first);
     let second = (&mut second).now_or_never().expect("it was first in the queue");
     // A waiter that is cancelled after its grant passes the memory on.
     drop(third);
     let fourth = (&mut fourth).now_or_never().expect("memory is available again");
     let mut fifth = Box::pin(reserve(90));
-    assert!((&mut fifth).now_or_never().is_none() && delivery.intake.has_waiters());
+    assert!((&mut fifth).now_or_never().is_none() && delivery.intake.is_contended());
     drop(fifth);
-    assert!(!delivery.intake.has_waiters(), "the waiter was cancelled");
+    assert!(!delivery.intake.is_contended(), "the waiter was cancelled");
     drop((second, fourth));
     assert_eq!(delivery.intake.0.lock().buffer.budget.reserved_and_arriving().0, 0);
 }

@@ -170,7 +170,12 @@ impl Fetcher {
     /// The largest fetch that this fetcher would send next.
     pub(super) fn demand(&self) -> Demand {
         let poll_records = self.verifier.cx.settings.max_poll_records();
-        Demand::Fetch { records: self.sizer.records(), record_bytes: self.sizer.record_bytes(), poll_records }
+        Demand::Fetch {
+            records: self.sizer.records(),
+            mean_bytes: self.sizer.mean_bytes(),
+            largest_bytes: self.sizer.record_bytes(),
+            poll_records,
+        }
     }
 
     /// Waits until the partition may buffer more. If the connection is `lost` first, the fetcher must restart to

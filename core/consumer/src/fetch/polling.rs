@@ -61,7 +61,7 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> En
         let records = reservation.records();
         // Do not long-poll while another partition waits for buffer memory, because the reservation is held during the
         // wait.
-        let may_wait = lease.is_exclusive() && !fetcher.may_switch() && !fetcher.delivery.intake.has_waiters();
+        let may_wait = lease.is_exclusive() && !fetcher.may_switch() && !fetcher.delivery.intake.is_contended();
         let permit = may_wait.then(|| lease.long_poll_permit(fetcher.max_long_polls)).flatten();
         let wait = if permit.is_some() { fetcher.wait } else { Duration::ZERO };
         let request = Consume {

@@ -20,6 +20,8 @@ pub(crate) struct FetchSizer {
     next: u32,
     /// The size of the largest recent record. It decays slowly.
     record_bytes: u64,
+    /// The mean size of the records of the last batch.
+    mean_bytes: Option<u64>,
     /// False while `record_bytes` is a guess.
     known: bool,
     /// The latest `record_bytes` of any fetcher of the topic, or 0.
@@ -66,6 +68,7 @@ impl FetchSizer {
             max_target: target,
             next,
             record_bytes,
+            mean_bytes: None,
             known: known != 0,
             topic,
         };
@@ -97,7 +100,11 @@ impl FetchSizer {
 
     /// The records per frame of a stream whose partition may buffer `share` bytes.
     pub(super) fn frame_records(&self, share: u64) -> u32 {
-        (share / 2 / self.record_bytes).max(MIN_FRAME_RECORDS.into()).min(self.next.into()) as u32
+        (share / 2 / self.mean_bytes()).max(MIN_FRAME_RECORDS.into()).min(self.next.into()) as u32
+    }
+
+    pub(super) fn mean_bytes(&self) -> u64 {
+        self.mean_bytes.unwrap_or(self.record_bytes).max(1)
     }
 
     pub(super) fn record_bytes(&self) -> u64 {
@@ -114,6 +121,7 @@ impl FetchSizer {
         if batch.is_empty() {
             return;
         }
+        self.mean_bytes = Some((batch.encoded_length(0..batch.len()) / batch.len()) as u64);
         let largest = batch.largest() as u64;
         let before = if self.known { self.record_bytes - self.record_bytes / 8 } else { 0 };
         (self.record_bytes, self.known) = (largest.max(before).max(1), true);
@@ -211,6 +219,13 @@ mod tests {
         sizer.on_batch(&frame_of(1 << 20, 2));
         assert!(sizer.records() <= 2, "{sizer:?}");
         assert!(sizer.estimate() <= MAX_BODY as u64);
+    }
+
+    #[test]
+    fn an_occasional_large_record_does_not_shrink_the_frames_of_a_small_share() {
+        let mut sizer = FetchSizer::new(8192, 64 << 20, Arc::new(AtomicU64::new(100_000)));
+        sizer.on_batch(&frame_of(200, 10));
+        assert!(sizer.frame_records(245_000) >= 20, "{sizer:?}");
     }
 
     #[test]

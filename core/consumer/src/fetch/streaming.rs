@@ -84,7 +84,7 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
                 break End::Backlog;
             }
             // With records this large, verifying a new connection costs as much as a frame. Wait as a fetch would.
-            demand = Demand::Fetch { records: 1, record_bytes: bytes, poll_records: 1 };
+            demand = Demand::Fetch { records: 1, mean_bytes: bytes, largest_bytes: bytes, poll_records: 1 };
         }
         // The payload stays in the socket until memory is available, which applies backpressure.
         let reservation = match fetcher.reserve(demand, control.lost()).await {

@@ -197,6 +197,7 @@ impl PartitionQueue {
             && let Some(due) = self.history.restore(&mut item)
         {
             self.put_back(item, Some(due), progress);
+            view.mark_changed(&self.name);
             return None;
         }
         Some(item)

@@ -66,6 +66,23 @@ fn batches_fill_up_after_a_seek() {
 }
 
 #[test]
+fn a_batch_does_not_wait_for_memory_that_a_paused_partition_holds() {
+    play(crate::default_cluster(), async |scene| {
+        scene.cluster.create_topic("t", 2).unwrap();
+        scene.cluster.fill("t", 60_000, 1_000).unwrap();
+        let consumer = scene.consumer(&[("max_buffered_bytes", (8u64 << 20).into())]);
+        consumer.start(None).await.unwrap();
+        sleep(5 * SECOND).await;
+        consumer.pause(&consumer.assignment()[1..]).unwrap();
+        let (mut batches, start) = (consumer.batches_of(Batching::new(5_000, 60 * SECOND).unwrap()), Instant::now());
+        for _ in 0..5 {
+            batches.next().await.unwrap().unwrap();
+        }
+        assert!(start.elapsed() < 60 * SECOND, "{:?}", start.elapsed());
+    });
+}
+
+#[test]
 fn a_seek_fetches_about_one_batch() {
     play(crate::default_cluster(), async |scene| {
         scene.cluster.create_topic("t", 1).unwrap();

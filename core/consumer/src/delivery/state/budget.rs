@@ -72,6 +72,11 @@ impl Budget {
         (self.reserved, self.arriving)
     }
 
+    /// The memory that parked partitions leave to the others.
+    pub(crate) fn unparked_limit(&self) -> u64 {
+        self.limit.saturating_sub(self.parked)
+    }
+
     /// Whether parked records must make way for `bytes` that have to wait. Otherwise the application frees that memory
     /// by reading the other partitions, which have at least a quarter of the buffer.
     pub(super) fn must_evict_for(&self, bytes: u64) -> bool {
@@ -107,7 +112,7 @@ impl Budget {
     /// of what parked partitions leave, which keeps memory for new records of other partitions.
     fn may_prefetch(&self, estimate: u64) -> bool {
         let backlog = self.buffered - self.parked;
-        backlog == 0 || backlog.saturating_add(estimate) <= three_quarters(self.limit.saturating_sub(self.parked))
+        backlog == 0 || backlog.saturating_add(estimate) <= three_quarters(self.unparked_limit())
     }
 
     /// Adds a waiting fetcher. Returns a channel that fires once [`grant`](Self::grant) has reserved its memory.
@@ -173,8 +178,10 @@ impl Budget {
         Arc::clone(&self.freed).notified_owned()
     }
 
-    pub(crate) fn has_waiters(&self) -> bool {
-        self.starved.iter().chain(&self.prefetching).any(|waiter| !waiter.granted.is_closed())
+    /// Whether a fetcher waits for memory, or may have to once the application has read its partition's records.
+    pub(crate) fn is_contended(&self) -> bool {
+        let is_tight = self.buffered > self.parked && self.buffered + self.reserved > three_quarters(self.limit);
+        is_tight || self.starved.iter().chain(&self.prefetching).any(|waiter| !waiter.granted.is_closed())
     }
 
     /// Reserves memory for the queued fetchers, oldest first. Returns the bytes that the next one has to wait for.

@@ -14,8 +14,9 @@ const TAKEN_PER_DISCARDED: u64 = 8;
 /// What a fetcher needs memory for.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Demand {
-    /// A fetch of at most `records`, which may be made smaller. A poll returns at most `poll_records`.
-    Fetch { records: u32, record_bytes: u64, poll_records: u64 },
+    /// A fetch of at most `records`, which may be made smaller. A poll returns at most `poll_records`. The mean size
+    /// of a record counts against the read-ahead, and the largest against the memory.
+    Fetch { records: u32, mean_bytes: u64, largest_bytes: u64, poll_records: u64 },
     /// A stream's frame of this many bytes.
     Frame(u64),
 }
@@ -106,13 +107,15 @@ impl ReadAhead {
         if state.is_parked() {
             return None;
         }
-        let (wanted, record_bytes, poll_records) = match demand {
-            Demand::Fetch { records, record_bytes, poll_records } => (u64::from(records), record_bytes, poll_records),
+        let (wanted, mean_bytes, largest_bytes, poll_records) = match demand {
+            Demand::Fetch { records, mean_bytes, largest_bytes, poll_records } => {
+                (u64::from(records), mean_bytes, largest_bytes, poll_records)
+            }
             Demand::Frame(bytes) => return Some(Size { records: 0, bytes: bytes.min(self.limit) }),
         };
         // A fetch takes half of the allowance, so that it can be in flight while the application reads the other half.
         let allowance = self.allowance(state, buffered);
-        let mut records = (allowance / 2 / record_bytes).clamp(1, wanted);
+        let mut records = (allowance / 2 / mean_bytes).clamp(1, wanted);
         let mut allowed_records = u64::MAX;
         if let Some(taken) = state.usage.records_since_seek {
             // Another seek or `nack` may follow. It discards the batch in use, and the fetch made meanwhile.
@@ -123,13 +126,13 @@ impl ReadAhead {
         }
         let ahead = state.queue.front().map_or(0, |front| state.fetched.saturating_sub(front.first_offset()));
         let is_allowed =
-            state.buffered + records * record_bytes <= allowance && ahead.saturating_add(records) <= allowed_records;
+            state.buffered + records * mean_bytes <= allowance && ahead.saturating_add(records) <= allowed_records;
         if self.is_batch_filling {
-            records = (2 * state.buffered / record_bytes).clamp(records, wanted);
+            records = (2 * state.buffered / mean_bytes).clamp(records, wanted);
         } else if state.buffered > 0 && !is_allowed {
             return None;
         }
-        Some(Size { records: records as u32, bytes: (records * record_bytes).min(self.limit) })
+        Some(Size { records: records as u32, bytes: (records * largest_bytes).min(self.limit) })
     }
 }
 
