@@ -281,7 +281,7 @@ async fn backpressure_neither_times_out_a_request_nor_makes_the_connection_suspe
     let mut broker = fixture.accepted().await;
     let (free, reservation) = oneshot::channel::<()>();
     let reservation = std::sync::Mutex::new(Some(reservation));
-    let admit = move |head: super::Head| {
+    let admit = move |head: Head| {
         let length = head.memory();
         assert_eq!(length, 24);
         let reservation = reservation.lock().unwrap().take().unwrap();
