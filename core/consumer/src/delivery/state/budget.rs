@@ -210,7 +210,11 @@ impl Budget {
             let Some(state) = partitions.get_mut(&waiter.partition).filter(|state| waiter.is_current(state)) else {
                 continue;
             };
-            if let Some(size) = self.read_ahead.size(waiter.demand, state, self.buffered) {
+            if let Some(mut size) = self.read_ahead.size(waiter.demand, state, self.buffered) {
+                if self.read_ahead.is_batch_filling {
+                    // A batch waits for half of the unparked memory, so `may_prefetch` must allow fetches until then.
+                    size = size.at_most(self.unparked_limit().max(self.limit / 4) / 4);
+                }
                 let sequence = waiter.sequence;
                 self.queue(is_starved).push_front(waiter);
                 return Some(Candidate { is_starved, sequence, size });

@@ -28,6 +28,18 @@ pub(crate) struct Size {
     pub(crate) bytes: u64,
 }
 
+impl Size {
+    /// Shrinks a fetch to `bytes`, or to one record. A stream's frame stays as it is.
+    pub(super) fn at_most(self, bytes: u64) -> Self {
+        if self.records <= 1 || self.bytes <= bytes {
+            return self;
+        }
+        let each = self.bytes.div_ceil(self.records.into());
+        let records = (bytes / each).max(1);
+        Self { records: records as u32, bytes: records * each }
+    }
+}
+
 /// What the application has taken from one partition.
 #[derive(Debug, Default)]
 pub(super) struct Usage {
