@@ -15,7 +15,7 @@ const FIRST_TOPIC_GRACE: Duration = Duration::from_secs(10);
 pub(super) const NO_MATCH_REMEDY: &str = "A pattern is a regular expression for the whole name, such as \
     \"orders-.*\". Check the pattern and the permissions";
 
-/// What has been reported about one pattern.
+/// Tracks the warnings that the consumer has logged for one pattern.
 #[derive(Default)]
 pub(super) struct PatternWarnings {
     first_topic: FirstTopic,

@@ -52,7 +52,7 @@ pub struct CatchUp {
     pub round_trip: Duration,
 }
 
-/// What catching up has cost the brokers.
+/// The bytes that the brokers sent, and the connections that they accepted, while a service caught up.
 #[derive(Debug, Clone, Copy)]
 pub struct Traffic {
     /// The encoded size of all records.

@@ -31,7 +31,7 @@ pub enum Service {
     Nacks(Duration, u64),
 }
 
-/// What an application has done so far.
+/// Counts an application's processed records and calls of `nack`.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     /// How often each offset of each partition was processed.

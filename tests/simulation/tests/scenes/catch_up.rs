@@ -1,4 +1,4 @@
-//! What a service that works off a backlog costs the brokers.
+//! Bounds the brokers' bytes and connections while a service works off a backlog.
 
 use std::time::Duration;
 

@@ -5,13 +5,13 @@
 
 use super::{partition::PartitionState, round_robin::QUANTUM};
 
-/// What any partition may buffer while memory is plentiful: two fetches of the preferred size.
+/// The bytes that any partition may buffer while memory is plentiful: two fetches of the preferred size.
 const PLENTIFUL_BYTES: u64 = 4 << 20;
 
 /// The application must take this many bytes to make up for a discarded one.
 const TAKEN_PER_DISCARDED: u64 = 8;
 
-/// What a fetcher needs memory for.
+/// The fetch or stream frame for which a fetcher requests memory.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Demand {
     /// A fetch of at most `records`, which may be made smaller. A poll returns at most `poll_records`. The mean size
@@ -40,7 +40,7 @@ impl Size {
     }
 }
 
-/// What the application has taken from one partition.
+/// The bytes and records that the application has taken from one partition.
 #[derive(Debug, Default)]
 pub(super) struct Usage {
     /// The bytes taken up to `period`. They count half as much in each later one.
