@@ -7,6 +7,9 @@ use super::fingerprints::{DENSE, Fingerprint};
 /// The intended size of a page. It has at least one record, and at most [`DENSE`].
 const PAGE_BYTES: usize = 16 << 10;
 
+/// Each page needs a new connection, so a page may grow to this size to hold all that the check of an intact log reads.
+const ROUTINE_PAGE_BYTES: usize = 1 << 20;
+
 /// A routine check accepts the log after this many fingerprints without a difference, even if none of them is proof.
 const ROUTINE_FINGERPRINTS: usize = 8;
 
@@ -36,16 +39,27 @@ impl Comparison {
         }
         let last = self.known.get(self.remaining.clone())?.last()?;
         let (mut start, end, mut bytes) = (last.offset, last.offset + 1, last.bytes as usize);
+        let routine = self.routine_fingerprints();
         while start > end.saturating_sub(DENSE as u64) {
             // A record without a fingerprint is assumed to be as large as the next one that has one.
             bytes += self.known[self.index_of(start - 1)].bytes as usize;
-            if bytes > PAGE_BYTES {
+            let is_needed = routine.iter().any(|known| known.offset == start - 1);
+            let limit = if is_needed { ROUTINE_PAGE_BYTES } else { PAGE_BYTES };
+            if bytes > limit {
                 break;
             }
             start -= 1;
         }
         self.remaining.end = self.index_of(start);
         Some(start..end)
+    }
+
+    /// The fingerprints that even an intact log is compared with: back to the one before the newest unique record.
+    fn routine_fingerprints(&self) -> &[Fingerprint] {
+        let newest = &self.known[self.known.len().saturating_sub(ROUTINE_FINGERPRINTS)..];
+        let is_unique = |known: &Fingerprint| self.known.iter().filter(|other| other.hash == known.hash).count() == 1;
+        let proof = newest.iter().rposition(is_unique).unwrap_or(0);
+        &newest[proof.saturating_sub(1)..]
     }
 
     /// Adds records of the log. One that compaction has removed is evidence neither for a change nor against it.
@@ -157,6 +171,18 @@ mod tests {
         ] {
             assert_eq!(compare(known, log, 10), (proven, true, 1), "{known} and {log}");
         }
+    }
+
+    #[test]
+    fn an_intact_log_of_records_that_each_fill_a_page_needs_one_read() {
+        assert_eq!(compare("abcd", "abcd", 100_000), (Some(4), false, 1));
+        assert_eq!(compare("abcppp", "abcppp", 100_000), (Some(3), false, 1));
+        assert_eq!(compare(&"p".repeat(60), &"p".repeat(60), 100_000), (None, false, 1));
+    }
+
+    #[test]
+    fn the_search_for_a_change_continues_beyond_an_enlarged_page() {
+        assert_eq!(compare("abcd", "abxd", 100_000), (Some(2), true, 3));
     }
 
     #[test]
