@@ -34,8 +34,8 @@ faults=(
 
 cpu_bound_suites() {
     make=(nice -n 5 "${make[@]}")
-    # --handlers, --incidents and --progress choose the wire version themselves.
-    for options in "--wire-version 2" --cooperative --multi-topic --handlers --incidents "--lost-tails --wire-version 2" "--lost-tails --cooperative"; do
+    # --handlers, --incidents, --catch-up and --progress choose the wire version themselves.
+    for options in "--wire-version 2" --cooperative --multi-topic --handlers --incidents --catch-up "--lost-tails --wire-version 2" "--lost-tails --cooperative"; do
         suite "simulation${options// /}" "simulation, 400 seeds, $options" simulate SEEDS=400 ARGS="--keep-going $options"
     done
     suite progress "progress model, 2,000 sequences" simulate SEEDS=2000 ARGS="--keep-going --progress"

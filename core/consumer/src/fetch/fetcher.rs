@@ -92,6 +92,8 @@ pub(super) struct Fetcher {
     /// From this time on, a fetcher that sends fetch requests stops with [`End::CaughtUp`], so that a stream can take
     /// over. With `None` it never does.
     pub(crate) switch_after: Option<Instant>,
+    /// How long to postpone that switch whenever the application is behind.
+    pub(crate) hold_time: Duration,
     /// The previous connection for fetch requests, kept until the stream's first frame in case the stream cannot be
     /// opened.
     pub(crate) fallback: Option<Fallback>,
@@ -145,6 +147,10 @@ impl Fetcher {
 
     pub(super) fn may_switch(&self) -> bool {
         self.switch_after.is_some_and(|from| from <= Instant::now())
+    }
+
+    pub(super) fn postpone_switch(&mut self) {
+        self.switch_after = self.switch_after.map(|from| from.max(Instant::now() + self.hold_time));
     }
 
     pub(super) fn on_response(&mut self) {

@@ -15,6 +15,9 @@ const STREAM_RETRY: Duration = Duration::from_secs(60);
 /// The minimum time on fetch requests after a stream had a backlog, so that steady traffic does not keep reopening it.
 const BACKLOG_TIME: Duration = Duration::from_secs(2);
 
+/// The limit of [`Mode::hold_time`]. A stream that lasts this long resets it.
+const MAX_HOLD_TIME: Duration = Duration::from_secs(600);
+
 #[derive(Default)]
 pub(super) struct Mode {
     pub(super) is_stream: bool,
@@ -25,6 +28,9 @@ pub(super) struct Mode {
     /// The partition's seek epoch when the last fetcher started.
     seek_epoch: u64,
     no_stream_until: Option<Instant>,
+    /// How long the application must keep up with fetch requests before the next stream. It grows with each stream that
+    /// has a backlog, because ending one costs connections and the records in its socket.
+    pub(super) hold_time: Duration,
     /// How often streaming was suspended since a stream last worked.
     suspensions: u32,
     /// Send fetch requests until one succeeds. That either returns the records that a stream has failed to send, or
@@ -70,7 +76,10 @@ impl Mode {
         self.suspensions += 1;
     }
 
-    pub(super) fn on_backlog(&mut self) {
+    pub(super) fn on_backlog(&mut self, stream_age: Duration) {
+        let is_recurring = stream_age < MAX_HOLD_TIME;
+        self.hold_time =
+            if is_recurring { (4 * self.hold_time).clamp(BACKLOG_TIME, MAX_HOLD_TIME) } else { BACKLOG_TIME };
         self.is_caught_up = false;
         self.no_stream_until = Some(Instant::now() + BACKLOG_TIME);
     }

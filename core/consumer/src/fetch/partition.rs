@@ -221,6 +221,7 @@ impl PartitionFetch {
             idle: Arc::clone(&self.idle),
             once: mode.needs_one_fetch,
             switch_after,
+            hold_time: mode.hold_time,
             fallback,
             on_success: Some(Box::new(move || {
                 failures.store(0, Relaxed);
@@ -286,7 +287,7 @@ impl PartitionFetch {
             // records. The retry uses a new connection and requests fewer records.
             End::Stale | End::Restart | End::TooLarge { .. } => {}
             End::CaughtUp(fallback) => (mode.is_caught_up, mode.fallback) = (true, Some(fallback)),
-            End::Backlog => mode.on_backlog(),
+            End::Backlog => mode.on_backlog(self.started.elapsed()),
             End::Truncated(truncation) => return Ok(Retry::Rewind { fetch_epoch, truncation }),
             End::Behind(end) => {
                 mode.needs_one_fetch = self.cx.settings.is_streaming();

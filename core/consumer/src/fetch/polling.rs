@@ -25,6 +25,9 @@ const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A waiting fetcher's connection is idle for at most three times as long. By default, brokers close it after a minute.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
+/// A fetch that waits this long for buffer space shows that the application is behind.
+const LONG_WAIT: Duration = Duration::from_millis(100);
+
 pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> End {
     let mut delay = FIRST_DELAY;
     // `cursor` tracks the read offset that the broker keeps for this connection. That offset starts below the fetch
@@ -40,6 +43,7 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> En
     loop {
         fetcher.sizer.sync_with_topic();
         let control = fetcher.control_connection();
+        let waiting_since = Instant::now();
         let reserved = fetcher.reserve(fetcher.demand(), lost(&lease.connection, &control, &fetcher.partition));
         let Some(reserved) = lease.until_evicted(reserved).await else {
             // Let the connection close, but keep waiting: a restart downloads records to verify the position.
@@ -50,6 +54,9 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> En
             Ok(reservation) => reservation,
             Err(end) => return end,
         };
+        if waiting_since.elapsed() >= LONG_WAIT {
+            fetcher.postpone_switch();
+        }
         // A closed connection is a failure only if this fetcher has had no response yet (`on_success` is still set).
         // Later, the broker may just have closed an idle connection while the buffer was full.
         if lease.connection.is_dead() && fetcher.on_success.is_some() {

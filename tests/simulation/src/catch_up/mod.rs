@@ -29,6 +29,8 @@ pub enum Onset {
     Before,
     /// Within this many seconds, after the consumer has caught up.
     Within(u64),
+    /// In ten equal bursts, this many seconds apart, after the consumer has caught up.
+    Bursts(u32),
 }
 
 /// A service, its backlog and its network.
@@ -95,13 +97,16 @@ impl CatchUp {
         let append = |each| {
             scene.cluster.fill("t", each * u64::from(self.partitions), self.value_bytes).expect("the topic exists");
         };
-        let Onset::Within(seconds) = self.onset else { return append(each) };
+        let (steps, interval) = match self.onset {
+            Onset::Before => return append(each),
+            Onset::Within(seconds) => ((10 * seconds).max(1), STEP),
+            Onset::Bursts(seconds) => (10, 10 * seconds * STEP),
+        };
         append(1);
         sleep(100 * STEP).await;
-        let steps = (10 * seconds).max(1);
         for step in 0..steps {
             append((each - 1) * (step + 1) / steps - (each - 1) * step / steps);
-            sleep(STEP).await;
+            sleep(interval).await;
         }
     }
 

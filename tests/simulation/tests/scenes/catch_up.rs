@@ -96,8 +96,25 @@ fn streams_that_fall_behind_add_no_traffic() {
 }
 
 #[test]
+fn recurring_bursts_do_not_keep_reopening_streams() {
+    for mode in ["streaming", "auto"] {
+        assert_bounded(CatchUp { service: Service::Loop(MS), mode, onset: Onset::Bursts(25), ..USUAL });
+    }
+}
+
+#[test]
+fn a_service_at_its_capacity_does_not_keep_reopening_streams() {
+    assert_bounded(CatchUp {
+        service: Service::Loop(10 * MS),
+        value_bytes: 16_000,
+        onset: Onset::Within(100),
+        ..USUAL
+    });
+}
+
+#[test]
 fn seeded_services_stay_within_the_bounds() {
-    for seed in 0..20 {
+    for seed in (0..20).chain([136, 144, 278, 461, 578, 599, 650]) {
         run_catch_up(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }
