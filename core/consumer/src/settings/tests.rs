@@ -73,6 +73,7 @@ fn invalid_value_error_lists_the_accepted_values() {
         ("enable_auto_commit", "maybe".into(), "true or false"),
         ("enable_auto_commit", 2u64.into(), "true or false"),
         ("group_id", true.into(), "it must be text"),
+        ("topic", vec!["a", "b"].into(), "To read several topics, call subscribe"),
         ("request_timeout_ms", "5s".into(), "milliseconds, without a unit"),
         ("max_buffered_bytes", "64 MB".into(), "bytes, without a unit"),
         ("max_poll_records", "1,000".into(), "separator is ambiguous"),

@@ -130,6 +130,9 @@ impl Context {
     fn text(self, value: Value) -> Result<String> {
         match value {
             Value::Text(text) => Ok(text),
+            Value::List(_) if self.row.name == "topic" => {
+                self.reject(&value, "it must be text. To read several topics, call subscribe")
+            }
             other => self.reject(&other, "it must be text"),
         }
     }
