@@ -89,9 +89,15 @@ impl Broker {
         self.child = spawn(&self.binary, &self.directory, &self.variables);
     }
 
-    /// Sends SIGSTOP. Connections stay open.
+    /// Sends SIGSTOP, and waits until every thread has stopped. Connections stay open.
     pub(crate) fn pause(&self) {
         self.signal("-STOP");
+        #[cfg(unix)]
+        {
+            use nix::sys::wait::{WaitPidFlag, waitpid};
+            let pid = nix::unistd::Pid::from_raw(self.child.id().cast_signed());
+            waitpid(pid, Some(WaitPidFlag::WUNTRACED)).expect("a child process");
+        }
     }
 
     /// Sends SIGCONT.
