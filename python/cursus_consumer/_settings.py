@@ -39,7 +39,7 @@ class OptionalSettings(TypedDict, total=False):
     """
     mode: Literal["auto", "polling", "streaming"] | None
     """The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker push
-    records on one connection per partition, for the lowest latency, and polls only through a backlog that the broker
+    records on one connection per partition, for the lowest latency, and polls only because of a backlog that the broker
     paces or the application cannot keep up with. `auto` polls until it has caught up, then streams. Delivery guarantees
     are the same.
     `auto` by default.

@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use tokio::time::{Duration, Instant, sleep_until};
 
 use super::verifier::{Verdict, Verifier};
-use super::{idle::IdleWatch, sizing::FetchSizer, truncation::Truncation};
+use super::{idle::IdleWatch, sizing::FetchSizer, stream_delay::StreamDelay, truncation::Truncation};
 use crate::delivery::{Delivery, Demand, Reservation, Stale};
 use crate::health::{Health, Operation};
 use crate::transport::{Connection, ConnectionLease, Purpose, RequestError};
@@ -92,8 +92,7 @@ pub(super) struct Fetcher {
     /// From this time on, a fetcher that sends fetch requests stops with [`End::CaughtUp`], so that a stream can take
     /// over. With `None` it never does.
     pub(crate) switch_after: Option<Instant>,
-    /// How long to postpone that switch whenever the application is behind.
-    pub(crate) hold_time: Duration,
+    pub(crate) stream_delay: StreamDelay,
     /// The previous connection for fetch requests, kept until the stream's first frame in case the stream cannot be
     /// opened.
     pub(crate) fallback: Option<Fallback>,
@@ -146,11 +145,8 @@ impl Fetcher {
     }
 
     pub(super) fn may_switch(&self) -> bool {
-        self.switch_after.is_some_and(|from| from <= Instant::now())
-    }
-
-    pub(super) fn postpone_switch(&mut self) {
-        self.switch_after = self.switch_after.map(|from| from.max(Instant::now() + self.hold_time));
+        let now = Instant::now();
+        self.switch_after.is_some_and(|from| from <= now) && self.stream_delay.is_over(now)
     }
 
     pub(super) fn on_response(&mut self) {

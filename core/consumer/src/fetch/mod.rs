@@ -17,6 +17,7 @@ mod mode;
 mod partition;
 mod polling;
 mod sizing;
+mod stream_delay;
 mod streaming;
 mod truncation;
 mod verifier;

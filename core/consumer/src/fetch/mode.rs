@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU32;
 
 use tokio::time::{Duration, Instant};
 
-use super::fetcher::Fallback;
+use super::{fetcher::Fallback, stream_delay::StreamDelay};
 use crate::delivery::PartitionSnapshot;
 
 /// How long to use fetch requests after streaming has failed. Each new attempt to stream can stall the partition, so
@@ -14,9 +14,6 @@ const STREAM_RETRY: Duration = Duration::from_secs(60);
 
 /// The minimum time on fetch requests after a stream had a backlog, so that steady traffic does not keep reopening it.
 const BACKLOG_TIME: Duration = Duration::from_secs(2);
-
-/// The limit of [`Mode::hold_time`]. A stream that lasts this long resets it.
-const MAX_HOLD_TIME: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
 pub(super) struct Mode {
@@ -28,9 +25,7 @@ pub(super) struct Mode {
     /// The partition's seek epoch when the last fetcher started.
     seek_epoch: u64,
     no_stream_until: Option<Instant>,
-    /// How long the application must keep up with fetch requests before the next stream. It grows with each stream that
-    /// has a backlog, because ending one costs connections and the records in its socket.
-    pub(super) hold_time: Duration,
+    pub(super) stream_delay: StreamDelay,
     /// How often streaming was suspended since a stream last worked.
     suspensions: u32,
     /// Send fetch requests until one succeeds. That either returns the records that a stream has failed to send, or
@@ -76,10 +71,8 @@ impl Mode {
         self.suspensions += 1;
     }
 
-    pub(super) fn on_backlog(&mut self, stream_age: Duration) {
-        let is_recurring = stream_age < MAX_HOLD_TIME;
-        self.hold_time =
-            if is_recurring { (4 * self.hold_time).clamp(BACKLOG_TIME, MAX_HOLD_TIME) } else { BACKLOG_TIME };
+    pub(super) fn on_backlog(&mut self) {
+        self.stream_delay.on_backlog();
         self.is_caught_up = false;
         self.no_stream_until = Some(Instant::now() + BACKLOG_TIME);
     }

@@ -11,7 +11,10 @@ use tracing::Instrument;
 
 use super::fetcher::{End, Fallback, Fetcher};
 use super::locality::stream_while_local;
-use super::{history::SharedHistory, idle::IdleWatch, mode::Mode, polling, sizing::FetchSizer, streaming};
+use super::{
+    history::SharedHistory, idle::IdleWatch, mode::Mode, polling, sizing::FetchSizer, stream_delay::StreamDelay,
+    streaming,
+};
 use super::{truncation::Truncation, verifier::Verifier};
 use crate::error::{Error, ErrorKind, Result};
 use crate::protocol::{Fencing, StreamEnd, scratch_group};
@@ -63,6 +66,7 @@ pub(crate) struct Exit {
     run: u64,
     end: End,
     sizer: FetchSizer,
+    stream_delay: StreamDelay,
     fetch_epoch: u64,
     scratch_group: Group,
     has_succeeded: bool,
@@ -221,7 +225,7 @@ impl PartitionFetch {
             idle: Arc::clone(&self.idle),
             once: mode.needs_one_fetch,
             switch_after,
-            hold_time: mode.hold_time,
+            stream_delay: mode.stream_delay,
             fallback,
             on_success: Some(Box::new(move || {
                 failures.store(0, Relaxed);
@@ -242,9 +246,9 @@ impl PartitionFetch {
                 Either::Left(permit) => streaming::run(&mut fetcher, &permit).await,
                 Either::Right(lease) => polling::run(&mut fetcher, lease).await,
             };
-            let Fetcher { sizer, fetch_epoch, scratch_group, on_success, .. } = { fetcher };
+            let Fetcher { sizer, stream_delay, fetch_epoch, scratch_group, on_success, .. } = { fetcher };
             let has_succeeded = on_success.is_none();
-            let _ = sender.send(Exit { run, end, sizer, fetch_epoch, scratch_group, has_succeeded });
+            let _ = sender.send(Exit { run, end, sizer, stream_delay, fetch_epoch, scratch_group, has_succeeded });
         };
         self.task = Some(cx.tasks.spawn_on(task.in_current_span(), &cx.environment.runtime));
         exit
@@ -255,8 +259,9 @@ impl PartitionFetch {
     }
 
     pub(super) fn on_exit(&mut self, exit: Exit, backoff: &mut Backoff) -> Result<Retry> {
-        let Exit { end, sizer, fetch_epoch, scratch_group, has_succeeded, .. } = exit;
+        let Exit { end, sizer, stream_delay, fetch_epoch, scratch_group, has_succeeded, .. } = exit;
         (self.task, self.sizer) = (None, sizer);
+        self.mode.stream_delay = stream_delay;
         let is_failure =
             matches!(end, End::Lost(_) | End::Rejected(_) | End::TooLarge { .. } | End::Closed { .. } | End::Behind(_));
         let failures = if is_failure { self.failures.fetch_add(1, Relaxed) } else { 0 };
@@ -287,7 +292,7 @@ impl PartitionFetch {
             // records. The retry uses a new connection and requests fewer records.
             End::Stale | End::Restart | End::TooLarge { .. } => {}
             End::CaughtUp(fallback) => (mode.is_caught_up, mode.fallback) = (true, Some(fallback)),
-            End::Backlog => mode.on_backlog(self.started.elapsed()),
+            End::Backlog => mode.on_backlog(),
             End::Truncated(truncation) => return Ok(Retry::Rewind { fetch_epoch, truncation }),
             End::Behind(end) => {
                 mode.needs_one_fetch = self.cx.settings.is_streaming();

@@ -25,9 +25,6 @@ const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A waiting fetcher's connection is idle for at most three times as long. By default, brokers close it after a minute.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// A fetch that waits this long for buffer space shows that the application is behind.
-const LONG_WAIT: Duration = Duration::from_millis(100);
-
 pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> End {
     let mut delay = FIRST_DELAY;
     // `cursor` tracks the read offset that the broker keeps for this connection. That offset starts below the fetch
@@ -54,9 +51,7 @@ pub(super) async fn run(fetcher: &mut Fetcher, mut lease: ConnectionLease) -> En
             Ok(reservation) => reservation,
             Err(end) => return end,
         };
-        if waiting_since.elapsed() >= LONG_WAIT {
-            fetcher.postpone_switch();
-        }
+        fetcher.stream_delay.on_wait(waiting_since.elapsed(), Instant::now());
         // A closed connection is a failure only if this fetcher has had no response yet (`on_success` is still set).
         // Later, the broker may just have closed an idle connection while the buffer was full.
         if lease.connection.is_dead() && fetcher.on_success.is_some() {

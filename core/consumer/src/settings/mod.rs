@@ -179,8 +179,8 @@ settings! {
     /// be the same for two members.
     consumer_id: Member => &str = Kind::Text, Some("consumer");
     /// The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker
-    /// push records on one connection per partition, for the lowest latency, and polls only through a backlog that the
-    /// broker paces or the application cannot keep up with. `auto` polls until it has caught up, then streams.
+    /// push records on one connection per partition, for the lowest latency, and polls only because of a backlog that
+    /// the broker paces or the application cannot keep up with. `auto` polls until it has caught up, then streams.
     /// Delivery guarantees are the same.
     mode: String => &str = Kind::Choice(&["auto", "polling", "streaming"]), Some("auto");
     /// Where to start if a partition has no committed offset, or its position is outside the log, as after retention.

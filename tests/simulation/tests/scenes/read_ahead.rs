@@ -113,6 +113,28 @@ fn a_long_pause_opens_no_connection() {
 }
 
 #[test]
+fn streaming_resumes_after_the_application_has_caught_up() {
+    play(crate::default_cluster(), async |scene| {
+        scene.cluster.create_topic("t", 1).unwrap();
+        append(scene, 0, 1);
+        let consumer = scene.consumer(&[("max_buffered_bytes", (1u64 << 20).into())]);
+        let streams = || scene.cluster.requests().iter().filter(|request| request.command == "STREAM").count();
+        consumer.poll(None).await.unwrap();
+        sleep(5 * SECOND).await;
+        for delay in [2, 8, 32] {
+            let before = streams();
+            append(scene, 0, 5_000);
+            while !consumer.poll(Some(SECOND / 2)).await.unwrap().is_empty() {
+                sleep(SECOND / 5).await;
+            }
+            assert_eq!(streams(), before);
+            sleep((delay + 1) * SECOND).await;
+            assert_eq!(streams(), before + 1, "after {delay} s");
+        }
+    });
+}
+
+#[test]
 fn the_bytes_statistic_includes_discarded_responses() {
     play(crate::default_cluster(), async |scene| {
         scene.cluster.create_topic("t", 40).unwrap();
