@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use tokio::sync::{Notify, futures::OwnedNotified, oneshot};
 
+use super::demand::{Demand, Size, Waiter};
 use super::partition::PartitionState;
-use super::read_ahead::{Demand, ReadAhead, Size, three_quarters};
-use crate::{batch::AssignmentEpoch, types::TopicPartition};
+use super::read_ahead::{ReadAhead, three_quarters};
+use crate::types::TopicPartition;
 
 type Partitions = BTreeMap<TopicPartition, PartitionState>;
 
@@ -31,23 +32,6 @@ pub(crate) struct Budget {
     /// A fetch response does not fit into the buffer, and its reader waits for `freed` to be notified.
     has_blocked_response: bool,
     freed: Arc<Notify>,
-}
-
-/// A fetcher that waits. Dropping this tells it to stop.
-#[derive(Debug)]
-pub(super) struct Waiter {
-    partition: TopicPartition,
-    /// The assignment epoch and the fetch epoch.
-    epochs: (AssignmentEpoch, u64),
-    demand: Demand,
-    sequence: u64,
-    granted: oneshot::Sender<Size>,
-}
-
-impl Waiter {
-    fn is_current(&self, state: &PartitionState) -> bool {
-        self.epochs == (state.epoch, state.fetch_epoch) && !self.granted.is_closed()
-    }
 }
 
 /// The first fetcher of a queue.
@@ -134,7 +118,7 @@ impl Budget {
     pub(super) fn review_deferred(&mut self, state: &mut PartitionState) {
         for index in (0..state.deferred.len()).rev() {
             let waiter = &state.deferred[index];
-            if !waiter.is_current(state) {
+            if !is_current(waiter, state) {
                 state.deferred.remove(index);
             } else if self.read_ahead.size(waiter.demand, state, self.buffered).is_some() {
                 self.enqueue(state.deferred.remove(index), state.buffered == 0);
@@ -207,7 +191,7 @@ impl Budget {
     fn first(&mut self, is_starved: bool, partitions: &mut Partitions) -> Option<Candidate> {
         loop {
             let waiter = self.queue(is_starved).pop_front()?;
-            let Some(state) = partitions.get_mut(&waiter.partition).filter(|state| waiter.is_current(state)) else {
+            let Some(state) = partitions.get_mut(&waiter.partition).filter(|state| is_current(&waiter, state)) else {
                 continue;
             };
             if let Some(mut size) = self.read_ahead.size(waiter.demand, state, self.buffered) {
@@ -236,4 +220,8 @@ impl Budget {
         self.starved.clear();
         self.prefetching.clear();
     }
+}
+
+fn is_current(waiter: &Waiter, state: &PartitionState) -> bool {
+    waiter.epochs == (state.epoch, state.fetch_epoch) && !waiter.granted.is_closed()
 }

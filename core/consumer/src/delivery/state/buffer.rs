@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use cursus_wire::{RecordBatch, Topic};
 use tokio::{sync::oneshot, time::Instant};
 
+use super::demand::{Demand, Size};
 use super::partition::{PartitionState, Start};
-use super::read_ahead::{Demand, Size};
 use super::{budget::Budget, end_offsets::PartitionEnd, finish_rule::FinishRule, round_robin::RoundRobin};
 use crate::batch::{AssignmentEpoch, Frame, Slice};
 use crate::types::TopicPartition;

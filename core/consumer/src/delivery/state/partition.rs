@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use tokio::time::Instant;
 
-use super::{budget::Waiter, read_ahead::Usage};
 use super::{commits::CommitHistory, end_offsets::PartitionEnd, log_end::LogEnd, progress::Progress};
+use super::{demand::Waiter, usage::Usage};
 use crate::batch::{AssignmentEpoch, Slice};
 
 /// An assigned partition's buffered records, progress and flags. See the [module documentation](crate::delivery) for the

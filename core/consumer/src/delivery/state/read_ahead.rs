@@ -3,62 +3,14 @@
 //! A partition may always buffer its equal share. It gets more while memory is plentiful, or if the application reads it
 //! more than others. Such an excess may have to be evicted, so after records were discarded it is granted sparingly.
 
-use super::{partition::PartitionState, round_robin::QUANTUM};
+use super::demand::{Demand, Size};
+use super::{partition::PartitionState, round_robin::QUANTUM, usage::Usage};
 
 /// The bytes that any partition may buffer while memory is plentiful: two fetches of the preferred size.
 const PLENTIFUL_BYTES: u64 = 4 << 20;
 
 /// The application must take this many bytes to make up for a discarded one.
 const TAKEN_PER_DISCARDED: u64 = 8;
-
-/// The fetch or stream frame for which a fetcher requests memory.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Demand {
-    /// A fetch of at most `records`, which may be made smaller. A poll returns at most `poll_records`. The mean size
-    /// of a record counts against the read-ahead, and the largest against the memory.
-    Fetch { records: u32, mean_bytes: u64, largest_bytes: u64, poll_records: u64 },
-    /// A stream's frame of this many bytes.
-    Frame(u64),
-}
-
-/// How many records a fetch may request, and the memory for them.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Size {
-    pub(crate) records: u32,
-    pub(crate) bytes: u64,
-}
-
-impl Size {
-    /// Shrinks a fetch to `bytes`, or to one record. A stream's frame stays as it is.
-    pub(super) fn at_most(self, bytes: u64) -> Self {
-        if self.records <= 1 || self.bytes <= bytes {
-            return self;
-        }
-        let each = self.bytes.div_ceil(self.records.into());
-        let records = (bytes / each).max(1);
-        Self { records: records as u32, bytes: records * each }
-    }
-}
-
-/// The bytes and records that the application has taken from one partition.
-#[derive(Debug, Default)]
-pub(super) struct Usage {
-    /// The bytes taken up to `period`. They count half as much in each later one.
-    bytes: u64,
-    period: u64,
-    /// `None` if there was no seek or `nack`.
-    records_since_seek: Option<u64>,
-}
-
-impl Usage {
-    fn recent_bytes(&self, period: u64) -> u64 {
-        self.bytes >> (period - self.period).min(63)
-    }
-
-    pub(super) fn on_seek(&mut self) {
-        self.records_since_seek = Some(0);
-    }
-}
 
 #[derive(Default)]
 pub(crate) struct ReadAhead {
@@ -85,9 +37,7 @@ impl ReadAhead {
     }
 
     pub(super) fn on_taken(&mut self, usage: &mut Usage, records: u64, bytes: u64) {
-        let period = self.period();
-        let records_since_seek = usage.records_since_seek.map(|earlier| earlier + records);
-        *usage = Usage { bytes: usage.recent_bytes(period) + bytes, period, records_since_seek };
+        usage.on_taken(self.period(), records, bytes);
         self.taken += bytes;
         self.debt = self.debt.saturating_sub(bytes);
         self.is_batch_filling = false;

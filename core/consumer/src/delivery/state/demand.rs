@@ -1,0 +1,45 @@
+//! A fetcher's request for buffer memory, and the size that it is granted.
+
+use tokio::sync::oneshot;
+
+use crate::{batch::AssignmentEpoch, types::TopicPartition};
+
+/// The fetch or stream frame for which a fetcher requests memory.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Demand {
+    /// A fetch of at most `records`, which may be made smaller. A poll returns at most `poll_records`. The mean size
+    /// of a record counts against the read-ahead, and the largest against the memory.
+    Fetch { records: u32, mean_bytes: u64, largest_bytes: u64, poll_records: u64 },
+    /// A stream's frame of this many bytes.
+    Frame(u64),
+}
+
+/// How many records a fetch may request, and the memory for them.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Size {
+    pub(crate) records: u32,
+    pub(crate) bytes: u64,
+}
+
+impl Size {
+    /// Shrinks a fetch to `bytes`, or to one record. A stream's frame stays as it is.
+    pub(super) fn at_most(self, bytes: u64) -> Self {
+        if self.records <= 1 || self.bytes <= bytes {
+            return self;
+        }
+        let each = self.bytes.div_ceil(self.records.into());
+        let records = (bytes / each).max(1);
+        Self { records: records as u32, bytes: records * each }
+    }
+}
+
+/// A fetcher that waits. Dropping this tells it to stop.
+#[derive(Debug)]
+pub(super) struct Waiter {
+    pub(super) partition: TopicPartition,
+    /// The assignment epoch and the fetch epoch.
+    pub(super) epochs: (AssignmentEpoch, u64),
+    pub(super) demand: Demand,
+    pub(super) sequence: u64,
+    pub(super) granted: oneshot::Sender<Size>,
+}

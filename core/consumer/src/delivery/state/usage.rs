@@ -1,0 +1,26 @@
+//! Measures how much the application reads from a partition, which determines its read-ahead.
+
+/// The bytes and records that the application has taken from one partition.
+#[derive(Debug, Default)]
+pub(super) struct Usage {
+    /// The bytes taken up to `period`. They count half as much in each later one.
+    bytes: u64,
+    period: u64,
+    /// `None` if there was no seek or `nack`.
+    pub(super) records_since_seek: Option<u64>,
+}
+
+impl Usage {
+    pub(super) fn recent_bytes(&self, period: u64) -> u64 {
+        self.bytes >> (period - self.period).min(63)
+    }
+
+    pub(super) fn on_taken(&mut self, period: u64, records: u64, bytes: u64) {
+        let records_since_seek = self.records_since_seek.map(|earlier| earlier + records);
+        *self = Self { bytes: self.recent_bytes(period) + bytes, period, records_since_seek };
+    }
+
+    pub(super) fn on_seek(&mut self) {
+        self.records_since_seek = Some(0);
+    }
+}
