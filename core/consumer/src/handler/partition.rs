@@ -139,11 +139,6 @@ impl PartitionQueue {
         }
     }
 
-    #[inline]
-    pub(super) fn wake_by(&mut self, time: Option<Instant>) {
-        self.due = self.due.into_iter().chain(time).min();
-    }
-
     pub(super) fn is_draining(&self) -> bool {
         self.drain.is_some()
     }

@@ -1,6 +1,10 @@
 //! The times at which the scheduler must act although nothing else has happened.
 
+use std::collections::BTreeSet;
+
 use tokio::time::Instant;
+
+use crate::batch::AssignmentEpoch;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum TimerKind {
@@ -40,6 +44,33 @@ impl TimerTable {
 
     pub(super) fn next(&self) -> Option<Instant> {
         self.0.iter().flatten().min().copied()
+    }
+}
+
+/// The partition queues that have set [`TimerKind::Queues`], in the order of their times.
+#[derive(Default)]
+pub(super) struct QueueTimers(BTreeSet<(Instant, AssignmentEpoch)>);
+
+impl QueueTimers {
+    /// Makes a queue expire by `time`. The queue stores its time in `due`, so that most calls need no lookup.
+    #[inline]
+    pub(super) fn set(&mut self, epoch: AssignmentEpoch, due: &mut Option<Instant>, time: Option<Instant>) {
+        let Some(time) = time.filter(|time| due.is_none_or(|due| *time < due)) else { return };
+        if let Some(later) = due.replace(time) {
+            self.0.remove(&(later, epoch));
+        }
+        self.0.insert((time, epoch));
+    }
+
+    pub(super) fn pop_expired(&mut self, now: Instant) -> Option<AssignmentEpoch> {
+        if self.next()? > now {
+            return None;
+        }
+        self.0.pop_first().map(|(_, epoch)| epoch)
+    }
+
+    pub(super) fn next(&self) -> Option<Instant> {
+        self.0.first().map(|(time, _)| *time)
     }
 }
 

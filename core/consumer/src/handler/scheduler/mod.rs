@@ -16,7 +16,7 @@ use super::log::{FailureLog, FailureReport};
 use super::outage::OutageEvidence;
 use super::policy::Profile;
 use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots};
-use super::timers::{TimerKind, TimerTable};
+use super::timers::{QueueTimers, TimerKind, TimerTable};
 use super::waiting::{BRIEF, WaitingRecords};
 use super::{Policy, event_loop::LoopWatch, failure::Retry, partition::PartitionQueue};
 use crate::batch::{AssignmentEpoch, MemberInfo};
@@ -83,6 +83,7 @@ pub(super) struct Scheduler {
     slots: Slots,
     gate: Gate,
     timers: TimerTable,
+    queue_timers: QueueTimers,
     /// A call of `next_event` found nothing, so its caller must be woken when there is an event.
     is_awaited: bool,
     /// The result of the run. Once it is set, no further record is started, and the run ends when the last job has
@@ -121,6 +122,7 @@ impl Scheduler {
             failed_items: VecDeque::new(),
             slots: Slots::default(),
             timers: TimerTable::default(),
+            queue_timers: QueueTimers::default(),
             is_awaited: false,
             result: None,
             failure: None,
@@ -307,7 +309,7 @@ impl Scheduler {
             budget.earn(queue.window.pass(view.progress(&queue.name).first_unfinished()));
         }
         let deadline = queue.advance(view, self.now);
-        queue.wake_by(deadline);
+        self.queue_timers.set(epoch, &mut queue.due, deadline);
         if queue.is_drained(view) {
             view.release(&queue.name);
             self.lost_histories.insert(queue.name.clone(), (self.now, std::mem::take(&mut queue.history)));
@@ -330,7 +332,7 @@ impl Scheduler {
             self.runnable.push_back(epoch);
         } else {
             let due = queue.lanes.next_deadline();
-            queue.wake_by(due);
+            self.queue_timers.set(epoch, &mut queue.due, due);
             self.set_timer(TimerKind::Queues, due, view);
         }
     }
@@ -358,12 +360,14 @@ impl Scheduler {
         self.timers.take_expired(TimerKind::Gate, self.now);
         let mut changed = view.take_changed();
         if self.timers.take_expired(TimerKind::Queues, self.now) {
-            for (epoch, queue) in &mut self.queues {
-                if queue.due.take_if(|due| *due <= self.now).is_some() {
-                    changed.insert(*epoch);
-                } else if let Some(due) = queue.due {
-                    self.timers.set(TimerKind::Queues, due);
+            while let Some(epoch) = self.queue_timers.pop_expired(self.now) {
+                if let Some(queue) = self.queues.get_mut(&epoch) {
+                    queue.due = None;
+                    changed.insert(epoch);
                 }
+            }
+            if let Some(next) = self.queue_timers.next() {
+                self.timers.set(TimerKind::Queues, next);
             }
         }
         // A partition can reach its end without a further record, which completes its last batch.
