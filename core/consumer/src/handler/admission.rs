@@ -8,6 +8,12 @@ use super::{Policy, limits::RateLimit};
 const LEASE_TIME: Duration = Duration::from_millis(1);
 const MAX_LEASE: usize = 256;
 
+/// Without leases, a partition gets at most this many calls in a row, and only if they fit into `LEASE_TIME`.
+const MAX_QUICK_CALLS: u32 = 16;
+
+/// With fewer ready partitions than this, their queues stay in the CPU cache.
+const MANY_PARTITIONS: usize = 64;
+
 /// The run backs off while this many items wait for each slot.
 const WAITING_PER_SLOT: usize = 4;
 
@@ -46,6 +52,8 @@ pub(super) struct Gate {
     rate: Option<RateLimit>,
     /// The number of jobs that wait to begin a handler call.
     suspended: usize,
+    /// The number of quick calls since a job last moved to the next partition.
+    quick_calls: u32,
 }
 
 impl Gate {
@@ -59,6 +67,7 @@ impl Gate {
             held_until: None,
             rate: policy.options.max_calls_per_second.map(|rate| RateLimit::new(rate, now)),
             suspended: 0,
+            quick_calls: 0,
         }
     }
 
@@ -92,6 +101,18 @@ impl Gate {
             None if self.grants_leases => Admission::Now { lease: last_turn.map_or(0, lease_after) },
             _ => Admission::Now { lease: 0 },
         }
+    }
+
+    /// Whether a job should stay with its partition after a successful turn. With many partitions, moving to the next one
+    /// causes cache misses that take as long as a quick call.
+    #[inline]
+    pub(super) fn extends_turn(&mut self, turn: Turn, ready_partitions: usize) -> bool {
+        if ready_partitions < MANY_PARTITIONS || self.grants_leases || self.rate.is_some() {
+            return false;
+        }
+        let is_quick = turn.took <= LEASE_TIME / MAX_QUICK_CALLS;
+        self.quick_calls = if is_quick { (self.quick_calls + 1) % MAX_QUICK_CALLS } else { 0 };
+        self.quick_calls > 0
     }
 
     pub(super) fn set_waiting(&mut self, items: usize, now: Instant) {

@@ -152,6 +152,30 @@ fn partitions_take_turns_even_if_the_job_yields_after_each_call() {
 }
 
 #[test]
+fn among_many_partitions_only_quick_calls_share_a_turn() {
+    for (time, longest) in [(Duration::ZERO, 16), (SECOND / 1_000, 1)] {
+        play(crate::default_cluster(), async |scene| {
+            fill_with_keys(scene, 100, 100);
+            let consumer = scene.consumer(&[]);
+            let run = consumer.driver().run(&RunOptions::default().ordering(Ordering::Key), None, false).unwrap();
+            let (mut job, mut partitions) = (next_job(&consumer, &run).await, Vec::new());
+            sleep(5 * SECOND).await;
+            job.begin();
+            for _ in 0..200 * longest {
+                if !time.is_zero() {
+                    sleep(time).await;
+                }
+                assert_eq!(job.finish(true), Action::Handle);
+                partitions.push(job.record().partition().partition);
+            }
+            let later = &partitions[50 * longest..];
+            assert_eq!(later.chunk_by(u32::eq).map(<[u32]>::len).max(), Some(longest));
+            assert!((0..100).all(|partition| later.contains(&partition)), "{later:?}");
+        });
+    }
+}
+
+#[test]
 fn a_call_that_blocks_after_many_fast_ones_delays_no_other_key() {
     for (ordering, partitions) in [(Ordering::Key, 1), (Ordering::Key, 60), (Ordering::None, 1), (Ordering::None, 60)] {
         play(crate::default_cluster(), async |scene| {

@@ -597,6 +597,7 @@ impl Scheduler {
             (Some(reason), _) if was_called => Outcome::Cancelled(reason),
             (_, outcome) => outcome,
         };
+        let extends_turn = matches!(outcome, Outcome::Succeeded) && self.gate.extends_turn(turn, self.runnable.len());
         self.settle(slot.item, outcome, turn.took, view);
         self.advance(epoch, view);
 
@@ -609,7 +610,8 @@ impl Scheduler {
         // A partition keeps its turn until it has had a call. Otherwise jobs that yield after each call would pass over
         // every second partition.
         let is_bound = self.policy.profile == Profile::PartitionWorkers;
-        let mut next = if is_bound || calls == 0 { self.take(Some(epoch), Some(turn), view) } else { None };
+        let keeps_turn = is_bound || calls == 0 || extends_turn;
+        let mut next = if keeps_turn { self.take(Some(epoch), Some(turn), view) } else { None };
         if next.is_none() && !is_bound {
             next = self.take(None, Some(turn), view);
         }
