@@ -273,7 +273,8 @@ async fn rebalance_resumes_at_a_higher_offset_committed_by_another_member() {
 async fn commit_waiting_for_a_connection_is_not_sent_after_revocation() {
     let cluster = cluster_with(6, 2, 20).await;
     // After the first metadata refresh, the consumer sends the coordinator no background queries.
-    let first = consumer_with(&cluster, &[("metadata_refresh_ms", 3_600_000u64.into())]);
+    // It must not stream, or the hold below may catch a stream's new connection instead of the commit's.
+    let first = consumer_with(&cluster, &[("metadata_refresh_ms", 3_600_000u64.into()), ("mode", "polling".into())]);
     let batch = within_timeout("records", first.poll(None)).await.unwrap();
     wait_until("the first metadata refresh", &first, |_| received(&cluster, "GROUP_STATUS") > 0).await;
     first.committed(&tp(0), Some(TIMEOUT)).await.unwrap();
