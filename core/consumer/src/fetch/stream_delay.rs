@@ -8,7 +8,7 @@ const LONG_WAIT: Duration = Duration::from_millis(100);
 
 const MIN_DELAY: Duration = Duration::from_secs(2);
 
-/// The delay also starts anew if this long has passed since it last ended.
+/// The longest delay. `on_wait` also resets the delay if the application has kept up for this long after the last one.
 const MAX_DELAY: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Clone, Copy, Default)]
