@@ -145,6 +145,14 @@ impl Health {
         }
     }
 
+    /// Returns why commits or other requests to a coordinator currently fail, if they do.
+    pub(crate) fn coordinator_failure(&self) -> Option<String> {
+        self.status().failures.iter().find_map(|(operation, failure)| match operation {
+            Operation::Coordinator(_) | Operation::Commits(_) => Some(failure.reason.clone()),
+            _ => None,
+        })
+    }
+
     /// Counts a connection that could not be opened, or was lost with requests in flight.
     pub(crate) fn reconnect(&self) {
         self.status().reconnects += 1;

@@ -87,10 +87,14 @@ pub(super) fn close_when_settled(consumer: &Consumer, deadline: Instant, drains:
             return consumer.begin_close(deadline.min(close_deadline(None)));
         }
         if !is_flushed {
+            let advice = match consumer.shared().health.coordinator_failure() {
+                Some(reason) => format!("check the coordinator, for which a commit may be waiting: {reason}"),
+                None => "pass a longer timeout to avoid that".to_owned(),
+            };
             tracing::warn!(
                 target: "cursus_consumer::stalled",
                 "closing before the application has finished its records or callbacks, because the stop or close \
-                 timeout is nearly over. Uncommitted records will be redelivered; pass a longer timeout to avoid that"
+                 timeout is nearly over. Uncommitted records will be redelivered; {advice}"
             );
         }
         consumer.begin_close(deadline);

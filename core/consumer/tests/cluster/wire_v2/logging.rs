@@ -2,7 +2,9 @@
 
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use cursus_consumer::{Consumer, State};
 use tracing::{Dispatch, Event, field::Field};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::registry::Registry;
@@ -83,4 +85,50 @@ async fn a_job_names_the_unfinished_partitions_of_a_live_member() {
     assert!(within_timeout("the end", job.records().next()).await.unwrap().is_none());
     assert_eq!(log.containing("live members that hold them: t-0").len(), 1);
     finish(&cluster, &[owner, job]).await;
+}
+
+/// Stops a consumer whose last batch is unfinished, and returns the warning about the timeout.
+async fn stop_warning(consumer: &Consumer) -> String {
+    let _second = Dispatch::new(Registry::default());
+    let log = Log::default();
+    let _guard = tracing::subscriber::set_default(Registry::default().with(log.clone()));
+    consumer.stop(Some(Duration::from_millis(100)));
+    wait_until("the close", consumer, |c| c.state() == State::Closed).await;
+    log.containing("closing before the application has finished").remove(0)
+}
+
+#[tokio::test]
+async fn a_stop_that_times_out_names_an_unreachable_coordinator() {
+    let cluster = start(options(), 1, 1).await;
+    let consumer = consumer(&cluster);
+    let _batch = within_timeout("a record", consumer.poll(None)).await.unwrap();
+    for broker in 0..cluster.brokers().len() {
+        cluster.kill_broker(broker).await.unwrap();
+    }
+    wait_until("the outage", &consumer, |c| c.statistics().coordinator_unreachable_seconds.is_some()).await;
+
+    let warning = stop_warning(&consumer).await;
+    assert!(warning.contains("check the coordinator") && !warning.contains("longer timeout"), "{warning}");
+}
+
+#[tokio::test]
+async fn a_stop_that_times_out_advises_a_longer_timeout_unless_commits_still_fail() {
+    for has_recovered in [false, true] {
+        let cluster = start(options(), 1, 1).await;
+        let consumer = consumer(&cluster);
+        let batch = within_timeout("a record", consumer.poll(None)).await.unwrap();
+        cluster.fail_next("BATCH_COMMIT", 1_000, "coordinator_not_available").unwrap();
+        let commit = consumer.commit_async((&batch).into(), None).unwrap();
+        wait_for_requests(&cluster, "BATCH_COMMIT", 2).await;
+        if has_recovered {
+            cluster.clear_faults();
+            within_timeout("the commit", commit).await.unwrap();
+        }
+        cluster.fill("t", 1, 10).unwrap();
+        let _unfinished = within_timeout("another record", consumer.poll(None)).await.unwrap();
+
+        let warning = stop_warning(&consumer).await;
+        assert_eq!(warning.contains("pass a longer timeout"), has_recovered, "{warning}");
+        assert_eq!(warning.contains("coordinator_not_available"), !has_recovered, "{warning}");
+    }
 }
