@@ -378,7 +378,7 @@ impl Consumer {
             // End waiting polls now, before the engine handles the message.
             self.0.shared.delivery.lifecycle.enter(State::Closing);
             if self.0.messages.send(Message::Close(deadline)).is_err() {
-                self.0.shared.delivery.lifecycle.enter(State::Closed);
+                self.0.shared.delivery.lifecycle.finish();
             }
         }
     }

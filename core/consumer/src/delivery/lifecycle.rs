@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::state::{Changed, Monitor};
+use super::state::{Changed, Inner, Monitor};
 use crate::{error::Error, job, types::State};
 
 pub(crate) struct Lifecycle(pub(super) Arc<Monitor>);
@@ -31,8 +31,7 @@ impl Lifecycle {
     pub(crate) fn enter(&self, state: State) {
         self.0.update(|inner| {
             if inner.state != state && (!inner.is_closing() || state == State::Closed) {
-                tracing::debug!(target: "cursus_consumer::group", from = %inner.state, to = %state, "state");
-                inner.set_state(state);
+                change_state(inner, state);
             }
         });
     }
@@ -57,11 +56,21 @@ impl Lifecycle {
         self.0.update(|inner| inner.buffer.seal());
     }
 
-    /// Drops the assignment after the engine has stopped.
-    pub(crate) fn clear(&self) {
-        let mut inner = self.0.lock();
-        inner.remove(|_, _| true);
-        inner.topics.uninstall(|_| true);
-        inner.loops = Default::default();
+    /// Drops the assignment and enters `Closed`, after the engine has stopped. Both happen under one lock, or a loop on
+    /// another thread could take the last revocation callback from the caller of `close`.
+    pub(crate) fn finish(&self) {
+        self.0.update(|inner| {
+            if inner.state != State::Closed {
+                inner.remove(|_, _| true);
+                inner.topics.uninstall(|_| true);
+                inner.loops = Default::default();
+                change_state(inner, State::Closed);
+            }
+        });
     }
+}
+
+fn change_state(inner: &mut Inner, state: State) {
+    tracing::debug!(target: "cursus_consumer::group", from = %inner.state, to = %state, "state");
+    inner.set_state(state);
 }

@@ -380,11 +380,10 @@ impl Engine {
         }
         cancelled.cancel();
         cx.tasks.wait().await;
-        cx.delivery.lifecycle.clear();
         cx.health.status().members.clear();
         // `Consumer::close` enters `Closed` itself if it finds the message channel closed, so keep the channel open
         // until all tasks have ended.
         drop(close_and_drain(self.messages).await);
-        cx.delivery.lifecycle.enter(State::Closed);
+        cx.delivery.lifecycle.finish();
     }
 }

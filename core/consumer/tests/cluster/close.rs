@@ -310,3 +310,25 @@ async fn unlimited_close_after_an_unlimited_stop_has_the_default_timeout() {
     };
     tokio::join!(run, close).0.unwrap();
 }
+
+/// The bindings rely on this to leave the last callback to the caller of `close`.
+#[tokio::test]
+async fn no_thread_gets_the_last_revocation_before_the_consumer_is_closed() {
+    let cluster = cluster_with(1, 1, 0).await;
+    for _ in 0..50 {
+        let consumer = consumer(&cluster);
+        let driver = consumer.driver();
+        driver.listen();
+        started(&consumer).await;
+        next_event(&consumer).await.done();
+        let watcher = tokio::task::spawn_blocking(move || {
+            let began = std::time::Instant::now();
+            while driver.next_rebalance().is_none() {
+                assert!(began.elapsed() < TIMEOUT, "close revoked nothing");
+            }
+            driver.consumer().state()
+        });
+        closed(&consumer).await;
+        assert_eq!(watcher.await.unwrap(), State::Closed);
+    }
+}

@@ -12,8 +12,7 @@ fn close_drops_an_assignment_that_no_callback_has_seen() {
     delivery.assignment.lose(Some(&topic()));
     install(&delivery, &[(1, 0)]);
     delivery.lifecycle.seal();
-    delivery.lifecycle.clear();
-    delivery.lifecycle.enter(State::Closed);
+    delivery.lifecycle.finish();
     assert_eq!(next_event(&delivery), Some(Rebalance::Revoked(vec![tp(0)])));
     assert_eq!(next_event(&delivery), None);
 }
@@ -37,7 +36,7 @@ fn callbacks_precede_the_records_and_the_error_of_a_rebalance() {
     assert!(delivery.polls.try_next(10).unwrap().is_none());
     assert_eq!(next_event(&delivery), Some(Rebalance::Assigned(vec![tp(1)])));
     delivery.lifecycle.seal();
-    delivery.lifecycle.clear();
+    delivery.lifecycle.finish();
     assert_eq!(next_event(&delivery), Some(Rebalance::Revoked(vec![tp(1)])), "close revokes, too");
     assert_eq!(next_event(&delivery), None);
 }
