@@ -322,7 +322,7 @@ async fn no_thread_gets_the_last_revocation_before_the_consumer_is_closed() {
         started(&consumer).await;
         next_event(&consumer).await.done();
         let watcher = tokio::task::spawn_blocking(move || {
-            let began = std::time::Instant::now();
+            let began = tokio::time::Instant::now();
             while driver.next_rebalance().is_none() {
                 assert!(began.elapsed() < TIMEOUT, "close revoked nothing");
             }
