@@ -94,8 +94,8 @@ pub struct PollState<S> {
     /// The future to wait for if there are no records. It is created when the buffer is first found empty, and the
     /// buffer is then checked again, so that a record that arrives in between is not missed.
     changed: Option<WaitFuture>,
-    /// True once this operation has run a rebalance callback. If that callback closed the consumer, this operation also
-    /// runs the callbacks that are still pending, because a `close` inside a callback cannot run them.
+    /// True if this operation has run a rebalance callback that may have closed the consumer. It then also runs the
+    /// callbacks that are still pending, because a `close` inside a callback cannot run them.
     ran_callback: bool,
 }
 
@@ -154,6 +154,9 @@ impl Client {
         let driver = self.driver()?;
         self.warn_of_unused_run_options()?;
         let PollState { source, caller, deadline, changed, ran_callback } = state;
+        if *ran_callback && self.open().is_ok() && !driver.was_stopped() {
+            *ran_callback = false;
+        }
         loop {
             // Records are usually available, so try to dequeue before preparing a wait.
             match self.dispatcher().next(driver, caller, || guard(|| source.try_next(driver))) {
@@ -358,6 +361,30 @@ mod tests {
         let poll = PollState::poll(Caller::new(), None, Timeout::NEVER);
         let error = block(run(Arc::clone(&client), poll)).map(|(batch, _)| batch).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::MaxPollInterval);
+    }
+
+    #[test]
+    fn poll_runs_the_last_revocation_only_if_the_consumer_was_closed_during_its_callback() {
+        for closes_in_callback in [true, false] {
+            let (_cluster, client) = client(0, &[]);
+            client.listen().unwrap();
+            block(client.consumer().unwrap().start(None)).unwrap();
+            let mut poll = PollState::poll(Caller::new(), None, Timeout::NEVER);
+            let Step::Callback(assigned) = client.step(&mut poll).unwrap() else { panic!("expected the assignment") };
+            let close = || block(client.close(Timeout::CLOSE).unwrap());
+            if closes_in_callback {
+                close();
+                assigned.done();
+                assert!(matches!(client.step(&mut poll), Ok(Step::Callback(_))));
+            } else {
+                assigned.done();
+                assert!(matches!(client.step(&mut poll), Ok(Step::Wait(_))));
+                close();
+                assert_eq!(client.step(&mut poll).unwrap_err().kind(), ErrorKind::Closed);
+                let last = client.next_callback(&Caller::new(), Timeout::CLOSE.deadline());
+                assert!(matches!(last, Ok(Step::Callback(_))));
+            }
+        }
     }
 
     #[test]
