@@ -79,6 +79,15 @@ pub(crate) struct OngoingFailure {
     /// The time since which the broker has not responded. This is later than `since` if the failure began with error
     /// responses.
     pub(crate) unreachable_since: Option<Instant>,
+    cause: Cause,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    NoResponse,
+    /// The broker responded that it cannot serve the request for now.
+    Unavailable,
+    Other,
 }
 
 #[derive(Default)]
@@ -194,15 +203,20 @@ impl Health {
 
     /// Like [`failed`](Self::failed), for a failure without a response.
     pub(crate) fn unreachable(&self, operation: Operation, reason: &str) {
-        self.note(operation, reason, true);
+        self.note(operation, reason, Cause::NoResponse);
+    }
+
+    /// Like [`failed`](Self::failed), for a transient error of the broker.
+    pub(crate) fn unavailable(&self, operation: Operation, reason: &str) {
+        self.note(operation, reason, Cause::Unavailable);
     }
 
     /// Records a failure. It is logged only if its reason has changed.
     pub(crate) fn failed(&self, operation: Operation, reason: &str) {
-        self.note(operation, reason, false);
+        self.note(operation, reason, Cause::Other);
     }
 
-    fn note(&self, operation: Operation, reason: &str, unreachable: bool) {
+    fn note(&self, operation: Operation, reason: &str, cause: Cause) {
         let mut status = self.status();
         status.last_error = Some(reason.to_owned());
         let known = status.failures.get(&operation).map(|failure| (failure.reason == reason, failure.since));
@@ -210,13 +224,12 @@ impl Health {
             tracing::warn!(target: "cursus_consumer::brokers", "{operation} failed: {reason}");
         }
         let since = known.map_or_else(Instant::now, |(_, since)| since);
-        let unreachable = unreachable
+        let unreachable = cause == Cause::NoResponse
             || status.failures.get(&operation).is_some_and(|failure| failure.unreachable && failure.reason == reason);
         let unreachable_since = status.failures.get(&operation).and_then(|failure| failure.unreachable_since);
         let unreachable_since = unreachable.then(|| unreachable_since.unwrap_or_else(Instant::now));
-        status
-            .failures
-            .insert(operation, OngoingFailure { reason: reason.to_owned(), since, unreachable, unreachable_since });
+        let failure = OngoingFailure { reason: reason.to_owned(), since, unreachable, unreachable_since, cause };
+        status.failures.insert(operation, failure);
     }
 
     /// Records that the broker is reachable for a failing operation, because it responded, even if with an error.
@@ -227,10 +240,11 @@ impl Health {
     }
 
     /// Records that the brokers deny a topic, a group or a feature. That has its own warning, and explains the lack of
-    /// progress better than an earlier connection error, unless some operation still gets no response.
+    /// progress better than an earlier connection error, unless a broker is still unreachable or unavailable.
     pub(crate) fn on_denial(&self) {
-        let is_unreachable = self.status().failures.values().any(|failure| failure.unreachable);
-        if !is_unreachable {
+        let is_outage =
+            self.status().failures.values().any(|failure| failure.unreachable || failure.cause == Cause::Unavailable);
+        if !is_outage {
             self.outage.dismiss();
         }
     }

@@ -19,9 +19,10 @@ use super::liveness::Liveness;
 use super::request::{Conditions, QueuedRequest};
 use crate::address::Address;
 
-/// Requests that only locate brokers and topics. Their success does not end an outage, because they succeed even if no
-/// advertised broker address is reachable.
-const DISCOVERY: [&str; 6] = ["METADATA", "FIND_COORDINATOR", "LIST", "LIST_CLUSTER", "PROTOCOL_INFO", "HELP"];
+/// Requests that only describe brokers, topics and groups. Their success does not end an outage, because they can
+/// succeed while every join and fetch fails.
+const DISCOVERY: [&str; 7] =
+    ["METADATA", "FIND_COORDINATOR", "GROUP_STATUS", "LIST", "LIST_CLUSTER", "PROTOCOL_INFO", "HELP"];
 
 /// A handle to a connection; cheap to clone. The connection closes when the last handle is gone.
 #[derive(Clone)]

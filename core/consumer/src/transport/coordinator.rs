@@ -205,7 +205,10 @@ impl Coordinator {
             }
             Err(RequestError::Broker(error)) if !is_routine(error) => {
                 self.has_commit_failed.fetch_or(is_commit, Relaxed);
-                self.health.failed(operation, &error.to_string());
+                match error.meaning() {
+                    Meaning::Transient => self.health.unavailable(operation, &error.to_string()),
+                    _ => self.health.failed(operation, &error.to_string()),
+                }
             }
             Ok(_) if is_commit || !self.has_commit_failed.load(Relaxed) => {
                 self.has_commit_failed.store(false, Relaxed);

@@ -204,3 +204,37 @@ fn a_missing_topic_does_not_hide_an_unreachable_coordinator() {
         assert_eq!(warnings.containing("no usable broker").len(), 1);
     });
 }
+
+#[test]
+fn a_missing_topic_does_not_hide_an_unavailable_coordinator() {
+    for (setting, value) in [("metadata_refresh_ms", 1_000u64), ("topic_missing_timeout_ms", 600_000)] {
+        play(config(3, V2), async |scene| {
+            let warnings = Warnings::capture();
+            create(scene, "t", 1, 10);
+            let consumer = subscriber(scene, &[(setting, value.into()), ("mode", "polling".into())]);
+            consumer.subscribe(["t", "typo"]).unwrap();
+            assert_eq!(poll(&consumer, 20).await.len(), 10);
+            for command in ["HEARTBEAT", "JOIN_GROUP", "SYNC_GROUP", "FETCH_OFFSET", "LIST_OFFSETS", "CONSUME"] {
+                scene.cluster.fail_next(command, 10_000, "coordinator_not_available").unwrap();
+            }
+            poll(&consumer, 15).await;
+            assert_eq!(warnings.containing("no usable broker").len(), 1, "{setting}");
+        });
+    }
+}
+
+#[test]
+fn a_missing_topic_and_a_briefly_unavailable_coordinator_are_no_outage() {
+    for topics in [&["typo"][..], &["t", "typo"]] {
+        for (command, after_seconds) in [("FIND_COORDINATOR", 0), ("JOIN_GROUP", 0), ("JOIN_GROUP", 20)] {
+            play_services(async |scene, consumer, warnings| {
+                create(scene, "t", 1, 10);
+                consumer.subscribe(topics.iter().copied()).unwrap();
+                poll(&consumer, after_seconds).await;
+                scene.cluster.fail_next(command, 1, "coordinator_not_available").unwrap();
+                poll(&consumer, 40).await;
+                warnings.assert_one(&["topic \"typo\""]);
+            });
+        }
+    }
+}
