@@ -135,6 +135,18 @@ impl CallbackDispatcher {
 
     /// Calls `take` to dequeue records, unless a callback is pending or running. `take` must not block.
     pub fn next<T>(&self, driver: &Driver, caller: &Caller, take: impl FnOnce() -> T) -> Dispatch<T> {
+        self.next_unless(driver, caller, || false, take)
+    }
+
+    /// Like [`next`](Self::next), but if `skips_callbacks` returns true, leaves the callbacks to other callers and
+    /// calls `take` anyway.
+    pub(crate) fn next_unless<T>(
+        &self,
+        driver: &Driver,
+        caller: &Caller,
+        mut skips_callbacks: impl FnMut() -> bool,
+        take: impl FnOnce() -> T,
+    ) -> Dispatch<T> {
         if !self.0.listening.load(Ordering::Acquire) {
             return Dispatch::Ready(take());
         }
@@ -142,12 +154,18 @@ impl CallbackDispatcher {
         let mut active_caller = self.lock();
         match *active_caller {
             Some(active) if caller.is_inside(active) => Dispatch::Reentrant,
+            Some(_) if skips_callbacks() => Dispatch::Ready(take()),
             Some(_) => {
                 let mut finished = Box::pin(Arc::clone(&self.0.finished).notified_owned());
                 finished.as_mut().enable();
                 Dispatch::Wait(finished)
             }
             None => match driver.next_rebalance() {
+                Some(event) if skips_callbacks() => {
+                    // Requeue the event under the lock, so that no other caller mistakes it for a running callback.
+                    drop(event);
+                    Dispatch::Ready(take())
+                }
                 Some(event) => {
                     *active_caller = Some(caller.id);
                     Dispatch::Callback(RebalanceEvent(ForkGuard::new(ActiveCallback {

@@ -158,8 +158,15 @@ impl Client {
             *ran_callback = false;
         }
         loop {
+            // Once the consumer is closed, the caller of `close` runs the remaining callbacks.
+            let mut has_skipped = false;
+            let skips_callbacks = || {
+                has_skipped = !*ran_callback && matches!(self.was_closed(), Ok(true));
+                has_skipped
+            };
             // Records are usually available, so try to dequeue before preparing a wait.
-            match self.dispatcher().next(driver, caller, || guard(|| source.try_next(driver))) {
+            match self.dispatcher().next_unless(driver, caller, skips_callbacks, || guard(|| source.try_next(driver))) {
+                Dispatch::Ready(found) if has_skipped => return Ok(Step::Done(found?.unwrap_or_default())),
                 Dispatch::Ready(found) => match (found?, changed.take()) {
                     (Some(item), _) => return Ok(Step::Done(item)),
                     (None, None) => {
@@ -169,11 +176,6 @@ impl Client {
                     (None, Some(_)) if deadline.has_passed() => return Ok(Step::Done(S::Item::default())),
                     (None, Some(changed)) => return Ok(Step::Wait(changed)),
                 },
-                // The consumer is closed, and the caller of `close` runs the remaining callbacks. Do not run or wait
-                // for them here.
-                Dispatch::Callback(_) | Dispatch::Wait(_) if !*ran_callback && self.was_closed()? => {
-                    return guard(|| source.try_next(driver)).map(|found| Step::Done(found.unwrap_or_default()));
-                }
                 Dispatch::Callback(event) => {
                     *ran_callback = true;
                     source.before_callback(driver);
@@ -385,6 +387,27 @@ mod tests {
                 assert!(matches!(last, Ok(Step::Callback(_))));
             }
         }
+    }
+
+    #[test]
+    fn concurrent_polls_do_not_keep_the_last_revocation_from_a_close_that_cannot_wait() {
+        let (_cluster, client) = client(0, &[]);
+        block(client.consumer().unwrap().start(None)).unwrap();
+        client.listen().unwrap();
+        block(client.close(Timeout::CLOSE).unwrap());
+        let expired = Timeout::from_duration(Duration::ZERO).deadline();
+        thread::scope(|scope| {
+            let polls = scope.spawn(|| {
+                for _ in 0..20_000 {
+                    let mut poll = PollState::poll(Caller::new(), None, Timeout::NEVER);
+                    assert_eq!(client.step(&mut poll).unwrap_err().kind(), ErrorKind::Closed);
+                }
+            });
+            while !polls.is_finished() {
+                // The event is dropped, so it is delivered again.
+                assert!(matches!(client.next_callback(&Caller::new(), expired), Ok(Step::Callback(_))));
+            }
+        });
     }
 
     #[test]
