@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use cursus_wire::{Group, Topic, WireVersion};
+use cursus_wire::{BrokerError, Group, Meaning, Topic, WireVersion};
 use tokio::time::{Duration, Instant};
 
 use crate::histogram::Histogram;
@@ -88,6 +88,12 @@ enum Cause {
     /// The broker responded that it cannot serve the request for now.
     Unavailable,
     Other,
+}
+
+impl Cause {
+    fn of(error: &BrokerError) -> Self {
+        if error.meaning() == Meaning::Transient { Self::Unavailable } else { Self::Other }
+    }
 }
 
 #[derive(Default)]
@@ -206,9 +212,9 @@ impl Health {
         self.note(operation, reason, Cause::NoResponse);
     }
 
-    /// Like [`failed`](Self::failed), for a transient error of the broker.
-    pub(crate) fn unavailable(&self, operation: Operation, reason: &str) {
-        self.note(operation, reason, Cause::Unavailable);
+    /// Like [`failed`](Self::failed), for an error response.
+    pub(crate) fn refused(&self, operation: Operation, error: &BrokerError) {
+        self.note(operation, &error.to_string(), Cause::of(error));
     }
 
     /// Records a failure. It is logged only if its reason has changed.
@@ -233,9 +239,10 @@ impl Health {
     }
 
     /// Records that the broker is reachable for a failing operation, because it responded, even if with an error.
-    pub(crate) fn reached(&self, operation: &Operation) {
+    pub(crate) fn reached(&self, operation: &Operation, error: &BrokerError) {
         if let Some(failure) = self.status().failures.get_mut(operation) {
             (failure.unreachable, failure.unreachable_since) = (false, None);
+            failure.cause = Cause::of(error);
         }
     }
 
@@ -274,5 +281,23 @@ impl Health {
         if self.status().failures.remove(operation).is_some() {
             tracing::info!(target: "cursus_consumer::brokers", "{operation} is no longer retried");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_denial_ends_an_outage_once_the_coordinator_is_available() {
+        let error = |text| BrokerError::parse(text).unwrap().unwrap();
+        let (health, operation) = (Health::default(), Operation::Coordinator(Group::new("g").unwrap()));
+        health.outage.record_failure(Instant::now(), "refused".to_owned());
+        health.refused(operation.clone(), &error("ERROR: coordinator_not_available"));
+        health.on_denial();
+        assert!(health.outage.deadline().is_some());
+        health.reached(&operation, &error("ERROR: group_not_found"));
+        health.on_denial();
+        assert_eq!(health.outage.deadline(), None);
     }
 }

@@ -205,10 +205,7 @@ impl Coordinator {
             }
             Err(RequestError::Broker(error)) if !is_routine(error) => {
                 self.has_commit_failed.fetch_or(is_commit, Relaxed);
-                match error.meaning() {
-                    Meaning::Transient => self.health.unavailable(operation, &error.to_string()),
-                    _ => self.health.failed(operation, &error.to_string()),
-                }
+                self.health.refused(operation, error);
             }
             Ok(_) if is_commit || !self.has_commit_failed.load(Relaxed) => {
                 self.has_commit_failed.store(false, Relaxed);
@@ -256,7 +253,7 @@ impl Coordinator {
                         self.set(hint.filter(|hint| *hint != address));
                     }
                     _ => {
-                        self.health.reached(&Operation::Coordinator(self.group.clone()));
+                        self.health.reached(&Operation::Coordinator(self.group.clone()), &error);
                         return Err(RequestError::Broker(error));
                     }
                 },
