@@ -137,7 +137,7 @@ impl Cluster {
         if shared.root.is_cancelled() {
             return Err(ControlError::Stopped);
         }
-        let listener = server::listen(&*shared.options.network, address, REBIND).await;
+        let listener = server::listen(&shared.options.network, address, REBIND).await;
         let refused = |source| ControlError::Listen { broker, address: address.to_string(), source };
         let listener = listener.map_err(refused)?;
         let now = shared.clock.now();

@@ -105,7 +105,7 @@ impl Cluster {
                 },
             };
             let address = SocketAddr::new(options.host, port);
-            let listener = server::listen(&*options.network, address, BIND)
+            let listener = server::listen(&options.network, address, BIND)
                 .await
                 .map_err(|error| io::Error::new(error.kind(), format!("broker {index} on {address}: {error}")))?;
             addresses.push(listener.local_address()?);

@@ -31,19 +31,27 @@ const GRACE: Duration = Duration::from_secs(1);
 /// Binds an address, retrying while the port is in use. A cluster that was just dropped, or an outgoing connection, may
 /// hold it briefly.
 pub(crate) async fn listen(
-    network: &dyn Network,
+    network: &Arc<dyn Network>,
     address: SocketAddr,
     time_limit: Duration,
 ) -> io::Result<Box<dyn Listener>> {
     let listening = async {
         loop {
-            match network.listen(address).await {
+            match bind(network, address).await {
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => sleep(Duration::from_millis(20)).await,
                 other => break other,
             }
         }
     };
     timeout(time_limit, listening).await.unwrap_or_else(|_| Err(io::ErrorKind::AddrInUse.into()))
+}
+
+/// Binds an address. On Windows, a runtime thread does that: under Wine, a listener gets no readiness event if the
+/// thread that registered it has exited, as the caller's may.
+async fn bind(network: &Arc<dyn Network>, address: SocketAddr) -> io::Result<Box<dyn Listener>> {
+    let network = Arc::clone(network);
+    let binding = async move { network.listen(address).await };
+    if cfg!(windows) { tokio::spawn(binding).await? } else { binding.await }
 }
 
 /// Starts a broker on a bound listener.
