@@ -154,6 +154,7 @@ impl Client {
         let driver = self.driver()?;
         self.warn_of_unused_run_options()?;
         let PollState { source, caller, deadline, changed, ran_callback } = state;
+        // If the consumer is still running, the last callback did not close it.
         if *ran_callback && self.open().is_ok() && !driver.was_stopped() {
             *ran_callback = false;
         }
