@@ -7,7 +7,6 @@ from threading import Lock
 from typing import Any, Generic, NamedTuple, TypeVar
 from cursus_consumer._delays import delay_seconds
 from cursus_consumer._handlers.matching import Matcher
-from cursus_consumer._handlers.signatures import signature_of
 from cursus_consumer._handlers.tracebacks import format_location, format_traceback, frames_of
 from cursus_consumer._native import Batch
 from cursus_consumer._typing import ErrorTypes
@@ -29,7 +28,6 @@ class Failure(NamedTuple):
     delay: float | None
     location: str
     traceback: str
-    signature: str
 class CallErrors(NamedTuple):
     ...
     cause: Exception

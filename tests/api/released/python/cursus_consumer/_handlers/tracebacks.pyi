@@ -8,11 +8,11 @@ from traceback import walk_tb
 from types import CodeType
 Frame = tuple[CodeType, int]
 ...
-PACKAGE = f'{Path(__file__).parent.parent}{os.sep}'
+_PACKAGE = f'{Path(__file__).parent.parent}{os.sep}'
 _STANDARD_LIBRARY = (f'{Path(walk_tb.__code__.co_filename).parent}{os.sep}', '<frozen ')
 _MAX_BYTES = 4000
 _MAX_CAUSES = 5
-MAX_FRAMES = 2000
+_MAX_FRAMES = 2000
 def frames_of(error: BaseException) -> list[Frame]:
     ...
 def _causes_of(error: BaseException) -> list[BaseException]:
