@@ -24,7 +24,7 @@ pub mod driver;
 mod end_probe;
 mod end_watch;
 mod handler;
-mod health;
+mod health_report;
 mod last_commits;
 mod peer_wait;
 mod poll;
@@ -37,7 +37,7 @@ pub(crate) mod weak;
 
 pub use commit::Commit;
 pub use handler::{Cause, Handler, HandlerContext, HandlerError};
-pub use health::HealthReport;
+pub use health_report::HealthReport;
 pub use poll::{Batches, Records};
 pub use run::{RunError, Worker};
 

@@ -239,7 +239,7 @@ impl Consumer {
             held_bytes: counts.held_bytes,
             last_error: self.fatal_error().map(|error| error.to_string()).or_else(|| status.last_error.clone()),
             failing_seconds: failing,
-            given_up: status.repeats.into_iter().chain(status.given_up).collect(),
+            given_up: status.warnings.repeats.into_iter().chain(status.warnings.abandoned).collect(),
             wire_version: status.wire_version.map(u64::from),
             oldest_unacknowledged_seconds: unacknowledged.values().map(|(_, age)| age.as_secs_f64()).reduce(f64::max),
             bytes: status.fetched_bytes,

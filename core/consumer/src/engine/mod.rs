@@ -139,7 +139,7 @@ impl Engine {
             self.advance();
         }
         self.with_group(|group, members| group.protocol.report_failed_leave(members));
-        let abandoned = self.cx.health.status().given_up.first().cloned();
+        let abandoned = self.cx.health.status().warnings.abandoned.first().cloned();
         if let (Some(first), Some(_)) = (abandoned, self.cx.delivery.stop.deadline()) {
             tracing::warn!(target: "cursus_consumer::stalled", "the shutdown was incomplete. The first operation left unfinished: {first}. Uncommitted records may be redelivered");
         }

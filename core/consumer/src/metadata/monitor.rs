@@ -174,7 +174,7 @@ impl LogMonitor {
                 reopened_at = Some(end);
             }
             // A fetcher reports a truncated log itself, which leaves the positions that the application has chosen.
-            let is_reported = self.cx.health.status().failures.contains_key(&Operation::Partition(partition.clone()));
+            let is_reported = self.cx.health.status().failures.contains(&Operation::Partition(partition.clone()));
             if position > end && state.is_some() && !is_reported {
                 let reason = format!(
                     "position {position} of {partition} is past the log end {end}. Nothing is delivered until the log \
@@ -214,7 +214,7 @@ impl LogMonitor {
             "topic {topic} has {count} partitions, but group {group} assigns only the {assigned} that existed when it was created. \
              Use another group to consume the others"
         );
-        let is_known = self.cx.health.status().failures.contains_key(&operation);
+        let is_known = self.cx.health.status().failures.contains(&operation);
         // A job names the unread partitions when it ends.
         if !is_known && !self.cx.settings.stop_at_end() {
             tracing::warn!(target: "cursus_consumer::stalled", "{reason}");

@@ -1,0 +1,164 @@
+//! Where the engine's components report what happens to them. `stats()` and `consumer/health_report.rs` read the result.
+
+mod failures;
+mod status;
+mod warnings;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use cursus_wire::{BrokerError, Group};
+
+use failures::Cause;
+pub(crate) use failures::Operation;
+use status::Status;
+pub(crate) use warnings::Repeats;
+
+use crate::outage::Outage;
+use crate::sightings::Sightings;
+
+#[derive(Default)]
+pub(crate) struct Health {
+    status: Mutex<Status>,
+    pub(crate) outage: Outage,
+    pub(crate) sightings: Sightings,
+}
+
+impl Health {
+    pub(crate) fn status(&self) -> MutexGuard<'_, Status> {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records and logs the commits and group leave requests that `close` could not complete.
+    pub(crate) fn abandon(&self, notes: impl IntoIterator<Item = String>) {
+        for note in notes {
+            self.status().warnings.abandon(note);
+        }
+    }
+
+    /// Records and logs the work that a stop or revocation, named by `cause`, leaves to the partitions' next owners.
+    /// `timeout` names the limit that it had.
+    pub(crate) fn report_repeats(&self, cause: &str, timeout: &str, notes: Vec<Repeats>) {
+        for note in notes {
+            self.status().warnings.report_repeats(cause, timeout, note);
+        }
+    }
+
+    /// Returns why commits or other requests to a coordinator currently fail, if they do.
+    pub(crate) fn coordinator_failure(&self) -> Option<String> {
+        self.status().failures.iter().find_map(|(operation, failure)| match operation {
+            Operation::Coordinator(_) | Operation::Commits(_) => Some(failure.reason.clone()),
+            _ => None,
+        })
+    }
+
+    /// Counts a connection that could not be opened, or was lost with requests in flight.
+    pub(crate) fn reconnect(&self) {
+        self.status().reconnects += 1;
+    }
+
+    /// Warns that a connection could not be opened for lack of descriptors. The outage warning would miss that while
+    /// the open connections work.
+    pub(crate) fn out_of_descriptors(&self, reason: &str) {
+        self.status().warnings.out_of_descriptors(reason);
+    }
+
+    /// Counts an offset reset that moved a position forward by `skipped` offsets, if any.
+    pub(crate) fn offset_reset(&self, skipped: u64) {
+        let mut status = self.status();
+        status.offset_gaps += u64::from(skipped > 0);
+        status.lost_records = status.lost_records.saturating_add(skipped);
+    }
+
+    /// Counts a malformed response, which also closes its connection.
+    pub(crate) fn corrupt_frame(&self) {
+        let mut status = self.status();
+        status.corrupt_frames += 1;
+        status.reconnects += 1;
+    }
+
+    /// Counts and logs a response that matches no request.
+    pub(crate) fn unsolicited(&self, reason: &str) {
+        self.corrupt_frame();
+        let mut status = self.status();
+        if status.last_error.as_deref() != Some(reason) {
+            tracing::warn!(target: "cursus_consumer::brokers", "{reason}");
+            status.last_error = Some(reason.to_owned());
+        }
+    }
+
+    /// Like [`failed`](Self::failed), for a failure without a response.
+    pub(crate) fn unreachable(&self, operation: Operation, reason: &str) {
+        self.note(operation, reason, Cause::NoResponse);
+    }
+
+    /// Like [`failed`](Self::failed), for an error response.
+    pub(crate) fn refused(&self, operation: Operation, error: &BrokerError) {
+        self.note(operation, &error.to_string(), Cause::of(error));
+    }
+
+    /// Records a failure. It is logged only if its reason has changed.
+    pub(crate) fn failed(&self, operation: Operation, reason: &str) {
+        self.note(operation, reason, Cause::Other);
+    }
+
+    fn note(&self, operation: Operation, reason: &str, cause: Cause) {
+        let mut status = self.status();
+        status.last_error = Some(reason.to_owned());
+        status.failures.record(operation, reason, cause);
+    }
+
+    /// Records that the broker is reachable for a failing operation, because it responded, even if with an error.
+    pub(crate) fn reached(&self, operation: &Operation, error: &BrokerError) {
+        self.status().failures.record_response(operation, error);
+    }
+
+    /// Records that the brokers deny a topic, a group or a feature. That has its own warning, and explains the lack of
+    /// progress better than an earlier connection error, unless a broker is still unreachable or unavailable.
+    pub(crate) fn on_denial(&self) {
+        let is_outage = self.status().failures.is_any_broker_down();
+        if !is_outage {
+            self.outage.dismiss();
+        }
+    }
+
+    pub(crate) fn recovered(&self, operation: &Operation) {
+        self.status().failures.clear(operation, format_args!("{operation} works again"));
+    }
+
+    /// Clears a failure because the broker answers, although that does not show that the failed request would succeed.
+    pub(crate) fn answered(&self, operation: &Operation) {
+        self.status().failures.clear(operation, format_args!("another {operation} was answered"));
+    }
+
+    /// Removes the member id, coordinator address and ongoing failures of a group that the consumer has left.
+    pub(crate) fn forget_group(&self, group: &Group) {
+        self.status().members.remove(group);
+        self.status().coordinators.remove(group);
+        [Operation::Membership, Operation::Coordinator].iter().for_each(|of| self.cancelled(&of(group.clone())));
+    }
+
+    /// Clears the failure of an operation that is no longer needed.
+    pub(crate) fn cancelled(&self, operation: &Operation) {
+        self.status().failures.clear(operation, format_args!("{operation} is no longer retried"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[test]
+    fn a_denial_ends_an_outage_once_the_coordinator_is_available() {
+        let error = |text| BrokerError::parse(text).unwrap().unwrap();
+        let (health, operation) = (Health::default(), Operation::Coordinator(Group::new("g").unwrap()));
+        health.outage.record_failure(Instant::now(), "refused".to_owned());
+        health.refused(operation.clone(), &error("ERROR: coordinator_not_available"));
+        health.on_denial();
+        assert!(health.outage.deadline().is_some());
+        health.reached(&operation, &error("ERROR: group_not_found"));
+        health.on_denial();
+        assert_eq!(health.outage.deadline(), None);
+    }
+}

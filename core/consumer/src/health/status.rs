@@ -1,0 +1,35 @@
+//! The counters and the current state that `stats()` copies under one lock.
+
+use std::collections::BTreeMap;
+
+use cursus_wire::{Group, WireVersion};
+
+use super::failures::OngoingFailures;
+use super::warnings::Warnings;
+use crate::histogram::Histogram;
+use crate::types::TopicPartition;
+
+#[derive(Default, Clone)]
+pub(crate) struct Status {
+    /// The member id and generation in each group.
+    pub(crate) members: BTreeMap<Group, (String, u64)>,
+    pub(crate) coordinators: BTreeMap<Group, String>,
+    pub(crate) leaders: BTreeMap<TopicPartition, String>,
+    /// The wire version of the last successful handshake.
+    pub(crate) wire_version: Option<WireVersion>,
+    pub(crate) rebalances: u64,
+    pub(crate) reconnects: u64,
+    pub(crate) corrupt_frames: u64,
+    pub(crate) commits: u64,
+    pub(crate) overtaken_commits: u64,
+    pub(crate) commit_failures: u64,
+    pub(crate) offset_gaps: u64,
+    pub(crate) lost_records: u64,
+    pub(crate) log_truncations: u64,
+    pub(crate) fetched_bytes: u64,
+    pub(crate) fetch_seconds: Histogram,
+    pub(crate) commit_seconds: Histogram,
+    pub(crate) last_error: Option<String>,
+    pub(crate) failures: OngoingFailures,
+    pub(crate) warnings: Warnings,
+}
