@@ -43,7 +43,6 @@ mod job;
 mod metadata;
 pub mod metrics;
 mod offsets;
-mod outage;
 mod protocol;
 mod replay_command;
 mod series;

@@ -61,7 +61,7 @@ impl Consumer {
             let cause = self.shared().health.status().last_error.clone();
             return Some(suspension + &cause.map(|cause| format!(" (last error: {cause})")).unwrap_or_default());
         }
-        if let Some(cause) = self.shared().health.outage.unreachable() {
+        if let Some(cause) = self.shared().health.broker_outage.unreachable() {
             return Some(format!("no broker is reachable: {cause}"));
         }
         let activity = delivery.statistics.activity();

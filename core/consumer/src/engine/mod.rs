@@ -307,14 +307,14 @@ impl Engine {
 
     fn next_deadline(&self) -> Instant {
         let shutdown = self.shutdown.as_ref().map(Shutdown::next_deadline);
-        let own = [shutdown, self.group.protocol.next_heartbeat(), self.cx.health.outage.deadline()];
+        let own = [shutdown, self.group.protocol.next_heartbeat(), self.cx.health.broker_outage.deadline()];
         self.sessions.values().map(Session::next_deadline).chain(own).flatten().fold(self.timers.next(), Instant::min)
     }
 
     fn on_timer(&mut self) {
         let (due, now, limit) = (self.timers.take_due(), Instant::now(), self.cx.settings.max_poll_interval());
         let is_failing = !self.cx.health.status().failures.is_empty();
-        self.cx.health.outage.warn_if_due(is_failing);
+        self.cx.health.broker_outage.warn_if_due(is_failing);
         self.with_group(|group, members| group.protocol.heartbeat(due.heartbeat, members));
         self.each_session(|session| {
             session.committer.expire(now);

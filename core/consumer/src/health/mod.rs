@@ -1,5 +1,6 @@
 //! Where the engine's components report what happens to them. `stats()` and `consumer/health_report.rs` read the result.
 
+mod broker_outage;
 mod failures;
 mod status;
 mod warnings;
@@ -8,18 +9,18 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cursus_wire::{BrokerError, Group};
 
+use broker_outage::BrokerOutage;
 use failures::Cause;
 pub(crate) use failures::Operation;
 use status::Status;
 pub(crate) use warnings::Repeats;
 
-use crate::outage::Outage;
 use crate::sightings::Sightings;
 
 #[derive(Default)]
 pub(crate) struct Health {
     status: Mutex<Status>,
-    pub(crate) outage: Outage,
+    pub(crate) broker_outage: BrokerOutage,
     pub(crate) sightings: Sightings,
 }
 
@@ -117,7 +118,7 @@ impl Health {
     pub(crate) fn on_denial(&self) {
         let is_outage = self.status().failures.is_any_broker_down();
         if !is_outage {
-            self.outage.dismiss();
+            self.broker_outage.dismiss();
         }
     }
 
@@ -153,12 +154,12 @@ mod tests {
     fn a_denial_ends_an_outage_once_the_coordinator_is_available() {
         let error = |text| BrokerError::parse(text).unwrap().unwrap();
         let (health, operation) = (Health::default(), Operation::Coordinator(Group::new("g").unwrap()));
-        health.outage.record_failure(Instant::now(), "refused".to_owned());
+        health.broker_outage.record_failure(Instant::now(), "refused".to_owned());
         health.refused(operation.clone(), &error("ERROR: coordinator_not_available"));
         health.on_denial();
-        assert!(health.outage.deadline().is_some());
+        assert!(health.broker_outage.deadline().is_some());
         health.reached(&operation, &error("ERROR: group_not_found"));
         health.on_denial();
-        assert_eq!(health.outage.deadline(), None);
+        assert_eq!(health.broker_outage.deadline(), None);
     }
 }

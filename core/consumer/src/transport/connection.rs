@@ -150,7 +150,7 @@ impl Connection {
         if matches!(&result, Err(RequestError::Broker(error)) if self.is_redirect_to_self(error)) {
             self.liveness.misrouted.cancel();
         }
-        let outage = &self.context.health.outage;
+        let outage = &self.context.health.broker_outage;
         match &result {
             Ok(_) if !DISCOVERY.contains(&request.name) => outage.record_progress(),
             Err(RequestError::Withdrawn(_)) => {}

@@ -439,7 +439,7 @@ impl ConnectionPool {
             }
             if open.is_empty() {
                 if let Some(RequestError::Unsent(cause) | RequestError::Lost(cause)) = &best {
-                    self.context.health.outage.record_unreachable(cause);
+                    self.context.health.broker_outage.record_unreachable(cause);
                     self.sightings().on_recovering();
                 }
                 return Err(best.unwrap_or_else(|| RequestError::Unsent("no broker is known".to_owned())));

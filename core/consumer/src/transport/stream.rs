@@ -79,7 +79,7 @@ impl StreamPermit {
         let started = Instant::now();
         let lost = |reason: String| {
             let reason = format!("{}: {reason}", self.address);
-            self.context.health.outage.record_failure(started, reason.clone());
+            self.context.health.broker_outage.record_failure(started, reason.clone());
             RequestError::Lost(reason)
         };
         let mut connection = connect(&self.address, &self.context).await.map_err(lost)?;
@@ -155,7 +155,7 @@ impl Stream {
                 StreamFrame::Close(StreamClose { reason: self.context.handshake.redact(&close.reason), ..close })
             }
             other => {
-                self.context.health.outage.record_progress();
+                self.context.health.broker_outage.record_progress();
                 other
             }
         })

@@ -9,7 +9,7 @@ use tokio::time::{Duration, Instant};
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
-pub(crate) struct Outage(Mutex<State>);
+pub(crate) struct BrokerOutage(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -31,7 +31,7 @@ impl State {
     }
 }
 
-impl Outage {
+impl BrokerOutage {
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -107,7 +107,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn each_outage_is_reported_once_ten_seconds_after_its_first_request() {
-        let outage = Outage::default();
+        let outage = BrokerOutage::default();
         for _ in 0..2 {
             let started = Instant::now();
             tokio::time::advance(WARN_AFTER / 2).await;
@@ -125,7 +125,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn metadata_responses_suppress_the_warning_only_for_an_idle_consumer() {
         for is_failing in [false, true] {
-            let outage = Outage::default();
+            let outage = BrokerOutage::default();
             outage.record_failure(Instant::now(), "connection refused".to_owned());
             outage.record_response();
             tokio::time::advance(WARN_AFTER).await;
