@@ -3,7 +3,7 @@
 
 use tokio::time::{Duration, Instant};
 
-use crate::job::{Event, Reason};
+use crate::end_outcome::{Event, Reason};
 use crate::shared::Shared;
 use crate::sightings::{RECOVERY_TIMEOUT, REPLAY_TIME, Subject};
 
@@ -63,7 +63,7 @@ impl Absence {
 
     /// Marks a job as incomplete if the subject that it gives up on may be missing only because of a restart. A pattern
     /// needs this, because its topics may also be deleted, or not exist yet, without any fault.
-    pub(crate) fn leave_job_incomplete_if_restarted(&self, shared: &Shared) {
+    pub(crate) fn leave_incomplete_if_restarted(&self, shared: &Shared) {
         if self.follows_restart(shared) {
             shared.delivery.end.report(Event::Skipped(Reason::DeniedInRestart(self.subject.clone())));
         }

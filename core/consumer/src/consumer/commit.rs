@@ -8,9 +8,9 @@ use tokio::sync::oneshot;
 
 use super::{Consumer, deadline};
 use crate::batch::{BY_HAND, Batch, FencedOffsets, FramePart, Record, Slice};
+use crate::end_outcome::{self, sink_remedy};
 use crate::engine::{CommitRequest, Message};
 use crate::error::{Error, ErrorKind, Result};
-use crate::job::{self, sink_remedy};
 use crate::types::{State, TopicPartition};
 
 /// Selects the offsets to commit.
@@ -159,7 +159,7 @@ impl Consumer {
         if delivery.stop.deadline().is_none() || self.fatal_error().is_some() {
             return Err(self.ended());
         }
-        delivery.end.report(job::Event::LateCommit);
+        delivery.end.report(end_outcome::Event::LateCommit);
         let message = format!(
             "the consumer is closed, because a stop closes it before its loop ends, so uncommitted records will be \
              delivered again. {}",

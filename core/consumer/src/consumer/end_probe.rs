@@ -6,8 +6,8 @@ use tokio::time::{Duration, Instant};
 
 use super::Consumer;
 use crate::absence::Absence;
+use crate::end_outcome::{Event, Obstacle, Reason};
 use crate::engine::{Message, Query};
-use crate::job::{Event, Obstacle, Reason};
 use crate::sightings::{REPLAY_TIME, Subject};
 use crate::types::{OffsetMap, TopicPartition};
 use crate::{error::Result, health::Operation, offsets::Exhausted, shared::Shared};

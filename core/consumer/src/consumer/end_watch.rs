@@ -14,7 +14,7 @@ use crate::delivery::EndStatus;
 use crate::engine::{Message, Query};
 use crate::error::{Error, ErrorKind, Result};
 use crate::offsets::{Peers, is_denial};
-use crate::{backoff::Backoff, job::sink_remedy};
+use crate::{backoff::Backoff, end_outcome::sink_remedy};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -36,7 +36,7 @@ impl Consumer {
 /// Returns the task. Between checks it does not keep a dropped consumer alive.
 pub(super) fn stop_at_end(consumer: &Consumer) -> impl Future<Output = ()> + use<> {
     let (shared, weak) = (Arc::clone(consumer.shared()), consumer.downgrade());
-    shared.delivery.end.begin_job(shared.settings.group_id().is_some());
+    shared.delivery.end.begin(shared.settings.group_id().is_some());
     let mut watch = EndWatch::new(consumer);
     let checks = async move {
         loop {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tokio::time::{Duration, Instant};
 
 use crate::offsets::{Holder, Peers};
-use crate::{job::Reason, shared::Shared, types::listed};
+use crate::{end_outcome::Reason, shared::Shared, types::listed};
 
 /// How many different heartbeat timestamps show that a member is alive. Two do not, because a coordinator that restarts
 /// or takes over renews every session once.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Consumer, close_deadline, last_commits::await_last_commits};
-use crate::{delivery::stop_work_at, job::Event};
+use crate::{delivery::stop_work_at, end_outcome::Event};
 
 /// A deadline that is further away than this stands for no timeout.
 const UNLIMITED: Duration = Duration::from_secs(300 * 24 * 3600);

@@ -10,9 +10,9 @@ use tokio::time::Instant;
 
 use super::state::{Inner, Monitor, PartitionSnapshot, PartitionState, Start};
 use crate::batch::MemberInfo;
+use crate::end_outcome;
 use crate::error::Error;
 use crate::health::Repeats;
-use crate::job;
 use crate::types::{OffsetMap, Rebalance, State, TopicPartition, listed};
 
 type Removed = BTreeMap<TopicPartition, PartitionState>;
@@ -30,7 +30,7 @@ impl Assignment {
     ) {
         let mut inner = self.0.lock();
         for (partition, start) in starts {
-            inner.ends.report(job::Event::Committed(partition.clone(), start.committed.unwrap_or(0)));
+            inner.ends.report(end_outcome::Event::Committed(partition.clone(), start.committed.unwrap_or(0)));
         }
         if inner.is_closing() || !inner.topics.install(topic, member) {
             return;

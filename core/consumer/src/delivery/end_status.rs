@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::state::{FinishRule, Inner, Monitor, PartitionEnd, PartitionState};
 use crate::batch::AssignmentEpoch;
-use crate::job::{Event, JobOutcome, Reason};
+use crate::end_outcome::{EndOutcome, Event, Reason};
 use crate::types::{OffsetMap, State, TopicPartition};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,9 +85,9 @@ impl End {
         self.0.lock_keeping_leases().ends.acks_follow_stop = follow;
     }
 
-    pub(crate) fn begin_job(&self, has_group: bool) {
+    pub(crate) fn begin(&self, has_group: bool) {
         let ends = &mut self.0.lock_keeping_leases().ends;
-        ends.job = Some(JobOutcome::new(self.0.config.spelling));
+        ends.outcome = Some(EndOutcome::new(self.0.config.spelling));
         ends.has_group = has_group;
     }
 
@@ -101,7 +101,7 @@ impl End {
     }
 
     pub(crate) fn is_reached(&self) -> bool {
-        self.0.lock_keeping_leases().ends.job.as_ref().is_some_and(JobOutcome::reached_end)
+        self.0.lock_keeping_leases().ends.outcome.as_ref().is_some_and(EndOutcome::reached_end)
     }
 
     pub(crate) fn status(&self) -> EndStatus {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::state::{Changed, Inner, Monitor};
-use crate::{error::Error, job, types::State};
+use crate::{end_outcome, error::Error, types::State};
 
 pub(crate) struct Lifecycle(pub(super) Arc<Monitor>);
 
@@ -45,7 +45,7 @@ impl Lifecycle {
     /// Records the first fatal error.
     pub(crate) fn fail(&self, error: Error) {
         self.0.update(|inner| {
-            inner.ends.report(job::Event::Failed(error.to_string()));
+            inner.ends.report(end_outcome::Event::Failed(error.to_string()));
             inner.fatal.get_or_insert(error.into_fatal());
         });
     }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::{Arc, atomic::Ordering};
 
 use super::state::{Monitor, wakers};
-use crate::job;
+use crate::end_outcome;
 use crate::types::{Rebalance, State};
 
 pub(crate) struct Notifications(pub(super) Arc<Monitor>);
@@ -96,7 +96,7 @@ impl RebalanceEvent {
     /// committed, because the callback may have had records to write.
     #[doc(hidden)]
     pub fn set_failed(&self) {
-        self.monitor.lock_keeping_leases().ends.report(job::Event::CallbackFailed);
+        self.monitor.lock_keeping_leases().ends.report(end_outcome::Event::CallbackFailed);
     }
 
     /// Marks the event as handled, so that delivery continues.

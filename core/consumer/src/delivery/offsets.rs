@@ -7,8 +7,8 @@ use cursus_wire::Topic;
 use super::flow::Refetch;
 use super::state::{FinishRule, Inner, Monitor, PartitionState};
 use crate::batch::{AssignmentEpoch, FencedOffsets, FramePart, Slice};
+use crate::end_outcome;
 use crate::error::{Error, ErrorKind, Result};
-use crate::job;
 use crate::types::{OffsetMap, State, TopicPartition, listed};
 
 pub(crate) struct Offsets(pub(super) Arc<Monitor>);
@@ -172,7 +172,7 @@ impl Offsets {
     /// Records a successful commit by this consumer.
     pub(crate) fn set_committed(&self, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) {
         let mut inner = self.0.lock();
-        inner.ends.report(job::Event::Committed(partition.clone(), offset));
+        inner.ends.report(end_outcome::Event::Committed(partition.clone(), offset));
         let Some(state) = inner.buffer.current(partition, epoch) else { return };
         state.confirm_commit(offset);
         self.0.notify_if(inner.is_draining(&inner.buffer[partition]), inner);
@@ -182,7 +182,7 @@ impl Offsets {
     /// if the fetcher must restart.
     pub(crate) fn learn_committed(&self, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) -> bool {
         let Inner { buffer, ends, .. } = &mut *self.0.lock();
-        ends.report(job::Event::Committed(partition.clone(), offset));
+        ends.report(end_outcome::Event::Committed(partition.clone(), offset));
         let Some(state) = buffer.current(partition, epoch) else { return false };
         state.learn_commit(offset);
         let must_restart = !state.commits.has_seeked() && buffer.skip_to(partition, offset);

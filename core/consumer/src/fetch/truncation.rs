@@ -1,7 +1,7 @@
 //! Chooses the offset at which reading resumes in a truncated log, and reports the truncation.
 
+use crate::end_outcome::{Event, Reason};
 use crate::error::{Error, ErrorKind, Result};
-use crate::job::{Event, Reason};
 use crate::{context::Context, replay_command::replay_command, settings::Reset, types::TopicPartition};
 
 /// How many records are repeated on the mere suspicion that a loss began earlier than the log shows. A replay below the

@@ -7,10 +7,10 @@
 mod added_partitions;
 mod classic;
 mod cooperative;
+mod end_topics;
 mod errors;
 mod expiry;
 mod interface;
-mod job_topics;
 mod lookup;
 mod manual;
 pub(crate) mod member;

@@ -6,7 +6,7 @@ use cursus_assignment::Pattern;
 use cursus_wire::{Topic, reply};
 use tokio::time::{Duration, Instant};
 
-use super::job_topics::{JobTopics, list_until_matched};
+use super::end_topics::{EndTopics, list_until_matched};
 use super::pattern_warnings::PatternWarnings;
 use crate::context::{Context, Spawner};
 use crate::transport::{RequestError, quorum::list_topics};
@@ -27,7 +27,7 @@ pub(crate) struct PatternResolver {
     is_listing: bool,
     is_retry_scheduled: bool,
     /// Set with `stop_at_end`.
-    job: Option<JobTopics>,
+    end_topics: Option<EndTopics>,
     warnings: PatternWarnings,
     failing_since: Option<Instant>,
     has_warned: bool,
@@ -41,7 +41,7 @@ impl PatternResolver {
             spawner,
             is_listing: false,
             is_retry_scheduled: false,
-            job: None,
+            end_topics: None,
             warnings: PatternWarnings::default(),
             failing_since: None,
             has_warned: false,
@@ -62,9 +62,9 @@ impl PatternResolver {
         let cx = Arc::clone(&self.cx);
         let is_new_job = cx.settings.stop_at_end() && !is_resolved;
         if is_new_job {
-            self.job = Some(JobTopics::default());
-        } else if let Some(job) = &mut self.job {
-            job.on_request(&cx);
+            self.end_topics = Some(EndTopics::default());
+        } else if let Some(end_topics) = &mut self.end_topics {
+            end_topics.on_request(&cx);
         }
         self.spawner.spawn(async move {
             let result = if is_new_job { list_until_matched(&cx, &pattern).await } else { list_topics(&cx.pool).await };
@@ -99,25 +99,30 @@ impl PatternResolver {
         cx.health.recovered(&Operation::Topics);
         (self.failing_since, self.has_warned) = (None, false);
         let mut topics = BTreeSet::from_iter(listed.topics.iter().filter_map(|name| Topic::new(name).ok()));
-        if self.job.as_ref().is_some_and(|job| !job.accepts_new_topics(cx)) {
+        if self.end_topics.as_ref().is_some_and(|end_topics| !end_topics.accepts_new_topics(cx)) {
             topics = &topics & &cx.delivery.subscription.topics();
         }
         topics.extend(existing);
         topics.retain(|topic| pattern.matches(topic.as_str()) && cx.settings.group_of(topic).is_ok());
-        self.warnings.check_names(cx, pattern, &listed.topics, self.job.as_ref().is_some_and(JobTopics::is_searching));
-        if self.job.is_none()
+        self.warnings.check_names(
+            cx,
+            pattern,
+            &listed.topics,
+            self.end_topics.as_ref().is_some_and(EndTopics::is_searching),
+        );
+        if self.end_topics.is_none()
             && let Some(delay) = self.warnings.check_first_topic(pattern, !topics.is_empty())
         {
             self.spawner.after(delay, Response::RetryDue);
         }
-        let is_complete = self.job.as_mut().is_none_or(|job| job.on_listed(cx, &topics));
+        let is_complete = self.end_topics.as_mut().is_none_or(|end_topics| end_topics.on_listed(cx, &topics));
         cx.delivery.subscription.resolve(pattern, topics, is_complete);
     }
 
     fn on_failure(&mut self, pattern: &Pattern, error: &RequestError) {
         self.cx.health.failed(Operation::Topics, &error.to_string());
-        if let Some(job) = &mut self.job {
-            job.on_failure();
+        if let Some(end_topics) = &mut self.end_topics {
+            end_topics.on_failure();
         }
         let has_lasted = self.failing_since.get_or_insert_with(Instant::now).elapsed() >= WARN_AFTER;
         // Unreachable brokers have a warning of their own.

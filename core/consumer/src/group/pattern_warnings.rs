@@ -7,7 +7,7 @@ use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 
 use crate::context::Context;
-use crate::job::{Event, Reason};
+use crate::end_outcome::{Event, Reason};
 
 /// How long a service's pattern may wait for its first topic before a warning is logged.
 const FIRST_TOPIC_GRACE: Duration = Duration::from_secs(10);

@@ -144,7 +144,7 @@ impl TopicMetadata {
             return Ok(());
         }
         if !self.is_skipped && subscription.pattern().is_some() {
-            self.absence.leave_job_incomplete_if_restarted(&self.cx);
+            self.absence.leave_incomplete_if_restarted(&self.cx);
         }
         if is_optional || subscription.pattern().is_some() || subscription.topics().len() > 1 {
             subscription.set_missing(topic, true);

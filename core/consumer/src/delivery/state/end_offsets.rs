@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use cursus_wire::RecordBatch;
 
-use crate::job::{Event, JobOutcome};
+use crate::end_outcome::{EndOutcome, Event};
 use crate::types::{OffsetMap, TopicPartition};
 
 /// The state of `stop_at_end` that outlives an assignment.
@@ -19,19 +19,19 @@ pub(crate) struct Ends {
     /// The application acknowledges its last records only after it has seen the stop begin.
     pub(crate) acks_follow_stop: bool,
     /// `None` without `stop_at_end`.
-    pub(crate) job: Option<JobOutcome>,
+    pub(crate) outcome: Option<EndOutcome>,
     pub(crate) has_group: bool,
 }
 
 impl Ends {
     pub(crate) fn report(&mut self, event: Event) {
-        if let Some(job) = &mut self.job {
-            job.on(event);
+        if let Some(outcome) = &mut self.outcome {
+            outcome.on(event);
         }
     }
 
     pub(crate) fn is_finishing(&self) -> bool {
-        self.job.as_ref().is_some_and(JobOutcome::is_finishing)
+        self.outcome.as_ref().is_some_and(EndOutcome::is_finishing)
     }
 }
 

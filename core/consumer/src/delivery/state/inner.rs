@@ -9,9 +9,9 @@ use super::leases::{self, Grant, Holder};
 use super::{activity::Activity, finish_rule::FinishRule, partition::PartitionState};
 use super::{batch_history, buffer, end_offsets, events, loops, poll_state, topics, wakers};
 use crate::batch::Slice;
+use crate::end_outcome::{self, Remainder};
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Repeats;
-use crate::job::{self, Remainder};
 use crate::settings::CommitMode;
 use crate::types::{Rebalance, State, TopicPartition};
 
@@ -238,10 +238,10 @@ impl Inner {
     pub(crate) fn set_state(&mut self, state: State) {
         if matches!(state, State::Closing | State::Closed) && !self.is_closing() {
             let remainders = self.buffer.iter().filter_map(|(name, state)| self.remainder(name, state)).collect();
-            self.ends.report(job::Event::Closing(remainders));
+            self.ends.report(end_outcome::Event::Closing(remainders));
         }
         if state == State::Closed {
-            self.ends.report(job::Event::Closed);
+            self.ends.report(end_outcome::Event::Closed);
         }
         self.state = state;
         self.activity.on_state(state);
@@ -329,7 +329,7 @@ impl Inner {
         }
         for (partition, state) in &removed {
             if let Some(remainder) = self.remainder(partition, state) {
-                self.ends.report(job::Event::Revoked(remainder));
+                self.ends.report(end_outcome::Event::Revoked(remainder));
             }
         }
         removed

@@ -19,7 +19,7 @@ use crate::{absence::Absence, context::Context, delivery::EndStatus, types::Stat
 const WARN_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(super) struct JobTopics {
+pub(super) struct EndTopics {
     /// When the last listing was requested, if the job had joined its groups by then.
     requested: Option<Instant>,
     /// Since when the brokers have answered every such request.
@@ -31,7 +31,7 @@ pub(super) struct JobTopics {
     has_warned: bool,
 }
 
-impl JobTopics {
+impl EndTopics {
     pub(super) fn on_request(&mut self, cx: &Context) {
         self.requested = (cx.delivery.lifecycle.state() == State::Running).then(Instant::now);
     }
@@ -114,7 +114,7 @@ pub(super) async fn list_until_matched(cx: &Context, pattern: &Pattern) -> Resul
                 "the job has nothing to read, because no topic matches {:?}. {NO_MATCH_REMEDY}",
                 pattern.as_str()
             );
-            absence.leave_job_incomplete_if_restarted(cx);
+            absence.leave_incomplete_if_restarted(cx);
             return Ok(listed);
         }
         sleep(absence.limit_delay(cx, backoff.next())).await;

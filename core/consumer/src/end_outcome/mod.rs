@@ -60,7 +60,7 @@ pub(crate) struct Remainder {
 }
 
 /// A job's phase, and the evidence for its verdict.
-pub(crate) struct JobOutcome {
+pub(crate) struct EndOutcome {
     phase: Phase,
     reasons: BTreeSet<Reason>,
     /// The commits that the verdict waits for.
@@ -70,7 +70,7 @@ pub(crate) struct JobOutcome {
     spelling: Spelling,
 }
 
-impl JobOutcome {
+impl EndOutcome {
     pub(crate) fn new(spelling: Spelling) -> Self {
         Self {
             phase: Phase::Reading,

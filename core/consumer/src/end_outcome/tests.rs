@@ -63,11 +63,11 @@ fn events_lead_to_one_verdict() {
         (vec![EndReached, closing(clean()), CallbackFailed], Done, Some(Reason::FlushFailed)),
     ];
     for (events, phase, reason) in table {
-        let mut job = JobOutcome::new(Spelling::Snake);
-        events.iter().cloned().for_each(|event| job.on(event));
+        let mut outcome = EndOutcome::new(Spelling::Snake);
+        events.iter().cloned().for_each(|event| outcome.on(event));
         if phase == Done {
-            assert_eq!(job.reached_end(), reason.is_none(), "{events:?}");
+            assert_eq!(outcome.reached_end(), reason.is_none(), "{events:?}");
         }
-        assert_eq!((job.phase, job.reasons), (phase, BTreeSet::from_iter(reason)), "{events:?}");
+        assert_eq!((outcome.phase, outcome.reasons), (phase, BTreeSet::from_iter(reason)), "{events:?}");
     }
 }
