@@ -25,8 +25,10 @@ unexport MAKEFLAGS MFLAGS
 .DELETE_ON_ERROR:
 .PHONY: help demo
 
+DAILY := demo test lint dev generate docs-check help
+
 help: ## Show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -v daily='$(DAILY)' -f make/help.awk $(MAKEFILE_LIST)
 
 demo: dev $(VENV)/.demo ## Show a consumer group surviving rebalances and broker failures; with BROKERS=host:port TOPIC=name [GROUP=name], read from a real broker
 	@$(BIN)/python demo $(if $(BROKERS),--brokers '$(BROKERS)') $(if $(TOPIC),--topic '$(TOPIC)') \

@@ -85,5 +85,6 @@ nav:
       - tests/golden/README.md
   - Project:
       - CONTRIBUTING.md
+      - docs/internals/releasing.md
       - CHANGELOG.md
       - SECURITY.md

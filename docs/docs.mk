@@ -6,6 +6,8 @@ SITE := target/site
 
 .PHONY: reference docs docs-check docs-copies docs-pages docs-python docs-node docs-c docs-rust
 
+##@ Documentation
+
 docs: docs-c docs-python docs-node docs-rust ## Build the manual and the API references in target/site; needs Doxygen
 	@echo "To browse it: $(PYTHON) -m http.server --bind 127.0.0.1 --directory $(SITE)"
 

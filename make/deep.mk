@@ -15,6 +15,8 @@ target/c/bench-poll: bench/poll.c target/c/bench-json.o c
 # WHAT=wire, groups and stuck need only the Rust binaries and the standard library.
 RUST_ONLY = $(filter wire groups stuck,$(WHAT))
 
+##@ Benchmarks
+
 bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-poll $(VENV)/.test) ## Measure and chart throughput in each language; WHAT=latency, start, memory, scaling, wire, groups or stuck runs bench/WHAT.py instead
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
 	@$(if $(RUST_ONLY),,$(PIP) -r bench/requirements.txt)
@@ -23,6 +25,8 @@ bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-po
 instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions per record in C and Rust; needs valgrind
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
 	$(BIN)/python bench/instructions.py
+
+##@ Long test suites
 
 deep: ## Run all of the long test suites; takes most of a day
 	$(MAKE) test-variants test-simulation

@@ -6,6 +6,8 @@ C_FILES = $(foreach folder,c/examples c/tests c/tests/* include include/* bench 
 PYTHON_SOURCE := python/cursus_consumer examples demo bench scripts
 PYTHON_TESTS := python/tests tests/install tests/monitoring tests/windows
 
+##@ Static checks
+
 lint: lint-rust lint-api lint-python lint-node lint-c docs-check ## Check formatting, lints, types, generated files and API compatibility
 
 # Each Rust release adds lints, and may change the rustdoc format that lint-api reads.

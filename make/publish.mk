@@ -1,8 +1,14 @@
-# Publishes what `make dist` has built. The release workflow calls these targets, and PyPI and npm trust its identity instead of a token.
+# Changes the version, and publishes what `make dist` has built.
+# The release workflow calls the publishing targets, and PyPI and npm trust its identity instead of a token.
 
-.PHONY: check-tag publish-pypi publish-npm publish-github
+.PHONY: set-version check-tag publish-pypi publish-npm publish-github
 
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+
+##@ Releasing
+
+set-version: ## Change the version of every package; VERSION=1.2.3
+	@$(PYTHON) scripts/set_version.py '$(if $(filter command line,$(origin VERSION)),$(VERSION))'
 
 check-tag:
 	@$(PYTHON) scripts/check_tag.py '$(TAG)'

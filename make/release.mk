@@ -5,6 +5,8 @@
 # `napi build` always passes --target to cargo. The Python and C builds do the same, so that the engine is compiled only once.
 HOST = $(shell rustc --print host-tuple)
 
+##@ Optimised packages
+
 python: $(VENV)/.build ## Build the optimised Python package and install it into .venv
 	@rm -rf $(WHEEL)
 	$(BIN)/maturin build --locked --profile release --target $(HOST) --interpreter $(BIN)/python --out $(WHEEL)
@@ -35,6 +37,8 @@ install: target/release/libcursus_consumer_c.a ## Install the C libraries and he
 
 target/release/libcursus_consumer_c.a:
 	$(BUILD_C)
+
+##@ Releasing
 
 wheel: $(VENV)/.dist ## Build portable wheels for this architecture in target/wheel; LIBC=musl for Alpine
 	$(BIN)/python scripts/dist.py --wheels-only $(if $(filter musl,$(LIBC)),$(subst -gnu,-musl,$(HOST)),$(HOST))

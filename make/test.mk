@@ -15,6 +15,8 @@ SUITE := $(BIN)/python scripts/run_suite.py
 OLDEST_NODE := 20.0.0
 NEWEST_NODE := 26.10.0
 
+##@ Tests
+
 test: dev $(VENV)/.test ## Run the tests of every language; RELEASE=1 tests the optimised packages, and TEST_JOBS=6 sets the concurrency
 	@scripts/run_tests.sh
 

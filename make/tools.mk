@@ -54,6 +54,8 @@ node/node_modules/.ready: node/package-lock.json
 
 NODE_TOOLS := $(if $(filter tools test% lint% docs%,$(MAKECMDGOALS)),node/)node_modules/.ready
 
+##@ Tests
+
 .PHONY: tools
 tools: $(VENV)/.lint $(NODE_TOOLS) ## Install the Python and Node tools that the tests and linters need
 

@@ -1,6 +1,7 @@
-"""What `make demo` and `make test` report: missing prerequisites first, and a summary last."""
+"""What make reports: its targets, and for `demo` and `test` the missing prerequisites first and a summary last."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -36,6 +37,16 @@ def make(checkout, target):
     environment["PATH"] = f"{checkout / 'bin'}:{environment['PATH']}"
     command = ["make", "--no-print-directory", target]
     return subprocess.run(command, cwd=checkout, env=environment, capture_output=True, text=True, check=False)
+
+
+def test_help_lists_each_described_target_once_with_the_daily_ones_first(checkout):
+    files = [checkout / "Makefile", *checkout.glob("*/*.mk")]
+    described = [name for file in files for name in re.findall(r"^([a-z-]+):.*## ", file.read_text(), re.MULTILINE)]
+    output = make(checkout, "help").stdout
+    listed = re.findall(r"^  make (\S+)", output, re.MULTILINE)
+    assert sorted(listed) == sorted(described)
+    assert output.startswith("Daily work\n")
+    assert listed[:3] == ["demo", "test", "lint"]
 
 
 @pytest.mark.parametrize("target", ["demo", "test"])
