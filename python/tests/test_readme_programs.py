@@ -42,6 +42,13 @@ def members(cluster: EmbeddedCluster, name: str) -> list[str]:
     return list(group.members)
 
 
+def test_the_readmes_opening_program_runs_unchanged_and_alone(tmp_path: Path) -> None:
+    blocks = re.findall(r"^```python\n(.*?)^```", (ROOT / "README.md").read_text("utf-8"), re.DOTALL | re.MULTILINE)
+    arguments = command("python", blocks[0], tmp_path)
+    done = subprocess.run(arguments, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    assert (done.returncode, done.stdout, done.stderr) == (0, "0 apples\n1 pears\n2 plums\n", "")
+
+
 @pytest.mark.parametrize("wire_version", [1, 2])
 @pytest.mark.parametrize(("page", "language"), [*POLL_PROGRAMS, ("c/README.md", "cpp")])
 def test_the_first_program_prints_records_and_leaves_its_group_on_ctrl_c(

@@ -2,7 +2,8 @@
 //!
 //! A member must first release its revoked partitions and acknowledge that. It then receives the new partitions that no
 //! other member owns. At every step, the member is assigned only topics that it subscribes to, even if the target
-//! predates a subscription change.
+//! predates a subscription change. The prior art for that rule is Apache Kafka's ticket KAFKA-19431, which made the
+//! assignments of its consumer groups consistent with their subscriptions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
