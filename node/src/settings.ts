@@ -37,9 +37,9 @@ export interface ConsumerSettings {
   readonly consumerId?: string | null | undefined
   /**
    * The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker push records on one
-   * connection per partition, for the lowest latency, and polls only because of a backlog that the broker paces or the
-   * application cannot keep up with. `auto` polls until it has caught up, then streams. Delivery guarantees are the same. `auto`
-   * by default.
+   * connection per partition, for the lowest latency. It still polls on a backlog, after a stream fails, and for partitions
+   * beyond `maxStreamsPerBroker`. `auto` polls until it has caught up, then streams. Delivery guarantees are the same. `auto` by
+   * default.
    */
   readonly mode?: 'auto' | 'polling' | 'streaming' | null | undefined
   /**
