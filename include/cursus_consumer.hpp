@@ -108,12 +108,12 @@ public:
     cursus_error_t *error = cursus_consumer_fatal_error(get());
     return error ? std::optional<cursus::error>(error) : std::nullopt;
   }
-  void start(timeout limit = forever) { check(cursus_consumer_start(get(), limit.milliseconds())); }
+  void start(timeout limit = timeout::never()) { check(cursus_consumer_start(get(), limit.milliseconds())); }
 
   /** Waits for records. Returns an empty batch on timeout. */
-  batch poll(timeout limit = forever) { return poll_up_to((std::numeric_limits<std::size_t>::max)(), limit); }
+  batch poll(timeout limit = timeout::never()) { return poll_up_to((std::numeric_limits<std::size_t>::max)(), limit); }
   /** Like `poll`, but returns at most `max_records` records. */
-  batch poll_up_to(std::size_t max_records, timeout limit = forever) {
+  batch poll_up_to(std::size_t max_records, timeout limit = timeout::never()) {
     cursus_batch_t *found = nullptr;
     cursus_error_t *error = cursus_consumer_poll_up_to(get(), max_records, limit.milliseconds(), &found);
     batch polled(found);
@@ -147,27 +147,27 @@ public:
     runner<batch>(*this, std::move(process), options, std::move(on_failure)).work_on_threads();
   }
 
-  void commit(const batch &target, timeout limit = forever) {
+  void commit(const batch &target, timeout limit = timeout::never()) {
     check(cursus_consumer_commit(get(), target.get(), limit.milliseconds()));
   }
-  void commit_all(timeout limit = forever) { check(cursus_consumer_commit_all(get(), limit.milliseconds())); }
-  void commit_offsets(const partitions &target, timeout limit = forever) {
+  void commit_all(timeout limit = timeout::never()) { check(cursus_consumer_commit_all(get(), limit.milliseconds())); }
+  void commit_offsets(const partitions &target, timeout limit = timeout::never()) {
     check(cursus_consumer_commit_offsets(get(), target.data(), target.size(), limit.milliseconds()));
   }
 
   /** A commit callback. It receives null on success, and runs inside poll, dispatch or close. */
   using outcome = std::function<void(const error *)>;
-  void commit_async(const batch &target, outcome on_done = nullptr, timeout limit = forever) {
+  void commit_async(const batch &target, outcome on_done = nullptr, timeout limit = timeout::never()) {
     start_commit(std::move(on_done), [&](auto callback, void *data) {
       return cursus_consumer_commit_async(get(), target.get(), limit.milliseconds(), callback, data);
     });
   }
-  void commit_all_async(outcome on_done = nullptr, timeout limit = forever) {
+  void commit_all_async(outcome on_done = nullptr, timeout limit = timeout::never()) {
     start_commit(std::move(on_done), [&](auto callback, void *data) {
       return cursus_consumer_commit_all_async(get(), limit.milliseconds(), callback, data);
     });
   }
-  void commit_offsets_async(const partitions &target, outcome on_done = nullptr, timeout limit = forever) {
+  void commit_offsets_async(const partitions &target, outcome on_done = nullptr, timeout limit = timeout::never()) {
     start_commit(std::move(on_done), [&](auto callback, void *data) {
       return cursus_consumer_commit_offsets_async(get(), target.data(), target.size(), limit.milliseconds(), callback,
                                                   data);
@@ -191,17 +191,17 @@ public:
     check(cursus_consumer_seek(get(), source.value.topic, source.value.partition, offset));
   }
   /** Seeks the given partitions, or all assigned ones, to their earliest retained record. */
-  void seek_to_beginning(const partitions &list, timeout limit = forever) {
+  void seek_to_beginning(const partitions &list, timeout limit = timeout::never()) {
     check(cursus_consumer_seek_to_beginning(get(), list.data(), list.size(), limit.milliseconds()));
   }
-  void seek_to_beginning(timeout limit = forever) {
+  void seek_to_beginning(timeout limit = timeout::never()) {
     check(cursus_consumer_seek_to_beginning(get(), nullptr, 0, limit.milliseconds()));
   }
   /** Seeks the given partitions, or all assigned ones, to their end, so that only new records are delivered. */
-  void seek_to_end(const partitions &list, timeout limit = forever) {
+  void seek_to_end(const partitions &list, timeout limit = timeout::never()) {
     check(cursus_consumer_seek_to_end(get(), list.data(), list.size(), limit.milliseconds()));
   }
-  void seek_to_end(timeout limit = forever) {
+  void seek_to_end(timeout limit = timeout::never()) {
     check(cursus_consumer_seek_to_end(get(), nullptr, 0, limit.milliseconds()));
   }
   void pause(const partitions &list) { check(cursus_consumer_pause(get(), list.data(), list.size())); }
@@ -237,27 +237,27 @@ public:
     check(cursus_consumer_position(get(), source.value.topic, source.value.partition, &offset));
     return detail::optional_offset(offset);
   }
-  std::optional<std::uint64_t> committed(const partition &source, timeout limit = forever) const {
+  std::optional<std::uint64_t> committed(const partition &source, timeout limit = timeout::never()) const {
     std::uint64_t offset;
     check(cursus_consumer_committed(get(), source.value.topic, source.value.partition, limit.milliseconds(), &offset));
     return detail::optional_offset(offset);
   }
   /** Fetches the log start offsets of the given partitions, or of all assigned ones. */
-  offsets begin_offsets(timeout limit = forever) const { return begin_offsets(nullptr, 0, limit); }
-  offsets begin_offsets(const partitions &source, timeout limit = forever) const {
+  offsets begin_offsets(timeout limit = timeout::never()) const { return begin_offsets(nullptr, 0, limit); }
+  offsets begin_offsets(const partitions &source, timeout limit = timeout::never()) const {
     return begin_offsets(source.data(), source.size(), limit);
   }
   /** Fetches the log end offsets of the given partitions, or of all assigned ones. */
-  offsets end_offsets(timeout limit = forever) const { return end_offsets(nullptr, 0, limit); }
-  offsets end_offsets(const partitions &source, timeout limit = forever) const {
+  offsets end_offsets(timeout limit = timeout::never()) const { return end_offsets(nullptr, 0, limit); }
+  offsets end_offsets(const partitions &source, timeout limit = timeout::never()) const {
     return end_offsets(source.data(), source.size(), limit);
   }
   /** Lists the partitions of any topic. */
-  std::vector<topic_partition> partitions_for(const std::string &topic, timeout limit = forever) const {
+  std::vector<topic_partition> partitions_for(const std::string &topic, timeout limit = timeout::never()) const {
     return detail::partitions_of(
         [&](auto out) { return cursus_consumer_partitions_for(get(), topic.c_str(), limit.milliseconds(), out); });
   }
-  offsets lag(timeout limit = forever) const {
+  offsets lag(timeout limit = timeout::never()) const {
     return detail::offsets_of([&](auto out) { return cursus_consumer_lag(get(), limit.milliseconds(), out); });
   }
 
@@ -265,7 +265,7 @@ public:
     return detail::take_output<cursus::group_metadata>(
         [&](auto out) { return cursus_consumer_group_metadata(get(), out); });
   }
-  group describe_group(timeout limit = forever) const {
+  group describe_group(timeout limit = timeout::never()) const {
     return detail::take_output<group>(
         [&](auto out) { return cursus_consumer_describe_group(get(), limit.milliseconds(), out); });
   }
@@ -298,9 +298,9 @@ public:
   }
   /** On Windows, the `HANDLE` of an event that is signalled when a poll would make progress. */
   void *event_handle() const {
-    void *handle;
-    check(cursus_consumer_event_handle(get(), &handle));
-    return handle;
+    void *event;
+    check(cursus_consumer_event_handle(get(), &event));
+    return event;
   }
 
   /** Starts a graceful stop and returns immediately. It is async-signal-safe: see `cursus_consumer_stop`. */

@@ -59,6 +59,13 @@ add_executable(tests main.cpp ${sources})
 set_target_properties(tests PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
 add_library(layout OBJECT layout.c)
 
+# The headers must compile before and after those of Qt and Windows, and without shadowing a name.
+foreach(macros_first 0 1)
+  add_library(macros_${macros_first} OBJECT macros.cpp)
+  target_compile_definitions(macros_${macros_first} PRIVATE MACROS_FIRST=${macros_first})
+  target_compile_options(macros_${macros_first} PRIVATE $<$<NOT:$<BOOL:${MSVC}>>:-Wshadow>)
+endforeach()
+
 # A plugin host, which loads the library with dlopen instead of linking it.
 add_executable(unload unload.c)
 set_property(TARGET unload PROPERTY LINK_LIBRARIES ${CMAKE_DL_LIBS} ${RUNTIME_NEEDS})

@@ -112,7 +112,7 @@ public:
   /** Why the call was cancelled, or `CURSUS_OK`: see `cursus_call_cancellation_reason`. */
   cursus_code_t cancellation_reason() const { return cursus_call_cancellation_reason(call_); }
   /** Sleeps until the call is cancelled or the time has passed. Returns `is_cancelled()`. */
-  bool wait_for_cancellation(timeout limit = forever) const {
+  bool wait_for_cancellation(timeout limit = timeout::never()) const {
     return cursus_call_wait_for_cancellation(call_, limit.milliseconds());
   }
   /** The records being handled, as a batch that may outlive the call and gives access to their optional fields. */

@@ -202,7 +202,7 @@ inline std::optional<dead_letter> batch::dead_letter(std::size_t i) const {
   letter.attempts = cursus_dead_letter_attempts(source.get());
   letter.cause = cursus_dead_letter_cause(source.get());
   letter.details_omitted = cursus_dead_letter_details_omitted(source.get());
-  if (const char *group = cursus_dead_letter_group(source.get())) letter.group = group;
+  if (const char *name = cursus_dead_letter_group(source.get())) letter.group = name;
   if (const char *location = cursus_dead_letter_location(source.get())) letter.location = location;
   if (std::int64_t time = 0; cursus_dead_letter_time_ms(source.get(), &time)) {
     letter.time.emplace(std::chrono::milliseconds(time));

@@ -69,8 +69,12 @@ private:
   std::int64_t milliseconds_;
 };
 
-/** The timeout that blocks indefinitely. */
+// Qt defines `forever` as a macro, so these headers use that name nowhere else.
+#pragma push_macro("forever")
+#undef forever
+/** The timeout that blocks indefinitely. With Qt, which has a macro of this name, write `timeout::never()`. */
 inline constexpr timeout forever = timeout::never();
+#pragma pop_macro("forever")
 
 /** A partition of a topic. */
 struct topic_partition {

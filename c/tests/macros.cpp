@@ -1,0 +1,56 @@
+// Compiles the headers together with the macros of Qt and Windows, and checks that the program keeps those macros.
+
+#if MACROS_FIRST
+// Some standard libraries remove `min` and `max`, or fail with them, so include these before the macros.
+#include <chrono>
+#include <functional>
+#include <limits>
+#include <locale>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <sstream>
+#include <string>
+#include <thread>
+#include <vector>
+#else
+#include <cursus_consumer.hpp>
+#include <cursus_embedded.hpp>
+#endif
+
+// Qt.
+#define emit
+#define foreach(variable, container) for (variable : container)
+#define forever for (;;)
+#define signals public
+#define slots
+
+// Windows.
+#define DELETE 0x10000
+#define ERROR 0
+#define IN
+#define OPTIONAL
+#define OUT
+#define far
+#define interface struct
+#define max(a, b) ((a) > (b) ? (a) : (b))
+#define min(a, b) ((a) < (b) ? (a) : (b))
+#define near
+#define small char
+
+#include <cursus_consumer.hpp>
+#include <cursus_embedded.hpp>
+
+static_assert(min(1, 2) == 1 && max(1, 2) == 2 && ERROR == 0);
+
+class reader {
+signals:
+  void received(std::size_t count);
+
+public slots:
+  void read(cursus::consumer &consumer) {
+    consumer.start(cursus::timeout::never());
+    forever emit received(consumer.poll().size());
+  }
+};
