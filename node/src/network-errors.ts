@@ -48,10 +48,18 @@ const CODES = new Set<unknown>([
   '57P02',
   '57P03',
   '57P05',
-  // mysql2.
+  // MySQL has no free connection, is stopping, or has reached a limit of this user.
   'ER_CON_COUNT_ERROR',
   'ER_SERVER_SHUTDOWN',
+  'ER_TOO_MANY_USER_CONNECTIONS',
+  'ER_USER_LIMIT_REACHED',
+  // mysql2.
   'PROTOCOL_CONNECTION_LOST',
+  // Sequelize's mariadb driver.
+  'ER_CMD_CONNECTION_CLOSED',
+  'ER_CONNECTION_TIMEOUT',
+  'ER_SOCKET_TIMEOUT',
+  'ER_SOCKET_UNEXPECTED_CLOSE',
 ])
 
 const NAMES = new Set<unknown>([
@@ -81,6 +89,9 @@ const MESSAGES = new Set<unknown>([
   'timeout expired',
   // axios.
   'stream has been aborted',
+  // Redis, through ioredis or node-redis.
+  'ERR max number of clients + cluster connections reached',
+  'ERR max number of clients reached',
   // ioredis.
   'Command timed out',
   'Connection is closed.',
@@ -98,8 +109,13 @@ const REDIS_REPLIES = new Set(['ErrorReply', 'ReplyError', 'SimpleError'])
 
 const GRPC_UNAVAILABLE = 14
 
+/** MariaDB's ER_CONNECTION_KILLED, for which mysql2 has no name. */
+const MARIADB_CONNECTION_KILLED = 1927
+
 /** ShutdownInProgress and InterruptedAtShutdown. */
 const MONGO_SHUTDOWN_CODES = new Set<unknown>([91, 11600])
+
+const RULES = [matches, isBrokenConnection, isKilledConnection, isRedisLoading]
 
 /** Bounds the search, because a getter can make a chain of causes endless. */
 const MAX_ERRORS = 1_000
@@ -108,6 +124,8 @@ interface ErrorFields {
   readonly name?: unknown
   readonly message?: unknown
   readonly code?: unknown
+  readonly errno?: unknown
+  readonly sqlState?: unknown
   readonly syscall?: unknown
   readonly severity?: unknown
   readonly fatal?: unknown
@@ -134,7 +152,7 @@ export function isNetworkError(error: unknown): boolean {
   const errors = new Set([error])
   for (const next of errors) {
     const fields = Object(next) as ErrorFields
-    if (orElse(() => matches(fields) || isBrokenConnection(fields) || isRedisLoading(fields), false)) return true
+    if (orElse(() => RULES.some((rule) => rule(fields)), false)) return true
     if (errors.size < MAX_ERRORS) for (const cause of orElse(() => causesOf(fields), [])) errors.add(cause)
   }
   return false
@@ -155,6 +173,10 @@ function isBrokenConnection({ message, code, cause, isAxiosError, fatal }: Error
   if (message === 'fetch failed') return (Object(cause) as ErrorFields).code === 'EPIPE'
   // mysql2 marks the errors of its socket as fatal.
   return code === 'EPIPE' && (isAxiosError === true || fatal === true)
+}
+
+function isKilledConnection({ errno, sqlState }: ErrorFields): boolean {
+  return errno === MARIADB_CONNECTION_KILLED && sqlState !== undefined
 }
 
 /** A reply's first word is its code. The rest differs between Redis and the servers that are compatible with it. */

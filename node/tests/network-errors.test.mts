@@ -152,6 +152,8 @@ void test('the errors of clients that are not installed here are recognised by t
     { name: 'ReplyError', previousErrors: [{ message: 'LOADING Redis is loading the dataset in memory' }] },
     { message: 'LOADING Valkey is loading the dataset in memory' },
     new SimpleError('LOADING not ready yet'),
+    new SimpleError('ERR max number of clients reached'),
+    new SimpleError('ERR max number of clients + cluster connections reached'),
     { name: 'SequelizeConnectionRefusedError', original: { code: 'ECONNREFUSED' } },
     { name: 'SequelizeDatabaseError', original: { code: '57P01' } },
     { name: 'SequelizeConnectionAcquireTimeoutError' },
@@ -167,6 +169,7 @@ void test('the errors of clients that are not installed here are recognised by t
     { code: 91, message: 'Command failed: convert' },
     { message: 'LOADING is not a status of an order' },
     new SimpleError("ERR unknown command 'LOADING '"),
+    new SimpleError("ERR unknown command 'ERR max number of clients reached'"),
     { name: 'SequelizeDatabaseError', original: { code: '42601', message: 'syntax error' } },
     { name: 'SequelizeUniqueConstraintError', errors: [{}], original: { code: 'ER_DUP_ENTRY' } },
     { name: 'ValidationError', original: { code: '08001', city: 'Barcelona' } },
@@ -174,6 +177,31 @@ void test('the errors of clients that are not installed here are recognised by t
     { name: 'MongoBulkWriteError', errorResponse: { code: 11000 } },
   ]
   assert.deepEqual([...outages, ...others].filter(isNetworkError), outages)
+})
+
+void test("MySQL's errors count only if they concern the connection or the user's limits", () => {
+  const outages = [
+    { code: 'ER_TOO_MANY_USER_CONNECTIONS', errno: 1203, sqlState: '42000' },
+    { code: 'ER_USER_LIMIT_REACHED', errno: 1226, sqlState: '42000' },
+    { errno: 1927, sqlState: '70100' },
+    { code: 'ER_SOCKET_UNEXPECTED_CLOSE', errno: 45009, sqlState: '08S01' },
+    { code: 'ER_CONNECTION_TIMEOUT', errno: 45012, sqlState: '08S01' },
+    { code: 'ER_CMD_CONNECTION_CLOSED', errno: 45013, sqlState: '08S01' },
+    { code: 'ER_SOCKET_TIMEOUT', errno: 45026, sqlState: '08S01' },
+  ]
+  const others = [
+    { code: 'ER_DUP_ENTRY', errno: 1062, sqlState: '23000' },
+    { code: 'ER_PARSE_ERROR', errno: 1064, sqlState: '42000' },
+    { code: 'ER_NET_PACKET_TOO_LARGE', errno: 1153, sqlState: '08S01', fatal: true },
+    { code: 'ER_STATEMENT_TIMEOUT', errno: 1969, sqlState: '70100' },
+    { errno: 1927 },
+  ]
+  const all = [...outages, ...others]
+  assert.deepEqual(all.filter(isNetworkError), outages)
+  assert.deepEqual(
+    all.filter((original) => isNetworkError({ name: 'SequelizeDatabaseError', original })),
+    outages,
+  )
 })
 
 void test('any thrown value can be classified', () => {

@@ -39,11 +39,17 @@ _MONGO_SHUTDOWN_CODES = (91, 11600)
 _MYSQL_CODES = (
     1040,  # ER_CON_COUNT_ERROR
     1053,  # ER_SERVER_SHUTDOWN
+    1203,  # ER_TOO_MANY_USER_CONNECTIONS
+    1226,  # ER_USER_LIMIT_REACHED
+    1927,  # ER_CONNECTION_KILLED
     2002,  # CR_CONNECTION_ERROR
     2003,  # CR_CONN_HOST_ERROR
+    2005,  # CR_UNKNOWN_HOST
     2006,  # CR_SERVER_GONE_ERROR
     2013,  # CR_SERVER_LOST
 )
+# MySQL gives this error the state of a connection failure, although a record causes it.
+_MYSQL_PACKET_TOO_LARGE = 1153
 # Bad data, a missing file and an HTTP status. In an `except` block, these are a fallback's own failure.
 _RECORD_CLASSES = {
     "ArithmeticError",
@@ -91,7 +97,7 @@ def _is_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
     if _is_mysql_outage(error, classes):
         return True
     if state := _sql_state(error):
-        return _is_fatal(error) if state == _PROTOCOL_VIOLATION else state.startswith(_NETWORK_SQL_STATES)
+        return _is_outage_state(error, state)
     if ("grpc", "RpcError") in classes:
         code = getattr(error, "code", None)
         return callable(code) and getattr(code(), "name", None) == "UNAVAILABLE"
@@ -124,6 +130,13 @@ def _is_mongo_shutdown(error: BaseException) -> bool:
 
 def _sql_state(error: BaseException) -> str:
     return str(getattr(error, "sqlstate", None) or getattr(error, "pgcode", None) or "")
+
+
+def _is_outage_state(error: BaseException, state: str) -> bool:
+    if state == _PROTOCOL_VIOLATION:
+        return _is_fatal(error)
+    code = getattr(error, "errno", None) or next(iter(error.args), None)
+    return state.startswith(_NETWORK_SQL_STATES) and code != _MYSQL_PACKET_TOO_LARGE
 
 
 def _is_fatal(error: BaseException) -> bool:

@@ -217,8 +217,12 @@ def test_imitated_mysql_errors(module):
         (0, ""),
         (1040, "Too many connections"),
         (1053, "Server shutdown in progress"),
+        (1203, "User app already has more than 'max_user_connections' active connections"),
+        (1226, "User 'app' has exceeded the 'max_user_connections' resource (current value: 1)"),
+        (1927, "Connection was killed"),
         (2002, "Can't connect to local server through socket"),
         (2003, "Can't connect to MySQL server"),
+        (2005, "Unknown server host 'db' (-2)"),
         (2006, "Server has gone away"),
         (2013, "Lost connection to server during query"),
     ]
@@ -228,10 +232,41 @@ def test_imitated_mysql_errors(module):
         (1054, "Unknown column 'x' in 'SELECT'"),
         (1062, "Duplicate entry '2013' for key 'PRIMARY'"),
         (1064, "You have an error in your SQL syntax"),
+        (1153, "Got a packet bigger than 'max_allowed_packet' bytes"),
     ]
     error_type = type("Error", (Exception,), {"__module__": module})
     recognised = [arguments for arguments in outages + others if is_network_error(error_type(*arguments))]
     assert recognised == ([] if module == "application" else outages)
+
+
+@pytest.mark.parametrize("module", ["pymysql.err", "mysql.connector.errors", "_mysql_connector"])
+@pytest.mark.parametrize(
+    ("code", "state", "expected"),
+    [
+        (1040, "08004", True),  # Too many connections.
+        (1053, "08S01", True),  # A shutdown.
+        (1153, "08S01", False),  # The packet is too large.
+        (1062, "23000", False),  # A duplicate key.
+        (1064, "42000", False),  # A syntax error.
+    ],
+)
+def test_imitated_mysql_errors_with_an_sql_state(module, code, state, expected):
+    error_type = type("Error", (Exception,), {"__module__": module, "sqlstate": state})
+    # PyMySQL has the code only in its arguments, and mysql-connector's C extension only in an attribute.
+    error = error_type("message") if module == "_mysql_connector" else error_type(code, "message")
+    if module != "pymysql.err":
+        error.errno = code
+    assert is_network_error(error) is expected
+    assert is_network_error(RuntimeError(error)) is expected
+
+
+def test_redis_has_too_many_clients():
+    import redis
+
+    reply = b"-ERR max number of clients reached\r\n"
+    with scripted_server(reply) as port, redis.Redis("127.0.0.1", port, retry=None) as client:
+        error = error_of(client.get, "key")
+    assert "max number" in str(error) and is_network_error(error)
 
 
 def test_too_many_parameters_are_no_outage(database):
