@@ -33,6 +33,9 @@ import { payload } from './records.js'
 /** Keeps the process alive while a cluster or writer call is pending. */
 const keepAlive = new KeepAlive()
 
+/** Keeps each cluster from being garbage collected until it is stopped. A program may keep only its addresses. */
+const running = new Set<EmbeddedCluster>()
+
 export { ClusterCommands }
 
 /** A newer writer has the same transactional id, so this writer can no longer be used. */
@@ -232,6 +235,7 @@ export class EmbeddedCluster extends ClusterCommands implements AsyncDisposable 
     checkOptions(options)
     const cluster = new EmbeddedCluster()
     await keepAlive.wait(cluster.#native.start(options))
+    running.add(cluster)
     return cluster
   }
 
@@ -249,6 +253,7 @@ export class EmbeddedCluster extends ClusterCommands implements AsyncDisposable 
       }
       return typeof value === 'bigint' ? Number(value) : value
     }
+    if (command === 'stop') running.delete(this)
     return keepAlive.wait(this.#native.call(command, JSON.stringify(input, asJson)))
   }
 

@@ -5,7 +5,7 @@ import { test } from 'node:test'
 
 import { EmbeddedCluster, TransactionalWriter, type WriterOptions } from 'cursus-consumer/testing'
 
-import { consume, startCluster, TIMEOUT } from './support.mjs'
+import { consume, runNode, startCluster, TIMEOUT } from './support.mjs'
 
 void test('subscription groups are opt-in', async (t) => {
   const today = await startCluster(t, { wireVersion: 1, brokers: 1 })
@@ -21,6 +21,30 @@ void test('subscription groups are opt-in', async (t) => {
   }
   const member = { epoch: 2, state: 'Stable', assigned: { t: [0, 1] }, pendingRevocation: {} }
   assert.deepEqual(await cluster.subscriptionGroup('g'), { epoch: 2, targetEpoch: 2, members: { m: member } })
+})
+
+void test('a cluster survives garbage collection until it is stopped, and does not keep the process alive', async () => {
+  const program = `
+    import { setTimeout } from 'node:timers/promises'
+    import { Consumer } from 'cursus-consumer'
+    import { EmbeddedCluster } from 'cursus-consumer/testing'
+
+    async function start(isStopped) {
+      const cluster = await EmbeddedCluster.start({ brokers: 1 })
+      await cluster.createTopic('t', 1)
+      await cluster.produce('t', ['kept'])
+      if (isStopped) await cluster.stop()
+      return { brokers: cluster.brokers, reference: new WeakRef(cluster) }
+    }
+    const [running, stopped] = [await start(false), await start(true)]
+    do {
+      await setTimeout(10)
+      gc()
+    } while (stopped.reference.deref() !== undefined)
+    const consumer = new Consumer({ brokers: running.brokers, topic: 't', groupId: 'g' })
+    for (const record of await consumer.poll({ timeoutMs: ${TIMEOUT} })) console.log(String(record.value))
+    await consumer.close()`
+  assert.deepEqual(await runNode(program, '--expose-gc'), { code: 0, out: 'kept\n' })
 })
 
 void test('only a realistic cluster has propagation delays', async (t) => {

@@ -1,5 +1,7 @@
 """The embedded test cluster: its commands and their errors."""
 
+import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -15,7 +17,7 @@ from cursus_consumer.testing import (
     SubscriptionMember,
     TransactionalWriter,
 )
-from support import Background, duration, poll_records
+from support import TIMEOUT, Background, duration, poll_records
 
 
 def test_a_cluster_has_its_brokers(make_cluster: MakeCluster) -> None:
@@ -346,16 +348,27 @@ def test_waiting_for_a_condition(cluster: EmbeddedCluster) -> None:
     waiting.result()
 
 
-def test_garbage_collected_cluster_stops(make_consumer: MakeConsumer) -> None:
+def test_a_cluster_survives_garbage_collection_and_does_not_keep_the_process_alive() -> None:
+    program = f"""
+import gc
+from cursus_consumer import Consumer
+from cursus_consumer.testing import EmbeddedCluster
+
+def start():
     cluster = EmbeddedCluster(brokers=1)
     cluster.create_topic("orders", 1)
-    cluster.produce("orders", ["x"])
-    consumer = make_consumer(brokers=cluster.brokers)
-    poll_records(consumer, 1)
-    del cluster
-    with duration(0.1, 0.3):
-        assert len(consumer.poll(timeout=0.1)) == 0
-    consumer.close(timeout=1.0)
+    cluster.produce("orders", ["kept"])
+    return cluster.brokers
+
+brokers = start()
+gc.collect()
+with Consumer(brokers=brokers, topic="orders", group_id="billing") as consumer:
+    print([record.value for record in consumer.poll(timeout={TIMEOUT})])
+"""
+    result = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, timeout=3 * TIMEOUT, check=True
+    )
+    assert (result.stdout, result.stderr) == ("[b'kept']\n", "")
 
 
 def test_the_writer_sends_where_acks_all_is_refused(make_cluster: MakeCluster) -> None:

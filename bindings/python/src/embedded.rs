@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -26,11 +27,25 @@ const DEFAULT_TIMEOUT: Seconds = Seconds(testing::DEFAULT_TIMEOUT);
 
 /// The native base class of `cursus_consumer.testing.EmbeddedCluster`.
 #[pyclass(frozen, weakref, subclass, module = "cursus_consumer._native")]
-pub(crate) struct EmbeddedCluster(TestCluster);
+pub(crate) struct EmbeddedCluster {
+    test: TestCluster,
+    is_stopped: AtomicBool,
+}
+
+impl Drop for EmbeddedCluster {
+    /// Leaves the brokers running until the process exits, because a program may have kept only their addresses.
+    fn drop(&mut self) {
+        if let Ok(cluster) = self.test.cluster()
+            && !*self.is_stopped.get_mut()
+        {
+            std::mem::forget(cluster.clone());
+        }
+    }
+}
 
 impl EmbeddedCluster {
     fn cluster(&self, py: Python<'_>) -> PyResult<&Cluster> {
-        self.0.cluster().or_raise(py)
+        self.test.cluster().or_raise(py)
     }
 
     /// Runs a cluster operation with the GIL released, because it may be slow.
@@ -43,7 +58,7 @@ impl EmbeddedCluster {
         detached(py, || {
             let runtime = process::handle()?;
             let _entered = runtime.enter();
-            Ok(operation(&self.0))
+            Ok(operation(&self.test))
         })?
         .map_err(|error| cluster_exception(py, error))
     }
@@ -106,7 +121,8 @@ impl EmbeddedCluster {
             }
         }
         enter(py, process::handle)?;
-        wait_forever(py, TestCluster::start(options))?.map(Self).map_err(|error| cluster_exception(py, error))
+        let test = wait_forever(py, TestCluster::start(options))?.map_err(|error| cluster_exception(py, error))?;
+        Ok(Self { test, is_stopped: AtomicBool::new(false) })
     }
 
     /// The brokers' `host:port` addresses, for a consumer's `brokers` setting.
@@ -127,7 +143,7 @@ impl EmbeddedCluster {
         let arguments = command_arguments(command, arguments)?;
         to_python(
             py,
-            &wait_forever(py, self.0.call(command, arguments))?.map_err(|error| cluster_exception(py, error))?,
+            &wait_forever(py, self.test.call(command, arguments))?.map_err(|error| cluster_exception(py, error))?,
         )
     }
 
@@ -203,7 +219,9 @@ impl EmbeddedCluster {
 
     /// Stop all brokers. The cluster's final state can still be queried.
     fn stop(&self, py: Python<'_>) -> PyResult<()> {
-        wait_forever(py, self.cluster(py)?.stop())
+        let cluster = self.cluster(py)?;
+        self.is_stopped.store(true, Ordering::Relaxed);
+        wait_forever(py, cluster.stop())
     }
 
     fn __enter__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, Self>> {
@@ -214,11 +232,11 @@ impl EmbeddedCluster {
     #[pyo3(signature = (*_exception), text_signature = "($self, *exception)")]
     fn __exit__(&self, py: Python<'_>, _exception: &Bound<'_, PyTuple>) -> PyResult<()> {
         // A forked child must not stop the parent's cluster.
-        if self.0.cluster().is_ok() { self.stop(py) } else { Ok(()) }
+        if self.test.cluster().is_ok() { self.stop(py) } else { Ok(()) }
     }
 
     fn __repr__(&self) -> String {
-        match self.0.cluster() {
+        match self.test.cluster() {
             Ok(cluster) => format!("<EmbeddedCluster of {}>", cluster.brokers().join(", ")),
             Err(_) => "<EmbeddedCluster of another process>".to_owned(),
         }
