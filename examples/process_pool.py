@@ -6,12 +6,14 @@
   preserves order and provides backpressure.
 - A batch is committed after its worker finishes. If the partition was lost meanwhile, the new owner processes the
   records again.
+- If a worker dies, the pool fails every later batch. That is no fault of those records, so the program exits instead of
+  giving up on them. Have a supervisor restart it.
 - Workers are spawned, because a forked child could inherit locks held by other threads.
 """
 
 import signal
 import sys
-from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures import BrokenExecutor, ProcessPoolExecutor
 from multiprocessing import get_context
 from zlib import crc32
 
@@ -34,7 +36,11 @@ def main(brokers: str, topic: str, group: str) -> None:
     )
 
     def handle(batch: Batch) -> None:
-        result, last = pool.submit(work, batch).result(), batch[-1]
+        try:
+            result = pool.submit(work, batch).result()
+        except BrokenExecutor as error:
+            raise SystemExit(f"a worker process died, so restart this program: {error}") from error
+        last = batch[-1]
         # A single write, so that the lines of concurrent handlers do not mix.
         print(f"{last.topic_partition}: {len(batch)} records up to {last.offset}, {result}\n", end="", flush=True)
 

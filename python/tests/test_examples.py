@@ -106,6 +106,33 @@ def test_the_pool_keeps_the_order_of_each_partition(cluster: EmbeddedCluster, st
     assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
 
 
+def test_the_pool_exits_without_a_dead_letter_if_a_worker_is_killed(
+    cluster: EmbeddedCluster, group: str, tmp_path: Path
+) -> None:
+    import psutil
+
+    options = "max_retries=3, max_failure_ratio=0.02, dead_letter_topic='failed', handler_timeout="
+    program = tmp_path / "process_pool.py"
+    program.write_text((EXAMPLES / program.name).read_text().replace("handler_timeout=", options))
+    cluster.create_topic("failed", 1)
+    cluster.produce("orders", ["first"], 0)
+    command: list[Any] = [sys.executable, program, ",".join(cluster.brokers), "orders", group]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as pool:
+        try:
+            line_of(pool)
+            workers = [child for child in psutil.Process(pool.pid).children() if "spawn_main" in str(child.cmdline())]
+            for worker in workers:
+                worker.kill()
+            assert workers and not psutil.wait_procs(workers, TIMEOUT)[1]
+            cluster.fill("orders", 40, 10)
+            _, messages = pool.communicate(timeout=TIMEOUT)
+        finally:
+            pool.kill()
+    assert pool.returncode == 1 and "a worker process died" in messages, messages
+    assert cluster.end_offsets("failed") == {0: 0}
+    assert sum(cluster.committed(group, "orders").values()) == 1
+
+
 @pytest.fixture(params=["sqlite", "postgresql"])
 def database(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
     """A temporary SQLite file or, if it is installed, a PostgreSQL server."""
