@@ -9,7 +9,7 @@ import { test, type TestContext } from 'node:test'
 import { type ConsumerSettings } from 'cursus-consumer'
 import { type EmbeddedCluster } from 'cursus-consumer/testing'
 
-import { consume, startCluster } from './support.mjs'
+import { consume, PACKAGE, startCluster } from './support.mjs'
 
 /** Enables every security feature of the cluster, and returns the matching consumer settings. */
 async function secure(
@@ -73,6 +73,12 @@ void test('invalid security settings fail at construction', async (t) => {
   for (const [settings, message] of [
     [{ tlsCaFile: 'ca.pem' }, /tlsCaFile is given without tls=true/],
     [{ tls: true, tlsCaFile: '/nowhere/ca.pem' }, /tlsCaFile="\/nowhere\/ca.pem" can't be used: No such file/],
+    [
+      { tls: true, tlsCertFile: join(PACKAGE, 'package.json'), tlsKeyFile: 'LS0t/hunter2+Q==' },
+      /^tlsKeyFile in (?!.*hunter2)/,
+    ],
+    [{ ssl: {} } as object, /did you mean tls\? Set tls to true, .* as tlsCaFile, tlsCertFile and tlsKeyFile/],
+    [{ tls: {} } as object, /it must be true or false. Set tls to true, .* as tlsCaFile/],
     [{ principal: 'alice' }, /set principal and exactly one of authToken and authTokenFile/],
     [{ principal: 'alice', authToken: 'x', brokers: 'a.example:1' }, /set tls, or sendTokenUnencrypted/],
   ] as const) {

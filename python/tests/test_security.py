@@ -107,6 +107,7 @@ def test_token_can_be_rotated_while_running(
         ({"tls": True, "tls_ca_file": "/nowhere/ca.pem"}, 'tls_ca_file="/nowhere/ca.pem" can\'t be used: No such file'),
         ({"tls": True, "tls_ca_file": __file__}, "it has no certificate in PEM"),
         ({"tls": True, "tls_cert_file": "c.pem"}, "set both tls_cert_file and tls_key_file"),
+        ({"tls": True, "tls_cert_file": __file__, "tls_key_file": "LS0t/hunter2+Q=="}, "not its contents"),
         ({"principal": "alice"}, "set principal and exactly one of auth_token and auth_token_file"),
         ({"auth_token": "hunter2"}, "conflicting credentials"),
         ({"principal": "alice", "auth_token": "hunter2\nLIST"}, "auth_token is not accepted"),

@@ -1,10 +1,12 @@
 """Settings from files and from the environment."""
 
+import re
 from pathlib import Path
 
 import pytest
 from cursus_consumer import Consumer, InvalidSettingError, TopicPartition, load_settings
 from cursus_consumer.testing import EmbeddedCluster
+from support import TIMEOUT
 
 SERVICE = """
 [cursus_consumer]
@@ -78,7 +80,7 @@ def test_process_environment_is_the_default(cluster: EmbeddedCluster, monkeypatc
     [
         ("CURSUS_CONSUMER_MAX_POLL_RECORDS", "many", "it must be a whole number from 1"),
         ("CURSUS_CONSUMER_TLS", "perhaps", "it must be true or false"),
-        ("CURSUS_CONSUMER_TOPICS", "a,b", "To read several topics, call subscribe."),
+        ("CURSUS_CONSUMER_TOPICS", "a,b", "To read several topics, call subscribe instead."),
         ("CURSUS_CONSUMER_GROUP", "billing", "did you mean CURSUS_CONSUMER_GROUP_ID?"),
     ],
 )
@@ -158,3 +160,16 @@ def test_unset_values_and_kubernetes_services_override_nothing(file: Path) -> No
     environment = {f"CURSUS_CONSUMER_{name}": value for name, value in variables.items()}
     assert load_settings(file, environment=environment, request_timeout_ms=None) == load_settings(file, environment={})
     assert "without a group" in repr(Consumer(brokers="a:1", topic="orders", group_id=None, tls=None))
+
+
+def test_the_hint_for_a_list_of_topics_is_a_complete_remedy(cluster: EmbeddedCluster) -> None:
+    topics = ["orders", "refunds"]
+    cluster.create_topic("refunds", 1)
+    hint = 'call subscribe instead. Set group_id too, and set group_template to "(.*?)"'
+    with pytest.raises(InvalidSettingError, match=hint) as raised:
+        Consumer(brokers=cluster.brokers, topic=topics)  # type: ignore[arg-type]
+    [template] = re.findall(hint, str(raised.value))
+    with Consumer(brokers=cluster.brokers, group_id="billing", group_template=template) as consumer:
+        consumer.subscribe(topics)
+        consumer.start(timeout=TIMEOUT)
+        assert {partition.topic for partition in consumer.assignment()} == set(topics)

@@ -1,6 +1,6 @@
 //! Builds and validates settings.
 
-use super::spelling::{method_hint, nearest};
+use super::spelling::{nearest, usage_hint};
 use super::value::{Context, cut};
 use super::{RUN_OPTIONS, RunOption, SETTINGS, Setting, Settings, Spelling, Value, Values};
 use crate::error::{Error, ErrorKind, Result};
@@ -57,7 +57,7 @@ impl SettingsBuilder {
         let Some(row) = SETTINGS.iter().copied().find(|row| spell(*row) == name) else {
             let near =
                 nearest(name, self.run_options).map(|near| format!("did you mean {}? ", self.spelling.spell(near)));
-            let hint = method_hint(name);
+            let hint = usage_hint(name, self.spelling);
             let all: Vec<_> = self.rows().map(spell).collect();
             let (near, all, name) = (near.unwrap_or_default(), all.join(", "), cut(name));
             let message = format!("there is no setting {name:?}: {near}{hint}The settings are {all}");

@@ -1,6 +1,6 @@
 //! Reads the token and PEM files that settings refer to.
 
-use std::{fs::File, io::Read, path::Path};
+use std::{ffi::OsStr, fs::File, io::Read, path::Path};
 
 use cursus_wire::name::Secret;
 use zeroize::Zeroizing;
@@ -10,9 +10,30 @@ use crate::error::{Error, ErrorKind, Result};
 
 const MAX_TOKEN_FILE: u64 = 8 << 10;
 
+/// The usual extensions of certificate and key files. No encoding of a key ends with one.
+const EXTENSIONS: [&str; 6] = ["cer", "cert", "crt", "der", "key", "pem"];
+
 /// Returns the error for a setting, `name`, that refers to a file that cannot be used.
+///
+/// The user may have given a key or token instead of its path. Unless the value is clearly a path, the message therefore
+/// shows only the nearest parent directory that exists.
 pub(super) fn file_error(settings: &Settings, name: &'static str, path: &str, reason: &str) -> Error {
-    Error::new(ErrorKind::InvalidSetting, format!("{}{path} can't be used: {reason}", settings.spelled(name)))
+    let (name, path) = (settings.spelled(name), Path::new(path));
+    let message = if is_clearly_a_path(path) {
+        format!("{name}={path:?} can't be used: {reason}")
+    } else {
+        let folder = path.ancestors().skip(1).find(|folder| folder.is_dir()).unwrap_or(Path::new("/"));
+        format!(
+            "{name} in {folder:?} can't be used: {reason}. It must be the path of a file, not its contents. The value \
+             is not shown, because it may be a secret"
+        )
+    };
+    Error::new(ErrorKind::InvalidSetting, message)
+}
+
+fn is_clearly_a_path(path: &Path) -> bool {
+    let is_known = |extension: &OsStr| EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known));
+    path.symlink_metadata().is_ok() || path.extension().is_some_and(is_known)
 }
 
 pub(crate) fn incomplete_credentials(settings: &Settings) -> Error {
@@ -25,10 +46,7 @@ pub(crate) fn incomplete_credentials(settings: &Settings) -> Error {
 
 /// Reads a token file, ignoring surrounding whitespace.
 pub(crate) fn read_token(settings: &Settings, path: &str) -> Result<Secret> {
-    // The user may have given the token itself as the path by mistake, so error messages show only the nearest parent
-    // directory that exists.
-    let folder = Path::new(path).ancestors().skip(1).find(|folder| folder.is_dir()).unwrap_or(Path::new("/"));
-    let file_error = |reason: &str| file_error(settings, "auth_token_file", &format!(" in {folder:?}"), reason);
+    let file_error = |reason: &str| file_error(settings, "auth_token_file", path, reason);
     let contents = read(path, MAX_TOKEN_FILE).map_err(|reason| file_error(&reason))?;
     let text = std::str::from_utf8(&contents).map_err(|_| file_error("it isn't UTF-8 text"))?;
     Secret::new("the token in it", text.trim()).map_err(|problem| file_error(&problem.to_string()))

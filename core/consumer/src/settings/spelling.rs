@@ -35,11 +35,41 @@ impl Spelling {
 }
 
 /// Kafka setting names that are too different from ours to be matched by similarity.
-const KAFKA_NAMES: [(&str, &str); 2] = [("bootstrapservers", "brokers"), ("dlqtopic", "dead_letter_topic")];
+const KAFKA_NAMES: [(&str, &str); 8] = [
+    ("bootstrapservers", "brokers"),
+    ("dlqtopic", "dead_letter_topic"),
+    ("sasl", "principal"),
+    ("securityprotocol", "tls"),
+    ("ssl", "tls"),
+    ("sslcalocation", "tls_ca_file"),
+    ("sslcertificatelocation", "tls_cert_file"),
+    ("sslkeylocation", "tls_key_file"),
+];
 
-/// Returns a sentence for an unknown name that stands for a method, or else an empty string.
-pub(super) fn method_hint(typed: &str) -> &'static str {
-    if typed.eq_ignore_ascii_case("topics") { "To read several topics, call subscribe. " } else { "" }
+/// Returns a sentence for an unknown name that the [nearest] setting alone does not replace, or else an empty string.
+pub(super) fn usage_hint(typed: &str, spelling: Spelling) -> String {
+    if typed.eq_ignore_ascii_case("topics") {
+        format!("{}. ", several_topics_hint(spelling))
+    } else if nearest(typed, &[]) == Some("tls") {
+        format!("{}. ", tls_hint(spelling))
+    } else {
+        String::new()
+    }
+}
+
+/// Tells how to read several topics in a way that works with every broker.
+pub(super) fn several_topics_hint(spelling: Spelling) -> String {
+    let [group, template] = ["group_id", "group_template"].map(|name| spelling.spell(name));
+    format!(
+        "To read several topics, call subscribe instead. Set {group} too, and set {template} to \
+         \"{{group}}.{{topic}}\", which gives each topic its own group"
+    )
+}
+
+/// Tells what replaces the object of TLS options that other clients take.
+pub(super) fn tls_hint(spelling: Spelling) -> String {
+    let [ca, cert, key] = ["tls_ca_file", "tls_cert_file", "tls_key_file"].map(|name| spelling.spell(name));
+    format!("Set tls to true, and give the paths of any PEM files as {ca}, {cert} and {key}")
 }
 
 /// Suggests a setting for an unknown name: its Kafka equivalent, the setting for the run option of that name, a name

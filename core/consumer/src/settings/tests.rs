@@ -57,12 +57,26 @@ fn misspelled_name_gets_a_suggestion() {
         ("session_timeout_ms", "expected_session_timeout_ms"),
         ("tls_ca", "tls_ca_file"),
         ("token", "auth_token"),
+        ("sasl", "principal"),
+        ("ssl.ca.location", "tls_ca_file"),
+        ("ssl_keyfile", "tls_key_file"),
     ] {
         let message = refused(&[(typed, "x".into())]);
         assert!(message.contains(&format!("did you mean {meant}? The settings are brokers, topic")), "{message}");
     }
-    assert!(refused(&[("topics", "x".into())]).contains("did you mean topic? To read several topics, call subscribe."));
+    assert!(refused(&[("topics", "x".into())]).contains("did you mean topic? To read several topics, call subscribe"));
     assert!(refused(&[("x", "x".into())]).contains("\"x\": The settings are"));
+}
+
+#[test]
+fn the_tls_options_of_other_clients_get_the_whole_remedy() {
+    let remedy = "Set tls to true, and give the paths of any PEM files as tls_ca_file, tls_cert_file and tls_key_file";
+    let object = || Value::Other("an object".to_owned());
+    for name in ["ssl", "security.protocol"] {
+        let message = refused(&[(name, object())]);
+        assert!(message.contains(&format!("did you mean tls? {remedy}. ")), "{message}");
+    }
+    assert!(refused(&[("tls", object())]).ends_with(remedy));
 }
 
 #[test]
@@ -226,6 +240,37 @@ fn camel_case_applies_to_names_and_messages() {
     }
     let message = camel().set("maxPollRecords", 0u64).map(drop).unwrap_err().to_string();
     assert!(message.starts_with("maxPollRecords=0 is not accepted"), "{message}");
+}
+
+#[test]
+fn no_path_setting_quotes_a_key_or_token() {
+    // Any existing file lets the check proceed to the setting under test.
+    let existing = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
+    let long = "LS0tLS1CRUdJTi/hunter2+".repeat(300);
+    let secrets =
+        ["hunter2", "MC4CAQAw/hunter2+Q==", "MC4CAQAw\nhunter2\n", "eyJhbGci.hunter2.c2ln", "hunter2\0", &long];
+    for row in SETTINGS.iter().filter(|row| row.kind == Kind::Path) {
+        let others: &[(&str, &str)] = match row.name {
+            "auth_token_file" => &[("principal", "alice")],
+            "tls_cert_file" => &[("tls", "true"), ("tls_key_file", existing)],
+            "tls_key_file" => &[("tls", "true"), ("tls_cert_file", existing)],
+            _ => &[("tls", "true")],
+        };
+        let refused = |value: Value| {
+            let others = others.iter().map(|(name, value)| (*name, Value::from(*value)));
+            refused(&Vec::from_iter(others.chain([(row.name, value)])))
+        };
+        for secret in secrets {
+            let message = refused(secret.into());
+            assert!(message.starts_with(row.name) && message.contains("not its contents"), "{message}");
+            assert!(!message.contains("hunter2"), "{message}");
+            assert!(!refused(vec![secret].into()).contains("hunter2"));
+        }
+        for path in ["missing.pem", "missing.KEY", "src"] {
+            let message = refused(path.into());
+            assert!(message.contains(&format!("{path}\" can't be used")), "{message}");
+        }
+    }
 }
 
 #[cfg(unix)]

@@ -125,6 +125,6 @@ impl TlsLoader<'_> {
             "tls_cert_file" => settings.tls_cert_file(),
             _ => settings.tls_key_file(),
         };
-        files::file_error(settings, name, &format!("={:?}", path.unwrap_or_default()), reason)
+        files::file_error(settings, name, path.unwrap_or_default(), reason)
     }
 }

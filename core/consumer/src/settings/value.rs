@@ -7,6 +7,7 @@ use cursus_wire::{Group, InvalidName, Member, Principal, Text, Topic};
 use zeroize::Zeroizing;
 
 use super::normalize::hint;
+use super::spelling::{several_topics_hint, tls_hint};
 use super::{Kind, Setting, Spelling};
 use crate::address::Address;
 use crate::error::{Error, ErrorKind, Result};
@@ -120,10 +121,15 @@ pub(super) struct Context {
 
 impl Context {
     pub(super) fn reject<T>(self, value: &Value, accepted: impl fmt::Display) -> Result<T> {
-        let shown = if self.row.secret { "<secret>".to_owned() } else { cut(&value.shown()) };
+        let shown = if self.may_be_secret(value) { "<secret>".to_owned() } else { cut(&value.shown()) };
         let name = self.spelling.spell(self.row.name);
         let hint = if let Value::Text(text) = value { hint(&self.row, text) } else { "" };
         Err(Error::new(ErrorKind::InvalidSetting, format!("{name}={shown} is not accepted: {accepted}{hint}")))
+    }
+
+    /// Whether a rejected value must not be shown. A path setting may have been given the contents of its file.
+    fn may_be_secret(self, value: &Value) -> bool {
+        self.row.secret || self.row.kind == Kind::Path && matches!(value, Value::Text(_) | Value::List(_))
     }
 
     /// Returns the string in `value`, or the setting's error if it has another type.
@@ -131,7 +137,7 @@ impl Context {
         match value {
             Value::Text(text) => Ok(text),
             Value::List(_) if self.row.name == "topic" => {
-                self.reject(&value, "it must be text. To read several topics, call subscribe")
+                self.reject(&value, format_args!("it must be text. {}", several_topics_hint(self.spelling)))
             }
             other => self.reject(&other, "it must be text"),
         }
@@ -484,6 +490,9 @@ impl Field for bool {
     fn from_value(context: Context, value: Value) -> Result<Self> {
         match &value {
             Value::Boolean(flag) => Ok(*flag),
+            Value::Other(_) if context.row.name == "tls" => {
+                context.reject(&value, format_args!("it must be true or false. {}", tls_hint(context.spelling)))
+            }
             _ => context.reject(&value, "it must be true or false (or yes/no, on/off, 1/0)"),
         }
     }

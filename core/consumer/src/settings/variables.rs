@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::spelling::{method_hint, nearest};
+use super::spelling::{nearest, usage_hint};
 use super::value::cut;
 use super::{RUN_OPTIONS, SettingsBuilder, Value};
 use crate::error::{Error, ErrorKind, Result};
@@ -45,7 +45,7 @@ impl SettingsBuilder {
             let near =
                 nearest(suffix, RUN_OPTIONS).map(|name| format!("did you mean {PREFIX}{}? ", name.to_uppercase()));
             let all = Vec::from_iter(self.rows().map(|row| row.name.to_uppercase())).join(", ");
-            let near = near.unwrap_or_default() + method_hint(suffix);
+            let near = near.unwrap_or_default() + &usage_hint(suffix, self.spelling);
             return Err(invalid(&format!("there is no such setting: {near}The names after {PREFIX} are {all}")));
         };
         let (name, value) = (self.spelling.spell(row.name), value.into());
