@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::{Consumer, deadline};
+use super::{Consumer, deadline, stop::late_commit_error};
 use crate::batch::{BY_HAND, Batch, FencedOffsets, FramePart, Record, Slice};
-use crate::end_outcome::{self, sink_remedy};
+use crate::end_outcome;
 use crate::engine::{CommitRequest, Message};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{State, TopicPartition};
@@ -160,12 +160,7 @@ impl Consumer {
             return Err(self.ended());
         }
         delivery.end.report(end_outcome::Event::LateCommit);
-        let message = format!(
-            "the consumer is closed, because a stop closes it before its loop ends, so uncommitted records will be \
-             delivered again. {}",
-            sink_remedy(self.settings().spelling())
-        );
-        Err(Error::new(ErrorKind::Closed, message))
+        Err(late_commit_error(self))
     }
 
     fn fenced_offsets(&self, what: Commit<'_>) -> Result<FencedOffsets> {

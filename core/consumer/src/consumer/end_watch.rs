@@ -150,11 +150,12 @@ impl EndWatch {
         let Some(peers) = self.settled_peers(consumer, version).await? else { return Ok(()) };
         // The application gets three quarters of a stop's timeout.
         let flush_timeout = (settings.max_poll_interval() / 3 * 4).max(CLOSE_TIMEOUT);
-        let deadline = close_deadline(end.may_flush_in_stop().then_some(flush_timeout));
+        let timeout = end.may_flush_in_stop().then_some(flush_timeout);
+        let deadline = close_deadline(timeout);
         if end.begin_stop(&self.status, unassigned(&peers), deadline) {
             log_unfinished(&peers);
             tracing::info!(target: "cursus_consumer::reading", "stopping, because every partition has reached its end");
-            close_when_settled(consumer, deadline, true);
+            close_when_settled(consumer, deadline, timeout, true);
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -59,6 +59,8 @@ struct Handle {
     idle: Mutex<Option<mpsc::UnboundedReceiver<Message>>>,
     /// Whether the settings, `subscribe` or `assign` have selected something to read.
     has_source: AtomicBool,
+    /// The timeout of the stop, if it closed the consumer before the application had finished.
+    expired_stop: OnceLock<Duration>,
 }
 
 impl Consumer {
@@ -73,6 +75,7 @@ impl Consumer {
             messages,
             idle: Mutex::new(Some(idle)),
             has_source,
+            expired_stop: OnceLock::new(),
         }))
     }
 

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::{Consumer, close_deadline, last_commits::await_last_commits};
-use crate::{delivery::stop_work_at, end_outcome::Event};
+use super::{CLOSE_TIMEOUT, Consumer, close_deadline, last_commits::await_last_commits};
+use crate::delivery::stop_work_at;
+use crate::end_outcome::{Event, sink_remedy};
+use crate::error::{Error, ErrorKind};
 
 /// A deadline that is further away than this stands for no timeout.
 const UNLIMITED: Duration = Duration::from_secs(300 * 24 * 3600);
@@ -15,7 +17,7 @@ impl Consumer {
     ///
     /// The consumer delivers no more records, and waits for running handlers, for a poll loop to ask for its next
     /// records and for outstanding acknowledgements. Then it [closes](Self::close): `run` and iterators end normally,
-    /// and a poll fails with [`ErrorKind::Closed`](crate::ErrorKind::Closed).
+    /// and a poll fails with [`ErrorKind::Closed`].
     ///
     /// A timeout of `None` means 10 seconds. Work that is unfinished after three quarters of the timeout is cancelled
     /// and not committed. A later call can only shorten the timeout.
@@ -61,12 +63,31 @@ pub(super) fn close_gracefully(consumer: &Consumer, timeout: Option<Duration>, d
         shared.delivery.stop.report_revocation();
     }
     if is_first {
-        close_when_settled(consumer, deadline, drains);
+        close_when_settled(consumer, deadline, timeout, drains);
     }
 }
 
-/// Completes, in the background, a stop that has begun.
-pub(super) fn close_when_settled(consumer: &Consumer, deadline: Instant, drains: bool) {
+/// Returns the error of a commit that comes after a stop has closed the consumer.
+pub(super) fn late_commit_error(consumer: &Consumer) -> Error {
+    let settings = consumer.settings();
+    let (cause, remedy) = match consumer.0.expired_stop.get() {
+        Some(timeout) => {
+            let for_job = format!(" or, at the end of a job, raise {}", settings.spelled("max_poll_interval_ms"));
+            let for_job = if settings.stop_at_end() { for_job.as_str() } else { "" };
+            (
+                format!("the application did not finish within three quarters of the stop's timeout of {timeout:?}"),
+                format!("Pass a longer timeout to stop or close{for_job}"),
+            )
+        }
+        None => ("a stop closes it before its loop ends".to_owned(), sink_remedy(settings.spelling()).to_owned()),
+    };
+    let message =
+        format!("the consumer is closed, because {cause}, so uncommitted records will be delivered again. {remedy}");
+    Error::new(ErrorKind::Closed, message)
+}
+
+/// Completes, in the background, a stop that has begun. `timeout` is the one that gave its deadline.
+pub(super) fn close_when_settled(consumer: &Consumer, deadline: Instant, timeout: Option<Duration>, drains: bool) {
     let shared = consumer.shared();
     let (consumer, close_at) = (consumer.clone(), stop_work_at(deadline, Instant::now()));
     shared.environment.runtime.spawn(async move {
@@ -80,6 +101,9 @@ pub(super) fn close_when_settled(consumer: &Consumer, deadline: Instant, drains:
             stop.settled(drains && consumer.settings().group_id().is_some()).await;
         };
         let is_flushed = timeout_at(close_at, finished).await.is_ok();
+        if !is_flushed {
+            consumer.0.expired_stop.get_or_init(|| timeout.unwrap_or(CLOSE_TIMEOUT));
+        }
         if end.is_finishing() {
             end.report(if is_flushed { Event::Flushed } else { Event::FlushTimedOut });
             let _ = timeout_at(close_at, await_last_commits(&consumer)).await;

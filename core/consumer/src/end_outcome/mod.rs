@@ -112,6 +112,8 @@ impl EndOutcome {
             (Flushing | Committing, Event::Committed(partition, offset)) => self.on_committed(&partition, offset),
             (Flushing | Committing, Event::Closing(remainders)) => self.on_closing(remainders),
             (Committing, Event::Closed) => self.decide(),
+            // The timeout explains this commit, and has another remedy.
+            (_, Event::LateCommit) if self.reasons.contains(&Reason::FlushTimedOut) => {}
             (Committing | Done, Event::LateCommit) if self.has_open_records => self.add(Reason::LateCommit),
             // For example, a rebalance while the job is reading only makes it read some records again.
             _ => {}

@@ -58,6 +58,7 @@ fn events_lead_to_one_verdict() {
         (vec![EndReached, closing(open()), Closed], Done, None),
         (vec![EndReached, closing(open()), Closed, LateCommit], Done, Some(Reason::LateCommit)),
         (vec![EndReached, closing(clean()), Closed, LateCommit], Done, None),
+        (vec![EndReached, FlushTimedOut, closing(open()), Closed, LateCommit], Done, Some(Reason::FlushTimedOut)),
         // Only the application can change the verdict.
         (vec![EndReached, closing(clean()), Skipped(loss()), Revoked(flushing()), Failed("e".into())], Done, None),
         (vec![EndReached, closing(clean()), CallbackFailed], Done, Some(Reason::FlushFailed)),
