@@ -85,7 +85,7 @@ impl Shared {
     /// Called when the consumer starts. With `group_protocol=auto` and no call to `subscribe` so far, this limits the
     /// group to one topic, so that the consumer need not ask the brokers for subscription groups.
     pub(crate) fn on_start(&self) {
-        if self.settings.protocol() == GroupKind::Auto && !self.is_subscribed.load(Ordering::Relaxed) {
+        if self.settings.detects_multi_topic_group() && !self.is_subscribed.load(Ordering::Relaxed) {
             self.set_single_topic(SingleTopic::Started);
         }
     }

@@ -19,7 +19,6 @@ use crate::context::{Context, Spawner};
 use crate::error::Error;
 use crate::offsets::{GroupOffsets, Handover, OffsetResolver, QueryClient, ResetError, Starts, is_fencing};
 use crate::protocol::{Fencing, scratch_group};
-use crate::settings::GroupKind;
 use crate::transport::{Coordinator, RequestError};
 use crate::types::{OffsetMap, TopicPartition, listed};
 use crate::{backoff::Backoff, batch::MemberInfo, delivery::Refetch, health::Operation, metadata::LogClient};
@@ -330,7 +329,7 @@ impl TopicMember {
                 self.prepared = prepared;
                 self.respond(ticket, Input::Prepared);
             }
-            Response::MultiTopic(ticket) if self.cx.settings.protocol() == GroupKind::Auto => {
+            Response::MultiTopic(ticket) if self.cx.settings.detects_multi_topic_group() => {
                 self.pending.actual_kind = Some(Kind::MultiTopic);
                 self.respond(ticket, Input::Failed(MembershipFailure::UnknownMember));
             }
@@ -374,7 +373,7 @@ impl TopicMember {
     /// Whether the member is about to join a group that may turn out to be cooperative.
     fn may_join_any_kind(&self) -> bool {
         self.state().identity().is_none()
-            && self.cx.settings.protocol() == GroupKind::Auto
+            && self.cx.settings.detects_cooperative_group()
             && self.cx.negotiator.protocol().has_group_kinds()
     }
 
@@ -500,7 +499,7 @@ impl TopicMember {
             self.group_missing_since = None;
         }
         let is_cooperative = matches!(&error, RequestError::Broker(error) if error.requires_cooperative_protocol());
-        if is_cooperative && self.cx.settings.group_protocol() == "auto" {
+        if is_cooperative && self.cx.settings.detects_cooperative_group() {
             self.pending.actual_kind = Some(Kind::Cooperative);
 
             return MembershipFailure::UnknownMember;

@@ -66,7 +66,7 @@ impl Selector {
         self.is_started = true;
         self.cx.set_single_topic(reason);
         self.check_subscription()?;
-        if self.cx.settings.group_protocol() == "auto" && self.cx.settings.group().is_some() {
+        if self.cx.settings.detects_cooperative_group() {
             self.protocol = Box::new(Cooperative::new(self.cx.clone(), false, self.spawner.child(Response::Protocol)));
         }
         members.iter_mut().for_each(|member| member.handle(Event::Start));

@@ -296,6 +296,7 @@ settings! {
 /// The group protocol that the settings select.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GroupKind {
+    /// The brokers decide whether the group reads one topic or several.
     Auto,
     Classic,
     Subscription,
@@ -496,7 +497,20 @@ impl Settings {
         self.group_id.as_ref()
     }
 
-    /// Returns the group protocol. `auto` means classic if there is a group template or no group.
+    /// Whether the consumer switches to the cooperative protocol if a group turns out to use it. This also holds for
+    /// the groups of a template.
+    pub(crate) fn detects_cooperative_group(&self) -> bool {
+        self.group_protocol == "auto" && self.group_id.is_some()
+    }
+
+    /// Whether the consumer switches to a protocol for several topics if the group turns out to use one. The groups of
+    /// a template read one topic each, so this does not hold for them.
+    pub(crate) fn detects_multi_topic_group(&self) -> bool {
+        self.protocol() == GroupKind::Auto
+    }
+
+    /// Returns the group protocol to start with. `auto` gives `Classic` if there is no group, or a group template. The
+    /// groups of that template can still [turn out to be cooperative](Self::detects_cooperative_group).
     pub(crate) fn protocol(&self) -> GroupKind {
         match self.group_protocol.as_str() {
             "subscription" => GroupKind::Subscription,

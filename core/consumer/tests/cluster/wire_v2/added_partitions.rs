@@ -51,6 +51,22 @@ async fn auto_finds_the_cause_even_if_its_join_does_not_reveal_the_kind_of_group
 }
 
 #[tokio::test]
+async fn auto_finds_the_cause_with_a_group_template_too() {
+    let mut config = cooperative_options();
+    (config.brokers, config.strict_cooperative_groups) = (3, true);
+    let cluster = start(config, 2, 0).await;
+    let member = |protocol: &str| {
+        consumer_with(&cluster, &[("group_protocol", protocol.into()), ("group_template", "{group}.{topic}".into())])
+    };
+    let first = member("cooperative");
+    started(&first).await;
+    cluster.create_topic("t", 4).unwrap();
+    cluster.fail_next("JOIN_GROUP", usize::MAX, "coordinator_not_available").unwrap();
+    assert_fatal(&member("auto"), ErrorKind::GroupTopicMismatch, "disabled cooperative group \"g.t\"").await;
+    finish(&cluster, &[first]).await;
+}
+
+#[tokio::test]
 async fn an_unavailable_coordinator_is_not_mistaken_for_it() {
     // An unchanged topic, a classic group, and brokers that grant the added partitions.
     for (protocol, is_strict, partitions) in [("cooperative", true, 2), ("auto", true, 4), ("cooperative", false, 4)] {
