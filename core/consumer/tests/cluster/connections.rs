@@ -17,7 +17,8 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 /// A loopback network that resolves only `broker.example`, to one or more addresses.
 struct MultiAddressNetwork {
-    addresses: Vec<SocketAddr>,
+    /// The answer for each port.
+    addresses: BTreeMap<u16, Vec<SocketAddr>>,
     /// An address at which connection attempts hang.
     silent: Option<SocketAddr>,
 }
@@ -26,7 +27,7 @@ impl Network for MultiAddressNetwork {
     fn resolve<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
         Box::pin(async move {
             match host {
-                "broker.example" => Ok(self.addresses.clone()),
+                "broker.example" => Ok(self.addresses[&port].clone()),
                 _ => Err(io::Error::other(format!("{host}:{port} is not known here"))),
             }
         })
@@ -51,6 +52,7 @@ async fn a_host_with_a_dead_address_is_reached_at_its_other_address() {
         let alive: SocketAddr = cluster.brokers()[0].parse().unwrap();
         let dead: SocketAddr = dead_address().parse().unwrap();
         let addresses = if dead_first { vec![dead, alive] } else { vec![alive, dead] };
+        let addresses = BTreeMap::from([(alive.port(), addresses)]);
         let network = MultiAddressNetwork { addresses, silent: (!refuses).then_some(dead) };
         let broker = format!("broker.example:{}", alive.port());
         let settings =
@@ -167,10 +169,20 @@ async fn peer_that_is_not_a_broker_is_diagnosed() {
 
 #[tokio::test]
 async fn advertised_localhost_is_replaced_by_the_bootstrap_host() {
-    let cluster = cluster_with(1, 2, 20).await;
+    // The bootstrap broker is neither a leader nor the coordinator, so the consumer needs the advertised addresses.
+    let cluster = cluster_with(3, 2, 20).await;
+    cluster.move_coordinator("g", 1).unwrap();
+    cluster.move_leader("t", 0, 1).unwrap();
+    cluster.move_leader("t", 1, 2).unwrap();
+    let mut addresses = BTreeMap::new();
+    for (broker, address) in cluster.brokers().iter().enumerate() {
+        let address: SocketAddr = address.parse().unwrap();
+        cluster.advertise(broker, Some(&format!("localhost:{}", address.port()))).unwrap();
+        addresses.insert(address.port(), vec![address]);
+    }
     let broker = cluster.brokers()[0].replace("127.0.0.1", "broker.example");
     let settings = settings(&cluster, &[("brokers", broker.as_str().into())]);
-    let network = MultiAddressNetwork { addresses: vec![cluster.brokers()[0].parse().unwrap()], silent: None };
+    let network = MultiAddressNetwork { addresses, silent: None };
     let environment = Environment::current().with_network(Arc::new(network));
     let consumer = Consumer::new(settings, environment);
     let mut seen = Seen::default();
