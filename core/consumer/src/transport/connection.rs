@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cursus_wire::command::ProtocolInfo;
 use cursus_wire::extended::AnyRequest;
-use cursus_wire::{BrokerError, Meaning, ReplyError};
+use cursus_wire::{Meaning, ReplyError};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -23,6 +23,10 @@ use crate::address::Address;
 /// succeed while every join and fetch fails.
 const DISCOVERY: [&str; 7] =
     ["METADATA", "FIND_COORDINATOR", "GROUP_STATUS", "LIST", "LIST_CLUSTER", "PROTOCOL_INFO", "HELP"];
+
+/// How old a connection must be to count as misrouted. A broker that cannot find the coordinator or leader may also name
+/// itself, and a new connection does not help then.
+const MIN_MISROUTED_AGE: Duration = Duration::from_secs(3);
 
 /// A handle to a connection; cheap to clone. The connection closes when the last handle is gone.
 #[derive(Clone)]
@@ -98,8 +102,9 @@ impl Connection {
         self.liveness.is_suspect()
     }
 
-    /// Whether the broker has redirected a request to this connection's own address. The address then led to another
-    /// broker when the connection was opened, as after an IP address is reused, and only a new connection can help.
+    /// Whether the broker has redirected a request to this connection's own address, after [`MIN_MISROUTED_AGE`]. The
+    /// address may have led to another broker when the connection was opened, as after an IP address is reused. Only a
+    /// new connection can help then.
     pub(super) fn is_misrouted(&self) -> bool {
         self.liveness.misrouted.is_cancelled()
     }
@@ -109,7 +114,8 @@ impl Connection {
         self.liveness.misrouted.run_until_cancelled(wait).await;
     }
 
-    fn is_redirect_to_self(&self, error: &BrokerError) -> bool {
+    pub(super) fn is_redirect_to_self(&self, result: &Result<ErasedReply, RequestError>) -> bool {
+        let Err(RequestError::Broker(error)) = result else { return false };
         let target = match error.meaning() {
             Meaning::NotCoordinator(Some((host, port))) => Some(Address::new(host, port)),
             Meaning::NotLeader(Some(leader)) => leader.parse().ok(),
@@ -147,7 +153,7 @@ impl Connection {
     ) -> Result<ErasedReply, RequestError> {
         let started = Instant::now();
         let result = self.round_trip(request, timeout, conditions).await;
-        if matches!(&result, Err(RequestError::Broker(error)) if self.is_redirect_to_self(error)) {
+        if self.is_redirect_to_self(&result) && self.liveness.opened.elapsed() >= MIN_MISROUTED_AGE {
             self.liveness.misrouted.cancel();
         }
         let outage = &self.context.health.broker_outage;

@@ -33,13 +33,15 @@ pub(crate) struct Coordinator {
     discovery: tokio::sync::Mutex<()>,
     /// A commit has failed, and none has succeeded since. Heartbeats can work meanwhile, because they store nothing.
     has_commit_failed: AtomicBool,
+    /// The last membership request was redirected to the address that it was sent to.
+    is_redirected_to_self: AtomicBool,
 }
 
 impl Coordinator {
     pub(crate) fn new(group: Group, pool: Arc<ConnectionPool>, health: Arc<Health>) -> Self {
         let hedge_delay = Mutex::new(pool.hedge_delay());
-        let (address, discovery, has_commit_failed) = Default::default();
-        Self { group, pool, health, hedge_delay, address, discovery, has_commit_failed }
+        let (address, discovery, has_commit_failed, is_redirected_to_self) = Default::default();
+        Self { group, pool, health, hedge_delay, address, discovery, has_commit_failed, is_redirected_to_self }
     }
 
     fn known(&self) -> Option<Address> {
@@ -144,7 +146,10 @@ impl Coordinator {
     /// Sends JOIN_GROUP on a new connection. It is never repeated on a second connection, because a second join would
     /// leave a stale member that holds partitions.
     pub(crate) async fn join<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
-        self.reconnect();
+        // After a redirect to itself the connection is known to work, and the pool limits how often it is replaced.
+        if !self.is_redirected_to_self.load(Relaxed) {
+            self.reconnect();
+        }
         self.call_for(Purpose::Membership, &ErasedRequest::new(request), None).await.map(ErasedReply::typed::<R>)
     }
 
@@ -236,7 +241,9 @@ impl Coordinator {
             let result = match purpose {
                 Purpose::Membership => {
                     let connection = self.pool.control(&address, purpose);
-                    connection.call_erased(request, time, Conditions::default()).await
+                    let result = connection.call_erased(request, time, Conditions::default()).await;
+                    self.is_redirected_to_self.store(connection.is_redirect_to_self(&result), Relaxed);
+                    result
                 }
                 Purpose::General | Purpose::DeadLetters => {
                     self.pool.call_erased(&address, request, precondition.as_ref()).await

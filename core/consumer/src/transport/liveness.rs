@@ -11,6 +11,8 @@ use super::error::RequestError;
 
 pub(crate) struct Liveness {
     activity: Mutex<Activity>,
+    /// When connecting started.
+    pub(super) opened: Instant,
     /// Cancelled when the connection ends, if it was ever established.
     pub(super) lost: CancellationToken,
     /// Cancelled when the connection turns out to lead to the wrong broker.
@@ -31,9 +33,10 @@ struct Activity {
 
 impl Default for Liveness {
     fn default() -> Self {
-        let activity = Activity { last: Instant::now(), is_paused: false, suspected: None };
+        let opened = Instant::now();
         Self {
-            activity: Mutex::new(activity),
+            activity: Mutex::new(Activity { last: opened, is_paused: false, suspected: None }),
+            opened,
             lost: CancellationToken::new(),
             misrouted: CancellationToken::new(),
             failure: OnceLock::new(),

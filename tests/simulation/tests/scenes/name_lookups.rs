@@ -312,6 +312,39 @@ fn commits_resume_after_the_coordinators_name_has_led_to_another_broker() {
 }
 
 #[test]
+fn a_coordinator_that_keeps_naming_itself_gets_few_connections() {
+    let all = ["JOIN_GROUP", "SYNC_GROUP", "HEARTBEAT", "GROUP_STATUS"];
+    // The membership connection is replaced every three seconds. If GROUP_STATUS fails too, so is the general one.
+    for (has_joined, commands, most) in [(false, &all[..1], 10), (false, &all[..], 20), (true, &all[..], 20)] {
+        with_names(1, async |scene, dns| {
+            let topics = Vec::from_iter((0..20).map(|number| format!("t{number}")));
+            for topic in &topics {
+                scene.cluster.create_topic(topic, 1).unwrap();
+                scene.cluster.move_coordinator(&format!("g.{topic}"), 0).unwrap();
+            }
+            let consumer = dns.consumer(&[("topic", Value::Unset), ("group_template", "{group}.{topic}".into())]);
+            consumer.subscribe(&topics).unwrap();
+            if has_joined {
+                consumer.start(Some(Duration::from_secs(10))).await.unwrap();
+            }
+            for command in commands {
+                scene.cluster.fail_next(command, usize::MAX, "NOT_COORDINATOR host=broker-0 port=9000").unwrap();
+            }
+            consumer.start_nowait().unwrap();
+            sleep(Duration::from_secs(2)).await;
+            let before = scene.opened_connections();
+            sleep(Duration::from_secs(30)).await;
+            let opened = scene.opened_connections() - before;
+            assert!((1..=most).contains(&opened), "{opened} connections in 30 s with {commands:?}");
+
+            scene.cluster.clear_faults();
+            sleep(Duration::from_secs(10)).await;
+            assert_eq!(consumer.assignment().len(), topics.len());
+        });
+    }
+}
+
+#[test]
 fn probes_resume_after_a_leaders_name_has_led_to_another_broker() {
     for records in [0, 10] {
         with_names(1, async |scene, dns| {
