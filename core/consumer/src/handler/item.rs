@@ -93,7 +93,7 @@ pub(super) struct Item {
     pub(super) extra_calls: u8,
     /// This is the retry of a call that timed out. It may hang again, so a stop or revocation does not start it.
     pub(super) follows_timeout: bool,
-    /// The last handler call started after a stop.
+    /// The last handler call started after a stop, or may have failed because of one.
     pub(super) follows_stop: bool,
     pub(super) failed: Option<Arc<Failed>>,
     pub(super) ending: Option<Box<Ending>>,

@@ -292,6 +292,39 @@ fn the_records_that_a_stop_starts_are_not_dead_lettered() {
 }
 
 #[test]
+fn a_call_that_the_shutdown_breaks_is_redelivered_unless_it_fails_permanently_or_has_no_destination() {
+    // The failure and the options, then whether the run ends normally, the letters and the committed offset.
+    let cases = [
+        (Failure::new("aborted"), options(), (true, 0, 0)),
+        (Failure::permanent("malformed"), options(), (true, 8, 8)),
+        (Failure::new("aborted"), RunOptions::default(), (false, 0, 0)),
+    ];
+    for (failure, options, expected) in cases {
+        play(config(WireVersion::V2), async |scene| {
+            fill(scene, 1, 8);
+            let (consumer, result) = (scene.consumer(&[]), Err(failure.clone()));
+            let own = consumer.clone();
+            let handler = Handler::records(move |_| {
+                let (stopping, result) = (own.driver().stopping(), result.clone());
+                async move {
+                    stopping.await;
+                    result
+                }
+            });
+            let stop = async {
+                while consumer.statistics().handlers_in_flight < 8 {
+                    sleep(SECOND / 10).await;
+                }
+                consumer.stop(None);
+            };
+            let (result, ()) = tokio::join!(consumer.run_with(options.ordering(Ordering::None), handler), stop);
+            let committed = committed(scene).into_iter().sum::<u64>();
+            assert_eq!((result.is_ok(), letters(scene), committed), expected, "{failure}");
+        });
+    }
+}
+
+#[test]
 fn the_count_of_consecutive_failures_survives_a_rebalance() {
     play(config(WireVersion::V1), async |scene| {
         fill(scene, 1, 2);

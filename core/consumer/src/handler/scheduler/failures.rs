@@ -27,6 +27,9 @@ impl Scheduler {
     ) {
         let is_callback = item.action == Action::Report;
         let previous = item.failed.replace(failed);
+        // The shutdown may have broken a call that was already running. Without a destination, a failure gives up nothing.
+        item.follows_stop |=
+            view.stop_deadline().is_some() && !is_callback && !item.is_permanent() && self.policy.can_give_up();
         self.gate.on_failure(self.now);
         if let Some(wait) = item.wait.as_ref().filter(|_| item.is_waiting) {
             // The next retry was scheduled as if this call took as long as the item's previous one.
@@ -80,7 +83,7 @@ impl Scheduler {
         }
     }
 
-    /// Leaves an item uncommitted whose call started after a stop and failed. The application may have closed what the
+    /// Leaves an item uncommitted whose call failed after a stop. The application may have closed what the
     /// handler needs, and that can cause the same error as a bad record does.
     fn leave_to_next_owner(&mut self, mut item: Item, view: &mut HandlerView<'_>) {
         let reason = messages::failed_after_stop(&item);
