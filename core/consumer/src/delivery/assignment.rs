@@ -62,7 +62,7 @@ impl Assignment {
 
     /// Removes the partitions of one topic, or of all, immediately. The next poll returns the rebalancing error.
     pub(crate) fn lose(&self, topic: Option<&Topic>) -> OffsetMap {
-        self.remove(topic, report_stale)
+        self.remove(topic, |inner, removed| self.report_rebalance(inner, removed))
     }
 
     /// Removes a topic's partitions without a rebalancing error.
@@ -126,9 +126,18 @@ impl Assignment {
     pub(crate) fn release(&self, partitions: &BTreeSet<TopicPartition>) -> OffsetMap {
         self.0.update(|inner| {
             let removed = inner.remove(|partition, state| state.revoking && partitions.contains(partition));
-            report_stale(inner, &removed);
+            self.report_rebalance(inner, &removed);
             uncommitted(removed)
         })
+    }
+
+    fn report_rebalance(&self, inner: &mut Inner, removed: &Removed) {
+        report_stale(inner, removed);
+        // A run reports its own calls, because a record that waits for a retry is open too.
+        if inner.run.is_none() {
+            let open = removed.iter().filter_map(|(name, state)| Some((name.clone(), state.progress.first_open()?)));
+            inner.cut_offs.on_rebalance(open.collect(), self.0.config.spelling);
+        }
     }
 
     pub(crate) fn get(&self, partition: &TopicPartition) -> Option<PartitionSnapshot> {

@@ -204,6 +204,13 @@ impl HandlerView<'_> {
         self.notify();
     }
 
+    /// Notes the first running call of each partition that the handlers have lost. A poll timeout has its own warning.
+    pub(crate) fn on_cut_off(&mut self, records: BTreeMap<TopicPartition, u64>) {
+        if !self.inner.activity.have_handlers_stalled {
+            self.inner.cut_offs.on_rebalance(records, self.config.spelling);
+        }
+    }
+
     pub(crate) fn member(&mut self, partition: &TopicPartition) -> Option<Arc<MemberInfo>> {
         self.inner.topics.member_of(&partition.topic).cloned()
     }

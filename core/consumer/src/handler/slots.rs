@@ -1,6 +1,6 @@
 //! The jobs that are running, each in one of the run's `concurrency` slots, and their cancellation.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use slab::Slab;
@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::admission::Turn;
 use super::item::{Action, Item};
 use crate::delivery::{Activity, Lease};
+use crate::types::TopicPartition;
 
 /// How long a call has to return after a timeout or close has cancelled it. After that it is abandoned: the scheduler
 /// continues without waiting for it.
@@ -66,6 +67,12 @@ impl Slot {
         self.cancellation.reason().is_some()
     }
 
+    /// The first offset of the running call.
+    fn offset(&self) -> u64 {
+        let leased = self.lease.as_ref().and_then(|lease| Some(lease.record(lease.claimed().checked_sub(1)?)));
+        leased.map_or(self.item.offset(), |record| record.offset())
+    }
+
     pub(super) fn is_due(&self, now: Instant) -> bool {
         self.deadline.is_some_and(|deadline| deadline <= now)
     }
@@ -104,6 +111,16 @@ impl Slots {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Slot> {
         self.slots.iter().map(|(_, slot)| slot)
+    }
+
+    /// The lowest offset of each partition among the selected calls, except for cancelled calls and waiting records.
+    pub(super) fn first_offsets(&self, which: impl Fn(&Slot) -> bool) -> BTreeMap<TopicPartition, u64> {
+        let mut offsets = BTreeMap::new();
+        for slot in self.iter().filter(|slot| which(slot) && !slot.is_cancelled() && !slot.item.is_waiting) {
+            let first = offsets.entry(slot.item.partition().clone()).or_insert(u64::MAX);
+            *first = slot.offset().min(*first);
+        }
+        offsets
     }
 
     /// Postpones the timeouts of the running calls, which could make no progress in the last `time`. `longest` limits a
@@ -185,8 +202,7 @@ impl Slots {
         let overdue: Vec<_> = indexes.into_iter().map(|index| self.slots.remove(index)).collect();
         for slot in &overdue {
             if self.abandoned.is_empty() {
-                let leased = slot.lease.as_ref().and_then(|lease| Some(lease.record(lease.claimed().checked_sub(1)?)));
-                let (partition, offset) = (slot.item.partition(), leased.map_or(slot.item.offset(), |it| it.offset()));
+                let (partition, offset) = (slot.item.partition(), slot.offset());
                 tracing::warn!(
                     target: "cursus_consumer::stalled",
                     "a cancelled handler of {partition} (from offset {offset}) did not return and was abandoned. It may overlap \

@@ -4,6 +4,7 @@ mod beyond;
 mod catch_up;
 mod cluster_restarts;
 mod connections;
+mod cut_offs;
 mod dead_letters;
 mod fast_handlers;
 mod half_open;

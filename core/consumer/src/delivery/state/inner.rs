@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::leases::{self, Grant, Holder};
 use super::{activity::Activity, finish_rule::FinishRule, partition::PartitionState};
-use super::{batch_history, buffer, end_offsets, events, loops, poll_state, topics, wakers};
+use super::{batch_history, buffer, cut_offs, end_offsets, events, loops, poll_state, topics, wakers};
 use crate::batch::Slice;
 use crate::end_outcome::{self, Remainder};
 use crate::error::{Error, ErrorKind, Result};
@@ -45,6 +45,7 @@ pub(crate) struct Inner {
     pub(crate) events: events::PendingEvents,
     pub(crate) wakers: wakers::Wakers,
     pub(crate) activity: Activity,
+    pub(crate) cut_offs: cut_offs::CutOffs,
 }
 
 impl Inner {
@@ -67,6 +68,7 @@ impl Inner {
             events: Default::default(),
             wakers: Default::default(),
             activity: Activity::default(),
+            cut_offs: Default::default(),
         }
     }
 

@@ -6,6 +6,7 @@ mod batch_timer;
 mod budget;
 pub(super) mod buffer;
 mod commits;
+mod cut_offs;
 mod demand;
 mod end_offsets;
 mod events;

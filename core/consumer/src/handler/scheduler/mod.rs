@@ -216,9 +216,12 @@ impl Scheduler {
         for (_, lost) in self.queues.extract_if(.., |epoch, _| !held.contains_key(epoch)) {
             self.lost_histories.insert(lost.name, (self.now, lost.history));
         }
+        let is_lost = |slot: &Slot| !held.contains_key(&slot.item.epoch());
         let reason = if view.stop_deadline().is_some() { CancelReason::Closing } else { CancelReason::PartitionLost };
-        let grace = self.shared.settings.revocation_timeout();
-        self.cancel(|slot| !held.contains_key(&slot.item.epoch()), reason, grace, view);
+        if reason == CancelReason::PartitionLost {
+            view.on_cut_off(self.slots.first_offsets(is_lost));
+        }
+        self.cancel(is_lost, reason, self.shared.settings.revocation_timeout(), view);
         for (epoch, partition) in &held {
             let queue = self.queues.entry(*epoch).or_insert_with(|| {
                 let history = self.lost_histories.remove(&partition.name).map(|(_, history)| history);
