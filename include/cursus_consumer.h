@@ -1972,7 +1972,7 @@ bool cursus_call_retry_after(cursus_call_t *call,
 /**
  * Like `cursus_call_fail`, if a dependency is down and the record is fine. The record waits, and is
  * retried with backoff. It spends no attempt and is not given up, however long that takes. Records
- * that need not follow it continue, unless so many wait that the whole run backs off.
+ * that need not follow it continue, unless so many wait that their partitions back off.
  *
  * `delay_ms` holds every call of the run for that long; a negative value selects the backoff. A
  * failure callback may use this function too.

@@ -58,7 +58,7 @@ export class RetryAfterError extends Error {
 
 /**
  * Throw this from a handler or `onFailure` if a dependency is down and the record is fine. The record waits, and is
- * retried with backoff. It spends no attempt and is not given up. If many records wait, the whole run backs off.
+ * retried with backoff. It spends no attempt and is not given up. If many records wait, their partitions back off.
  */
 export class UnavailableError extends Error {
   override name = this.constructor.name

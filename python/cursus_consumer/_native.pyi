@@ -630,7 +630,7 @@ class Consumer(BaseConsumer[_K, _V]):
         `dead_letter_topic`, and then it is processed. With neither, or if `on_failure` raises, `run` raises
         `HandlerFailedError`. A handler can raise `PermanentError` to skip retries, or `RetryAfterError` to time one.
 
-        If a dependency is down, raise `UnavailableError`: the whole run then backs off, and gives up on no record.
+        If a dependency is down, raise `UnavailableError`: the record then waits, and the run gives up on none.
         `unavailable_on` and `permanent_on` each take an exception type or several, to be treated like
         `UnavailableError` and `PermanentError`. If both match, the failure counts as unavailable.
 

@@ -363,7 +363,7 @@ class UnavailableError(Exception):
     """Raise this in a handler or `on_failure` if a dependency is down and the record is fine.
 
     The record waits, and is retried with backoff. It spends no attempt and is not given up, however long that takes.
-    Records that need not follow it continue, unless so many wait that the whole run backs off.
+    Records that need not follow it continue, unless so many wait that their partitions back off.
 
     A `delay` holds every call of the run. It is seconds, a `timedelta` or the text of a `Retry-After` header. Any
     unusable value, such as a negative one, selects the backoff.

@@ -3,6 +3,7 @@
 //! In one seed of six, thousands of records arrive at once and few calls are unusual. Half of those seeds use only options
 //! that allow leases, which then reach their full size.
 //! In half of the seeds failed records go to a dead-letter topic, whose leader fails too.
+//! In some seeds, partitions are slow or down from the start, and must not starve the others.
 //!
 //! The checks never call the consumer from a handler, because that would revoke the leases of fast handlers.
 
@@ -18,12 +19,16 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::draw::Draw;
 use crate::scene::{Scene, play};
+use crate::starvation::{SLOW_CALL, Trouble, TroubledPartitions};
 
 const DEAD_LETTERS: &str = "dead";
 
 const FAULTS: [&str; 6] = ["restart", "pause", "seek", "cut connections", "lost commit reply", "failover"];
 const DEAD_LETTER_FAULTS: [&str; 4] =
     ["dead-letter leader killed", "dead-letter leader moved", "lost publish reply", "refused publish"];
+
+/// The calls per second of the runs that have a limit.
+const RATE_LIMIT: u32 = 1_000;
 
 /// After this many immediate successes in a row, a job that may have leases has had the largest.
 const LONG_STREAK: u64 = 600;
@@ -49,6 +54,8 @@ struct History {
     /// The number of calls since the last that was not an immediate success.
     streak: u64,
     is_settling: bool,
+    /// No call is unusual, except in the troubled partitions.
+    checks_starvation: bool,
     counts: BTreeMap<&'static str, u64>,
     violation: Option<String>,
 }
@@ -65,6 +72,7 @@ struct Trial {
     burst: u64,
     has_long_leases: bool,
     has_dead_letters: bool,
+    troubled: Option<TroubledPartitions>,
     history: Mutex<History>,
 }
 
@@ -248,8 +256,12 @@ impl Trial {
     /// Serves as the handler and as the failure callback. A callback that precedes a dead letter finishes nothing.
     async fn handle(self: Arc<Self>, batch: Batch, finishes: bool) -> Result<(), Failure> {
         let call = Call::begin(&self, &batch);
-        let is_fast = self.history().is_settling || !self.draw.one_in(self.rarity);
+        let is_settling = self.history().is_settling;
+        let trouble = self.troubled.and_then(|it| it.trouble_of(call.partition)).filter(|_| !is_settling);
+        let is_fast = is_settling || self.history().checks_starvation || !self.draw.one_in(self.rarity);
         let kind = match self.draw.below(30) {
+            _ if trouble == Some(Trouble::Slow) => "call of a slow partition",
+            _ if trouble == Some(Trouble::Down) => "call of a partition that is down",
             _ if is_fast => "fast call",
             0 => "stuck call",
             1..10 => "failed call",
@@ -266,6 +278,8 @@ impl Trial {
                     _ => Failure::new("drawn"),
                 });
             }
+            "call of a slow partition" => sleep(SLOW_CALL).await,
+            "call of a partition that is down" => return Err(Failure::unavailable("drawn")),
             "slow call" => sleep(self.millis(&[1, 5, 20, 400])).await,
             _ => {}
         }
@@ -280,13 +294,15 @@ impl Trial {
         let options = RunOptions::default().ordering(self.ordering).concurrency(self.concurrency);
         let mut options = options.max_pending(self.max_pending as usize).max_retries(draw.pick(&[0, 1, 3]));
         if draw.one_in(2) && !self.has_long_leases {
-            options = options.handler_timeout(self.millis(&[10, 300]));
+            // A slow partition's calls must not end the run by timing out.
+            let least = if self.troubled.is_some() { 2 * SLOW_CALL } else { Duration::ZERO };
+            options = options.handler_timeout(self.millis(&[10, 300]).max(least));
         }
         if draw.one_in(4) {
             options = options.max_failures_per_minute(draw.pick(&[0, 5, 100]));
         }
         if draw.one_in(6) && !self.has_long_leases {
-            options = options.max_calls_per_second(1_000.0);
+            options = options.max_calls_per_second(RATE_LIMIT.into());
         }
         if self.has_dead_letters {
             options = options.dead_letter_topic(DEAD_LETTERS);
@@ -345,11 +361,26 @@ impl Trial {
     }
 
     fn produce(&self, partition: u32, key_count: u64) {
+        let keys = (0..self.draw.between(1, self.burst)).map(|_| self.draw.below(key_count) as u8);
+        self.produce_keys(partition, &Vec::from_iter(keys));
+    }
+
+    fn produce_keys(&self, partition: u32, keys: &[u8]) {
         let first = self.cluster.end_offsets("t")[&partition];
-        let keys: Vec<_> = (0..self.draw.between(1, self.burst)).map(|_| self.draw.below(key_count)).collect();
-        let records = (first..).zip(&keys).map(|(offset, key)| (vec![*key as u8], value(partition, offset)));
+        let records = (first..).zip(keys).map(|(offset, key)| (vec![*key], value(partition, offset)));
         self.cluster.produce("t", partition, records).expect("the topic exists");
+        let keys = keys.iter().copied().map(u64::from);
         self.history().unfinished.entry(partition).or_default().extend((first..).zip(keys));
+    }
+
+    async fn check_starvation(&self) -> Result<(), String> {
+        let Some(troubled) = self.troubled else { return Ok(()) };
+        self.history().checks_starvation = true;
+        let produce = |partition, keys: &[u8]| self.produce_keys(partition, keys);
+        let is_handled = |partition, offset| !self.history().unfinished[&partition].contains_key(&offset);
+        troubled.check(Duration::from_secs(1) / RATE_LIMIT, produce, is_handled).await?;
+        self.history().checks_starvation = false;
+        Ok(())
     }
 }
 
@@ -375,16 +406,18 @@ pub fn run_handlers(seed: u64) -> HandlerOutcome {
         let has_bursts = draw.one_in(6);
         let has_long_leases = has_bursts && draw.one_in(2);
         let ordering = draw.pick(&[Ordering::Partition, Ordering::Key, Ordering::Key, Ordering::None]);
+        let (own_draw, concurrency) = (draw.fork(), draw.pick(&[1, 3, 32]));
         let trial = Arc::new(Trial {
             cluster: cluster.clone(),
-            draw: draw.fork(),
+            draw: own_draw,
             ordering: if has_long_leases { Ordering::Partition } else { ordering },
-            concurrency: draw.pick(&[1, 3, 32]),
+            concurrency,
             max_pending: if has_bursts { 4_000 } else { draw.pick(&[1, 20, 1_000]) },
             rarity: if has_bursts { draw.pick(&[100, 1_000]) } else { draw.pick(&[1, 4, 30]) },
             burst: if has_bursts { 2_000 } else { 80 },
             has_long_leases,
             has_dead_letters: draw.one_in(2),
+            troubled: TroubledPartitions::drawn(seed, partitions as u32, concurrency),
             history: Mutex::default(),
         });
         let mut faults = FAULTS.to_vec();
@@ -400,6 +433,7 @@ pub fn run_handlers(seed: u64) -> HandlerOutcome {
             });
         }
         let mut members: Vec<_> = (0..draw.between(1, 3)).map(|_| trial.member(scene, protocol)).collect();
+        trial.check_starvation().await?;
         for _ in 0..12 {
             trial.produce(draw.below(partitions) as u32, keys);
             sleep(trial.millis(&[5, 200, 1_500])).await;

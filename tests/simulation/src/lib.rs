@@ -18,6 +18,7 @@ mod plan;
 mod progress;
 mod scene;
 mod shrink;
+mod starvation;
 mod topics;
 mod world;
 

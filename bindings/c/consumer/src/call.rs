@@ -180,7 +180,7 @@ pub extern "C" fn cursus_call_retry_after(call: Option<&cursus_call_t>, delay_ms
 
 /// Like `cursus_call_fail`, if a dependency is down and the record is fine. The record waits, and is retried with
 /// backoff. It spends no attempt and is not given up, however long that takes. Records that need not follow it continue,
-/// unless so many wait that the whole run backs off.
+/// unless so many wait that their partitions back off.
 ///
 /// `delay_ms` holds every call of the run for that long; a negative value selects the backoff. A failure callback may
 /// use this function too.

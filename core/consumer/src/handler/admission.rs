@@ -20,6 +20,9 @@ const WAITING_PER_SLOT: usize = 4;
 /// The time between the failed calls of a run that backs off.
 const FAILURE_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The longest pause with which a backoff makes up for the failures of calls that it has not paced.
+const MAX_DEBT: Duration = Duration::from_secs(2);
+
 /// The calls that a job has made since it was last admitted.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Turn {
@@ -31,10 +34,18 @@ pub(super) struct Turn {
 pub(super) enum Admission {
     /// The call may start. Its job may then take up to `lease` following records without the lock.
     Now { lease: usize },
-    /// No handler call of the run may start before this time. The queue keeps its turn.
+    /// The call may not start before this time. Its queue keeps its turn.
     Held(Instant),
     /// No slot is free, the dead-letter topic is unchecked, or the run is ending.
     No,
+}
+
+#[derive(Clone, Copy)]
+struct Backoff {
+    start: Instant,
+    /// The time from which a further call may fail. Only failures are paced, so that any number of waiting records cannot
+    /// stop the others.
+    next_failure: Instant,
 }
 
 /// The limits on the calls of a whole run.
@@ -44,9 +55,7 @@ pub(super) struct Gate {
     /// No call starts until the dead-letter topic is known to be usable.
     awaits_topic_check: bool,
     is_closed: bool,
-    /// While the run backs off, the time from which a further call may fail. Only failures are paced, so that any number
-    /// of waiting records cannot stop the others.
-    next_failure: Option<Instant>,
+    backoff: Option<Backoff>,
     /// The end of the delay that a dependency has asked for.
     pub(super) held_until: Option<Instant>,
     rate: Option<RateLimit>,
@@ -63,7 +72,7 @@ impl Gate {
             grants_leases: policy.allows_leases(),
             awaits_topic_check: policy.dead_letter_topic.is_some(),
             is_closed: false,
-            next_failure: None,
+            backoff: None,
             held_until: None,
             rate: policy.options.max_calls_per_second.map(|rate| RateLimit::new(rate, now)),
             suspended: 0,
@@ -86,16 +95,28 @@ impl Gate {
         running < self.concurrency && !self.is_closed && !self.awaits_topic_check
     }
 
-    /// Decides on the next handler call. A job that has yet to be started has no `last_turn`.
+    /// While the run backs off, the time from which a partition that is not healthy may start a call. `running` counts the
+    /// calls of such partitions, each of which may fail too.
     #[inline]
-    pub(super) fn admit(&self, running: usize, last_turn: Option<Turn>, now: Instant) -> Admission {
+    pub(super) fn pace(&self, running: usize) -> Option<Instant> {
+        self.backoff.map(|backoff| backoff.next_failure + FAILURE_INTERVAL * running as u32)
+    }
+
+    /// Decides on the next handler call. `paced` is the [`pace`](Self::pace), if that applies to the call's partition. A job
+    /// that has yet to be started has no `last_turn`.
+    #[inline]
+    pub(super) fn admit(
+        &self,
+        running: usize,
+        paced: Option<Instant>,
+        last_turn: Option<Turn>,
+        now: Instant,
+    ) -> Admission {
         if !self.has_slot(running) {
             return Admission::No;
         }
         // A new job leaves the rate limit's next calls to the jobs that are suspended.
         let ahead = if last_turn.is_none() { self.suspended } else { 0 };
-        // Each running call may fail too.
-        let paced = self.next_failure.map(|time| time + FAILURE_INTERVAL * running as u32);
         match self.rate.as_ref().map(|rate| rate.start_at(ahead, now)).max(paced).max(self.held_until) {
             Some(time) if now < time => Admission::Held(time),
             None if self.grants_leases => Admission::Now { lease: last_turn.map_or(0, lease_after) },
@@ -116,29 +137,39 @@ impl Gate {
     }
 
     pub(super) fn set_waiting(&mut self, items: usize, now: Instant) {
-        self.next_failure = (items / WAITING_PER_SLOT >= self.concurrency).then(|| self.next_failure.unwrap_or(now));
+        let backoff = self.backoff.unwrap_or(Backoff { start: now, next_failure: now });
+        self.backoff = (items / WAITING_PER_SLOT >= self.concurrency).then_some(backoff);
     }
 
     pub(super) fn is_backing_off(&self) -> bool {
-        self.next_failure.is_some()
+        self.backoff.is_some()
     }
 
-    pub(super) fn on_failure(&mut self, now: Instant) {
-        if let Some(next) = &mut self.next_failure {
+    #[inline]
+    pub(super) fn backoff_start(&self) -> Option<Instant> {
+        self.backoff.map(|backoff| backoff.start)
+    }
+
+    pub(super) fn on_failure(&mut self, call_start: Instant, now: Instant) {
+        if let Some(Backoff { start, next_failure }) = &mut self.backoff {
             // A run saves up enough failures to keep all its slots busy.
-            let saved = (now - *next).min(FAILURE_INTERVAL * 2 * self.concurrency as u32);
-            *next = now - saved + FAILURE_INTERVAL;
+            let saved = (now - *next_failure).min(FAILURE_INTERVAL * 2 * self.concurrency as u32);
+            // A partition that seemed healthy, because the handler ignored a record, can fail many calls at once.
+            let debt = if call_start > *start { (*next_failure - now).min(MAX_DEBT) } else { Duration::ZERO };
+            *next_failure = now - saved + debt + FAILURE_INTERVAL;
         }
     }
 
     /// Allows a few more failures, because a waiting item has succeeded.
     pub(super) fn on_recovery(&mut self) {
-        self.next_failure = self.next_failure.map(|next| next.checked_sub(4 * FAILURE_INTERVAL).unwrap_or(next));
+        if let Some(Backoff { next_failure, .. }) = &mut self.backoff {
+            *next_failure = next_failure.checked_sub(4 * FAILURE_INTERVAL).unwrap_or(*next_failure);
+        }
     }
 
     /// The time from one waiting item's retry to the next. Retries thus get half of the slots, the rate and the failures.
     pub(super) fn retry_interval(&self, call_time: Duration) -> Duration {
-        let limits = [self.rate.as_ref().map(|rate| rate.interval), self.next_failure.and(Some(FAILURE_INTERVAL))];
+        let limits = [self.rate.as_ref().map(|rate| rate.interval), self.backoff.and(Some(FAILURE_INTERVAL))];
         2 * limits.into_iter().flatten().fold(call_time.div_f64(self.concurrency as f64), Duration::max)
     }
 
@@ -190,19 +221,19 @@ mod tests {
     #[test]
     fn a_ready_call_starts_only_in_a_free_slot() {
         let gate = gate(&RunOptions::default().concurrency(2).ordering(Ordering::Key));
-        assert_eq!(gate.admit(1, FAST, Instant::now()), Admission::Now { lease: 0 });
-        assert_eq!(gate.admit(2, FAST, Instant::now()), Admission::No);
+        assert_eq!(gate.admit(1, None, FAST, Instant::now()), Admission::Now { lease: 0 });
+        assert_eq!(gate.admit(2, None, FAST, Instant::now()), Admission::No);
     }
 
     #[test]
     fn no_call_starts_before_the_topic_check_or_after_the_close() {
         let mut gate = gate(&RunOptions::default().dead_letter_topic("dead"));
-        assert_eq!(gate.admit(0, FAST, Instant::now()), Admission::No);
+        assert_eq!(gate.admit(0, None, FAST, Instant::now()), Admission::No);
         gate.on_topic_checked();
-        assert_eq!(gate.admit(0, FAST, Instant::now()), Admission::Now { lease: MAX_LEASE });
+        assert_eq!(gate.admit(0, None, FAST, Instant::now()), Admission::Now { lease: MAX_LEASE });
         gate.close();
         gate.on_topic_checked();
-        assert_eq!(gate.admit(0, FAST, Instant::now()), Admission::No);
+        assert_eq!(gate.admit(0, None, FAST, Instant::now()), Admission::No);
     }
 
     #[test]
@@ -210,11 +241,11 @@ mod tests {
         let mut gate = gate(&RunOptions::default().concurrency(8).max_calls_per_second(1.0));
         let now = Instant::now();
         gate.on_call(now);
-        assert!(matches!(gate.admit(1, FAST, now), Admission::Held(_)));
+        assert!(matches!(gate.admit(1, None, FAST, now), Admission::Held(_)));
         assert!(gate.has_slot(1));
         gate.on_suspended();
-        assert!(matches!(gate.admit(1, None, now), Admission::Held(_)));
-        assert_eq!(gate.admit(0, FAST, now), Admission::Now { lease: 0 });
+        assert!(matches!(gate.admit(1, None, None, now), Admission::Held(_)));
+        assert_eq!(gate.admit(0, None, FAST, now), Admission::Now { lease: 0 });
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::time::{Duration, Instant};
 
 use super::item::Item;
-use super::{RunOptions, limits::MINUTE, messages, redaction, waiting::BRIEF};
+use super::{Ordering, RunOptions, limits::MINUTE, messages, redaction, waiting::BRIEF};
 use crate::{health::Health, settings::Settings, types::TopicPartition};
 
 /// The time that a summary covers. Other repeated messages are at least this far apart too.
@@ -149,16 +149,20 @@ impl FailureLog {
     }
 
     /// Explains, once, why batches are smaller than the application has asked for.
-    pub(super) fn batch_cut(&mut self, partition: &TopicPartition, settings: &Settings) {
+    pub(super) fn batch_cut(&mut self, partition: &TopicPartition, ordering: Ordering, settings: &Settings) {
         if std::mem::replace(&mut self.has_explained_cut, true) {
             return;
         }
         let [records, pending, bytes] =
             ["max_records", "max_pending", "max_buffered_bytes"].map(|it| settings.spelled(it));
+        let alternative = match ordering {
+            Ordering::Key => ", or use partition ordering, which keeps each key in order too and fills its batches",
+            Ordering::Partition | Ordering::None => "",
+        };
         tracing::info!(
             target: "cursus_consumer::reading",
             "a batch of {partition} has fewer than {records} records, because the partition has reached {pending} or its share \
-             of {bytes} ({}): raise them for larger batches",
+             of {bytes} ({}): raise them for larger batches{alternative}",
             settings.max_buffered_bytes()
         );
     }

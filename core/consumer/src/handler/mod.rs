@@ -9,6 +9,7 @@
 mod admission;
 mod event_loop;
 mod failure;
+mod fair_share;
 mod history;
 mod item;
 mod kept_errors;
@@ -17,6 +18,7 @@ mod letters;
 mod limits;
 mod log;
 mod messages;
+mod min_tree;
 mod outage;
 mod partition;
 mod policy;
@@ -27,6 +29,7 @@ mod slots;
 mod timers;
 mod waiting;
 mod window;
+mod window_pool;
 
 pub use crate::settings::run_options::{Ordering, RunOptions};
 pub use failure::Failure;

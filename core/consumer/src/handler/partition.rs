@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 
 use tokio::time::{Duration, Instant};
 
+use super::fair_share::{Claim, ShareKey, Standing};
 use super::waiting::{BRIEF, Wait, WaitReason};
-use super::{Ordering, history::FailureHistory, limits::ConsecutiveFailures};
+use super::{Ordering, history::FailureHistory, limits::ConsecutiveFailures, window_pool::WindowPool};
 use super::{Policy, item::Item, lanes::Lanes, letters::LetterQueue, policy::Profile, window::Window};
 use crate::batch::Slice;
 use crate::delivery::{HandlerView, HeldPartition, Progress};
@@ -61,8 +62,13 @@ pub(super) struct PartitionQueue {
     drain: Option<Drain>,
     /// An incomplete batch has been delivered before its time, because the window was full.
     pub(super) has_cut_batch: bool,
-    /// The partition is in the scheduler's round-robin queue.
-    pub(super) is_listed: bool,
+    pub(super) share: ShareKey,
+    /// When the latest call started.
+    last_start: Option<Instant>,
+    /// When the latest call started that has succeeded while records of the run were waiting.
+    pub(super) last_successful_start: Option<Instant>,
+    /// When the retry of a waiting item last failed.
+    pub(super) last_failed_retry: Option<Instant>,
     /// The earliest time for which the queue has set the scheduler's timer.
     pub(super) due: Option<Instant>,
 }
@@ -73,13 +79,14 @@ impl PartitionQueue {
         policy: &Policy,
         history: FailureHistory,
         progress: &Progress,
+        share: ShareKey,
     ) -> Self {
         let consecutive = history.consecutive.filter(|(next, _)| *next == progress.first_unfinished());
         Self {
             name: partition.name.clone(),
             seek_epoch: partition.seek_epoch,
             lanes: Lanes::new(policy),
-            window: Window::new(policy.max_pending, Lanes::overhead(policy)),
+            window: Window::new(policy.max_pending, policy.needed_records, Lanes::overhead(policy)),
             exhausted: BTreeMap::new(),
             consecutive_failures: ConsecutiveFailures::after(consecutive.map_or(0, |(_, count)| count)),
             history,
@@ -94,17 +101,19 @@ impl PartitionQueue {
             running: 0,
             drain: None,
             has_cut_batch: false,
-            is_listed: false,
+            share,
+            last_start: None,
+            last_successful_start: None,
+            last_failed_retry: None,
             due: None,
         }
     }
 
-    pub(super) fn configure(&mut self, partition: &HeldPartition, policy: &Policy, is_blocked: bool, max_bytes: usize) {
+    pub(super) fn configure(&mut self, partition: &HeldPartition, policy: &Policy, is_blocked: bool) {
         self.is_suspended = partition.is_suspended;
         self.is_paused = partition.is_paused && policy.profile == Profile::Standard;
         self.is_throttled = partition.is_throttled;
         self.is_blocked = is_blocked;
-        self.window.set_max_bytes(max_bytes);
     }
 
     /// Discards the queued records if the partition has been repositioned since they were fetched.
@@ -174,6 +183,25 @@ impl PartitionQueue {
         has_record && !self.is_paused && !self.is_suspended && !self.is_blocked && !awaits_letter
     }
 
+    /// Whether the partition is in trouble. `backoff_start` is given while the run backs off.
+    #[inline]
+    pub(super) fn standing(&self, backoff_start: Option<Instant>) -> Standing {
+        if !self.history.waits.is_empty() {
+            Standing::Troubled
+        } else if backoff_start <= self.last_successful_start {
+            Standing::Healthy
+        } else if self.last_start < backoff_start {
+            Standing::Untried
+        } else {
+            Standing::Troubled
+        }
+    }
+
+    #[inline]
+    pub(super) fn claim(&self, backoff_start: Option<Instant>) -> Claim {
+        Claim { standing: self.standing(backoff_start), is_ready: self.has_ready(), running: self.running }
+    }
+
     /// Takes the next record or batch of a ready queue for a job, and reports it as delivered.
     pub(super) fn take(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Item> {
         let is_oversized = std::mem::take(&mut self.has_oversized);
@@ -195,6 +223,7 @@ impl PartitionQueue {
             view.mark_changed(&self.name);
             return None;
         }
+        self.last_start = Some(now);
         Some(item)
     }
 
@@ -322,7 +351,12 @@ impl PartitionQueue {
 
     /// Takes more records from the buffer, up to the pending limit, and applies expired timers. Returns the time at which
     /// the window stalls or the drain ends.
-    pub(super) fn advance(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Instant> {
+    pub(super) fn advance(
+        &mut self,
+        pool: &mut WindowPool,
+        view: &mut HandlerView<'_>,
+        now: Instant,
+    ) -> Option<Instant> {
         self.has_oversized = false;
         if self.letters.deadline().is_some_and(|deadline| deadline <= now) {
             self.letters.abandon();
@@ -339,7 +373,7 @@ impl PartitionQueue {
         if !self.history.is_empty() {
             self.history.forget_below(first_unfinished);
         }
-        self.refill(view, now);
+        self.refill(pool, view, now);
         let throttle_at = self.throttle_if_stalled(view, now);
         // If the window is full and no call is running or ready, the incomplete batches cannot grow, so deliver them now.
         let flushes =
@@ -350,7 +384,8 @@ impl PartitionQueue {
         throttle_at
     }
 
-    fn refill(&mut self, view: &mut HandlerView<'_>, now: Instant) {
+    fn refill(&mut self, pool: &mut WindowPool, view: &mut HandlerView<'_>, now: Instant) {
+        self.window.borrow(pool);
         while !self.window.is_full() {
             self.full_since = None;
             if std::mem::take(&mut self.is_throttled) {
@@ -362,6 +397,7 @@ impl PartitionQueue {
                 return;
             }
             self.dequeue(view, now);
+            self.window.borrow(pool);
         }
     }
 

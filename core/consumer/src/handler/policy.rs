@@ -41,6 +41,8 @@ pub(crate) struct Policy {
     pub(super) has_failure_callback: bool,
     pub(super) dead_letter_topic: Option<Topic>,
     pub(super) max_pending: usize,
+    /// The records that a partition's window needs to keep as many calls busy as the ordering allows.
+    pub(super) needed_records: usize,
     pub(super) profile: Profile,
 }
 
@@ -55,7 +57,10 @@ impl Policy {
         let size = batching.map_or(1, |batching| batching.max_records);
         let (least, lanes) =
             if options.ordering == Ordering::Partition { (1_000, 1) } else { (10_000, options.concurrency) };
-        let default = size.saturating_mul(lanes).saturating_mul(4).clamp(least, MAX_PENDING);
+        let max_in_calls = size.saturating_mul(lanes);
+        let default = max_in_calls.saturating_mul(4).clamp(least, MAX_PENDING);
+        // If calls end out of order, finished records take up a part of the window.
+        let needed_records = if lanes == 1 { max_in_calls } else { max_in_calls.saturating_mul(2) };
         let max_pending = options.max_pending.unwrap_or(default);
         let interval = settings.max_poll_interval();
         if let Some(timeout) = options.handler_timeout.filter(|timeout| (interval..MAX_DURATION).contains(timeout)) {
@@ -75,7 +80,8 @@ impl Policy {
         options.max_failures_per_minute = budget;
         let default_limit = (dead_letter_topic.is_some() && budget.is_none()).then_some(DEFAULT_MAX_FAILURES);
         options.max_consecutive_failures = options.max_consecutive_failures.or(default_limit).filter(|it| *it > 0);
-        Ok(Self { options, batching, has_failure_callback, dead_letter_topic, max_pending, profile: Profile::Standard })
+        let profile = Profile::Standard;
+        Ok(Self { options, batching, has_failure_callback, dead_letter_topic, max_pending, needed_records, profile })
     }
 
     /// The policy of `Consumer::run` and `run_on`.
@@ -86,6 +92,7 @@ impl Policy {
             has_failure_callback: false,
             dead_letter_topic: None,
             max_pending: settings.max_poll_records() as usize,
+            needed_records: 1,
             profile: Profile::PartitionWorkers,
         }
     }

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use super::window_pool::WindowPool;
 use crate::batch::Slice;
 
 /// The most records that are taken from the delivery buffer at a time.
@@ -29,7 +30,14 @@ pub(super) struct Window {
     passed: u64,
     bytes: usize,
     max_records: usize,
+    /// With fewer records than this, the window may hold more than its equal share.
+    needed_records: usize,
+    equal_share: usize,
+    /// The part of `bytes` that the pool has lent, and the limit that it has set, as of the last [`borrow`](Self::borrow).
+    loan: usize,
     max_bytes: usize,
+    /// The limit under which the last step was taken. That step may exceed it, which must not cost other windows their share.
+    granted: usize,
     step_records: usize,
     /// The scheduler's memory for each record, besides the record itself.
     overhead: usize,
@@ -38,13 +46,27 @@ pub(super) struct Window {
 }
 
 impl Window {
-    pub(super) fn new(max_records: usize, overhead: usize) -> Self {
-        Self { max_records, step_records: 1, overhead, ..Self::default() }
+    pub(super) fn new(max_records: usize, needed_records: usize, overhead: usize) -> Self {
+        Self { max_records, needed_records, step_records: 1, overhead, ..Self::default() }
     }
 
-    pub(super) fn set_max_bytes(&mut self, max_bytes: usize) {
-        self.max_bytes = max_bytes;
-        self.step_records = (self.max_records / 8).min(max_bytes / 8 / self.overhead.max(1)).clamp(1, MAX_STEP);
+    /// Moves the window to a new pool.
+    pub(super) fn join(&mut self, pool: &mut WindowPool) {
+        self.equal_share = pool.equal_share();
+        self.step_records = (self.max_records / 8).min(self.equal_share / 8 / self.overhead.max(1)).clamp(1, MAX_STEP);
+        self.loan = 0;
+        self.borrow(pool);
+    }
+
+    /// Tells the pool what the window holds, and updates its limit. Call it after adding or releasing records.
+    #[inline]
+    pub(super) fn borrow(&mut self, pool: &mut WindowPool) {
+        let needs_more = self.len() < self.needed_records;
+        self.max_bytes = pool.lend(&mut self.loan, self.bytes.min(self.granted), needs_more);
+    }
+
+    fn len(&self) -> usize {
+        self.steps.front().map_or(0, |first| (self.taken - first.sequence) as usize)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -53,8 +75,7 @@ impl Window {
 
     /// Whether the next records must wait for earlier ones to finish.
     pub(super) fn is_full(&self) -> bool {
-        let Some(first) = self.steps.front() else { return false };
-        (self.taken - first.sequence) as usize + self.step_records > self.max_records || !self.has_room()
+        !self.is_empty() && (self.len() + self.step_records > self.max_records || !self.has_room())
     }
 
     /// Notes the size of the partition's next record, and returns whether it fits.
@@ -70,7 +91,7 @@ impl Window {
     /// The most records and bytes to take from the buffer at a time. The amounts are constant, because taking exactly
     /// the free space would produce ever smaller slices.
     pub(super) fn step(&self) -> (usize, usize) {
-        (self.step_records, self.max_bytes / 8)
+        (self.step_records, self.equal_share / 8)
     }
 
     /// Counts records, and returns them. They are copied if keeping their whole frame in memory would crowd the window.
@@ -79,11 +100,12 @@ impl Window {
         let mut step =
             Step { slice: slice.clone(), sequence: self.taken, bytes: records * self.overhead, frame_bytes: 0 };
         let frame_bytes = slice.frame.bytes() as usize;
+        // Memory beyond the equal share is only for records.
+        let own_bytes = self.max_bytes.min(self.equal_share);
         if let Some(previous) = self.steps.back_mut().filter(|previous| previous.slice.shares_frame(&slice)) {
             step.frame_bytes = std::mem::take(&mut previous.frame_bytes);
             self.bytes -= step.frame_bytes;
-        } else if self.bytes + frame_bytes <= self.max_bytes - self.max_bytes / 4 || records == slice.frame.batch.len()
-        {
+        } else if self.bytes + frame_bytes <= own_bytes - own_bytes / 4 || records == slice.frame.batch.len() {
             step.frame_bytes = frame_bytes;
         } else {
             step.bytes += size;
@@ -91,6 +113,7 @@ impl Window {
             step.slice = slice.clone();
         }
         self.taken += records as u64;
+        self.granted = self.max_bytes;
         self.bytes += step.bytes + step.frame_bytes;
         self.steps.push_back(step);
         slice.frame.mark_delivered();
@@ -143,8 +166,8 @@ mod tests {
 
     #[test]
     fn sequence_numbers_ignore_gaps_between_offsets() {
-        let mut window = Window::new(1_000, 0);
-        window.set_max_bytes(1 << 20);
+        let mut window = Window::new(1_000, 1, 0);
+        window.join(&mut WindowPool::new(1 << 20, 1));
         let (first, second) = (window.add(fetched(5..10)), window.add(fetched(20..30).with_records(2..6)));
         window.release_below(10);
         assert_eq!((window.sequence_of(&first), window.sequence_of(&second.with_records(3..5))), (None, Some(6..8)));
@@ -152,9 +175,9 @@ mod tests {
 
     #[test]
     fn a_frame_counts_once_and_until_its_last_record_is_finished() {
-        let (all, mut window) = (fetched(0..100), Window::new(1_000, 10));
+        let (all, mut window) = (fetched(0..100), Window::new(1_000, 1, 10));
         let size = all.frame.bytes() as usize;
-        window.set_max_bytes(2 * size);
+        window.join(&mut WindowPool::new(2 * size, 1));
         for records in [0..10, 10..20] {
             assert!(window.add(all.with_records(records)).shares_frame(&all));
         }
@@ -166,9 +189,22 @@ mod tests {
     }
 
     #[test]
+    fn a_last_step_beyond_the_limit_leaves_the_other_window_its_share() {
+        let all = fetched(0..100);
+        let share = all.frame.bytes() as usize * 3 / 4;
+        let (mut pool, mut windows) = (WindowPool::new(2 * share, 2), [(); 2].map(|()| Window::new(1_000, 1, 0)));
+        windows[0].join(&mut pool);
+        windows[0].add(all);
+        windows[0].borrow(&mut pool);
+        windows[1].join(&mut pool);
+        assert!(windows[0].is_full());
+        assert_eq!(windows[1].max_bytes, pool.equal_share());
+    }
+
+    #[test]
     fn records_are_copied_out_of_a_frame_that_exceeds_the_window() {
-        let (all, mut window) = (fetched(0..100), Window::new(1_000, 0));
-        window.set_max_bytes(all.frame.bytes() as usize / 2);
+        let (all, mut window) = (fetched(0..100), Window::new(1_000, 1, 0));
+        window.join(&mut WindowPool::new(all.frame.bytes() as usize / 2, 1));
         let copy = window.add(all.with_records(5..15));
         assert_eq!((copy.offsets(), copy.frame.batch.len(), Arc::strong_count(&all.frame)), (5..15, 10, 1));
         assert!(!window.is_full());

@@ -3,7 +3,7 @@
 
 use clap::Parser;
 use cursus_consumer::Ordering;
-use cursus_simulation::failure_costs::{Incident, Setup, measure};
+use cursus_simulation::failure_costs::{Costs, Incident, Setup, Workload, measure, partition_incidents};
 
 const INCIDENTS: [Incident; 13] = [
     Incident::Resets(1),
@@ -24,7 +24,7 @@ const INCIDENTS: [Incident; 13] = [
 /// Prints what each incident costs a simulated service.
 #[derive(Parser)]
 struct Arguments {
-    /// The simulated time of each measurement.
+    /// The simulated time of each measurement, unless its incident needs more.
     #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u32).range(6..=3_000))]
     seconds: u32,
     /// A second member joins after a third of the time, and the first stops after two thirds.
@@ -32,29 +32,46 @@ struct Arguments {
     handover: bool,
 }
 
+fn print_header() {
+    println!(
+        "| Incident | Throughput / healthy | From 2 s on | Failed calls | Per second at the end | Letters | Duplicates | Not ready |"
+    );
+    println!("| --- | --- | --- | --- | --- | --- | --- | --- |");
+}
+
+fn print_row(name: &str, costs: &Costs, healthy: &Costs) {
+    println!(
+        "| {name} | {:.2} | {:.2} | {} | {:.1} | {} | {} | {:.1} s |",
+        costs.handled as f64 / healthy.handled as f64,
+        costs.handled_after_onset as f64 / healthy.handled_after_onset as f64,
+        costs.failed_calls,
+        costs.late_failed_calls_per_second,
+        costs.letters,
+        costs.duplicates,
+        costs.unready.as_secs_f64()
+    );
+}
+
 fn main() {
     let Arguments { seconds, handover } = Arguments::parse();
     for (ordering, batch_size) in
         [(Ordering::Key, None), (Ordering::Partition, None), (Ordering::None, None), (Ordering::Key, Some(10))]
     {
-        let setup = Setup { ordering, batch_size, seconds, has_handover: handover };
+        let setup = Setup { workload: Workload::USUAL, ordering, batch_size, seconds, has_handover: handover };
         let healthy = measure(Incident::Healthy, setup);
         println!("\n{setup:?}: {} records when healthy, {} duplicates\n", healthy.handled, healthy.duplicates);
-        println!(
-            "| Incident | Throughput / healthy | Failed calls | Per second at the end | Letters | Duplicates | Not ready |"
-        );
-        println!("| --- | --- | --- | --- | --- | --- | --- |");
+        print_header();
         for incident in INCIDENTS {
-            let costs = measure(incident, setup);
-            println!(
-                "| {incident:?} | {:.2} | {} | {:.1} | {} | {} | {:.1} s |",
-                costs.handled as f64 / healthy.handled as f64,
-                costs.failed_calls,
-                costs.late_failed_calls_per_second,
-                costs.letters,
-                costs.duplicates,
-                costs.unready.as_secs_f64()
-            );
+            print_row(&format!("{incident:?}"), &measure(incident, setup), &healthy);
         }
+    }
+
+    println!("\nIncidents of some topics or partitions\n");
+    print_header();
+    for (incident, setup, _) in partition_incidents() {
+        let setup = Setup { seconds: setup.seconds.max(seconds), has_handover: handover, ..setup };
+        let Workload { topics, partitions, .. } = setup.workload;
+        let name = format!("{incident:?}, {topics} x {partitions} partitions, {:?} ordering", setup.ordering);
+        print_row(&name, &measure(incident, setup), &measure(Incident::Healthy, setup));
     }
 }

@@ -1,6 +1,6 @@
 //! Seeded incidents of the application: its database goes down for all keys or some, connections are reset, a broken
-//! version is deployed, some keys are bad, and members restart. Brokers do not fail, so each record must be handled or
-//! have exactly one dead letter.
+//! version is deployed, some keys are bad, and members restart. In some seeds, partitions are slow or down
+//! from the start. Brokers do not fail, so each record must be handled or have exactly one dead letter.
 //!
 //! There are two exceptions, which are counted. A classic group of several members loses its partitions in each rebalance,
 //! so a letter may precede further calls. And a record that was handled, but lay behind an unfinished one when its member
@@ -22,6 +22,7 @@ use self::progress::{Backlog, Pending};
 use crate::draw::Draw;
 use crate::handlers::HandlerOutcome;
 use crate::scene::{Scene, play};
+use crate::starvation::{SLOW_CALL, Trouble, TroubledPartitions};
 
 const DEAD_LETTERS: &str = "dead";
 const BAD_KEY: u8 = 7;
@@ -71,6 +72,9 @@ struct Ledger {
     /// The keys below this one are unavailable.
     keys_down: u8,
     has_resets: bool,
+    troubled: Option<TroubledPartitions>,
+    /// No call takes time, except in a slow partition.
+    checks_starvation: bool,
     /// The key of each record, by partition and offset.
     keys: BTreeMap<u32, Vec<u8>>,
     fates: BTreeMap<(u32, u64), Fate>,
@@ -99,9 +103,13 @@ impl Ledger {
         match event {
             "partial outage" => self.keys_down = draw.pick(&[1, 1, 3, 20]),
             "resets" => self.has_resets = true,
-            "recovery" => (self.keys_down, self.has_resets) = (0, false),
+            "recovery" => (self.keys_down, self.has_resets, self.troubled) = (0, false, None),
             _ => {}
         }
+    }
+
+    fn trouble_of(&self, partition: u32) -> Option<Trouble> {
+        self.troubled?.trouble_of(partition)
     }
 
     fn count(&mut self, kind: &'static str) -> &'static str {
@@ -116,6 +124,7 @@ struct Service {
     protocol: &'static str,
     options: RunOptions,
     ordering: Ordering,
+    concurrency: usize,
     budget: Option<u32>,
     ratio: Option<f64>,
     rate: Option<u32>,
@@ -135,10 +144,11 @@ impl Service {
         let batch_size = draw.pick(&[None, None, None, Some(5), Some(50)]);
         let splits = draw.one_in(2);
         let ordering = draw.pick(&[Ordering::Partition, Ordering::Key, Ordering::Key, Ordering::None]);
+        let concurrency = draw.pick(&[1, 4, 64]);
         let mut options = RunOptions::default()
             .dead_letter_topic(DEAD_LETTERS)
             .ordering(ordering)
-            .concurrency(draw.pick(&[1, 4, 64]))
+            .concurrency(concurrency)
             .max_retries(draw.pick(&[0, 3]))
             .split_on_failure(splits);
         if let Some(budget) = budget {
@@ -162,6 +172,7 @@ impl Service {
             protocol,
             options,
             ordering,
+            concurrency,
             budget,
             ratio,
             rate,
@@ -182,7 +193,12 @@ impl Service {
 
     async fn handle(self: Arc<Self>, run: usize, release: Release, batch: Batch) -> Result<(), Failure> {
         self.ledger().runs[run].calls.push(Instant::now());
-        if self.draw.one_in(self.slow_calls) {
+        let part = parts(&batch).next().expect("a batch is never empty");
+        let trouble = self.ledger().trouble_of(part.partition().partition);
+        if trouble == Some(Trouble::Slow) {
+            self.ledger().count("slow partition");
+            sleep(SLOW_CALL).await;
+        } else if !self.ledger().checks_starvation && self.draw.one_in(self.slow_calls) {
             sleep(Duration::from_millis(self.draw.pick(&[1, 5, 40]))).await;
         }
         let (mut ledger, letters) = (self.ledger(), self.letters());
@@ -191,6 +207,7 @@ impl Service {
             _ if batch.iter().all(|record| record.offset() % 3 == 0) => "ignored",
             _ if has_key(MALFORMED_KEY) => "malformed",
             _ if ledger.is_database_down => "unavailable",
+            _ if trouble == Some(Trouble::Down) => "unavailable partition",
             _ if (0..ledger.keys_down).any(has_key) => "unavailable key",
             _ if ledger.has_resets && self.draw.one_in(10 + self.slow_calls / 5) => "unavailable once",
             Release::Broken => "broken",
@@ -202,11 +219,10 @@ impl Service {
             "ignored" | "handled" => Ok(()),
             "malformed" => Err(Failure::permanent(cause)),
             "unavailable" if self.draw.one_in(10) => Err(Failure::unavailable_for(Duration::from_secs(1), cause)),
-            "unavailable" | "unavailable key" | "unavailable once" => Err(Failure::unavailable(cause)),
+            _ if kind.starts_with("unavailable") => Err(Failure::unavailable(cause)),
             _ => Err(Failure::new(cause)),
         };
         ledger.runs[run].handled += if result.is_ok() { batch.len() } else { 0 };
-        let part = parts(&batch).next().expect("a batch is never empty");
         ledger.on_call(part.partition().partition, part.origin().into(), &self.cluster);
         let assignment = Some(part.origin().into());
         let failed_with: Arc<[u8]> = batch.iter().filter(|_| result.is_err()).map(|record| record.key()[0]).collect();
@@ -299,22 +315,47 @@ impl Service {
         let is_grouped = self.ordering == Ordering::Key && self.batch_size.is_some();
         let ordering = if is_grouped { Ordering::Partition } else { self.ordering };
         for (partition, keys) in &ledger.keys {
+            let trouble = ledger.trouble_of(*partition);
+            let is_failing = |key: &u8| is_failing(key) || trouble == Some(Trouble::Down);
             let records = (committed.get(partition).copied().unwrap_or(0)..keys.len() as u64).map(|offset| {
                 let (key, fate) = (keys[offset as usize], ledger.fates.get(&(*partition, offset)));
                 let has_failing_batch = fate.is_some_and(|fate| fate.failed_with.iter().any(is_failing));
                 let is_handled = fate.is_some_and(|fate| fate.handled_in.is_some());
                 Pending { offset, key, is_handled, fails: offset % 3 != 0 && is_failing(&key) || has_failing_batch }
             });
+            if trouble == Some(Trouble::Slow) {
+                backlog.slow_work += SLOW_CALL * records.clone().count() as u32;
+            }
             backlog.add(*partition, ordering, records);
         }
         backlog
     }
 
+    fn produce(&self, partition: u32, keys: &[u8]) {
+        self.cluster.produce("t", partition, keys.iter().map(|key| (vec![*key], "v"))).expect("the topic exists");
+        self.ledger().keys.entry(partition).or_default().extend(keys);
+    }
+
+    /// The time between calls that the rate limit requires.
+    fn spacing(&self) -> Duration {
+        self.rate.map_or(Duration::ZERO, |rate| Duration::from_secs(1) / rate)
+    }
+
+    /// Begins the trouble of some partitions, which lasts until the next recovery.
+    async fn check_starvation(&self, troubled: TroubledPartitions) -> Result<(), String> {
+        self.ledger().troubled = Some(troubled);
+        self.ledger().checks_starvation = true;
+        let is_handled =
+            |partition, offset| self.ledger().fates.get(&(partition, offset)).is_some_and(|it| it.handled_in.is_some());
+        troubled.check(self.spacing(), |partition, keys| self.produce(partition, keys), is_handled).await?;
+        self.ledger().checks_starvation = false;
+        Ok(())
+    }
+
     /// Waits until the records that can run now are handled.
     async fn check_progress(&self) -> Result<(), String> {
         let (began, backlog) = (Instant::now(), self.backlog());
-        let spacing = self.rate.map_or(Duration::ZERO, |rate| Duration::from_secs(1) / rate);
-        let limit = backlog.time_limit(spacing + Duration::from_millis(40) / self.slow_calls as u32);
+        let limit = backlog.time_limit(self.spacing() + Duration::from_millis(40) / self.slow_calls as u32);
         let mut left = backlog.runnable;
         *self.ledger().counts.entry("record checked for progress").or_default() += left.len() as u64;
         while let Some(record) = left.first() {
@@ -437,13 +478,15 @@ pub fn run_incidents(seed: u64) -> HandlerOutcome {
         tokio::spawn(service.clone().watch_letters());
         let mut members: Vec<_> = (0..draw.between(1, 2)).map(|_| service.member(scene, Release::Usual)).collect();
         let (loses_partitions, keys) = (protocol == "classic" && members.len() > 1, draw.pick(&[5, 30, 200]));
+        if let Some(troubled) = TroubledPartitions::drawn(seed, partitions as u32, service.concurrency) {
+            service.check_starvation(troubled).await?;
+        }
         let mut release = Release::Usual;
         for _ in 0..6 {
             let count = draw.between(1, if has_bursts { 3_000 } else { 100 });
             let (partition, drawn) =
                 (draw.below(partitions) as u32, Vec::from_iter((0..count).map(|_| draw.below(keys) as u8)));
-            cluster.produce("t", partition, drawn.iter().map(|key| (vec![*key], "v"))).expect("the topic exists");
-            service.ledger().keys.entry(partition).or_default().extend(drawn);
+            service.produce(partition, &drawn);
             sleep(Duration::from_millis(draw.pick(&[0, 30, 500]))).await;
             let event = draw.pick(&["outage", "partial outage", "resets", "recovery", "bad deploy", "restart"]);
             service.ledger().count(event);

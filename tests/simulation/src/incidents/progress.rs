@@ -28,6 +28,8 @@ pub(super) struct Pending {
 pub(super) struct Backlog {
     /// The records that were never handled, and that nothing holds back.
     pub(super) runnable: BTreeSet<(u32, u64)>,
+    /// The time that the calls of slow partitions take, one after another.
+    pub(super) slow_work: Duration,
     failing: u32,
     records: u32,
 }
@@ -57,6 +59,6 @@ impl Backlog {
 
     /// The time within which all runnable records must be handled. Retries may take half of the calls.
     pub(super) fn time_limit(&self, time_per_call: Duration) -> Duration {
-        BASE_DELAY + DELAY_PER_FAILING_RECORD * self.failing + 2 * time_per_call * self.records
+        BASE_DELAY + DELAY_PER_FAILING_RECORD * self.failing + 2 * time_per_call * self.records + self.slow_work
     }
 }

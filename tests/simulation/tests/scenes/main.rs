@@ -30,6 +30,7 @@ mod streams;
 mod topics;
 mod unread;
 mod warnings;
+mod windows;
 
 use cursus_embedded::{ClusterConfig, Options, WireVersion};
 

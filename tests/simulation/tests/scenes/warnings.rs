@@ -1,4 +1,4 @@
-//! Captures the warnings that an application sees without configuring its logging.
+//! Captures the warnings that an application sees without configuring its logging, and the hints about reading.
 
 use std::cell::RefCell;
 use std::fmt::Debug;
@@ -11,6 +11,7 @@ use tracing_subscriber::registry::Registry;
 thread_local! {
     /// A scene runs on one thread.
     static LINES: RefCell<Vec<String>> = RefCell::default();
+    static HINTS: RefCell<Vec<String>> = RefCell::default();
 }
 
 pub(crate) struct Warnings;
@@ -24,11 +25,17 @@ impl Warnings {
             tracing::callsite::rebuild_interest_cache();
         });
         LINES.take();
+        HINTS.take();
         Self
     }
 
     pub(crate) fn containing(&self, text: &str) -> Vec<String> {
         LINES.with_borrow(|lines| lines.iter().filter(|line| line.contains(text)).cloned().collect())
+    }
+
+    /// The informational messages of `cursus_consumer::reading` that contain this text.
+    pub(crate) fn hints_containing(&self, text: &str) -> Vec<String> {
+        HINTS.with_borrow(|lines| lines.iter().filter(|line| line.contains(text)).cloned().collect())
     }
 
     /// Checks that there is exactly one warning, and that it has all these parts.
@@ -46,13 +53,17 @@ impl Warnings {
 
 impl Layer<Registry> for Warnings {
     fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, Registry>) -> bool {
-        *metadata.level() == Level::WARN
-            && matches!(metadata.target(), "cursus_consumer::stalled" | "cursus_consumer::outage")
+        matches!(
+            (*metadata.level(), metadata.target()),
+            (Level::WARN, "cursus_consumer::stalled" | "cursus_consumer::outage")
+                | (Level::INFO, "cursus_consumer::reading")
+        )
     }
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, Registry>) {
+        let captured = if *event.metadata().level() == Level::WARN { &LINES } else { &HINTS };
         event.record(&mut |_: &Field, value: &dyn Debug| {
-            LINES.with_borrow_mut(|lines| lines.push(format!("{value:?}")));
+            captured.with_borrow_mut(|lines| lines.push(format!("{value:?}")));
         });
     }
 }

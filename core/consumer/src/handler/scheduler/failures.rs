@@ -7,6 +7,7 @@ use tokio::time::Duration;
 use super::Scheduler;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
+use crate::handler::fair_share::Standing;
 use crate::handler::item::{Action, Ending, Failed, Item};
 use crate::handler::{Failure, Ordering, log, messages, policy::Profile, timers::TimerKind, waiting::WaitReason};
 
@@ -30,13 +31,16 @@ impl Scheduler {
         // The shutdown may have broken a call that was already running. Without a destination, a failure gives up nothing.
         item.follows_stop |=
             view.stop_deadline().is_some() && !is_callback && !item.is_permanent() && self.policy.can_give_up();
-        self.gate.on_failure(self.now);
         if let Some(wait) = item.wait.as_ref().filter(|_| item.is_waiting) {
             // The next retry was scheduled as if this call took as long as the item's previous one.
             let [charged, used] = [wait.call_time, took].map(|time| self.gate.retry_interval(time));
             self.waiting.retry_sooner(charged.saturating_sub(used));
         }
         let reason = self.reason_to_wait(&item);
+        // A healthy partition's bad records could otherwise use up the pace, and no waiting record would be retried.
+        if reason.is_some() || self.standing(item.epoch()) != Some(Standing::Healthy) {
+            self.gate.on_failure(self.now - took, self.now);
+        }
         let is_over_budget = item.wait.as_ref().is_some_and(|wait| wait.reason == WaitReason::OverBudget);
         item.is_waiting = reason.is_some() || item.is_waiting && is_over_budget;
         self.log.failed(&item, self.now);

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::time::{Duration, Instant};
 
 use super::admission::{Admission, Gate, Turn};
+use super::fair_share::{FairShare, Standing};
 use super::history::{FailureHistory, RETENTION};
 use super::item::{Action, Failed, Item};
 use super::letters::Write;
@@ -18,6 +19,7 @@ use super::policy::Profile;
 use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots};
 use super::timers::{QueueTimers, TimerKind, TimerTable};
 use super::waiting::{BRIEF, WaitingRecords};
+use super::window_pool::WindowPool;
 use super::{Policy, event_loop::LoopWatch, failure::Retry, partition::PartitionQueue};
 use crate::batch::{AssignmentEpoch, MemberInfo};
 use crate::dead_letters::loop_error;
@@ -76,8 +78,9 @@ pub(super) struct Scheduler {
     /// The delivery state's version when `reconcile` last updated the queues. `None` forces another update.
     version: Option<Version>,
     queues: BTreeMap<AssignmentEpoch, PartitionQueue>,
-    /// The partition queues that may have a record or batch ready to start, in round-robin order.
-    runnable: VecDeque<AssignmentEpoch>,
+    /// Knows which of the queues have a record or batch ready to start.
+    shares: FairShare,
+    window_pool: WindowPool,
     /// The items whose action is `Report` or `Fail`, and that wait for a job. They go before all handler calls.
     failed_items: VecDeque<Item>,
     slots: Slots,
@@ -114,11 +117,12 @@ impl Scheduler {
             budget: policy.options.max_failures_per_minute.map(|limit| FailureBudget::new(limit, ratio)),
             waiting: WaitingRecords::default(),
             outage: OutageEvidence::new(policy.options.max_failure_ratio.is_some()),
+            shares: FairShare::new(policy.options.concurrency),
             policy,
             now,
             version: None,
             queues: BTreeMap::new(),
-            runnable: VecDeque::new(),
+            window_pool: WindowPool::default(),
             failed_items: VecDeque::new(),
             slots: Slots::default(),
             timers: TimerTable::default(),
@@ -158,7 +162,7 @@ impl Scheduler {
             && self.queues.values().all(|queue| !queue.letters.is_writing())
         {
             self.is_detached = true;
-            self.queues.clear();
+            self.clear_queues();
             self.failed_items.clear();
             self.log.summarise(&self.policy.options, &self.shared.settings);
             view.detach(self.failure.take());
@@ -173,17 +177,42 @@ impl Scheduler {
     /// Whether a new job may find a call to make. If it is too early for that, sets the timer.
     #[inline]
     fn can_start_job(&mut self, view: &mut HandlerView<'_>) -> bool {
-        if !self.failed_items.is_empty() {
-            return self.gate.has_slot(self.slots.len());
-        }
-        if self.runnable.is_empty() {
+        if !self.gate.has_slot(self.slots.len()) {
             return false;
         }
-        let admission = self.gate.admit(self.slots.len(), None, self.now);
+        if !self.failed_items.is_empty() {
+            return true;
+        }
+        let Some((_, admission)) = self.next_call(None, None) else { return false };
         if let Admission::Held(time) = admission {
             self.set_timer(TimerKind::Gate, Some(time), view);
         }
         matches!(admission, Admission::Now { .. })
+    }
+
+    /// The queue whose call comes next, and whether that call may start. Returns `None` if no queue is ready. If `only` is
+    /// given, no other queue is considered.
+    #[inline]
+    fn next_call(
+        &self,
+        only: Option<AssignmentEpoch>,
+        last_turn: Option<Turn>,
+    ) -> Option<(AssignmentEpoch, Admission)> {
+        let running = self.slots.len();
+        let pace = self.gate.pace(running.saturating_sub(self.shares.running(Standing::Healthy)));
+        let (epoch, standing) = match only {
+            Some(epoch) => {
+                let queue = self.queues.get(&epoch).filter(|queue| queue.has_ready())?;
+                (epoch, queue.standing(self.gate.backoff_start()))
+            }
+            None => self.shares.next(pace.is_some_and(|time| self.now < time))?,
+        };
+        let paced = pace.filter(|_| standing != Standing::Healthy);
+        Some((epoch, self.gate.admit(running, paced, last_turn, self.now)))
+    }
+
+    fn standing(&self, epoch: AssignmentEpoch) -> Option<Standing> {
+        self.queues.get(&epoch).map(|queue| queue.standing(self.gate.backoff_start()))
     }
 
     /// Takes the failures to log, which must happen without the delivery lock.
@@ -214,6 +243,7 @@ impl Scheduler {
         let held = view.hold_partitions();
         self.lost_histories.retain(|_, (since, history)| self.now < *since + RETENTION && !history.is_empty());
         for (_, lost) in self.queues.extract_if(.., |epoch, _| !held.contains_key(epoch)) {
+            self.shares.remove(&lost.name.topic, lost.share);
             self.lost_histories.insert(lost.name, (self.now, lost.history));
         }
         let is_lost = |slot: &Slot| !held.contains_key(&slot.item.epoch());
@@ -222,6 +252,8 @@ impl Scheduler {
             view.on_cut_off(self.slots.first_offsets(is_lost));
         }
         self.cancel(is_lost, reason, self.shared.settings.revocation_timeout(), view);
+        // Together, the windows may hold half as much as the prefetch buffer.
+        self.window_pool = WindowPool::new(self.shared.settings.max_buffered_bytes() as usize / 2, held.len());
         for (epoch, partition) in &held {
             let queue = self.queues.entry(*epoch).or_insert_with(|| {
                 let history = self.lost_histories.remove(&partition.name).map(|(_, history)| history);
@@ -230,9 +262,11 @@ impl Scheduler {
                     &self.policy,
                     history.unwrap_or_default(),
                     view.progress(&partition.name),
+                    self.shares.add(&partition.name.topic, *epoch),
                 )
             });
             queue.follow_seek(partition.seek_epoch, view, self.now);
+            queue.window.join(&mut self.window_pool);
         }
         for mut item in std::mem::take(&mut self.failed_items) {
             if self.result.is_some() {
@@ -243,12 +277,10 @@ impl Scheduler {
         }
 
         let blocked = self.blocked_queues(view);
-        // Together, the windows may hold half as much as the prefetch buffer.
-        let max_bytes = self.shared.settings.max_buffered_bytes() as usize / 2 / held.len().max(1);
         for (epoch, partition) in &held {
-            let drain_until = self.drain_deadline(partition, view);
+            let drain_until = self.drain_deadline(*epoch, partition, view);
             let Some(queue) = self.queues.get_mut(epoch) else { continue };
-            queue.configure(partition, &self.policy, blocked.contains(epoch), max_bytes);
+            queue.configure(partition, &self.policy, blocked.contains(epoch));
             if let Some(until) = drain_until {
                 queue.drain(until, self.now);
             }
@@ -261,8 +293,14 @@ impl Scheduler {
     fn on_closing(&mut self, error: Error, view: &mut HandlerView<'_>) {
         let result = if error.kind() == ErrorKind::Closed { Ok(()) } else { Err(error) };
         self.halt(result, view);
-        self.queues.clear();
+        self.clear_queues();
         self.cancel(|_| true, CancelReason::Closing, CANCEL_GRACE, view);
+    }
+
+    fn clear_queues(&mut self) {
+        for queue in std::mem::take(&mut self.queues).into_values() {
+            self.shares.remove(&queue.name.topic, queue.share);
+        }
     }
 
     /// The queues that must wait for a call from before their partition's last seek or assignment. If calls are never
@@ -284,7 +322,12 @@ impl Scheduler {
     }
 
     /// The time until which calls may start for a partition that the handlers must give up. `None` if they keep it.
-    fn drain_deadline(&self, partition: &HeldPartition, view: &HandlerView<'_>) -> Option<Instant> {
+    fn drain_deadline(
+        &self,
+        epoch: AssignmentEpoch,
+        partition: &HeldPartition,
+        view: &HandlerView<'_>,
+    ) -> Option<Instant> {
         if self.result.is_some() || !partition.is_subscribed {
             return Some(self.now);
         }
@@ -292,13 +335,14 @@ impl Scheduler {
         let release = partition.is_revoking.then(|| partition.release_at.unwrap_or(default_release));
         let close = view.stop_deadline().map(|deadline| stop_work_at(deadline, self.now));
         let end = release.into_iter().chain(close).min()?;
-        if self.gate.is_backing_off() || self.gate.held_until > Some(self.now + BRIEF) {
+        let is_paced = self.gate.is_backing_off() && self.standing(epoch) != Some(Standing::Healthy);
+        if is_paced || self.gate.held_until > Some(self.now + BRIEF) {
             return Some(self.now);
         }
         Some(self.now + end.duration_since(self.now).mul_f64(DRAIN_SHARE))
     }
 
-    /// Refills a partition's queue from the buffer, and adds it to `runnable` if a call can start. If a revocation or
+    /// Refills a partition's queue from the buffer, and offers its next call for a slot. If a revocation or
     /// stop has nothing left to wait for in the queue, removes it and releases the partition instead. Call it after any
     /// change to the queue.
     fn advance(&mut self, epoch: AssignmentEpoch, view: &mut HandlerView<'_>) {
@@ -311,29 +355,29 @@ impl Scheduler {
         if let Some(budget) = self.budget.as_mut().filter(|_| self.policy.options.max_failure_ratio.is_some()) {
             budget.earn(queue.window.pass(view.progress(&queue.name).first_unfinished()));
         }
-        let deadline = queue.advance(view, self.now);
+        let deadline = queue.advance(&mut self.window_pool, view, self.now);
         self.queue_timers.set(epoch, &mut queue.due, deadline);
         if queue.is_drained(view) {
             view.release(&queue.name);
             self.lost_histories.insert(queue.name.clone(), (self.now, std::mem::take(&mut queue.history)));
+            self.shares.remove(&queue.name.topic, queue.share);
             self.queues.remove(&epoch);
             return;
         }
         if queue.has_cut_batch {
-            self.log.batch_cut(&queue.name, &self.shared.settings);
+            self.log.batch_cut(&queue.name, self.policy.options.ordering, &self.shared.settings);
         }
         self.offer(epoch, view);
         self.set_timer(TimerKind::Queues, deadline, view);
     }
 
-    /// Lists a queue in `runnable` if its next call needs only a job, or sets the timer for that call.
+    /// Updates a queue's claim to a slot. If its next call is not ready, sets the timer for that call.
     #[inline]
     fn offer(&mut self, epoch: AssignmentEpoch, view: &mut HandlerView<'_>) {
-        let Some(queue) = self.queues.get_mut(&epoch).filter(|queue| !queue.is_listed) else { return };
-        if queue.has_ready() {
-            queue.is_listed = true;
-            self.runnable.push_back(epoch);
-        } else {
+        let Some(queue) = self.queues.get_mut(&epoch) else { return };
+        let claim = queue.claim(self.gate.backoff_start());
+        self.shares.update(queue.share, claim);
+        if !claim.is_ready {
             let due = queue.lanes.next_deadline();
             self.queue_timers.set(epoch, &mut queue.due, due);
             self.set_timer(TimerKind::Queues, due, view);
@@ -473,7 +517,7 @@ impl Scheduler {
         self.result.get_or_insert_with(|| Err(Error::new(ErrorKind::InvalidState, "the handler run was aborted")));
         self.gate.close();
         self.slots.abort();
-        self.queues.clear();
+        self.clear_queues();
     }
 
     pub(super) fn next_cancellation(&mut self, view: &mut HandlerView<'_>) -> Option<u64> {
@@ -510,7 +554,7 @@ impl Scheduler {
     }
 
     /// Takes the record or batch of the next call that may start now, with the size of its lease. It comes from the
-    /// partition queue `only` if that is given, and otherwise from the next queue in round-robin order.
+    /// partition queue `only` if that is given, and otherwise from the queue that [`FairShare`] chooses.
     fn take(
         &mut self,
         only: Option<AssignmentEpoch>,
@@ -520,13 +564,10 @@ impl Scheduler {
         if !self.failed_items.is_empty() && self.gate.has_slot(self.slots.len()) {
             return self.failed_items.pop_front().map(|item| (item, 0));
         }
-        let Admission::Now { lease } = self.gate.admit(self.slots.len(), last_turn, self.now) else { return None };
         loop {
-            let index = only.map_or(Some(0), |only| self.runnable.iter().rposition(|epoch| *epoch == only))?;
-            let epoch = self.runnable.remove(index)?;
-            let Some(queue) = self.queues.get_mut(&epoch) else { continue };
+            let (epoch, Admission::Now { lease }) = self.next_call(only, last_turn)? else { return None };
+            let queue = self.queues.get_mut(&epoch)?;
             let taken = if queue.has_ready() { queue.take(view, self.now).map(|item| (item, lease)) } else { None };
-            queue.is_listed = false;
             self.offer(epoch, view);
             if taken.is_some() {
                 return taken;
@@ -600,7 +641,8 @@ impl Scheduler {
             (Some(reason), _) if was_called => Outcome::Cancelled(reason),
             (_, outcome) => outcome,
         };
-        let extends_turn = matches!(outcome, Outcome::Succeeded) && self.gate.extends_turn(turn, self.runnable.len());
+        let extends_turn =
+            matches!(outcome, Outcome::Succeeded) && self.gate.extends_turn(turn, self.shares.ready_partitions());
         self.settle(slot.item, outcome, turn.took, view);
         self.advance(epoch, view);
 
@@ -652,7 +694,7 @@ impl Scheduler {
             Outcome::Succeeded if item.action == Action::Report => self.dead_letter(item, view),
             Outcome::Succeeded => {
                 if self.waiting.count_with_paused() > 0 {
-                    self.on_success(&item, view);
+                    self.on_success(&item, took, view);
                 }
                 if let Some(queue) = self.queues.get_mut(&item.epoch()) {
                     queue.complete(item, view, self.now);

@@ -50,6 +50,9 @@ impl Scheduler {
             Some(wait) => (wait.since, wait.failed_retries.saturating_add(1)),
             None => (queue.history.inherited.remove(&item.offset()).unwrap_or(self.now), 0),
         };
+        if failed_retries > 0 {
+            queue.last_failed_retry = Some(self.now);
+        }
         let mut delay = self.policy.wait_delay(&item, failed_retries, &*self.shared.environment.randomness);
         if reason == WaitReason::OverBudget {
             // `max_failures_per_minute` allows further dead letters after a minute at most.
@@ -75,7 +78,10 @@ impl Scheduler {
 
     /// Notes a successful call while records wait.
     #[cold]
-    pub(super) fn on_success(&mut self, item: &Item, view: &mut HandlerView<'_>) {
+    pub(super) fn on_success(&mut self, item: &Item, took: Duration, view: &mut HandlerView<'_>) {
+        if let Some(queue) = self.queues.get_mut(&item.epoch()) {
+            queue.last_successful_start = queue.last_successful_start.max(Some(self.now - took));
+        }
         if item.is_waiting {
             self.outage.on_recovery(self.now);
         } else {
@@ -113,7 +119,13 @@ impl Scheduler {
             if self.waiting.count_with_paused() == 0 {
                 self.outage.on_waits_ended();
             }
+            let was_backing_off = self.gate.is_backing_off();
             self.gate.set_waiting(count, now);
+            if self.gate.is_backing_off() != was_backing_off {
+                for queue in self.queues.values() {
+                    self.shares.update(queue.share, queue.claim(self.gate.backoff_start()));
+                }
+            }
             self.gate.held_until.take_if(|until| count == 0 || *until <= now);
             self.publish_waits(view);
         }
@@ -121,12 +133,14 @@ impl Scheduler {
         self.release_waiting(view);
     }
 
-    /// Lets waiting items start, in the order in which they are due.
+    /// Lets waiting items start when they are due. If the pace delays several, the partition whose retries have not failed
+    /// for the longest time goes first, so that one reset does not queue behind the whole outage of another partition.
     fn release_waiting(&mut self, view: &mut HandlerView<'_>) {
         loop {
             let queues = self.queues.iter_mut().filter(|(_, queue)| !queue.is_paused);
             let waiting = queues.filter_map(|(epoch, queue)| Some((queue.lanes.next_waiting()?, *epoch, queue)));
-            let Some((due, epoch, queue)) = waiting.min_by_key(|(due, ..)| *due) else { return };
+            let first = waiting.min_by_key(|(due, _, it)| (self.waiting.retry_start(*due), it.last_failed_retry, *due));
+            let Some((due, epoch, queue)) = first else { return };
             let start = self.waiting.retry_start(due);
             if self.now < start {
                 return self.set_timer(TimerKind::Waiting, Some(start), view);

@@ -3,10 +3,9 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use cursus_consumer::Ordering;
-use cursus_simulation::failure_costs::{Costs, Incident, Setup, measure};
+use cursus_simulation::failure_costs::{Costs, Incident, Setup, Workload, measure, partition_incidents};
 
-const BY_KEY: Setup = Setup { ordering: Ordering::Key, batch_size: None, seconds: 12, has_handover: false };
+const BY_KEY: Setup = Setup::BY_KEY;
 
 fn assert_throughput(incident: Incident, seconds: u32, least: f64) -> Costs {
     static HEALTHY: LazyLock<f64> = LazyLock::new(|| measure(Incident::Healthy, BY_KEY).handled as f64 / 12.0);
@@ -50,6 +49,24 @@ fn a_total_outage_has_ten_failed_calls_a_second() {
         let costs = measure(incident, BY_KEY);
         assert!((8.0..12.0).contains(&costs.late_failed_calls_per_second), "{incident:?}: {costs:?}");
         assert!(costs.letters == 0 && costs.unready > Duration::from_secs(5), "{incident:?}: {costs:?}");
+    }
+}
+
+#[test]
+fn ignored_records_of_many_partitions_do_not_defeat_the_backoff() {
+    let setup = Setup { workload: Workload { partitions: 600, ..Workload::USUAL }, seconds: 30, ..BY_KEY };
+    let costs = measure(Incident::MostlyIgnoredOutage, setup);
+    assert!(costs.late_failed_calls_per_second <= 15.0 && costs.letters == 0, "{costs:?}");
+}
+
+#[test]
+fn slow_or_failed_topics_and_partitions_leave_the_others_their_share() {
+    for (incident, setup, least) in partition_incidents() {
+        let costs = measure(incident, setup);
+        let share = costs.handled_after_onset as f64 / measure(Incident::Healthy, setup).handled_after_onset as f64;
+        assert!(share >= least, "{incident:?}: {share:.2} of the throughput, {setup:?}");
+        assert!(costs.late_failed_calls_per_second < 12.0, "{incident:?}: {costs:?}");
+        assert_eq!((costs.letters, costs.duplicates), (0, 0), "{incident:?}");
     }
 }
 

@@ -1,6 +1,7 @@
 //! The application's own incidents, with the options of the example services.
 
 mod costs;
+mod isolation;
 mod waiting;
 
 use std::collections::BTreeSet;
@@ -349,4 +350,5 @@ fn seeded_incidents_leave_each_record_handled_or_with_one_letter() {
             .iter()
             .all(|kind| kinds.contains(kind))
     );
+    assert!(kinds.contains("unavailable partition") && kinds.contains("slow partition"), "{kinds:?}");
 }

@@ -1,0 +1,64 @@
+//! A table of optional values that knows the lowest of them.
+
+/// A tournament tree: a change takes logarithmic time, and reading the minimum constant time.
+pub(super) struct MinTree<T> {
+    /// The second half has the values. Each other node `i` has the lower of the nodes `2i` and `2i + 1`, so node 1 has the
+    /// minimum. Node 0 is unused.
+    nodes: Vec<Option<T>>,
+}
+
+impl<T> Default for MinTree<T> {
+    fn default() -> Self {
+        Self { nodes: Vec::new() }
+    }
+}
+
+impl<T: Copy + Ord> MinTree<T> {
+    #[inline]
+    pub(super) fn min(&self) -> Option<T> {
+        *self.nodes.get(1)?
+    }
+
+    #[inline]
+    pub(super) fn set(&mut self, index: usize, mut value: Option<T>) {
+        if index >= self.nodes.len() / 2 {
+            self.grow(index + 1);
+        }
+        let mut node = self.nodes.len() / 2 + index;
+        while node > 0 && self.nodes[node] != value {
+            self.nodes[node] = value;
+            value = match (value, self.nodes[node ^ 1]) {
+                (Some(own), Some(sibling)) => Some(own.min(sibling)),
+                (own, sibling) => own.or(sibling),
+            };
+            node /= 2;
+        }
+    }
+
+    #[cold]
+    fn grow(&mut self, len: usize) {
+        let old = std::mem::replace(&mut self.nodes, vec![None; 2 * len.next_power_of_two()]);
+        for (index, value) in old[old.len() / 2..].iter().enumerate() {
+            self.set(index, *value);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cursus_net::{Randomness, SplitMix};
+
+    use super::*;
+
+    #[test]
+    fn the_minimum_follows_every_change_and_growth() {
+        let (random, mut tree, mut values) = (SplitMix::seeded(1), MinTree::default(), [None; 50]);
+        assert_eq!(tree.min(), None);
+        for step in 0..5_000 {
+            let index = random.below(step / 100 + 1) as usize;
+            values[index] = Some(random.below(200)).filter(|value| *value < 100);
+            tree.set(index, values[index]);
+            assert_eq!(tree.min(), values.iter().flatten().min().copied(), "step {step}");
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The partitions of topic `u` keep working while topic `t` is down, whatever small failures they have themselves.
+
+use std::collections::BTreeMap;
+
+use super::*;
+
+const PARTITIONS: u32 = 4;
+
+/// A service with 8 slots, whose calls for `t` fail as unavailable until `is_repaired` is set.
+#[derive(Default)]
+struct TwoTopics {
+    is_repaired: bool,
+    /// How the next calls for these partitions of `u` fail.
+    failures: BTreeMap<u32, Vec<Failure>>,
+    /// The successful calls for each partition of `u`.
+    handled: BTreeMap<u32, u64>,
+}
+
+type Shared = Arc<Mutex<TwoTopics>>;
+
+/// Starts the service, and waits until the outage has lasted for a while. The calls for `u` take 20 ms, and every hundredth
+/// takes 200 ms.
+async fn start_in_outage(scene: &Scene, failure_time: Duration) -> (Consumer, Shared) {
+    scene.cluster.create_topic("u", PARTITIONS).unwrap();
+    for partition in 0..PARTITIONS {
+        // Each key comes twice in a row, so that later records overtake the second.
+        scene.cluster.produce("u", partition, (0..10_000).map(|i| ((i / 2 % 50).to_string(), "v"))).unwrap();
+    }
+    let settings = [("group_protocol", "cooperative".into()), ("group_template", "{group}.{topic}".into())];
+    let (consumer, state) = (scene.consumer(&settings), Shared::default());
+    consumer.subscribe(["t", "u"]).unwrap();
+    let (own, shared) = (consumer.clone(), state.clone());
+    let handler = Handler::records(move |record: Record| {
+        let state = shared.clone();
+        async move {
+            if record.partition().topic.as_str() == "t" {
+                sleep(failure_time).await;
+                return if state.lock().unwrap().is_repaired { Ok(()) } else { Err(Failure::unavailable("down")) };
+            }
+            sleep(if record.offset().is_multiple_of(100) { SECOND / 5 } else { SECOND / 50 }).await;
+            let (mut state, partition) = (state.lock().unwrap(), record.partition().partition);
+            if let Some(failure) = state.failures.get_mut(&partition).and_then(Vec::pop) {
+                return Err(failure);
+            }
+            *state.handled.entry(partition).or_default() += 1;
+            Ok(())
+        }
+    });
+    tokio::spawn(async move { own.run_with(options().concurrency(8), handler).await });
+    sleep(40 * SECOND).await;
+    assert!(consumer.statistics().handler_backoff_seconds > Some(30.0));
+    // Slow failures take much longer to reach a backoff.
+    assert!(!failure_time.is_zero() || consumer.health().reason.unwrap().contains("backing off"));
+    (consumer, state)
+}
+
+/// Checks that each partition of `u` gets at least one slot during the next two seconds.
+async fn assert_all_work(state: &Shared) {
+    state.lock().unwrap().handled.clear();
+    sleep(2 * SECOND).await;
+    let handled = state.lock().unwrap().handled.clone();
+    assert!((0..PARTITIONS).all(|partition| handled.get(&partition) >= Some(&70)), "{handled:?}");
+}
+
+#[test]
+fn every_healthy_partition_keeps_a_slot_and_returns_soon_after_a_reset() {
+    for failure_time in [Duration::ZERO, 2 * SECOND] {
+        with_records(PARTITIONS, 500, async |scene| {
+            let (_consumer, state) = start_in_outage(scene, failure_time).await;
+            assert_all_work(&state).await;
+            state.lock().unwrap().failures.insert(1, vec![Failure::unavailable("reset")]);
+            sleep(3 * SECOND).await;
+            assert_all_work(&state).await;
+        });
+    }
+}
+
+#[test]
+fn the_bad_records_of_an_exempt_partition_do_not_delay_the_recovery_of_others() {
+    with_records(PARTITIONS, 100, async |scene| {
+        let (_consumer, state) = start_in_outage(scene, Duration::ZERO).await;
+        state.lock().unwrap().failures.insert(1, vec![Failure::permanent("bad"); 10_000]);
+        sleep(SECOND).await;
+        state.lock().unwrap().is_repaired = true;
+        sleep(20 * SECOND).await;
+        assert_eq!(scene.cluster.committed("g.t", "t").values().sum::<u64>(), 400);
+        assert!(scene.cluster.end_offsets("dead")[&0] > 500);
+    });
+}
+
+#[test]
+fn a_stop_during_a_backoff_repeats_no_record_of_an_exempt_partition() {
+    with_records(PARTITIONS, 500, async |scene| {
+        let (consumer, state) = start_in_outage(scene, Duration::ZERO).await;
+        consumer.stop(None);
+        sleep(10 * SECOND).await;
+        let finished = state.lock().unwrap().handled.values().sum::<u64>();
+        assert!(finished > 10_000, "{finished}");
+        assert_eq!(scene.cluster.committed("g.u", "u").values().sum::<u64>(), finished);
+    });
+}
