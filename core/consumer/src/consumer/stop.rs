@@ -8,6 +8,7 @@ use super::{CLOSE_TIMEOUT, Consumer, close_deadline, last_commits::await_last_co
 use crate::delivery::stop_work_at;
 use crate::end_outcome::{Event, sink_remedy};
 use crate::error::{Error, ErrorKind};
+use crate::settings::CommitMode;
 
 /// A deadline that is further away than this stands for no timeout.
 const UNLIMITED: Duration = Duration::from_secs(300 * 24 * 3600);
@@ -74,9 +75,14 @@ pub(super) fn late_commit_error(consumer: &Consumer) -> Error {
         Some(timeout) => {
             let for_job = format!(" or, at the end of a job, raise {}", settings.spelled("max_poll_interval_ms"));
             let for_job = if settings.stop_at_end() { for_job.as_str() } else { "" };
+            let mut remedy = format!("Pass a longer timeout to stop or close{for_job}");
+            // A stop also waits for acknowledgements, so no timeout helps a program that sends them after its loop.
+            if settings.effective_commit_mode() == CommitMode::Ack {
+                remedy += &format!(". Acknowledge records before the loop ends. {}", sink_remedy(settings.spelling()));
+            }
             (
                 format!("the application did not finish within three quarters of the stop's timeout of {timeout:?}"),
-                format!("Pass a longer timeout to stop or close{for_job}"),
+                remedy,
             )
         }
         None => ("a stop closes it before its loop ends".to_owned(), sink_remedy(settings.spelling()).to_owned()),

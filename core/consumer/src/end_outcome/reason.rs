@@ -122,11 +122,11 @@ impl Reason {
 pub(crate) fn sink_remedy(spelling: Spelling) -> &'static str {
     match spelling {
         Spelling::Snake => {
-            "To write records in chunks, set commit_mode to manual, and either commit each batch of \
+            "To write records in chunks with commit_mode set to manual, either commit each batch of \
              batches(max_records, max_wait), or flush and commit your buffer in on_revoked too"
         }
         Spelling::Camel => {
-            "To write records in chunks, set commitMode to manual, and either commit each batch of \
+            "To write records in chunks with commitMode set to manual, either commit each batch of \
              batches({ maxRecords, maxWaitMs }), or flush and commit your buffer in a 'revoked' listener too"
         }
     }

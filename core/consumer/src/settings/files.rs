@@ -18,22 +18,24 @@ const EXTENSIONS: [&str; 6] = ["cer", "cert", "crt", "der", "key", "pem"];
 /// The user may have given a key or token instead of its path. Unless the value is clearly a path, the message therefore
 /// shows only the nearest parent directory that exists.
 pub(super) fn file_error(settings: &Settings, name: &'static str, path: &str, reason: &str) -> Error {
+    // A token is any text, so it may end like a file's name.
+    let is_shown = Path::new(path).symlink_metadata().is_ok() || name != "auth_token_file" && has_known_extension(path);
     let (name, path) = (settings.spelled(name), Path::new(path));
-    let message = if is_clearly_a_path(path) {
+    let message = if is_shown {
         format!("{name}={path:?} can't be used: {reason}")
     } else {
         let folder = path.ancestors().skip(1).find(|folder| folder.is_dir()).unwrap_or(Path::new("/"));
         format!(
-            "{name} in {folder:?} can't be used: {reason}. It must be the path of a file, not its contents. The value \
-             is not shown, because it may be a secret"
+            "{name} in {folder:?} can't be used: {reason}. Check that it is the path of a file, and not its contents. \
+             The value is not shown, because it may be a secret"
         )
     };
     Error::new(ErrorKind::InvalidSetting, message)
 }
 
-fn is_clearly_a_path(path: &Path) -> bool {
+fn has_known_extension(path: &str) -> bool {
     let is_known = |extension: &OsStr| EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known));
-    path.symlink_metadata().is_ok() || path.extension().is_some_and(is_known)
+    Path::new(path).extension().is_some_and(is_known)
 }
 
 pub(crate) fn incomplete_credentials(settings: &Settings) -> Error {

@@ -268,8 +268,10 @@ fn no_path_setting_quotes_a_key_or_token() {
         }
         for path in ["missing.pem", "missing.KEY", "src"] {
             let message = refused(path.into());
-            assert!(message.contains(&format!("{path}\" can't be used")), "{message}");
+            let is_shown = row.name != "auth_token_file" || path == "src";
+            assert_eq!(message.contains(&format!("{path}\" can't be used")), is_shown, "{message}");
         }
+        assert!(refused(Value::Other("an object".to_owned())).contains("it must be the path of a file"));
     }
 }
 

@@ -139,6 +139,7 @@ impl Context {
             Value::List(_) if self.row.name == "topic" => {
                 self.reject(&value, format_args!("it must be text. {}", several_topics_hint(self.spelling)))
             }
+            other if self.row.kind == Kind::Path => self.reject(&other, "it must be the path of a file, as text"),
             other => self.reject(&other, "it must be text"),
         }
     }
