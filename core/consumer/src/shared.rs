@@ -57,6 +57,7 @@ impl Shared {
             consumer_id,
             settings.topic().cloned(),
             settings.max_buffered_bytes(),
+            settings.max_poll_records() as usize,
             usize::try_from(settings.max_poll_bytes()).unwrap_or(usize::MAX),
             settings.effective_commit_mode(),
             settings.spelling(),

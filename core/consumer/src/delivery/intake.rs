@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use cursus_wire::RecordBatch;
 use tokio::sync::{futures::OwnedNotified, oneshot};
+use tokio::time::Instant;
 
 use super::state::{Counts, Demand, Monitor, Size, Stale};
 use crate::batch::AssignmentEpoch;
@@ -43,10 +44,21 @@ impl Intake {
         })))
     }
 
+    /// The size that the frames of a partition's stream should have.
+    pub(crate) fn frame_bytes(&self, partition: &TopicPartition) -> u64 {
+        let buffer = &self.0.lock_keeping_leases().buffer;
+        buffer.get(partition).map_or(0, |state| buffer.budget.read_ahead.frame_bytes(state, buffer.budget.buffered()))
+    }
+
     /// The bytes that a partition may buffer even if memory is scarce.
     pub(crate) fn share(&self, partition: &TopicPartition) -> u64 {
         let buffer = &self.0.lock_keeping_leases().buffer;
         buffer.get(partition).map_or(0, |state| buffer.budget.read_ahead.share(state))
+    }
+
+    /// When the partition was last paused or resumed, except by handlers that have stalled.
+    pub(crate) fn pause_changed_at(&self, partition: &TopicPartition) -> Option<Instant> {
+        self.0.lock_keeping_leases().buffer.get(partition)?.pause_changed_at
     }
 
     /// Whether a stream's frame would take a partition beyond its read-ahead.

@@ -71,11 +71,13 @@ impl Delivery {
         consumer_id: u64,
         topic: Option<Topic>,
         max_buffered: u64,
+        max_poll_records: usize,
         max_poll_bytes: usize,
         commit_mode: CommitMode,
         spelling: Spelling,
     ) -> Self {
-        let config = state::Config { consumer_id, max_buffered, max_poll_bytes, commit_mode, spelling };
+        let config =
+            state::Config { consumer_id, max_buffered, max_poll_records, max_poll_bytes, commit_mode, spelling };
         let monitor = Arc::new(state::Monitor::new(config, topic));
         Self {
             consumer_id,

@@ -10,7 +10,7 @@ use tokio::time::Duration;
 use super::*;
 use crate::batch::tests::frame;
 use crate::batch::{AssignmentEpoch, Batch};
-use crate::delivery::state::round_robin::QUANTUM;
+use crate::delivery::state::round_robin::MAX_TURN;
 use crate::error::{ErrorKind, Result};
 use crate::types::{Iteration, Rebalance, State, TopicPartition};
 use cursus_wire::Topic;
@@ -36,7 +36,7 @@ pub(super) fn tp(partition: u32) -> TopicPartition {
 
 pub(super) fn delivery(max_buffered: u64, auto_commit: bool) -> Arc<Delivery> {
     let mode = if auto_commit { CommitMode::Auto } else { CommitMode::Mixed };
-    Arc::new(Delivery::new(1, Some(topic()), max_buffered, usize::MAX, mode, Spelling::Snake))
+    Arc::new(Delivery::new(1, Some(topic()), max_buffered, 500, usize::MAX, mode, Spelling::Snake))
 }
 
 pub(super) fn install(delivery: &Delivery, partitions: &[(u32, u64)]) {
@@ -473,7 +473,7 @@ fn runs(batches: impl IntoIterator<Item = Batch>) -> Vec<(u32, usize)> {
 }
 
 #[test]
-fn a_new_record_waits_at_most_one_quantum_per_other_partition() {
+fn a_new_record_waits_at_most_one_turn_per_other_partition() {
     let delivery = delivery(1 << 30, false);
     install(&delivery, &[(0, 0), (1, 0), (2, 0)]);
     for partition in [0, 1] {
@@ -485,11 +485,22 @@ fn a_new_record_waits_at_most_one_quantum_per_other_partition() {
     push(&delivery, 2, epoch(&delivery, 2), 0..1).unwrap();
     let ahead = |runs: &[(u32, usize)]| -> usize { runs.iter().take_while(|run| run.0 != 2).map(|run| run.1).sum() };
     let next = runs(delivery.polls.try_next(1000).unwrap());
-    assert!(ahead(&next) <= 3 * QUANTUM, "{next:?}");
+    assert!(ahead(&next) <= 3 * MAX_TURN, "{next:?}");
     // Drain the rest one record at a time.
     push(&delivery, 2, epoch(&delivery, 2), 1..2).unwrap();
     let rest = runs(std::iter::from_fn(|| delivery.polls.try_next(1).unwrap()));
-    assert!(ahead(&rest) <= 3 * QUANTUM, "{rest:?}");
+    assert!(ahead(&rest) <= 3 * MAX_TURN, "{rest:?}");
     let longest = rest.iter().map(|run| run.1).max();
-    assert!(longest <= Some(QUANTUM), "equal backlogs alternate until both are empty: {rest:?}");
+    assert!(longest <= Some(MAX_TURN), "equal backlogs alternate until both are empty: {rest:?}");
+}
+
+#[test]
+fn a_turn_is_at_most_one_poll() {
+    let delivery =
+        Arc::new(Delivery::new(1, Some(topic()), 1 << 30, 2, usize::MAX, CommitMode::Mixed, Spelling::Snake));
+    install(&delivery, &[(0, 0), (1, 0)]);
+    for partition in [0, 1] {
+        push(&delivery, partition, epoch(&delivery, partition), 0..4).unwrap();
+    }
+    assert_eq!(runs(std::iter::from_fn(|| delivery.polls.try_next(1).unwrap())), [(0, 2), (1, 2), (0, 2), (1, 2)]);
 }

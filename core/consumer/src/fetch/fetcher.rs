@@ -1,6 +1,7 @@
 //! The state and results that both fetch modes share.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use cursus_wire::{
     BrokerError, Group, Member, RecordBatch, command::Isolation, cooperative::Token, reply::StreamClose,
@@ -12,7 +13,7 @@ use super::verifier::{Verdict, Verifier};
 use super::{idle::IdleWatch, sizing::FetchSizer, stream_delay::StreamDelay, truncation::Truncation};
 use crate::delivery::{Delivery, Demand, Reservation, Stale};
 use crate::health::{Health, Operation};
-use crate::transport::{Connection, ConnectionLease, Purpose, RequestError};
+use crate::transport::{Connection, ConnectionCheckout, Purpose, RequestError};
 use crate::{batch::AssignmentEpoch, types::TopicPartition};
 
 /// Why a fetcher stopped.
@@ -55,7 +56,7 @@ pub(crate) enum End {
 /// the fetch position only while `fetch_epoch` is current.
 #[derive(Debug)]
 pub(crate) struct Fallback {
-    pub(crate) lease: ConnectionLease,
+    pub(crate) checkout: ConnectionCheckout,
     pub(crate) fetch_epoch: u64,
 }
 
@@ -96,8 +97,10 @@ pub(super) struct Fetcher {
     /// The previous connection for fetch requests, kept until the stream's first frame in case the stream cannot be
     /// opened.
     pub(crate) fallback: Option<Fallback>,
-    /// Called on the fetcher's first successful response, to clear the partition's failures. `None` afterwards.
-    pub(crate) on_success: Option<Box<dyn FnOnce() + Send>>,
+    /// The partition's failures since its last successful response.
+    pub(crate) failures: Arc<AtomicU32>,
+    /// Whether this fetcher has had a successful response.
+    pub(crate) has_succeeded: bool,
 }
 
 impl Fetcher {
@@ -151,8 +154,9 @@ impl Fetcher {
 
     pub(super) fn on_response(&mut self) {
         self.fallback = None;
-        if let Some(on_success) = self.on_success.take() {
-            on_success();
+        if !std::mem::replace(&mut self.has_succeeded, true) {
+            self.failures.store(0, Relaxed);
+            self.health.recovered(&Operation::Partition(self.partition.clone()));
         }
     }
 
@@ -171,12 +175,21 @@ impl Fetcher {
 
     /// The largest fetch that this fetcher would send next.
     pub(super) fn demand(&self) -> Demand {
-        let poll_records = self.verifier.cx.settings.max_poll_records();
-        Demand::Fetch {
-            records: self.sizer.records(),
-            mean_bytes: self.sizer.mean_bytes(),
-            largest_bytes: self.sizer.record_bytes(),
-            poll_records,
+        Demand::Fetch { records: self.sizer.records(), record_bytes: self.sizer.record_bytes() }
+    }
+
+    /// Records that a fetch has waited for buffer space from `since` until now. A pause is not falling behind, so only
+    /// the time after it counts.
+    pub(super) fn on_reserved(&mut self, since: Instant) {
+        let resumed = self.delivery.intake.pause_changed_at(&self.partition);
+        let waited = since.max(resumed.unwrap_or(since)).elapsed();
+        if let Some(delay) = self.stream_delay.on_wait(waited, Instant::now()) {
+            tracing::info!(
+                target: "cursus_consumer::reading",
+                partition = %self.partition,
+                "the application has fallen behind again, so this partition uses fetch requests, which have a higher \
+                 latency than a stream, until it has kept up for {delay:?}"
+            );
         }
     }
 

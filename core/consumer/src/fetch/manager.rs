@@ -1,7 +1,7 @@
 //! Starts, stops and retries the fetchers of one topic.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, atomic::AtomicU64};
+use std::sync::Arc;
 
 use cursus_wire::{Member, Topic};
 use futures_util::{FutureExt, future::BoxFuture, future::join_all};
@@ -9,7 +9,8 @@ use tokio::time::{Duration, sleep, timeout};
 
 use super::history::{Claim, SharedHistory};
 use super::partition::{Exit, FetchIdentity, PartitionFetch, Retry};
-use super::{idle::IdleWatch, sizing::FetchSizer, truncation::Truncation};
+use super::sizing::{FetchSizer, TopicSizes};
+use super::{idle::IdleWatch, truncation::Truncation};
 use crate::context::{Context, Spawner};
 use crate::delivery::{PartitionSnapshot, Start};
 use crate::error::{Error, ErrorKind, Result};
@@ -75,8 +76,7 @@ pub(crate) struct FetchManager {
     /// The partitions whose fetchers the next [`start_due`](Self::start_due) starts.
     due: BTreeSet<TopicPartition>,
     awaiting_metadata: BTreeSet<TopicPartition>,
-    /// The topic's recently observed record size in bytes. It is kept across assignments to size the first fetches.
-    record_bytes: Arc<AtomicU64>,
+    sizes: Arc<TopicSizes>,
     idle: Arc<IdleWatch>,
     /// The history of each partition that has ever been assigned. A rebalance often comes with the crash that truncates
     /// a log.
@@ -85,9 +85,9 @@ pub(crate) struct FetchManager {
 
 impl FetchManager {
     pub(crate) fn new(cx: Arc<Context>, topic: Topic, spawner: Spawner<Response>) -> Self {
-        let (entries, due, awaiting_metadata, record_bytes, histories) = Default::default();
+        let (entries, due, awaiting_metadata, sizes, histories) = Default::default();
         let idle = Arc::new(IdleWatch::new(topic.clone()));
-        Self { cx, spawner, topic, entries, due, awaiting_metadata, record_bytes, idle, histories }
+        Self { cx, spawner, topic, entries, due, awaiting_metadata, sizes, idle, histories }
     }
 
     fn entry(&mut self, partition: &TopicPartition, epoch: AssignmentEpoch) -> Option<&mut Entry> {
@@ -100,7 +100,7 @@ impl FetchManager {
         let mut added = self.cx.delivery.assignment.of_topic(&self.topic);
         added.retain(|partition, state| self.entry(partition, state.epoch).is_none() && !state.revoking);
         let (records, bytes) = (self.cx.settings.fetch_batch_size(), self.cx.settings.max_buffered_bytes());
-        let sizer = FetchSizer::new(records, bytes, Arc::clone(&self.record_bytes)).among(added.len());
+        let sizer = FetchSizer::new(records, bytes, Arc::clone(&self.sizes)).among(added.len());
         for (partition, state) in added {
             let history = self.histories.entry(partition.partition).or_default().clone();
             let fetch =

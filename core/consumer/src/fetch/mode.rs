@@ -12,9 +12,6 @@ use crate::delivery::PartitionSnapshot;
 /// the delay is long and doubles.
 const STREAM_RETRY: Duration = Duration::from_secs(60);
 
-/// The minimum time on fetch requests after a stream had a backlog, so that steady traffic does not keep reopening it.
-const BACKLOG_TIME: Duration = Duration::from_secs(2);
-
 #[derive(Default)]
 pub(super) struct Mode {
     pub(super) is_stream: bool,
@@ -72,9 +69,8 @@ impl Mode {
     }
 
     pub(super) fn on_backlog(&mut self) {
-        self.stream_delay.on_backlog();
+        self.stream_delay.on_backlog(Instant::now());
         self.is_caught_up = false;
-        self.no_stream_until = Some(Instant::now() + BACKLOG_TIME);
     }
 
     /// Records that the last fetcher got a successful response.

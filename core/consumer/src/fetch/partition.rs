@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use cursus_wire::{BrokerError, Group, Meaning, Member, reply::StreamClose};
-use futures_util::future::Either;
 use tokio::time::{Duration, Instant};
 use tokio::{sync::oneshot, task::JoinHandle};
 use tracing::Instrument;
@@ -15,9 +14,10 @@ use super::{
     history::SharedHistory, idle::IdleWatch, mode::Mode, polling, sizing::FetchSizer, stream_delay::StreamDelay,
     streaming,
 };
-use super::{truncation::Truncation, verifier::Verifier};
+use super::{read_group::ReadGroup, truncation::Truncation, verifier::Verifier};
 use crate::error::{Error, ErrorKind, Result};
 use crate::protocol::{Fencing, StreamEnd, scratch_group};
+use crate::transport::{ConnectionCheckout, StreamPermit};
 use crate::{address::Address, backoff::Backoff, context::Context, delivery::PartitionSnapshot};
 use crate::{health::Operation, metadata::LogClient, types::TopicPartition};
 
@@ -59,6 +59,14 @@ pub(crate) struct FetchIdentity<'a> {
     pub(crate) member: &'a Member,
     pub(crate) generation: u64,
     pub(crate) fencing: &'a Fencing,
+}
+
+/// Where a fetcher reads.
+enum Source {
+    Stream(StreamPermit),
+    /// The connection of the previous fetch requests, on which the position has been verified.
+    Kept(ConnectionCheckout),
+    New(ConnectionCheckout),
 }
 
 /// The result of a fetcher task.
@@ -160,60 +168,73 @@ impl PartitionFetch {
         state: &PartitionSnapshot,
         leader: Address,
         logs: LogClient,
-        FetchIdentity { group, member, generation, fencing }: FetchIdentity<'_>,
+        identity: FetchIdentity<'_>,
     ) -> oneshot::Receiver<Exit> {
-        let (cx, mode, now) = (&self.cx, &mut self.mode, Instant::now());
-        let (settings, protocol) = (&cx.settings, cx.negotiator.protocol());
-        mode.on_start(state);
-        let may_stream = settings.is_streaming() && mode.may_stream(now) && !state.is_fetched_to_end;
-        let permit = may_stream.then(|| cx.pool.stream_permit(&leader)).flatten();
-        let mut fallback = mode.fallback.take().filter(|Fallback { lease, fetch_epoch }| {
-            *fetch_epoch == state.fetch_epoch && lease.is_usable() && *lease.connection.address() == leader
+        self.mode.on_start(state);
+        self.sizer.clamp_to(self.cx.negotiator.protocol().limits());
+        let mut fallback = self.mode.fallback.take().filter(|Fallback { checkout, fetch_epoch }| {
+            *fetch_epoch == state.fetch_epoch && checkout.is_usable() && *checkout.connection.address() == leader
         });
-        mode.is_stream = permit.is_some();
-        let is_verified = !mode.is_stream && fallback.is_some() && state.commit_limit.is_none();
-        let source = match permit.inspect(|permit| mode.keep_alives = Arc::clone(&permit.idle)) {
-            Some(permit) => Either::Left(permit),
-            None => Either::Right(
-                fallback.take().map_or_else(|| cx.pool.lease(&leader, &self.partition), |kept| kept.lease),
-            ),
+        let source = match self.stream_permit(state, &leader) {
+            Some(permit) => Source::Stream(permit),
+            None => match fallback.take() {
+                Some(kept) => Source::Kept(kept.checkout),
+                None => Source::New(self.cx.pool.check_out(&leader, &self.partition)),
+            },
         };
-        let switch_after = settings.is_streaming().then(|| mode.next_stream_attempt(now));
-        // Fetching under the group's name is safe only if its committed offset equals the position. After a seek, never
-        // assume that they are equal, because a transaction may have committed further than this consumer knows.
-        let at_committed = state.seek_epoch == 0 && state.fetched == state.committed.unwrap_or(0);
-        let is_contested = mode.is_stream && (mode.was_replaced || mode.lost_streams > 1);
-        // A fetch with a cooperative group's ownership token starts at the committed offset or later. To replay earlier
-        // records, use the scratch group, a group name that never commits.
-        let is_ahead = state.seek_epoch == 0 && Some(state.fetched) >= state.committed;
-        let tokens =
-            fencing.tokens((is_ahead && !mode.avoids_group && !is_contested).then_some(self.partition.partition));
-        // Otherwise prefer the group's name where it is safe, because the stream of a partition's new owner then
-        // replaces the previous owner's.
-        let consults_coordinator = protocol.reads_consult_coordinator();
-        let names_group = !tokens.is_empty() || at_committed && !is_contested && !consults_coordinator;
-        self.sizer.clamp_to(protocol.limits());
-        let (health, failures, partition) = (cx.health.clone(), self.failures.clone(), self.partition.clone());
-        let mut fetcher = Fetcher {
+        self.mode.is_stream = matches!(source, Source::Stream(_));
+        let is_verified = matches!(source, Source::Kept(_)) && state.commit_limit.is_none();
+        let fetcher = Fetcher { is_verified, fallback, ..self.new_fetcher(state, &leader, logs, identity) };
+
+        self.cx.health.status().leaders.insert(self.partition.clone(), leader.to_string());
+        (self.leader, self.started, self.run) = (Some(leader), Instant::now(), self.run + 1);
+        let ((sender, exit), run, group) = (oneshot::channel(), self.run, identity.group.clone());
+        let task = async move { _ = sender.send(run_fetcher(fetcher, source, group, run).await) };
+        self.task = Some(self.cx.tasks.spawn_on(task.in_current_span(), &self.cx.environment.runtime));
+        exit
+    }
+
+    /// Returns a permit if the next fetcher should read a stream, and the leader has one left.
+    fn stream_permit(&mut self, state: &PartitionSnapshot, leader: &Address) -> Option<StreamPermit> {
+        if !self.cx.settings.is_streaming() || !self.mode.may_stream(Instant::now()) || state.is_fetched_to_end {
+            return None;
+        }
+        let permit = self.cx.pool.stream_permit(leader)?;
+        self.mode.keep_alives = Arc::clone(&permit.idle);
+        Some(permit)
+    }
+
+    fn new_fetcher(
+        &self,
+        state: &PartitionSnapshot,
+        leader: &Address,
+        logs: LogClient,
+        FetchIdentity { group, member, generation, fencing }: FetchIdentity<'_>,
+    ) -> Fetcher {
+        let (cx, mode) = (&self.cx, &self.mode);
+        let (settings, protocol) = (&cx.settings, cx.negotiator.protocol());
+        let tokens = fencing.tokens([self.partition.partition]);
+        let read_group = ReadGroup::choose(state, mode, !tokens.is_empty(), protocol.reads_consult_coordinator());
+        Fetcher {
             delivery: Arc::clone(&cx.delivery),
-            health: Arc::clone(&health),
-            partition: partition.clone(),
+            health: Arc::clone(&cx.health),
+            partition: self.partition.clone(),
             epoch: state.epoch,
             fetch_epoch: state.fetch_epoch,
             position: state.fetched,
-            group: names_group.then(|| group.clone()),
-            tokens,
+            group: (read_group != ReadGroup::Scratch).then(|| group.clone()),
+            tokens: if read_group == ReadGroup::WithToken { tokens } else { Vec::new() },
             scratch_group: scratch_group(group, member),
             verifier: Verifier {
                 cx: Arc::clone(cx),
                 logs,
                 history: self.history.clone(),
-                partition: partition.clone(),
+                partition: self.partition.clone(),
                 leader: leader.clone(),
                 member: member.clone(),
                 state: *state,
             },
-            is_verified,
+            is_verified: false,
             max_long_polls: protocol.limits().long_polls,
             member: member.clone(),
             generation,
@@ -224,34 +245,12 @@ impl PartitionFetch {
             sizer: self.sizer.clone(),
             idle: Arc::clone(&self.idle),
             once: mode.needs_one_fetch,
-            switch_after,
+            switch_after: settings.is_streaming().then(|| mode.next_stream_attempt(Instant::now())),
             stream_delay: mode.stream_delay,
-            fallback,
-            on_success: Some(Box::new(move || {
-                failures.store(0, Relaxed);
-                health.recovered(&Operation::Partition(partition));
-            })),
-        };
-        cx.health.status().leaders.insert(self.partition.clone(), leader.to_string());
-        (self.leader, self.started, self.run) = (Some(leader), now, self.run + 1);
-        let ((sender, exit), run, group) = (oneshot::channel(), self.run, group.clone());
-        let needs_local_coordinator = consults_coordinator && settings.is_catching_up();
-        let task = async move {
-            if consults_coordinator {
-                let Verifier { cx, leader, member, .. } = &fetcher.verifier;
-                fetcher.scratch_group = cx.scratch_groups.get(&cx.pool, leader, &group, member).await;
-            }
-            let end = match source {
-                Either::Left(permit) if needs_local_coordinator => stream_while_local(&mut fetcher, &permit).await,
-                Either::Left(permit) => streaming::run(&mut fetcher, &permit).await,
-                Either::Right(lease) => polling::run(&mut fetcher, lease).await,
-            };
-            let Fetcher { sizer, stream_delay, fetch_epoch, scratch_group, on_success, .. } = { fetcher };
-            let has_succeeded = on_success.is_none();
-            let _ = sender.send(Exit { run, end, sizer, stream_delay, fetch_epoch, scratch_group, has_succeeded });
-        };
-        self.task = Some(cx.tasks.spawn_on(task.in_current_span(), &cx.environment.runtime));
-        exit
+            fallback: None,
+            failures: Arc::clone(&self.failures),
+            has_succeeded: false,
+        }
     }
 
     pub(super) fn is_current(&self, exit: &Exit) -> bool {
@@ -384,6 +383,24 @@ impl PartitionFetch {
     pub(super) fn report(&self, reason: &str) {
         self.cx.health.failed(Operation::Partition(self.partition.clone()), reason);
     }
+}
+
+/// Runs a fetcher to its end. Its connections are released before the exit is reported.
+async fn run_fetcher(mut fetcher: Fetcher, source: Source, group: Group, run: u64) -> Exit {
+    let cx = Arc::clone(&fetcher.verifier.cx);
+    let consults_coordinator = cx.negotiator.protocol().reads_consult_coordinator();
+    if consults_coordinator {
+        let Verifier { leader, member, .. } = &fetcher.verifier;
+        fetcher.scratch_group = cx.scratch_groups.get(&cx.pool, leader, &group, member).await;
+    }
+    let needs_local_coordinator = consults_coordinator && cx.settings.is_catching_up();
+    let end = match source {
+        Source::Stream(permit) if needs_local_coordinator => stream_while_local(&mut fetcher, &permit).await,
+        Source::Stream(permit) => streaming::run(&mut fetcher, &permit).await,
+        Source::Kept(checkout) | Source::New(checkout) => polling::run(&mut fetcher, checkout).await,
+    };
+    let Fetcher { sizer, stream_delay, fetch_epoch, scratch_group, has_succeeded, .. } = { fetcher };
+    Exit { run, end, sizer, stream_delay, fetch_epoch, scratch_group, has_succeeded }
 }
 
 /// Whether the leader may have failed the read because it could not reach the coordinator of the named group.

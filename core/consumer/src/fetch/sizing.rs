@@ -1,7 +1,7 @@
 //! Adapts the number of records per fetch so that responses approach a target size.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use cursus_wire::{MAX_BODY, RecordBatch};
@@ -18,14 +18,43 @@ pub(crate) struct FetchSizer {
     target: u64,
     max_target: u64,
     next: u32,
-    /// The size of the largest recent record. It decays slowly.
-    record_bytes: u64,
-    /// The mean size of the records of the last batch.
-    mean_bytes: Option<u64>,
-    /// False while `record_bytes` is a guess.
-    known: bool,
-    /// The latest `record_bytes` of any fetcher of the topic, or 0.
-    topic: Arc<AtomicU64>,
+    /// The recent responses. Each counts half as much as the next.
+    recent: Sample,
+    /// The expected mean size of the next records. `None` until this fetcher or another of its topic has seen one.
+    record_bytes: Option<u64>,
+    /// The least mean size of the records of a response that the broker has refused. It decays slowly, because the
+    /// small records that precede the large ones prove nothing.
+    refused_bytes: u64,
+    topic: Arc<TopicSizes>,
+}
+
+/// What the fetchers of a topic tell each other. It outlives an assignment. Each size is 0 at first, and decays with
+/// every response.
+#[derive(Debug, Default)]
+pub(crate) struct TopicSizes {
+    /// The largest recent `record_bytes`, with which new fetchers start.
+    record_bytes: AtomicU64,
+    /// The largest recent `refused_bytes`, since records usually grow in all partitions at once.
+    refused_bytes: AtomicU64,
+}
+
+impl TopicSizes {
+    fn on_response(&self, record_bytes: u64) {
+        self.record_bytes.store(record_bytes.max(decayed(self.record_bytes.load(Relaxed))), Relaxed);
+        self.refused_bytes.store(decayed(self.refused_bytes.load(Relaxed)), Relaxed);
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Sample {
+    bytes: u64,
+    records: u64,
+}
+
+impl Sample {
+    fn mean(self) -> u64 {
+        (self.bytes / self.records).max(1)
+    }
 }
 
 /// The preferred size of a fetch response: large enough for a low cost per record, and far below the frame size limit.
@@ -41,6 +70,12 @@ const MIN_TARGET_BYTES: u64 = 64 << 10;
 /// The number of records in the first fetch while the record size is unknown.
 const FIRST_RECORDS: u32 = 8;
 
+/// Each fetch requests at most this many times the records of the one before.
+const GROWTH: u32 = 8;
+
+/// The most records in the first fetch if only other partitions have shown a size. This one's may be much larger.
+const FIRST_RECORDS_BY_TOPIC: u32 = 512;
+
 /// While the record size is unknown, the most records that the first fetches of all partitions request in total. Each
 /// fetch still requests at least one.
 const FIRST_RECORDS_IN_TOTAL: usize = 128;
@@ -55,33 +90,28 @@ const UNKNOWN_RECORD: u64 = 64 << 10;
 impl FetchSizer {
     /// Creates a sizer. If the record size is unknown it requests few records at first, so that the first fetches of
     /// many partitions fit into the buffer together.
-    pub(crate) fn new(max_records: u64, max_buffered: u64, topic: Arc<AtomicU64>) -> Self {
+    pub(crate) fn new(max_records: u64, max_buffered: u64, topic: Arc<TopicSizes>) -> Self {
         let max_records = u32::try_from(max_records).unwrap_or(u32::MAX).max(1);
         let target = TARGET_BYTES.min(max_buffered / 4).max(1);
-        let known = topic.load(Ordering::Relaxed);
-        let record_bytes = if known == 0 { UNKNOWN_RECORD } else { known };
-        let next = max_records.min(FIRST_RECORDS);
         let mut sizer = Self {
             max_records,
             max_response: MAX_BODY as u64,
             target,
             max_target: target,
-            next,
-            record_bytes,
-            mean_bytes: None,
-            known: known != 0,
+            next: max_records.min(FIRST_RECORDS),
+            recent: Sample::default(),
+            record_bytes: None,
+            refused_bytes: 0,
             topic,
         };
-        if sizer.known {
-            sizer.resize(max_records);
-        }
+        sizer.learn_from_topic();
         sizer
     }
 
     /// Requests fewer records in the first fetch if many partitions start together, since they all fetch before any of
     /// them has learned the record size.
     pub(crate) fn among(mut self, partitions: usize) -> Self {
-        if !self.known {
+        if self.record_bytes.is_none() {
             self.next = self.next.min((FIRST_RECORDS_IN_TOTAL / partitions.max(1)).max(1) as u32);
         }
         self
@@ -98,36 +128,39 @@ impl FetchSizer {
         self.next
     }
 
-    /// The records per frame of a stream whose partition may buffer `share` bytes.
-    pub(super) fn frame_records(&self, share: u64) -> u32 {
-        (share / 2 / self.mean_bytes()).max(MIN_FRAME_RECORDS.into()).min(self.next.into()) as u32
-    }
-
-    pub(super) fn mean_bytes(&self) -> u64 {
-        self.mean_bytes.unwrap_or(self.record_bytes).max(1)
+    /// The records per frame of a stream whose frames should have this many `bytes`.
+    pub(super) fn frame_records(&self, bytes: u64) -> u32 {
+        let most = if self.record_bytes.is_some() { self.records_for_target() } else { self.next };
+        (bytes / self.record_bytes()).max(MIN_FRAME_RECORDS.into()).min(most.into()) as u32
     }
 
     pub(super) fn record_bytes(&self) -> u64 {
-        self.record_bytes
+        self.record_bytes.unwrap_or(UNKNOWN_RECORD)
     }
 
     /// The expected size of the next response.
     #[cfg(test)]
     fn estimate(&self) -> u64 {
-        (u64::from(self.next) * self.record_bytes).min(self.max_response)
+        (u64::from(self.next) * self.record_bytes()).min(self.max_response)
     }
 
     pub(super) fn on_batch(&mut self, batch: &RecordBatch) {
         if batch.is_empty() {
             return;
         }
-        self.mean_bytes = Some((batch.encoded_length(0..batch.len()) / batch.len()) as u64);
-        let largest = batch.largest() as u64;
-        let before = if self.known { self.record_bytes - self.record_bytes / 8 } else { 0 };
-        (self.record_bytes, self.known) = (largest.max(before).max(1), true);
-        self.topic.store(self.record_bytes, Ordering::Relaxed);
+        let last = Sample { bytes: batch.encoded_length(0..batch.len()) as u64, records: batch.len() as u64 };
+        self.recent = Sample {
+            bytes: self.recent.bytes / 2 + last.bytes,
+            records: self.recent.records.div_ceil(2) + last.records,
+        };
+        // Larger records count at once. Smaller ones count only gradually, because a response may lack the large ones
+        // by chance.
+        let record_bytes = last.mean().max(self.recent.mean());
+        self.record_bytes = Some(record_bytes);
+        self.topic.on_response(record_bytes);
+        self.refused_bytes = decayed(self.refused_bytes);
         self.target = (self.target + self.target / 8 + 1).min(self.max_target);
-        self.resize(self.next.saturating_mul(8));
+        self.resize(self.next.saturating_mul(GROWTH));
     }
 
     /// Records how long a response took to transfer.
@@ -138,15 +171,15 @@ impl FetchSizer {
         }
     }
 
-    /// Adopts a larger record size seen by another fetcher, since records usually grow in all partitions at once.
-    pub(super) fn sync_with_topic(&mut self) {
-        let known = self.topic.load(Ordering::Relaxed);
-        if known > self.record_bytes {
-            self.record_bytes = known;
+    /// Adopts the refusals of the topic's other fetchers, and their record size if this one knows none.
+    pub(super) fn learn_from_topic(&mut self) {
+        self.refused_bytes = self.refused_bytes.max(self.topic.refused_bytes.load(Relaxed));
+        let known = self.topic.record_bytes.load(Relaxed);
+        if known != 0 && self.record_bytes.is_none() {
+            self.record_bytes = Some(known);
+            self.resize(FIRST_RECORDS_BY_TOPIC);
+        } else if self.refused_bytes > 0 {
             self.resize(self.next);
-        } else if known != 0 && !self.known {
-            (self.record_bytes, self.known) = (known, true);
-            self.resize(self.max_records);
         }
     }
 
@@ -156,26 +189,26 @@ impl FetchSizer {
         self.resize((self.next / 2).max(1));
     }
 
-    /// Raises the estimated record size after a fetch of `records` records exceeded the response size limit.
+    /// Shrinks the next fetches after one of `records` records exceeded the response size limit.
     pub(crate) fn too_large(&mut self, records: u32) {
-        (self.record_bytes, self.known) = (self.record_bytes.max(self.max_response / u64::from(records.max(1))), true);
-        self.topic.store(self.record_bytes, Ordering::Relaxed);
+        self.refused_bytes = self.refused_bytes.max(self.max_response / u64::from(records.max(1)));
+        self.topic.refused_bytes.fetch_max(self.refused_bytes, Relaxed);
+        self.record_bytes.get_or_insert(self.refused_bytes);
         self.resize(self.next);
     }
 
     /// Whether a stream that was opened for `records` records per frame should be reopened, because over eight times as
-    /// many would fit the target size and the partition's `share`.
-    pub(super) fn outgrew(&mut self, records: u32, share: u64) -> bool {
-        self.resize(self.max_records);
-        self.frame_records(share) / 8 > records
+    /// many would fit the target size and `frame_bytes`.
+    pub(super) fn outgrew(&self, records: u32, frame_bytes: u64) -> bool {
+        self.frame_records(frame_bytes) / 8 > records
     }
 
     /// Whether a stream's first frame is so far above the target size that the stream should be reopened for fewer records
     /// without reading it. Streams that start together would otherwise all keep the batch size that they guessed.
     pub(super) fn rejects_first_frame(&mut self, records: u32, bytes: u64) -> bool {
-        let is_oversized = !self.known && records > 1 && bytes > 2 * TARGET_BYTES;
+        let is_oversized = self.record_bytes.is_none() && records > 1 && bytes > 2 * TARGET_BYTES;
         if is_oversized {
-            (self.record_bytes, self.known) = (bytes / u64::from(records), true);
+            self.record_bytes = Some(bytes / u64::from(records));
             self.resize(self.next);
         }
         is_oversized
@@ -185,20 +218,48 @@ impl FetchSizer {
         MIN_TARGET_BYTES.min(self.max_target)
     }
 
-    fn resize(&mut self, at_most: u32) {
-        let target = u32::try_from(self.target / self.record_bytes).unwrap_or(u32::MAX);
-        self.next = target.min(at_most).clamp(1, self.max_records);
+    fn records_for_target(&self) -> u32 {
+        let records = self.target / self.record_bytes().max(self.refused_bytes);
+        records.clamp(1, self.max_records.into()) as u32
     }
+
+    fn resize(&mut self, at_most: u32) {
+        self.next = self.records_for_target().min(at_most).max(1);
+    }
+}
+
+/// A remembered size, one response later.
+fn decayed(bytes: u64) -> u64 {
+    bytes - bytes.div_ceil(8)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn topic_of(record_bytes: u64) -> Arc<TopicSizes> {
+        Arc::new(TopicSizes { record_bytes: record_bytes.into(), ..TopicSizes::default() })
+    }
+
+    /// A sizer that requests 8,192 records.
+    fn after_small_records() -> FetchSizer {
+        let mut sizer = FetchSizer::new(8192, 64 << 20, topic_of(200));
+        (0..2).for_each(|_| sizer.on_batch(&frame_of(100, 1)));
+        sizer
+    }
+
     fn frame_of(record_size: usize, count: u64) -> RecordBatch {
-        let value = vec![0; record_size];
-        let records: Vec<_> =
-            (0..count).map(|offset| cursus_wire::Record { offset, value: &value, ..Default::default() }).collect();
+        frame_with(&vec![record_size; count as usize])
+    }
+
+    fn frame_with(sizes: &[usize]) -> RecordBatch {
+        let zeros = vec![0; sizes.iter().copied().max().unwrap()];
+        let record = |(offset, size): (u64, &usize)| cursus_wire::Record {
+            offset,
+            value: &zeros[..*size],
+            ..Default::default()
+        };
+        let records: Vec<_> = (0..).zip(sizes).map(record).collect();
         RecordBatch::parse(cursus_wire::batch::encode("t", 0, "1", false, &records)).unwrap()
     }
 
@@ -211,7 +272,7 @@ mod tests {
         }
         assert_eq!(sizer.records(), 8192);
         let next = FetchSizer::new(8192, 64 << 20, Arc::clone(&sizer.topic));
-        assert_eq!(next.records(), 8192, "another fetcher of the topic starts with the known size");
+        assert_eq!(next.records(), FIRST_RECORDS_BY_TOPIC, "another fetcher of the topic starts with the known size");
         assert!(
             FetchSizer::new(8192, 1000, Arc::clone(&sizer.topic)).estimate() <= 1000,
             "a small buffer wants small replies"
@@ -222,10 +283,39 @@ mod tests {
     }
 
     #[test]
-    fn an_occasional_large_record_does_not_shrink_the_frames_of_a_small_share() {
-        let mut sizer = FetchSizer::new(8192, 64 << 20, Arc::new(AtomicU64::new(100_000)));
-        sizer.on_batch(&frame_of(200, 10));
-        assert!(sizer.frame_records(245_000) >= 20, "{sizer:?}");
+    fn an_occasional_large_record_counts_only_towards_the_mean() {
+        let mut sizer = after_small_records();
+        let mut sizes = vec![200; 999];
+        sizes.push(500_000);
+        sizer.on_batch(&frame_with(&sizes));
+        assert!((2_500..3_000).contains(&sizer.records()), "{sizer:?}");
+        assert!((150..200).contains(&sizer.frame_records(122_500)), "{sizer:?}");
+    }
+
+    #[test]
+    fn a_response_that_lacks_the_large_records_does_not_erase_them() {
+        let mut sizer = after_small_records();
+        sizer.on_batch(&frame_with(&[200, 200_000]));
+        sizer.on_batch(&frame_of(200, 1));
+        assert!((40_000..55_000).contains(&sizer.record_bytes()), "{sizer:?}");
+        for _ in 0..5 {
+            sizer.on_batch(&frame_of(200, sizer.records().into()));
+        }
+        assert!(sizer.records() > 5_000, "{sizer:?}");
+    }
+
+    #[test]
+    fn a_refusal_is_remembered_while_the_records_are_still_small() {
+        let mut sizer = after_small_records();
+        sizer.too_large(8192);
+        let mut read = 0;
+        while read < 8192 {
+            assert!((1024..=2200).contains(&sizer.records()), "after {read} records: {sizer:?}");
+            read += sizer.records();
+            sizer.on_batch(&frame_of(100, sizer.records().into()));
+        }
+        (0..20).for_each(|_| sizer.on_batch(&frame_of(100, 10)));
+        assert_eq!(sizer.records(), 8192, "it is forgotten in the end");
     }
 
     #[test]
@@ -261,7 +351,7 @@ mod tests {
     #[test]
     fn responses_on_a_slow_network_shrink_to_about_one_second() {
         for rate in [50_000, 200_000, 1_000_000] {
-            let mut sizer = FetchSizer::new(8192, 64 << 20, Arc::new(AtomicU64::new(1_000)));
+            let mut sizer = FetchSizer::new(8192, 64 << 20, topic_of(1_000));
             let mut times = Vec::new();
             for _ in 0..50 {
                 let bytes = sizer.estimate();
@@ -275,12 +365,13 @@ mod tests {
 
     #[test]
     fn each_kind_of_response_adjusts_the_estimate() {
-        let topic = Arc::new(AtomicU64::new(8_000));
+        let topic = topic_of(8_000);
         let mut sizer = FetchSizer::new(8192, 64 << 20, Arc::clone(&topic));
         sizer.on_batch(&frame_of(100, 1));
-        assert_eq!(topic.load(Ordering::Relaxed), 7_000, "one small record lowers the estimate only slightly");
+        assert_eq!(topic.record_bytes.load(Relaxed), 7_000, "new fetchers start with nearly the former size");
+        let before = sizer.records();
         sizer.on_lost();
-        assert_eq!(u64::from(sizer.records()), TARGET_BYTES / 2 / 7_000);
+        assert_eq!(sizer.records(), before / 2);
 
         let mut fresh = FetchSizer::new(8192, 64 << 20, Arc::default());
         fresh.on_lost();
@@ -290,14 +381,15 @@ mod tests {
     }
 
     #[test]
-    fn fetchers_adopt_a_larger_record_size_from_each_other() {
-        let topic = Arc::new(AtomicU64::new(100));
-        let (mut one, mut other) =
-            (FetchSizer::new(8192, 64 << 20, Arc::clone(&topic)), FetchSizer::new(8192, 64 << 20, topic));
+    fn only_a_refusal_shrinks_the_fetches_of_other_partitions() {
+        let mut one = after_small_records();
+        let mut other = one.clone();
         one.on_batch(&frame_of(1 << 20, 1));
-        assert_eq!(other.records(), 8192);
-        other.sync_with_topic();
-        assert!(other.records() <= 2, "{other:?}");
+        other.learn_from_topic();
+        assert_eq!((one.records(), other.records()), (1, 8192));
+        one.too_large(8192);
+        other.learn_from_topic();
+        assert_eq!(other.records(), 1024);
     }
 
     #[test]
@@ -305,19 +397,17 @@ mod tests {
         let topic = Arc::default();
         let mut fetchers: Vec<_> = (0..6).map(|_| FetchSizer::new(8192, 64 << 20, Arc::clone(&topic))).collect();
         fetchers.iter_mut().for_each(|fetcher| fetcher.on_batch(&frame_of(100, 8)));
-        fetchers.iter_mut().for_each(FetchSizer::sync_with_topic);
+        fetchers.iter_mut().for_each(FetchSizer::learn_from_topic);
         assert!(fetchers.iter().all(|fetcher| fetcher.records() >= 64), "{fetchers:?}");
         let mut late = FetchSizer::new(8192, 64 << 20, Arc::default());
         late.topic = topic;
-        late.sync_with_topic();
-        assert_eq!(late.records(), 8192, "it was waiting for memory meanwhile");
+        late.learn_from_topic();
+        assert_eq!(late.records(), FIRST_RECORDS_BY_TOPIC, "it was waiting for memory meanwhile");
     }
 
     #[test]
     fn many_partitions_share_the_first_fetch_unless_the_record_size_is_known() {
-        let first = |partitions, size| {
-            FetchSizer::new(100, 64 << 20, Arc::new(AtomicU64::new(size))).among(partitions).records()
-        };
+        let first = |partitions, size| FetchSizer::new(100, 64 << 20, topic_of(size)).among(partitions).records();
         assert_eq!([1, 16, 64, 128, 1_000].map(|partitions| first(partitions, 0)), [8, 8, 2, 1, 1]);
         assert_eq!(first(1_000, 150), 100);
     }

@@ -37,7 +37,7 @@ pub(super) async fn run(fetcher: &mut Fetcher, permit: &StreamPermit) -> End {
 }
 
 async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, RequestError> {
-    let records = fetcher.sizer.frame_records(fetcher.delivery.intake.share(&fetcher.partition));
+    let records = fetcher.sizer.frame_records(fetcher.delivery.intake.frame_bytes(&fetcher.partition));
     let request = Request {
         topic: fetcher.partition.topic.clone(),
         partition: fetcher.partition.partition,
@@ -84,13 +84,20 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
                 break End::Backlog;
             }
             // With records this large, verifying a new connection costs as much as a frame. Wait as a fetch would.
-            demand = Demand::Fetch { records: 1, mean_bytes: bytes, largest_bytes: bytes, poll_records: 1 };
+            demand = Demand::Fetch { records: 1, record_bytes: bytes };
         }
         // The payload stays in the socket until memory is available, which applies backpressure.
         let reservation = match fetcher.reserve(demand, control.lost()).await {
             Ok(reservation) => reservation,
             Err(end) => break end,
         };
+        // Responses that exceed their reservations may have taken the memory meanwhile.
+        let arrival = reservation.arrival();
+        tokio::select! {
+            biased;
+            () = arrival.admit(bytes) => {}
+            () = control.lost() => break End::Restart,
+        }
         let frame = stream.next().await;
         if matches!(frame, Ok(StreamFrame::Close(_)) | Err(RequestError::Broker(_))) {
             download.on_no_records();
@@ -117,10 +124,14 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
                 if fetcher.push(batch, reservation).is_err() {
                     break End::Stale;
                 }
-                if full == BACKLOG_FRAMES {
+                // Another frame follows a full one. If it would exceed the partition's share too, leaving before the broker
+                // sends it saves its download.
+                let exceeds_share =
+                    || records > MIN_FRAME_RECORDS && bytes > fetcher.delivery.intake.share(&fetcher.partition);
+                if full == BACKLOG_FRAMES || full > 0 && exceeds_share() {
                     break End::Backlog;
                 }
-                if fetcher.sizer.outgrew(records, fetcher.delivery.intake.share(&fetcher.partition))
+                if fetcher.sizer.outgrew(records, fetcher.delivery.intake.frame_bytes(&fetcher.partition))
                     || head.memory() > OVERSIZED_FRAME && fetcher.sizer.records() < records
                 {
                     break End::Restart;

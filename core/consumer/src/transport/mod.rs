@@ -39,7 +39,7 @@ pub(crate) use error::{RequestError, is_retryable};
 pub(crate) use framed::FramedSocket;
 pub(crate) use handshake::{Credentials, Handshake, HandshakeError};
 pub(crate) use hedge::first_response;
-pub(crate) use pool::{ConnectionLease, ConnectionPool, Purpose};
+pub(crate) use pool::{ConnectionCheckout, ConnectionPool, Purpose};
 pub(crate) use probes::{ProbeConnection, ProbeKind};
 pub(crate) use recent_leaders::{Leaders, RecentLeaders};
 pub(crate) use request::{Conditions, Precondition};

@@ -86,37 +86,37 @@ impl PoolState {
 /// A pooled fetch connection, the number of partitions that use it now, and every partition that it has ever served.
 struct PooledConnection {
     connection: Connection,
-    leases: Arc<AtomicUsize>,
+    checkouts: Arc<AtomicUsize>,
     evicted: CancellationToken,
     served: BTreeSet<TopicPartition>,
 }
 
 impl PooledConnection {
-    fn lease(&mut self, pool: &Arc<ConnectionPool>, partition: &TopicPartition) -> ConnectionLease {
+    fn check_out(&mut self, pool: &Arc<ConnectionPool>, partition: &TopicPartition) -> ConnectionCheckout {
         self.served.insert(partition.clone());
-        self.leases.fetch_add(1, Ordering::Relaxed);
-        let (leases, evicted) = (Arc::clone(&self.leases), self.evicted.clone());
-        ConnectionLease { connection: self.connection.clone(), pool: Arc::clone(pool), leases, evicted }
+        self.checkouts.fetch_add(1, Ordering::Relaxed);
+        let (checkouts, evicted) = (Arc::clone(&self.checkouts), self.evicted.clone());
+        ConnectionCheckout { connection: self.connection.clone(), pool: Arc::clone(pool), checkouts, evicted }
     }
 }
 
 /// The handle through which one partition's fetcher uses a pooled connection, possibly shared with other partitions.
 /// Dropping it ends that use.
-pub(crate) struct ConnectionLease {
+pub(crate) struct ConnectionCheckout {
     pub(crate) connection: Connection,
     pool: Arc<ConnectionPool>,
-    pub(super) leases: Arc<AtomicUsize>,
+    pub(super) checkouts: Arc<AtomicUsize>,
     evicted: CancellationToken,
 }
 
-impl ConnectionLease {
+impl ConnectionCheckout {
     pub(crate) fn is_usable(&self) -> bool {
         !self.is_evicted() && !self.connection.is_dead() && !self.connection.is_suspect()
     }
 
     /// Whether no other partition uses this connection, so that a long poll on it delays no other partition.
     pub(crate) fn is_exclusive(&self) -> bool {
-        self.leases.load(Ordering::Relaxed) == 1
+        self.checkouts.load(Ordering::Relaxed) == 1
     }
 
     /// Returns a permit to hold during a long poll, unless `limit` of them are in flight to this broker.
@@ -132,7 +132,7 @@ impl ConnectionLease {
         self.evicted.is_cancelled()
     }
 
-    /// Cuts a wait short if the connection is evicted, because it stays open until every lease is dropped.
+    /// Cuts a wait short if the connection is evicted, because it stays open until every checkout is dropped.
     pub(crate) fn until_evicted<F: Future>(&self, wait: F) -> impl Future<Output = Option<F::Output>> {
         self.evicted.run_until_cancelled(wait)
     }
@@ -146,7 +146,7 @@ impl ConnectionLease {
             let silent = Instant::now() - duration / 2;
             let other = self
                 .pool
-                .lease_on(self.connection.address(), partition, |connection| connection.is_active_since(silent));
+                .check_out_on(self.connection.address(), partition, |connection| connection.is_active_since(silent));
             if !other.connection.is_ready().await {
                 // The other connection could not be opened, so the broker itself is unreachable. Wait before trying
                 // again.
@@ -159,15 +159,15 @@ impl ConnectionLease {
     }
 }
 
-impl fmt::Debug for ConnectionLease {
+impl fmt::Debug for ConnectionCheckout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ConnectionLease({})", self.connection.address())
+        write!(f, "ConnectionCheckout({})", self.connection.address())
     }
 }
 
-impl Drop for ConnectionLease {
+impl Drop for ConnectionCheckout {
     fn drop(&mut self) {
-        self.leases.fetch_sub(1, Ordering::Relaxed);
+        self.checkouts.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -303,45 +303,45 @@ impl ConnectionPool {
     /// The broker keeps a read position (cursor) per connection and partition, which overrides the requested offset, so
     /// the pool never hands out a connection twice for the same partition. This holds for both wire versions: later v2
     /// brokers also key cursors by generation, but a client cannot tell them from earlier ones.
-    pub(crate) fn lease(self: &Arc<Self>, address: &Address, partition: &TopicPartition) -> ConnectionLease {
-        self.lease_on(address, partition, |connection| !connection.is_suspect())
+    pub(crate) fn check_out(self: &Arc<Self>, address: &Address, partition: &TopicPartition) -> ConnectionCheckout {
+        self.check_out_on(address, partition, |connection| !connection.is_suspect())
     }
 
     /// Returns a handle to a fetch connection that passes `is_trusted`, or to a new one. Connections that fail the
     /// check do not count towards `max_connections_per_broker`, but the total stays within twice that limit.
-    fn lease_on(
+    fn check_out_on(
         self: &Arc<Self>,
         address: &Address,
         partition: &TopicPartition,
         is_trusted: impl Fn(&Connection) -> bool,
-    ) -> ConnectionLease {
+    ) -> ConnectionCheckout {
         let mut state = self.state();
         let connections = state.fetching.entry(address.clone()).or_default();
-        connections.retain(|pooled| !pooled.connection.is_dead() && pooled.leases.load(Ordering::Relaxed) > 0);
+        connections.retain(|pooled| !pooled.connection.is_dead() && pooled.checkouts.load(Ordering::Relaxed) > 0);
         let silent = connections.iter().filter(|pooled| !is_trusted(&pooled.connection)).count();
         let full = connections.len() >= self.max_fetching + silent.min(self.max_fetching);
-        let leases = |pooled: &PooledConnection| pooled.leases.load(Ordering::Relaxed);
+        let checkouts = |pooled: &PooledConnection| pooled.checkouts.load(Ordering::Relaxed);
         let fresh =
             |pooled: &&mut PooledConnection| !pooled.served.contains(partition) && is_trusted(&pooled.connection);
-        if full && let Some(pooled) = connections.iter_mut().filter(fresh).min_by_key(|pooled| leases(pooled)) {
-            return pooled.lease(self, partition);
+        if full && let Some(pooled) = connections.iter_mut().filter(fresh).min_by_key(|pooled| checkouts(pooled)) {
+            return pooled.check_out(self, partition);
         }
         if full {
             // The pool is full, and each connection is silent or has already served this partition. Evict a silent one,
             // or else the one that the fewest partitions use.
-            let worst = |i: &usize| (is_trusted(&connections[*i].connection), leases(&connections[*i]));
+            let worst = |i: &usize| (is_trusted(&connections[*i].connection), checkouts(&connections[*i]));
             let worst = (0..connections.len()).min_by_key(worst).unwrap_or(0);
             connections.swap_remove(worst).evicted.cancel();
         }
         let mut pooled = PooledConnection {
             connection: self.open(address.clone(), ()),
-            leases: Arc::default(),
+            checkouts: Arc::default(),
             evicted: CancellationToken::new(),
             served: BTreeSet::new(),
         };
-        let lease = pooled.lease(self, partition);
+        let checkout = pooled.check_out(self, partition);
         connections.push(pooled);
-        lease
+        checkout
     }
 
     /// Marks every connection without traffic since `silent` as suspect, so that new requests avoid it. A NAT or

@@ -450,31 +450,34 @@ async fn call_any_tries_the_next_broker_if_one_is_slow() {
 async fn fetchers_share_connections_and_none_serves_a_partition_twice() {
     let (pool, _connections) = pool(&[Peer::Silent]);
     let (address, topic) = (Address::new("0", 9000), Topic::new("t").unwrap());
-    let lease = |number: u32| pool.lease(&address, &TopicPartition::new(topic.clone(), number));
-    let same = |one: &ConnectionLease, other: &ConnectionLease| Arc::ptr_eq(&one.leases, &other.leases);
-    let (first, second) = (lease(0), lease(1));
+    let checkout = |number: u32| pool.check_out(&address, &TopicPartition::new(topic.clone(), number));
+    let same = |one: &ConnectionCheckout, other: &ConnectionCheckout| Arc::ptr_eq(&one.checkouts, &other.checkouts);
+    let (first, second) = (checkout(0), checkout(1));
     assert!(!same(&first, &second) && first.is_exclusive() && second.is_exclusive());
-    let third = lease(2);
+    let third = checkout(2);
     assert!(
         same(&first, &third) && !first.is_exclusive() && !third.is_exclusive(),
         "there are two connections at most"
     );
-    assert!(same(&second, &lease(3)), "the connection with fewer leases");
+    assert!(same(&second, &checkout(3)), "the connection with fewer checkouts");
     drop(third);
     assert!(first.is_exclusive());
 
-    let again = lease(0);
+    let again = checkout(0);
     assert!(same(&second, &again), "the second connection has not served this partition");
     drop(again);
-    let once_more = lease(0);
+    let once_more = checkout(0);
     assert!(!same(&first, &once_more) && !same(&second, &once_more), "both connections have served this partition");
-    assert!([&first, &second].iter().filter(|lease| lease.is_evicted()).count() == 1, "one connection is evicted");
+    assert!(
+        [&first, &second].iter().filter(|checkout| checkout.is_evicted()).count() == 1,
+        "one connection is evicted"
+    );
 
-    let is_shared = |lease: ConnectionLease| same(&second, &lease) || same(&once_more, &lease);
+    let is_shared = |checkout: ConnectionCheckout| same(&second, &checkout) || same(&once_more, &checkout);
     pool.release_topic(&Topic::new("u").unwrap());
-    assert!(is_shared(lease(4)), "releasing another topic keeps these connections");
+    assert!(is_shared(checkout(4)), "releasing another topic keeps these connections");
     pool.release_topic(&topic);
-    assert!(!is_shared(lease(5)));
+    assert!(!is_shared(checkout(5)));
 }
 
 /// Reports one handshake result per second, and returns which of them caused a fatal error.

@@ -43,8 +43,8 @@ struct Candidate {
 }
 
 impl Budget {
-    pub(super) fn new(limit: u64) -> Self {
-        Self { limit, read_ahead: ReadAhead::new(limit), ..Self::default() }
+    pub(super) fn new(limit: u64, turn: usize) -> Self {
+        Self { limit, read_ahead: ReadAhead::new(limit, turn), ..Self::default() }
     }
 
     pub(crate) fn buffered(&self) -> u64 {

@@ -9,7 +9,8 @@ use tokio::{sync::oneshot, time::Instant};
 
 use super::demand::{Demand, Size};
 use super::partition::{PartitionState, Start};
-use super::{budget::Budget, end_offsets::PartitionEnd, finish_rule::FinishRule, round_robin::RoundRobin};
+use super::round_robin::{MAX_TURN, RoundRobin};
+use super::{budget::Budget, end_offsets::PartitionEnd, finish_rule::FinishRule};
 use crate::batch::{AssignmentEpoch, Frame, Slice};
 use crate::types::TopicPartition;
 
@@ -53,8 +54,9 @@ impl std::ops::Deref for Buffer {
 }
 
 impl Buffer {
-    pub(super) fn new(limit: u64) -> Self {
-        Self { budget: Budget::new(limit), ..Self::default() }
+    pub(super) fn new(limit: u64, max_poll_records: usize) -> Self {
+        let turn = max_poll_records.min(MAX_TURN);
+        Self { budget: Budget::new(limit, turn), order: RoundRobin::new(turn), ..Self::default() }
     }
 
     pub(crate) fn counts(&self) -> Counts {
@@ -126,7 +128,7 @@ impl Buffer {
 
     /// Discards all records and fails the waiting fetchers. Offsets remain for the final commit.
     pub(crate) fn seal(&mut self) {
-        self.order = RoundRobin::default();
+        self.order.retain(|_| false);
         for state in self.partitions.values_mut() {
             clear_queue(state, &mut self.budget);
             state.deferred.clear();
@@ -191,6 +193,7 @@ impl Buffer {
     ) -> Result<(u64, bool), Stale> {
         let state = self.partitions.get_mut(partition);
         let state = state.filter(|state| (state.epoch, state.fetch_epoch) == (epoch, fetch_epoch)).ok_or(Stale)?;
+        state.usage.last_response_bytes = Some(batch.frame().len() as u64);
         let records = batch.position_of(state.fetched)..batch.len();
         self.counts.dropped += records.start as u64;
         let records = match &mut state.end {
@@ -331,7 +334,10 @@ impl Buffer {
         self.budget.subtract(state, bytes);
         let before = (state.paused, state.suspended);
         set(state);
-        self.version += u64::from((state.paused, state.suspended) != before);
+        if (state.paused, state.suspended) != before {
+            self.version += 1;
+            state.pause_changed_at = Some(Instant::now());
+        }
         self.budget.add(state, bytes);
         match (was_parked, state.is_parked()) {
             (false, true) => self.order.remove(partition),
@@ -378,7 +384,6 @@ impl Buffer {
         change(state);
         state.evicted = false;
         state.usage.on_seek();
-        self.budget.read_ahead.on_discarded(state.buffered);
         discard_prefetched(state, &mut self.budget);
         state.fetched = state.progress.position();
         state.deferred.clear();
@@ -443,13 +448,13 @@ impl Buffer {
     /// Discards the buffered records of the largest parked partition, if `bytes` that have to wait depend on that.
     /// Returns true if it did.
     pub(crate) fn evict_for(&mut self, bytes: u64) -> bool {
-        if !self.budget.must_evict_for(bytes) {
+        // While all partitions are parked, the application could not take the records that would get the memory.
+        if !self.budget.must_evict_for(bytes) || self.partitions.values().all(PartitionState::is_parked) {
             return false;
         }
         let parked = self.partitions.values_mut().filter(|state| state.is_parked() && !state.queue.is_empty());
         let Some(state) = parked.max_by_key(|state| state.buffered) else { return false };
         state.evicted = true;
-        self.budget.read_ahead.on_discarded(state.buffered);
         discard_prefetched(state, &mut self.budget);
         true
     }

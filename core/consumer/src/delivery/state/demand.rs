@@ -7,9 +7,8 @@ use crate::{batch::AssignmentEpoch, types::TopicPartition};
 /// The fetch or stream frame for which a fetcher requests memory.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Demand {
-    /// A fetch of at most `records`, which may be made smaller. A poll returns at most `poll_records`. The mean size
-    /// of a record counts against the read-ahead, and the largest against the memory.
-    Fetch { records: u32, mean_bytes: u64, largest_bytes: u64, poll_records: u64 },
+    /// A fetch of at most `records` of this mean size, which may be made smaller.
+    Fetch { records: u32, record_bytes: u64 },
     /// A stream's frame of this many bytes.
     Frame(u64),
 }

@@ -49,7 +49,12 @@ pub(crate) struct Inner {
 }
 
 impl Inner {
-    pub(crate) fn new(topic: Option<Topic>, max_buffered: u64, commit_mode: CommitMode) -> Self {
+    pub(crate) fn new(
+        topic: Option<Topic>,
+        max_buffered: u64,
+        max_poll_records: usize,
+        commit_mode: CommitMode,
+    ) -> Self {
         Self {
             state: State::New,
             fatal: None,
@@ -57,7 +62,7 @@ impl Inner {
             leases: Vec::new(),
             ack_lease: None,
             topics: topics::Topics::new(topic),
-            buffer: buffer::Buffer::new(max_buffered),
+            buffer: buffer::Buffer::new(max_buffered, max_poll_records),
             polls: poll_state::PollState::new(),
             mode_rule: FinishRule::of(commit_mode),
             run: None,

@@ -13,6 +13,7 @@ use crate::settings::{CommitMode, Spelling};
 pub(crate) struct Config {
     pub(crate) consumer_id: u64,
     pub(crate) max_buffered: u64,
+    pub(crate) max_poll_records: usize,
     pub(crate) max_poll_bytes: usize,
     pub(crate) commit_mode: CommitMode,
     pub(crate) spelling: Spelling,
@@ -32,7 +33,7 @@ pub(crate) struct Monitor {
 
 impl Monitor {
     pub(crate) fn new(config: Config, topic: Option<Topic>) -> Self {
-        let inner = Mutex::new(Inner::new(topic, config.max_buffered, config.commit_mode));
+        let inner = Mutex::new(Inner::new(topic, config.max_buffered, config.max_poll_records, config.commit_mode));
         Self { inner, changed: Arc::default(), armed: AtomicUsize::new(0), resumed: Notify::new(), config }
     }
 

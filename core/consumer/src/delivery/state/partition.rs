@@ -32,6 +32,8 @@ pub(crate) struct PartitionState {
     pub(crate) throttled: bool,
     /// Paused internally, because the member's session may have expired.
     pub(crate) suspended: bool,
+    /// When `paused` or `suspended` last changed.
+    pub(crate) pause_changed_at: Option<Instant>,
     /// Buffered records were evicted during a pause, and must be fetched again on resume.
     pub(crate) evicted: bool,
     /// The partition is being revoked or unsubscribed. No more records are delivered, but commits still succeed.

@@ -4,19 +4,25 @@ use std::collections::VecDeque;
 
 use crate::types::TopicPartition;
 
-/// How many records one partition delivers before the next has its turn: half of the default `max_poll_records`. A
+/// The most records that one partition delivers before the next has its turn: half of the default `max_poll_records`. A
 /// smaller value lowers the latency of other partitions but makes worse use of the CPU cache.
-pub(crate) const QUANTUM: usize = 250;
+pub(crate) const MAX_TURN: usize = 250;
 
 /// The partitions with deliverable records, the current one first.
 #[derive(Default)]
 pub(super) struct RoundRobin {
     partitions: VecDeque<TopicPartition>,
+    /// How many records a partition delivers in its turn.
+    turn: usize,
     /// How many records the current partition has delivered in this round.
     delivered: usize,
 }
 
 impl RoundRobin {
+    pub(super) fn new(turn: usize) -> Self {
+        Self { turn, ..Self::default() }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.partitions.is_empty()
     }
@@ -30,12 +36,12 @@ impl RoundRobin {
         if self.partitions.len() <= 1 {
             return self.partitions.front().map(|only| (only, usize::MAX));
         }
-        if self.delivered >= QUANTUM {
+        if self.delivered >= self.turn {
             let served = self.partitions.pop_front();
             self.partitions.extend(served);
             self.delivered = 0;
         }
-        let limit = QUANTUM - self.delivered;
+        let limit = self.turn - self.delivered;
         self.partitions.front().map(|partition| (partition, limit))
     }
 

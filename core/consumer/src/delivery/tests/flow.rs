@@ -98,6 +98,23 @@ fn paused_records_are_evicted_under_pressure_and_fetched_again() {
 }
 
 #[test]
+fn a_response_evicts_nothing_while_all_partitions_are_paused() {
+    let size = frame("t", 0, 0..10).frame().len() as u64;
+    let delivery = delivery(size + 10, false);
+    install(&delivery, &[(0, 0), (1, 0)]);
+    let reserved = delivery.intake.reserve(&tp(1), epoch(&delivery, 1), 0, Demand::Frame(1)).now_or_never();
+    let arrival = reserved.unwrap().unwrap().arrival();
+    push(&delivery, 0, epoch(&delivery, 0), 0..10).unwrap();
+    delivery.flow.pause(&[tp(0), tp(1)]).unwrap();
+    let mut admitted = Box::pin(arrival.admit(size));
+    assert!((&mut admitted).now_or_never().is_none());
+    assert_eq!(delivery.assignment.get(&tp(0)).unwrap().buffered, size);
+    delivery.flow.resume(&[tp(1)]).unwrap();
+    assert!(admitted.now_or_never().is_some(), "a resumed partition needs the memory");
+    assert_eq!(delivery.assignment.get(&tp(0)).unwrap().buffered, 0);
+}
+
+#[test]
 fn a_handler_that_completes_after_a_seek_or_its_run_stores_nothing() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0)]);

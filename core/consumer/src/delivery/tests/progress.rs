@@ -9,7 +9,7 @@ const MODES: [CommitMode; 4] = [CommitMode::Auto, CommitMode::Manual, CommitMode
 
 /// Assigns partition 0, with ten buffered records.
 fn filled(mode: CommitMode) -> Arc<Delivery> {
-    let delivery = Arc::new(Delivery::new(1, Some(topic()), 1 << 20, usize::MAX, mode, Spelling::Snake));
+    let delivery = Arc::new(Delivery::new(1, Some(topic()), 1 << 20, 500, usize::MAX, mode, Spelling::Snake));
     install(&delivery, &[(0, 0)]);
     refetch(&delivery);
     delivery

@@ -1,0 +1,36 @@
+//! Chooses the group that a fetcher's requests name. A broker starts a read at that group's committed offset, if there is
+//! one, instead of at the requested offset.
+
+use super::mode::Mode;
+use crate::delivery::PartitionSnapshot;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadGroup {
+    /// The consumer's cooperative group, with the partition's ownership token.
+    WithToken,
+    /// The consumer's group. It is preferred where it is safe, because the stream of a partition's new owner then
+    /// replaces the previous owner's.
+    Own,
+    /// A name that never commits, so that the broker starts at the requested offset.
+    Scratch,
+}
+
+impl ReadGroup {
+    /// With `consults_coordinator`, a leader asks the named group's coordinator for the committed offset at each read.
+    pub(super) fn choose(state: &PartitionSnapshot, mode: &Mode, has_token: bool, consults_coordinator: bool) -> Self {
+        // After a seek, a transaction may have committed further than this consumer knows.
+        let has_moved = state.seek_epoch > 0;
+        let is_contested = mode.is_stream && (mode.was_replaced || mode.lost_streams > 1);
+        if has_moved || is_contested {
+            return Self::Scratch;
+        }
+        // A read with a token starts at the committed offset or later, and one without exactly there.
+        if has_token && !mode.avoids_group && Some(state.fetched) >= state.committed {
+            Self::WithToken
+        } else if !consults_coordinator && state.fetched == state.committed.unwrap_or(0) {
+            Self::Own
+        } else {
+            Self::Scratch
+        }
+    }
+}

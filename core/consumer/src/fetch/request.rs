@@ -1,0 +1,143 @@
+//! Sends one fetch request, hedges it if its connection stays silent, and accounts for the memory of its response.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use cursus_net::BoxFuture;
+use cursus_wire::{Meaning, RecordBatch, Request, command::Consume, extended::Fenced};
+use futures_util::TryFutureExt;
+use tokio::time::Instant;
+
+use super::fetcher::{End, Fetcher};
+use super::{download::Download, mismatch::wrong_partition};
+use crate::transport::{Conditions, Connection, ConnectionCheckout, Head, RequestError, first_response};
+use crate::{delivery::Reservation, health::Health};
+
+/// Fetches as many records as are reserved, with a long poll of `wait` unless that is zero.
+pub(super) async fn fetch(
+    fetcher: &mut Fetcher,
+    checkout: &mut ConnectionCheckout,
+    control: &Connection,
+    wait: Duration,
+    reservation: &Reservation,
+) -> Result<RecordBatch, End> {
+    let records = reservation.records();
+    let request = Consume {
+        topic: fetcher.partition.topic.clone(),
+        partition: fetcher.partition.partition,
+        offset: fetcher.position,
+        member: fetcher.member.clone(),
+        group: Some(fetcher.group()),
+        generation: Some(fetcher.generation),
+        isolation: Some(fetcher.isolation),
+        batch: Some(records),
+        wait_ms: (!wait.is_zero()).then_some(wait.as_millis() as u64),
+    };
+    let batch = match hedged_fetch(fetcher, checkout, control, request, wait, reservation).await {
+        Ok(reply) => reply.0,
+        Err(error) if error.means(&Meaning::ReplyTooLarge) => {
+            fetcher.sizer.too_large(records);
+            return Err(End::TooLarge { records, reason: error.to_string() });
+        }
+        Err(RequestError::Broker(error)) => return Err(End::Rejected(error)),
+        Err(RequestError::Withdrawn(_)) => return Err(End::Restart),
+        Err(RequestError::Unsent(reason)) => return Err(End::Lost(reason)),
+        Err(RequestError::Lost(reason) | RequestError::Corrupt(reason)) => {
+            fetcher.sizer.on_lost();
+            return Err(End::Lost(reason));
+        }
+    };
+    if let Some(problem) = wrong_partition(&fetcher.partition, &batch) {
+        checkout.connection.poison();
+        return Err(End::Lost(format!("{}: {problem}", checkout.connection.address())));
+    }
+    Ok(batch)
+}
+
+/// Completes if the broker's `control` connection ends while `connection` is not being read.
+pub(super) async fn lost_while_paused(connection: &Connection, control: &Connection) {
+    control.lost().await;
+    if !connection.is_paused() {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Sends a fetch, and a duplicate on a second connection if the first stays silent. `checkout`, the fetcher's share of a
+/// connection, moves to the connection that responds first.
+async fn hedged_fetch(
+    fetcher: &mut Fetcher,
+    checkout: &mut ConnectionCheckout,
+    control: &Connection,
+    request: Consume,
+    wait: Duration,
+    reservation: &Reservation,
+) -> Result<<Consume as Request>::Reply, RequestError> {
+    let (sent, time) = (Instant::now(), fetcher.request_timeout + wait);
+    // When the response began to be read. Measuring from then excludes the wait for memory and for earlier responses.
+    let admitted = Arc::new(Mutex::new(sent));
+    let (connection, request) = (checkout.connection.clone(), Fenced(request, fetcher.tokens.clone()));
+    let health = Arc::clone(&fetcher.health);
+    let mut first = pin!(fetch_on(&connection, &request, time, reservation, &admitted, &health));
+    let hedge = tokio::select! {
+        biased;
+        result = &mut first => {
+            if let Ok(reply) = &result {
+                let admitted = *admitted.lock().unwrap_or_else(PoisonError::into_inner);
+                fetcher.sizer.on_transfer(reply.0.frame().len() as u64, admitted.elapsed());
+            }
+            return result;
+        }
+        () = lost_while_paused(&connection, control) => {
+            connection.mark_suspect();
+            return Err(RequestError::Withdrawn(format!("{} may have restarted", connection.address())));
+        }
+        // Before duplicating the fetch, also wait for the long-poll time, because an earlier request on this connection
+        // may be a long poll.
+        hedge = checkout.hedge(&fetcher.partition, sent, fetcher.hedge_delay + fetcher.wait) => hedge,
+    };
+    let other = hedge.connection.clone();
+    let again = Fenced(Consume { group: Some(fetcher.scratch_group.clone()), ..request.0.clone() }, Vec::new());
+    let first = first.map_ok(|reply| (reply, false));
+    let second = pin!(fetch_on(&other, &again, time, reservation, &admitted, &health).map_ok(|reply| (reply, true)));
+    let (reply, moved) = first_response(first, second).await?;
+    if moved {
+        (*checkout, fetcher.group, fetcher.tokens) = (hedge, None, Vec::new());
+        fetcher.is_verified = false;
+    } else {
+        // The first connection was only slow, so wait longer before duplicating the next fetch.
+        fetcher.hedge_delay *= 2;
+    }
+    Ok(reply)
+}
+
+/// Sends a fetch on one connection, and records in `admitted` when the transfer of the response starts.
+async fn fetch_on(
+    connection: &Connection,
+    request: &Fenced<Consume>,
+    time: Duration,
+    reservation: &Reservation,
+    admitted: &Arc<Mutex<Instant>>,
+    health: &Arc<Health>,
+) -> Result<<Consume as Request>::Reply, RequestError> {
+    let (arrival, admitted) = (Arc::new(reservation.arrival()), Arc::clone(admitted));
+    let download = Arc::new(Download::new(Arc::clone(health)));
+    let (arriving, downloading) = (Arc::clone(&arrival), Arc::clone(&download));
+    let admit = move |head: Head| -> BoxFuture<'static, ()> {
+        downloading.on_head(head);
+        let (arrival, admitted) = (Arc::clone(&arriving), Arc::clone(&admitted));
+        Box::pin(async move {
+            arrival.admit(head.memory() as u64).await;
+            *admitted.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        })
+    };
+    let conditions = Conditions { admit: Some(Box::new(admit)), ..Conditions::default() };
+    let result = connection.call_within(request, time, conditions).await;
+    if matches!(&result, Ok(reply) if reply.0.is_empty()) || matches!(result, Err(RequestError::Broker(_))) {
+        download.on_no_records();
+    }
+    if result.is_err() {
+        arrival.lost();
+    }
+    result
+}
