@@ -5,7 +5,6 @@
 //! of its time between faults. Network and randomness are injected, and the core's `select!` calls have a fixed order.
 
 mod application;
-pub mod catch_up;
 mod draw;
 pub mod failure_costs;
 mod handlers;
@@ -20,6 +19,7 @@ mod scene;
 mod shrink;
 mod starvation;
 mod topics;
+pub mod workloads;
 mod world;
 
 pub use handlers::{HandlerOutcome, run_handlers};

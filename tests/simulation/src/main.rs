@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use cursus_simulation::catch_up::run_catch_up;
+use cursus_simulation::workloads::run_catch_up;
 use cursus_simulation::{
     Checks, HandlerOutcome, Outcome, Plan, run, run_handlers, run_incidents, run_lost_tails, run_pattern_jobs,
     run_progress, shrink,

@@ -1,7 +1,6 @@
 //! Scripted scenarios that random schedules rarely produce.
 
 mod beyond;
-mod catch_up;
 mod cluster_restarts;
 mod connections;
 mod cut_offs;
@@ -31,6 +30,7 @@ mod topics;
 mod unread;
 mod warnings;
 mod windows;
+mod workloads;
 
 use cursus_embedded::{ClusterConfig, Options, WireVersion};
 

@@ -6,6 +6,8 @@ use cursus_consumer::{Batching, Consumer};
 use cursus_simulation::{Scene, play};
 use tokio::time::{Instant, sleep};
 
+use crate::warnings::Warnings;
+
 const SECOND: Duration = Duration::from_secs(1);
 
 fn append(scene: &Scene, partition: u32, records: usize) {
@@ -112,24 +114,58 @@ fn a_long_pause_opens_no_connection() {
     });
 }
 
+fn streams(scene: &Scene) -> usize {
+    scene.cluster.requests().iter().filter(|request| request.command == "STREAM").count()
+}
+
+/// Returns a consumer with a small buffer that streams one partition.
+async fn streaming(scene: &Scene) -> Consumer {
+    scene.cluster.create_topic("t", 1).unwrap();
+    append(scene, 0, 1);
+    let consumer = scene.consumer(&[("max_buffered_bytes", (1u64 << 20).into())]);
+    consumer.poll(None).await.unwrap();
+    sleep(5 * SECOND).await;
+    consumer
+}
+
 #[test]
 fn streaming_resumes_after_the_application_has_caught_up() {
     play(crate::default_cluster(), async |scene| {
-        scene.cluster.create_topic("t", 1).unwrap();
-        append(scene, 0, 1);
-        let consumer = scene.consumer(&[("max_buffered_bytes", (1u64 << 20).into())]);
-        let streams = || scene.cluster.requests().iter().filter(|request| request.command == "STREAM").count();
-        consumer.poll(None).await.unwrap();
-        sleep(5 * SECOND).await;
+        let (log, consumer) = (Warnings::capture(), streaming(scene).await);
         for delay in [2, 8, 32] {
-            let before = streams();
+            let before = streams(scene);
             append(scene, 0, 5_000);
             while !consumer.poll(Some(SECOND / 2)).await.unwrap().is_empty() {
                 sleep(SECOND / 5).await;
             }
-            assert_eq!(streams(), before);
+            assert_eq!(streams(scene), before);
             sleep((delay + 1) * SECOND).await;
-            assert_eq!(streams(), before + 1, "after {delay} s");
+            assert_eq!(streams(scene), before + 1, "after {delay} s");
+        }
+        let lines = log.hints_containing("fallen behind");
+        let delays: Vec<_> = lines.iter().filter_map(|line| line.rsplit(' ').next()).collect();
+        assert_eq!(delays, ["8s", "32s"], "{lines:?}");
+    });
+}
+
+#[test]
+fn pauses_do_not_lengthen_the_delay_before_a_stream() {
+    play(crate::default_cluster(), async |scene| {
+        let consumer = streaming(scene).await;
+        for pause in 0..4 {
+            let before = streams(scene);
+            append(scene, 0, 10_000);
+            // The consumer leaves the stream, but is too fast to make a fetch wait for long.
+            for _ in 0..8 {
+                consumer.poll(None).await.unwrap();
+                sleep(SECOND / 50).await;
+            }
+            consumer.pause(&consumer.assignment()).unwrap();
+            sleep(5 * SECOND).await;
+            consumer.resume(&consumer.assignment()).unwrap();
+            while !consumer.poll(Some(SECOND / 2)).await.unwrap().is_empty() {}
+            sleep(3 * SECOND).await;
+            assert!(streams(scene) > before, "after pause {pause}");
         }
     });
 }

@@ -1,11 +1,11 @@
 //! The applications that work off a backlog.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use cursus_consumer::{Batch, Batching, Consumer, Failure, Handler, Ordering, Record, RunOptions, TopicPartition};
 use tokio::time::{Duration, Instant, sleep};
 
+use super::ledger::Ledger;
 use crate::draw::Draw;
 
 const TICK: Duration = Duration::from_millis(10);
@@ -31,38 +31,27 @@ pub enum Service {
     Nacks(Duration, u64),
 }
 
-/// Counts an application's processed records and calls of `nack`.
-#[derive(Debug, Default)]
-pub(super) struct Tally {
-    /// How often each offset of each partition was processed.
-    pub(super) calls: Vec<Vec<u8>>,
-    pub(super) processed: u64,
-    pub(super) nacks: u64,
-}
-
 #[derive(Clone)]
 pub(super) struct Application {
     consumer: Consumer,
-    tally: Arc<Mutex<Tally>>,
+    ledger: Ledger,
     /// The records of the partitions that [`Service::PartlyUnavailable`] can always handle.
     available: u64,
 }
 
-impl Application {
-    pub(super) fn new(consumer: Consumer, partitions: u32, records_each: u64) -> Self {
-        let tally = Tally { calls: vec![vec![0; records_each as usize]; partitions as usize], ..Tally::default() };
-        let available = u64::from(partitions - partitions / 4) * records_each;
-        Self { consumer, tally: Arc::new(Mutex::new(tally)), available }
-    }
+fn has_outage(partition: u32) -> bool {
+    partition % 4 == 3
+}
 
-    pub(super) fn tally(&self) -> MutexGuard<'_, Tally> {
-        self.tally.lock().expect("nothing panics under this lock")
+impl Application {
+    /// `backlog` has the number of records in each partition.
+    pub(super) fn new(consumer: Consumer, ledger: Ledger, backlog: &[u64]) -> Self {
+        let available = (0..).zip(backlog).filter(|(partition, _)| !has_outage(*partition)).map(|(_, it)| it).sum();
+        Self { consumer, ledger, available }
     }
 
     fn process(&self, record: &Record) {
-        let mut tally = self.tally();
-        tally.calls[record.partition().partition as usize][record.offset() as usize] += 1;
-        tally.processed += 1;
+        self.ledger.on_processed(record);
     }
 
     /// Consumes until it is cancelled or fails.
@@ -83,12 +72,13 @@ impl Application {
         Ok(())
     }
 
-    async fn handle(&self, options: RunOptions, time: Duration, has_outage: bool) -> Result<(), String> {
+    async fn handle(&self, options: RunOptions, time: Duration, may_fail: bool) -> Result<(), String> {
         let this = self.clone();
         let handler = Handler::records(move |record| {
             let this = this.clone();
             async move {
-                if has_outage && record.partition().partition % 4 == 3 && this.tally().processed < this.available {
+                let is_down = may_fail && has_outage(record.partition().partition);
+                if is_down && this.ledger.totals().processed < this.available {
                     return Err(Failure::unavailable("no connection"));
                 }
                 sleep(time).await;
@@ -148,7 +138,7 @@ impl Application {
                 sleep(time).await;
                 if draw.one_in(one_in) {
                     self.consumer.nack(&record)?;
-                    self.tally().nacks += 1;
+                    self.ledger.on_nack();
                     sleep(50 * TICK).await;
                     break;
                 }
