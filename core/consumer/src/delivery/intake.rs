@@ -50,10 +50,11 @@ impl Intake {
         buffer.get(partition).map_or(0, |state| buffer.budget.read_ahead.frame_bytes(state, buffer.budget.buffered()))
     }
 
-    /// The bytes that a partition may buffer even if memory is scarce.
-    pub(crate) fn share(&self, partition: &TopicPartition) -> u64 {
-        let buffer = &self.0.lock_keeping_leases().buffer;
-        buffer.get(partition).map_or(0, |state| buffer.budget.read_ahead.share(state))
+    /// Whether a stream's frame is one of several that exceed their partitions' shares.
+    pub(crate) fn is_flood(&self, partition: &TopicPartition, bytes: u64) -> bool {
+        let buffer = &self.0.lock().buffer;
+        let is_flood = |state| buffer.budget.read_ahead.is_flood(state, bytes, buffer.budget.buffered());
+        buffer.get(partition).is_some_and(is_flood)
     }
 
     /// When the partition was last paused or resumed, except by handlers that have stalled.

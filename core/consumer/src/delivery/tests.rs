@@ -10,7 +10,7 @@ use tokio::time::Duration;
 use super::*;
 use crate::batch::tests::frame;
 use crate::batch::{AssignmentEpoch, Batch};
-use crate::delivery::state::round_robin::MAX_TURN;
+use crate::delivery::state::{FinishRule, buffer::Buffer, round_robin::MAX_TURN};
 use crate::error::{ErrorKind, Result};
 use crate::types::{Iteration, Rebalance, State, TopicPartition};
 use cursus_wire::Topic;
@@ -503,4 +503,14 @@ fn a_turn_is_at_most_one_poll() {
         push(&delivery, partition, epoch(&delivery, partition), 0..4).unwrap();
     }
     assert_eq!(runs(std::iter::from_fn(|| delivery.polls.try_next(1).unwrap())), [(0, 2), (1, 2), (0, 2), (1, 2)]);
+}
+
+#[test]
+fn short_polls_do_not_shorten_the_turns_of_handlers() {
+    let mut buffer = Buffer::new(1 << 30, 1);
+    for partition in [0, 1] {
+        buffer.insert(&tp(partition), Start { position: 0, committed: None }, None);
+        buffer.push(&tp(partition), buffer[&tp(partition)].epoch, 0, frame("t", partition, 0..10)).unwrap();
+    }
+    assert_eq!(buffer.pop(10, FinishRule::Handler, tokio::time::Instant::now()).unwrap().records.len(), 10);
 }

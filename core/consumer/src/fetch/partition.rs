@@ -73,7 +73,7 @@ enum Source {
 pub(crate) struct Exit {
     run: u64,
     end: End,
-    sizer: FetchSizer,
+    sizer: Box<FetchSizer>,
     stream_delay: StreamDelay,
     fetch_epoch: u64,
     scratch_group: Group,
@@ -259,7 +259,7 @@ impl PartitionFetch {
 
     pub(super) fn on_exit(&mut self, exit: Exit, backoff: &mut Backoff) -> Result<Retry> {
         let Exit { end, sizer, stream_delay, fetch_epoch, scratch_group, has_succeeded, .. } = exit;
-        (self.task, self.sizer) = (None, sizer);
+        (self.task, self.sizer) = (None, *sizer);
         self.mode.stream_delay = stream_delay;
         let is_failure =
             matches!(end, End::Lost(_) | End::Rejected(_) | End::TooLarge { .. } | End::Closed { .. } | End::Behind(_));
@@ -400,7 +400,7 @@ async fn run_fetcher(mut fetcher: Fetcher, source: Source, group: Group, run: u6
         Source::Kept(checkout) | Source::New(checkout) => polling::run(&mut fetcher, checkout).await,
     };
     let Fetcher { sizer, stream_delay, fetch_epoch, scratch_group, has_succeeded, .. } = { fetcher };
-    Exit { run, end, sizer, stream_delay, fetch_epoch, scratch_group, has_succeeded }
+    Exit { run, end, sizer: Box::new(sizer), stream_delay, fetch_epoch, scratch_group, has_succeeded }
 }
 
 /// Whether the leader may have failed the read because it could not reach the coordinator of the named group.

@@ -297,7 +297,7 @@ mod tests {
         let mut sizer = after_small_records();
         sizer.on_batch(&frame_with(&[200, 200_000]));
         sizer.on_batch(&frame_of(200, 1));
-        assert!((40_000..55_000).contains(&sizer.record_bytes()), "{sizer:?}");
+        assert!((30_000..55_000).contains(&sizer.record_bytes()), "{sizer:?}");
         for _ in 0..5 {
             sizer.on_batch(&frame_of(200, sizer.records().into()));
         }

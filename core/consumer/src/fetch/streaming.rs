@@ -124,11 +124,9 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
                 if fetcher.push(batch, reservation).is_err() {
                     break End::Stale;
                 }
-                // Another frame follows a full one. If it would exceed the partition's share too, leaving before the broker
-                // sends it saves its download.
-                let exceeds_share =
-                    || records > MIN_FRAME_RECORDS && bytes > fetcher.delivery.intake.share(&fetcher.partition);
-                if full == BACKLOG_FRAMES || full > 0 && exceeds_share() {
+                // Another frame follows a full one. In a flood, leaving before the broker sends it saves its download.
+                let is_flood = || fetcher.delivery.intake.is_flood(&fetcher.partition, bytes);
+                if full == BACKLOG_FRAMES || full > 0 && records > MIN_FRAME_RECORDS && is_flood() {
                     break End::Backlog;
                 }
                 if fetcher.sizer.outgrew(records, fetcher.delivery.intake.frame_bytes(&fetcher.partition))

@@ -192,6 +192,10 @@ fn uneven_rates() -> Vec<Row> {
             Workload { partitions: 200, spread: Spread::Hot, ..distant },
         ),
         uneven("producer batches: 100 records of 10 kB", batches),
+        uneven(
+            "larger batches: 200 records of 10 kB",
+            Workload { backlog: 60 * MB, spread: Spread::Batches(200), ..batches },
+        ),
         beside(
             "seek: to the beginning, with a full buffer",
             Workload { onset: Onset::BeforeSeek, ..first_read },

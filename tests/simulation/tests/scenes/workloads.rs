@@ -106,6 +106,11 @@ fn a_producer_batch_fits_into_one_frame_of_a_stream() {
 }
 
 #[test]
+fn a_batch_that_needs_two_frames_does_not_end_its_stream() {
+    assert_beside_control("larger batches", |batches, _| batches.connections == 0);
+}
+
+#[test]
 fn a_seek_at_most_doubles_the_fetches() {
     assert_beside_control("seek", |after_seek, first_read| after_seek.fetches <= 2 * first_read.fetches);
 }

@@ -54,7 +54,7 @@ impl std::ops::Deref for Buffer {
 }
 
 impl Buffer {
-    pub(super) fn new(limit: u64, max_poll_records: usize) -> Self {
+    pub(crate) fn new(limit: u64, max_poll_records: usize) -> Self {
         let turn = max_poll_records.min(MAX_TURN);
         Self { budget: Budget::new(limit, turn), order: RoundRobin::new(turn), ..Self::default() }
     }
@@ -244,6 +244,8 @@ impl Buffer {
     /// to its progress. Every record leaves the buffer here. It counts as delivered, unless it waits for a handler.
     pub(crate) fn pop(&mut self, max: usize, rule: FinishRule, now: Instant) -> Option<Slice> {
         let (partition, limit) = self.order.next()?;
+        // Handlers choose the partition themselves, so short polls do not shorten their turns.
+        let limit = if rule == FinishRule::Handler { limit.max(MAX_TURN) } else { limit };
         let state = self.partitions.get_mut(partition)?;
         let front = state.queue.front_mut()?;
         let count = front.records.len().min(max).min(limit);

@@ -16,6 +16,9 @@ const ALLOWANCE_PER_RESPONSE: u64 = 16;
 /// A stream's frame may have this fraction of the buffer, however many partitions there are.
 const MAX_FRAMES_PER_BUFFER: usize = 64;
 
+/// Large frames that fill more than this fraction of the buffer come from several streams.
+const FLOOD_FRACTION: u64 = 16;
+
 #[derive(Default)]
 pub(crate) struct ReadAhead {
     limit: u64,
@@ -47,7 +50,7 @@ impl ReadAhead {
     }
 
     /// The bytes that a partition may buffer even if memory is scarce.
-    pub(crate) fn share(&self, state: &PartitionState) -> u64 {
+    fn share(&self, state: &PartitionState) -> u64 {
         let equal = three_quarters(self.limit) / self.partitions.max(1) as u64;
         equal.max(state.usage.recent_bytes(self.period()) / 2)
     }
@@ -70,6 +73,12 @@ impl ReadAhead {
     pub(crate) fn frame_bytes(&self, state: &PartitionState, buffered: u64) -> u64 {
         let frames = self.partitions.clamp(1, MAX_FRAMES_PER_BUFFER) as u64;
         (self.allowance(state, buffered) / 2).min(self.limit / frames)
+    }
+
+    /// Whether a stream's frame of this size is beyond the partition's share, while other frames are unread too. A single
+    /// large batch is no such flood.
+    pub(crate) fn is_flood(&self, state: &PartitionState, bytes: u64, buffered: u64) -> bool {
+        bytes > self.share(state) && buffered > self.limit / FLOOD_FRACTION
     }
 
     /// Sizes a partition's next fetch. Returns `None` if it must wait for the application.

@@ -207,7 +207,10 @@ fn a_seek_to_an_earlier_position_does_not_skip_a_record_whose_call_never_began()
 #[test]
 fn a_requeued_record_that_the_log_has_deleted_does_not_block_commits() {
     for is_reset in [true, false] {
-        let delivery = filled(CommitMode::Auto);
+        // Records are evicted only while another partition is not paused.
+        let delivery = delivery(1 << 20, true);
+        install(&delivery, &[(0, 0), (1, 0)]);
+        refetch(&delivery);
         delivery.polls.requeue(&poll(&delivery, 2));
         delivery.flow.pause(&[tp(0)]).unwrap();
         assert!(delivery.polls.0.lock().buffer.evict_for(u64::MAX));
