@@ -59,7 +59,7 @@ pub enum Incident {
     PartitionsTimingOut(u64),
 }
 
-/// What the service reads, and how fast it is when healthy.
+/// The service's input, and its speed when healthy.
 #[derive(Debug, Clone, Copy)]
 pub struct Workload {
     /// One or two.

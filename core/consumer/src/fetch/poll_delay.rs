@@ -9,7 +9,7 @@ const FIRST_DELAY: Duration = Duration::from_millis(20);
 /// polls were already in flight.
 pub(super) const SHORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// What a fetcher does before its next request.
+/// A fetcher's pause before its next request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Pause {
     None,

@@ -28,7 +28,7 @@ pub(crate) struct FetchSizer {
     topic: Arc<TopicSizes>,
 }
 
-/// What the fetchers of a topic tell each other. It outlives an assignment. Each size is 0 at first, and decays with
+/// The record sizes that a topic's fetchers share. They outlive an assignment. Each is 0 at first, and decays with
 /// every response.
 #[derive(Debug, Default)]
 pub(crate) struct TopicSizes {

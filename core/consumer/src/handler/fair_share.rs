@@ -12,7 +12,7 @@ use slab::Slab;
 use super::min_tree::MinTree;
 use crate::batch::AssignmentEpoch;
 
-/// What a partition's calls have shown. A backoff paces all partitions but the healthy ones.
+/// A partition's health, judged by its calls. A backoff paces all partitions but the healthy ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Standing {
     /// It has no waiting record. If the run backs off, a call that started since then has succeeded too.

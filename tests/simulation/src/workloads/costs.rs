@@ -8,7 +8,7 @@ use tokio::time::{Duration, Instant};
 use super::ledger::{Ledger, Totals};
 use crate::Scene;
 
-/// What a workload has cost, from the onset of its backlog.
+/// The costs of a workload, from the onset of its backlog.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Costs {
     /// The backlog's records that were processed.

@@ -58,7 +58,7 @@ struct State {
 pub(super) struct Ledger {
     state: Arc<Mutex<State>>,
     filler: Bytes,
-    /// What a response adds to each record's value.
+    /// The bytes that a response adds to each record's value.
     pub(super) overhead: u64,
 }
 

@@ -87,7 +87,7 @@ pub struct Workload {
 /// The result of a workload.
 #[derive(Debug, Clone)]
 pub struct Outcome {
-    /// What it has cost.
+    /// Its requests, bytes, connections and delays.
     pub costs: Costs,
     /// The first of the oracle's bounds that it has exceeded.
     pub violation: Option<String>,
