@@ -26,10 +26,14 @@ for (const ordering of ['partition', 'key', 'none'] as const) {
     }
     const consumer = consume(cluster, { ...AUTO, fetchBatchSize: 700 })
     const [seen, buffers, last] = [new Set<string>(), new Set<ArrayBufferLike>(), new Map<string, number>()]
+    const [limit, full] = [ordering === 'partition' ? 3 : 8, deferred()]
     let [running, peak] = [0, 0]
     await consumer.run(
       async (record) => {
         peak = Math.max(peak, ++running)
+        // The first calls wait for each other. A slow machine starts only a few in each turn of the event loop.
+        if (running === limit) full.resolve()
+        else if (peak < limit) await full.promise
         const offset = Number(record.offset)
         if (offset % 7 === 0) await nextTurn()
         assert.equal(`${record.key}${record.value}`, key(offset) + value(record.partition, offset))
@@ -42,7 +46,7 @@ for (const ordering of ['partition', 'key', 'none'] as const) {
       },
       { ordering, concurrency: 8 },
     )
-    assert.ok(ordering === 'partition' ? peak <= 3 : peak === 8, `${peak} concurrent calls`)
+    assert.equal(peak, limit)
     assert.deepEqual([...(await cluster.committed('g', 't')).values()], [2000n, 2000n, 2000n])
     const copied = [...buffers].reduce((sum, buffer) => sum + buffer.byteLength, 0)
     assert.ok(copied < 2 * 6000 * 23 && buffers.size < 100, `${copied} bytes in ${buffers.size} chunks`)
