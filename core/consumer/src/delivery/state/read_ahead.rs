@@ -69,9 +69,10 @@ impl ReadAhead {
     }
 
     /// The size of a stream's frames, which should hold a producer's whole batch. It is half of the allowance, as for a
-    /// fetch. But the brokers may fill a frame of every stream at once, and those frames should fit into the buffer.
+    /// fetch. But the brokers may fill a frame of every stream at once, and those frames should leave room for the next
+    /// ones.
     pub(crate) fn frame_bytes(&self, state: &PartitionState, buffered: u64) -> u64 {
-        let frames = self.partitions.clamp(1, MAX_FRAMES_PER_BUFFER) as u64;
+        let frames = (2 * self.partitions).clamp(1, MAX_FRAMES_PER_BUFFER) as u64;
         (self.allowance(state, buffered) / 2).min(self.limit / frames)
     }
 
@@ -189,12 +190,12 @@ mod tests {
     }
 
     #[test]
-    fn frames_use_plentiful_memory_as_far_as_one_of_each_stream_fits() {
+    fn frames_use_plentiful_memory_as_far_as_two_of_each_stream_fit() {
         let frame = |partitions, buffered| {
             let read_ahead = ReadAhead { partitions, ..ReadAhead::new(64 << 20, 250) };
             read_ahead.frame_bytes(&PartitionState::default(), buffered) >> 10
         };
-        assert_eq!([24, 48, 96, 1_000].map(|partitions| frame(partitions, 0)), [2_048, 1_365, 1_024, 1_024]);
+        assert_eq!([12, 24, 96, 1_000].map(|partitions| frame(partitions, 0)), [2_048, 1_365, 1_024, 1_024]);
         assert_eq!(frame(96, 32 << 20), 256, "half of the share");
     }
 
