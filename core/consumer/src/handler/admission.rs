@@ -95,8 +95,8 @@ impl Gate {
         running < self.concurrency && !self.is_closed && !self.awaits_topic_check
     }
 
-    /// While the run backs off, the time from which a partition that is not healthy may start a call. `running` counts the
-    /// calls of such partitions, each of which may fail too.
+    /// While the run backs off, the time from which a partition that is not healthy may start a call. It leaves room
+    /// for `running` calls, each of which may fail too.
     #[inline]
     pub(super) fn pace(&self, running: usize) -> Option<Instant> {
         self.backoff.map(|backoff| backoff.next_failure + FAILURE_INTERVAL * running as u32)

@@ -17,7 +17,8 @@ use crate::batch::AssignmentEpoch;
 pub(super) enum Standing {
     /// It has no waiting record. If the run backs off, a call that started since then has succeeded too.
     Healthy,
-    /// It has no waiting record, and has started no call since the run began to back off.
+    /// The run backs off, and one call may show that the partition is healthy. Either it has no waiting record and has
+    /// started no call since then, or it was healthy until a single call failed, and runs none now.
     Untried,
     /// Any other partition.
     Troubled,
@@ -167,15 +168,16 @@ impl FairShare {
         self.groups[standing as usize].running
     }
 
-    /// The partition of the next call, and its standing. While `is_paced`, a backoff would hold the call of any but a
-    /// healthy partition, so those go first.
+    /// The partition of the next call, and its standing. A healthy partition goes before those whose standing
+    /// `is_held` by a backoff.
     #[inline]
-    pub(super) fn next(&self, is_paced: bool) -> Option<(AssignmentEpoch, Standing)> {
+    pub(super) fn next(&self, is_held: impl Fn(Standing) -> bool) -> Option<(AssignmentEpoch, Standing)> {
         let candidates = [self.first(Standing::Healthy), self.first(Standing::Untried), self.first(Standing::Troubled)];
         let chosen = match candidates {
-            [Some(healthy), ..] if is_paced => healthy,
+            [Some(healthy), Some(_), _] if is_held(Standing::Untried) => healthy,
             // One call can free this partition from the backoff.
             [_, Some(untried), _] => untried,
+            [Some(healthy), None, _] if is_held(Standing::Troubled) => healthy,
             [Some(healthy), None, Some(troubled)] if self.precedes(troubled, healthy) => troubled,
             [healthy, None, troubled] => healthy.or(troubled)?,
         };
@@ -222,49 +224,56 @@ mod tests {
 
     #[test]
     fn a_free_slot_goes_to_the_partition_that_the_rules_name() {
-        // The rule, the partitions of a run with 8 slots, whether a backoff holds calls now, and the chosen row.
-        let table: &[(&str, &[Row], bool, Option<u64>)] = &[
-            ("none is ready", &[("a", Healthy, 1, false)], false, None),
-            ("fewest calls", &[("a", Healthy, 2, true), ("a", Healthy, 1, true)], false, Some(1)),
-            ("a tie goes in turn", &[("a", Healthy, 1, true), ("a", Healthy, 1, true)], false, Some(0)),
-            ("only ready ones", &[("a", Healthy, 0, false), ("a", Healthy, 5, true)], false, Some(1)),
+        // The rule, the partitions of a run with 8 slots, the standings that a backoff holds now, and the chosen row.
+        let table: &[(&str, &[Row], &[Standing], Option<u64>)] = &[
+            ("none is ready", &[("a", Healthy, 1, false)], &[], None),
+            ("fewest calls", &[("a", Healthy, 2, true), ("a", Healthy, 1, true)], &[], Some(1)),
+            ("a tie goes in turn", &[("a", Healthy, 1, true), ("a", Healthy, 1, true)], &[], Some(0)),
+            ("only ready ones", &[("a", Healthy, 0, false), ("a", Healthy, 5, true)], &[], Some(1)),
             (
                 "the topic comes first",
                 &[("a", Healthy, 3, false), ("a", Healthy, 0, true), ("b", Healthy, 2, true)],
-                false,
+                &[],
                 Some(2),
             ),
-            ("a troubled one has its share", &[("a", Healthy, 4, true), ("a", Troubled, 3, true)], false, Some(1)),
-            ("and no more", &[("a", Healthy, 1, true), ("b", Troubled, 2, true)], false, Some(0)),
+            ("a troubled one has its share", &[("a", Healthy, 4, true), ("a", Troubled, 3, true)], &[], Some(1)),
+            ("and no more", &[("a", Healthy, 1, true), ("b", Troubled, 2, true)], &[], Some(0)),
             (
                 "troubled ones hold at most half",
                 &[("a", Troubled, 4, false), ("a", Troubled, 0, true), ("a", Healthy, 3, true)],
-                false,
+                &[],
                 Some(2),
             ),
-            ("unless no other is ready", &[("a", Troubled, 7, true), ("a", Healthy, 0, false)], false, Some(0)),
+            ("unless no other is ready", &[("a", Troubled, 7, true), ("a", Healthy, 0, false)], &[], Some(0)),
             (
                 "healthy calls do not count against a troubled partition",
                 &[("a", Troubled, 1, true), ("b", Troubled, 0, true), ("b", Healthy, 6, true)],
-                false,
+                &[],
                 Some(1),
             ),
             (
                 "an untried one goes first",
                 &[("a", Troubled, 0, true), ("a", Healthy, 0, true), ("b", Untried, 3, true)],
-                false,
+                &[],
                 Some(2),
             ),
             (
                 "a backoff holds no healthy one",
                 &[("a", Troubled, 0, true), ("a", Untried, 0, true), ("b", Healthy, 7, true)],
-                true,
+                &[Untried, Troubled],
                 Some(2),
             ),
-            ("the gate gets to hold the others", &[("a", Troubled, 0, true)], true, Some(0)),
+            (
+                "an untried one is held for less time",
+                &[("a", Troubled, 0, true), ("a", Untried, 0, true), ("b", Healthy, 7, true)],
+                &[Troubled],
+                Some(1),
+            ),
+            ("the gate gets to hold the others", &[("a", Troubled, 0, true)], &[Untried, Troubled], Some(0)),
         ];
-        for &(rule, rows, is_paced, expected) in table {
-            assert_eq!(share(8, rows).0.next(is_paced).map(|(epoch, _)| epoch.0), expected, "{rule}");
+        for &(rule, rows, held, expected) in table {
+            let chosen = share(8, rows).0.next(|standing| held.contains(&standing));
+            assert_eq!(chosen.map(|(epoch, _)| epoch.0), expected, "{rule}");
         }
     }
 
@@ -277,7 +286,7 @@ mod tests {
         for (rows, expected) in table {
             let (mut share, partitions) = share(1, rows);
             let calls = [(); 6].map(|()| {
-                let chosen = share.next(false).unwrap().0.0;
+                let chosen = share.next(|_| false).unwrap().0.0;
                 let (key, claim) = partitions[chosen as usize];
                 share.update(key, Claim { running: 1, ..claim });
                 share.update(key, claim);
@@ -293,8 +302,8 @@ mod tests {
         let (key, claim) = partitions[0];
         share.update(key, Claim { standing: Troubled, ..claim });
         assert_eq!((share.running(Healthy), share.running(Troubled)), (0, 3));
-        assert_eq!(share.next(true), Some((AssignmentEpoch(0), Troubled)));
+        assert_eq!(share.next(|_| true), Some((AssignmentEpoch(0), Troubled)));
         share.remove(&Topic::new("a").unwrap(), key);
-        assert_eq!((share.running(Troubled), share.next(false), share.topics.len()), (0, None, 0));
+        assert_eq!((share.running(Troubled), share.next(|_| false), share.topics.len()), (0, None, 0));
     }
 }

@@ -186,15 +186,20 @@ impl PartitionQueue {
     /// Whether the partition is in trouble. `backoff_start` is given while the run backs off.
     #[inline]
     pub(super) fn standing(&self, backoff_start: Option<Instant>) -> Standing {
-        if !self.history.waits.is_empty() {
-            Standing::Troubled
-        } else if backoff_start <= self.last_successful_start {
-            Standing::Healthy
-        } else if self.last_start < backoff_start {
-            Standing::Untried
-        } else {
-            Standing::Troubled
+        let has_succeeded = backoff_start <= self.last_successful_start;
+        match (self.history.waits.is_empty(), has_succeeded) {
+            (true, true) => Standing::Healthy,
+            (true, false) if self.last_start < backoff_start => Standing::Untried,
+            (false, true) if backoff_start.is_some() && self.running == 0 && self.has_failed_once() => {
+                Standing::Untried
+            }
+            _ => Standing::Troubled,
         }
+    }
+
+    /// Whether a single reset explains the waits: one item waits, and has not failed a retry.
+    fn has_failed_once(&self) -> bool {
+        self.history.waits.len() == 1 && self.history.waits.values().all(|wait| wait.failed_retries == 0)
     }
 
     #[inline]

@@ -198,17 +198,27 @@ impl Scheduler {
         only: Option<AssignmentEpoch>,
         last_turn: Option<Turn>,
     ) -> Option<(AssignmentEpoch, Admission)> {
-        let running = self.slots.len();
-        let pace = self.gate.pace(running.saturating_sub(self.shares.running(Standing::Healthy)));
         let (epoch, standing) = match only {
             Some(epoch) => {
                 let queue = self.queues.get(&epoch).filter(|queue| queue.has_ready())?;
                 (epoch, queue.standing(self.gate.backoff_start()))
             }
-            None => self.shares.next(pace.is_some_and(|time| self.now < time))?,
+            None => self.shares.next(|standing| self.pace(standing).is_some_and(|time| self.now < time))?,
         };
-        let paced = pace.filter(|_| standing != Standing::Healthy);
-        Some((epoch, self.gate.admit(running, paced, last_turn, self.now)))
+        Some((epoch, self.gate.admit(self.slots.len(), self.pace(standing), last_turn, self.now)))
+    }
+
+    /// While the run backs off, the time from which a partition of this standing may start a call.
+    #[inline]
+    fn pace(&self, standing: Standing) -> Option<Instant> {
+        match standing {
+            Standing::Healthy => None,
+            // Slow calls of other partitions would otherwise stop a healthy one until they have failed.
+            Standing::Untried => self.gate.pace(0),
+            Standing::Troubled => {
+                self.gate.pace(self.slots.len().saturating_sub(self.shares.running(Standing::Healthy)))
+            }
+        }
     }
 
     fn standing(&self, epoch: AssignmentEpoch) -> Option<Standing> {

@@ -1,6 +1,7 @@
-//! The partitions of topic `u` keep working while topic `t` is down, whatever small failures they have themselves.
+//! Healthy partitions keep working while others are down, whatever small failures they have themselves.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::*;
 
@@ -98,4 +99,70 @@ fn a_stop_during_a_backoff_repeats_no_record_of_an_exempt_partition() {
         assert!(finished > 10_000, "{finished}");
         assert_eq!(scene.cluster.committed("g.u", "u").values().sum::<u64>(), finished);
     });
+}
+
+/// A service that reads four healthy partitions, and further ones of the same topic that are down.
+#[derive(Clone, Copy)]
+struct LostShard {
+    partitions_down: u32,
+    /// The mean time of a call that fails during the first 20 s. Later calls are refused at once.
+    failure_time: Duration,
+    concurrency: usize,
+    /// One in this many calls of the healthy partitions is reset.
+    reset_interval: u64,
+}
+
+impl LostShard {
+    /// The longest time between two successful calls of a healthy partition, once the run has settled. They take 200 ms.
+    async fn longest_gap(self, scene: &Scene) -> Duration {
+        let consumer = scene.consumer(&[]);
+        let (successes, calls) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicU64::new(1)));
+        let (own, log, began) = (consumer.clone(), successes.clone(), Instant::now());
+        let handler = Handler::records(move |record: Record| {
+            let (log, calls, partition) = (log.clone(), calls.clone(), record.partition().partition);
+            async move {
+                if partition >= PARTITIONS {
+                    if began.elapsed() < 20 * SECOND {
+                        sleep(self.failure_time * (50 + record.offset() * 37 % 100) as u32 / 100).await;
+                    }
+                    return Err(Failure::unavailable("down"));
+                }
+                sleep(SECOND / 5).await;
+                if calls.fetch_add(1, Relaxed).is_multiple_of(self.reset_interval) {
+                    return Err(Failure::unavailable("reset"));
+                }
+                log.lock().unwrap().push((partition, Instant::now()));
+                Ok(())
+            }
+        });
+        tokio::spawn(async move { own.run_with(options().concurrency(self.concurrency), handler).await });
+        sleep(15 * SECOND).await;
+        successes.lock().unwrap().clear();
+        let mut latest = [Instant::now(); PARTITIONS as usize];
+        sleep(45 * SECOND).await;
+        assert!(consumer.health().reason.unwrap().contains("backing off"));
+
+        let ends = (0..PARTITIONS).map(|partition| (partition, Instant::now()));
+        let successes = successes.lock().unwrap().clone().into_iter().chain(ends);
+        successes.map(|(index, time)| time - std::mem::replace(&mut latest[index as usize], time)).max().unwrap()
+    }
+
+    fn assert_no_gap(self, records: u64) {
+        with_records(PARTITIONS + self.partitions_down, records, async |scene| {
+            let gap = self.longest_gap(scene).await;
+            assert!(gap < 3 * SECOND / 2, "{gap:?}");
+        });
+    }
+}
+
+#[test]
+fn the_start_of_a_backoff_does_not_stop_healthy_partitions_while_slow_calls_fail() {
+    LostShard { partitions_down: 4, failure_time: 10 * SECOND, concurrency: 64, reset_interval: u64::MAX }
+        .assert_no_gap(6_000);
+}
+
+#[test]
+fn the_retry_of_a_reset_does_not_queue_behind_the_partitions_that_are_down() {
+    LostShard { partitions_down: 60, failure_time: Duration::ZERO, concurrency: 8, reset_interval: 500 }
+        .assert_no_gap(1_000);
 }
