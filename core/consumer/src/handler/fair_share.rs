@@ -18,7 +18,7 @@ pub(super) enum Standing {
     /// It has no waiting record. If the run backs off, a call that started since then has succeeded too.
     Healthy,
     /// The run backs off, and one call may show that the partition is healthy. Either it has no waiting record and has
-    /// started no call since then, or it was healthy until a single call failed, and runs none now.
+    /// started no call since then, or it has been healthy since then, and its next call is the first retry after a reset.
     Untried,
     /// Any other partition.
     Troubled,
@@ -209,6 +209,9 @@ mod tests {
     /// A partition's topic, standing and running calls, and whether it is ready.
     type Row = (&'static str, Standing, usize, bool);
 
+    /// A rule, the partitions of a run with 8 slots, the standings that a backoff holds now, and the chosen row.
+    type Case = (&'static str, &'static [Row], &'static [Standing], Option<u64>);
+
     /// Gives each partition its row's index as the epoch. Those with running calls have had their turns in that order.
     fn share(concurrency: usize, rows: &[Row]) -> (FairShare, Vec<(ShareKey, Claim)>) {
         let (mut share, mut partitions) = (FairShare::new(concurrency), Vec::new());
@@ -224,8 +227,7 @@ mod tests {
 
     #[test]
     fn a_free_slot_goes_to_the_partition_that_the_rules_name() {
-        // The rule, the partitions of a run with 8 slots, the standings that a backoff holds now, and the chosen row.
-        let table: &[(&str, &[Row], &[Standing], Option<u64>)] = &[
+        let table: &[Case] = &[
             ("none is ready", &[("a", Healthy, 1, false)], &[], None),
             ("fewest calls", &[("a", Healthy, 2, true), ("a", Healthy, 1, true)], &[], Some(1)),
             ("a tie goes in turn", &[("a", Healthy, 1, true), ("a", Healthy, 1, true)], &[], Some(0)),

@@ -65,6 +65,8 @@ pub(super) struct PartitionQueue {
     pub(super) share: ShareKey,
     /// When the latest call started.
     last_start: Option<Instant>,
+    /// The value of `last_start` before that, which is restored if the job does not make its call.
+    previous_start: Option<Instant>,
     /// When the latest call started that has succeeded while records of the run were waiting.
     pub(super) last_successful_start: Option<Instant>,
     /// When the retry of a waiting item last failed.
@@ -103,6 +105,7 @@ impl PartitionQueue {
             has_cut_batch: false,
             share,
             last_start: None,
+            previous_start: None,
             last_successful_start: None,
             last_failed_retry: None,
             due: None,
@@ -190,16 +193,16 @@ impl PartitionQueue {
         match (self.history.waits.is_empty(), has_succeeded) {
             (true, true) => Standing::Healthy,
             (true, false) if self.last_start < backoff_start => Standing::Untried,
-            (false, true) if backoff_start.is_some() && self.running == 0 && self.has_failed_once() => {
-                Standing::Untried
-            }
+            (false, true) if backoff_start.is_some() && self.is_first_retry_due() => Standing::Untried,
             _ => Standing::Troubled,
         }
     }
 
-    /// Whether a single reset explains the waits: one item waits, and has not failed a retry.
-    fn has_failed_once(&self) -> bool {
-        self.history.waits.len() == 1 && self.history.waits.values().all(|wait| wait.failed_retries == 0)
+    /// Whether no call runs, and every waiting item may start its first retry.
+    fn is_first_retry_due(&self) -> bool {
+        self.running == 0
+            && self.lanes.next_waiting().is_none()
+            && self.history.waits.values().all(|wait| wait.failed_retries == 0)
     }
 
     #[inline]
@@ -228,7 +231,7 @@ impl PartitionQueue {
             view.mark_changed(&self.name);
             return None;
         }
-        self.last_start = Some(now);
+        self.previous_start = self.last_start.replace(now);
         Some(item)
     }
 
@@ -331,6 +334,7 @@ impl PartitionQueue {
 
     /// Requeues a record or batch whose handler was never called. Unless it is a retry, it no longer counts as delivered.
     pub(super) fn put_back_unstarted(&mut self, item: Item, progress: &mut Progress) {
+        self.last_start = self.previous_start;
         if item.is_first_call() {
             item.slices.iter().for_each(|slice| progress.put_back(slice.offsets()));
         }

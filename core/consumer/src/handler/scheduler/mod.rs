@@ -213,8 +213,12 @@ impl Scheduler {
     fn pace(&self, standing: Standing) -> Option<Instant> {
         match standing {
             Standing::Healthy => None,
-            // Slow calls of other partitions would otherwise stop a healthy one until they have failed.
-            Standing::Untried => self.gate.pace(0),
+            // Slow calls from before the backoff would otherwise stop a healthy partition until they have failed.
+            Standing::Untried => {
+                let recent = self.slots.iter().filter(|slot| self.gate.backoff_start() <= Some(slot.since));
+                let paced = recent.filter(|slot| self.standing(slot.item.epoch()) != Some(Standing::Healthy));
+                self.gate.pace(paced.count())
+            }
             Standing::Troubled => {
                 self.gate.pace(self.slots.len().saturating_sub(self.shares.running(Standing::Healthy)))
             }

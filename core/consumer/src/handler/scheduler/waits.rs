@@ -1,5 +1,6 @@
 //! Makes failed items wait, paces their retries, and tells `OutageEvidence` how the calls end.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use tokio::time::Duration;
@@ -135,11 +136,14 @@ impl Scheduler {
 
     /// Lets waiting items start when they are due. If the pace delays several, the partition whose retries have not failed
     /// for the longest time goes first, so that one reset does not queue behind the whole outage of another partition.
+    /// Among those without a failed retry, that is the one with the latest success.
     fn release_waiting(&mut self, view: &mut HandlerView<'_>) {
         loop {
             let queues = self.queues.iter_mut().filter(|(_, queue)| !queue.is_paused);
             let waiting = queues.filter_map(|(epoch, queue)| Some((queue.lanes.next_waiting()?, *epoch, queue)));
-            let first = waiting.min_by_key(|(due, _, it)| (self.waiting.retry_start(*due), it.last_failed_retry, *due));
+            let first = waiting.min_by_key(|(due, _, it)| {
+                (self.waiting.retry_start(*due), it.last_failed_retry, Reverse(it.last_successful_start), *due)
+            });
             let Some((due, epoch, queue)) = first else { return };
             let start = self.waiting.retry_start(due);
             if self.now < start {

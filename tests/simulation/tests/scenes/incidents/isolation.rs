@@ -166,3 +166,35 @@ fn the_retry_of_a_reset_does_not_queue_behind_the_partitions_that_are_down() {
     LostShard { partitions_down: 60, failure_time: Duration::ZERO, concurrency: 8, reset_interval: 500 }
         .assert_no_gap(1_000);
 }
+
+#[test]
+fn the_first_record_of_an_idle_partition_does_not_queue_behind_the_partitions_that_are_down() {
+    with_records(61, 0, async |scene| {
+        for partition in 1..61 {
+            scene.cluster.produce("t", partition, [("key", "down")]).unwrap();
+        }
+        let (consumer, (handled, mut receiver)) = (scene.consumer(&[]), tokio::sync::mpsc::unbounded_channel());
+        let own = consumer.clone();
+        let handler = Handler::records(move |record: Record| {
+            let is_up = record.partition().partition == 0 && handled.send(()).is_ok();
+            async move { if is_up { Ok(()) } else { Err(Failure::unavailable("down")) } }
+        });
+        tokio::spawn(async move { own.run_with(options().concurrency(8), handler).await });
+        sleep(20 * SECOND).await;
+        assert!(consumer.health().reason.unwrap().contains("backing off"));
+        scene.cluster.produce("t", 0, [("key", "up")]).unwrap();
+        tokio::time::timeout(SECOND, receiver.recv()).await.unwrap().unwrap();
+    });
+}
+
+#[test]
+fn the_first_calls_of_many_partitions_keep_the_pace_of_a_total_outage() {
+    with_records(1_000, 1, async |scene| {
+        let service = Service::start(scene.consumer(&[]), options(), |_| Some(Failure::unavailable("down")));
+        sleep(5 * SECOND).await;
+        assert!(service.take_calls().len() >= 256);
+        sleep(10 * SECOND).await;
+        let calls = service.take_calls().len();
+        assert!((80..=110).contains(&calls), "{calls}");
+    });
+}
