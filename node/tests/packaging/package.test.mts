@@ -152,10 +152,12 @@ void test('it is installed, imported, required and compiled strictly', async (t)
 
 void test("without a bundled addon, the platform's package is used", async (t) => {
   const folder = await install(t)
-  // The napi CLI can create these directories only inside the project.
-  const folders = join(PACKAGE, 'build/npm')
-  t.after(() => rm(folders, { recursive: true, force: true }))
-  const made = await run(join(tools, '.bin/napi'), ['create-npm-dirs', '--npm-dir', 'build/npm'], PACKAGE)
+  // The napi CLI writes temporary files into its project, so give it a copy: the linters may be reading the original.
+  const project = join(folder, 'project')
+  await mkdir(project)
+  await copyFile(join(PACKAGE, 'package.json'), join(project, 'package.json'))
+  const folders = join(project, 'npm')
+  const made = await run(join(tools, '.bin/napi'), ['create-npm-dirs'], project)
   assert.equal(made.code, 0, made.out)
   const addon = `cursus-consumer.${platform}.node`
   const own = join(folder, 'node_modules/cursus-consumer', addon)
