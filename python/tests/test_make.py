@@ -19,7 +19,8 @@ def checkout(tmp_path):
     """The files that make reads before it compiles anything."""
     folder = tmp_path / "My Projects"
     for name in ("make", "scripts", "python/requirements", "demo"):
-        shutil.copytree(ROOT / name, folder / name)
+        # The linters may be writing bytecode meanwhile.
+        shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("__pycache__"))
     for name in ("Makefile", "Cargo.toml", "docs/docs.mk", "package-lock.json", "node/package-lock.json"):
         (folder / name).parent.mkdir(exist_ok=True)
         shutil.copy(ROOT / name, folder / name)
