@@ -115,11 +115,7 @@ impl Shared {
         let which = self.only_topic.get().map(|topic| format!(", {topic}")).unwrap_or_default();
         let reason = match reason {
             SingleTopic::Configured => format!("{protocol} is {}", self.settings.group_protocol()),
-            SingleTopic::Started => {
-                format!(
-                    "the consumer was started with a single topic. If the brokers offer subscription groups, subscribe to all topics before starting, or set {protocol} to subscription"
-                )
-            }
+            SingleTopic::Started => "the consumer was started with a single topic".to_owned(),
             SingleTopic::Brokers => {
                 format!(
                     "the group is not registered as a multi-topic group (on Wire v2 brokers, {protocol}=multi_topic registers one)"
