@@ -331,12 +331,13 @@ for (const [i, program] of programs.filter((block) => !block.includes('warehouse
   })
 }
 
-void test('the local cluster example runs until Enter', async () => {
-  const enter =
-    "const { log } = console; console.log = (line) => { log(line); setImmediate(() => process.stdin.emit('data')) }\n"
-  const { code, out } = await runNode(enter + exampleWith('port: 9000').replace('port: 9000, ', ''))
+void test('the local cluster example keeps running without input', async () => {
+  // An unreferenced timer fires only if the example keeps the process alive.
+  const { code, out } = await runNode(`process.stdin.destroy()
+    ${exampleWith('port: 9000').replace('port: 9000, ', '')}
+    setTimeout(() => { console.log('still alive'); process.exit() }, 100).unref()`)
   assert.equal(code, 0, out)
-  assert.match(out, /is running/)
+  assert.match(out, /is running.*\nstill alive/)
 })
 
 void test("the README's program prints a record", async (t) => {

@@ -3,6 +3,7 @@
 import json
 import logging
 import re
+import signal
 import sqlite3
 import textwrap
 from collections.abc import Generator
@@ -292,10 +293,12 @@ def test_handler_test_example_passes() -> None:
     run_example(example_with("def test_an_empty"))["test_an_empty_order_is_dead_lettered"]()
 
 
-def test_local_cluster_example_runs_until_enter() -> None:
-    program = start_python(example_with("port=9000").replace("port=9000, ", ""))
-    output, errors = program.communicate("\n", timeout=TIMEOUT)
-    assert (program.returncode, errors) == (0, "") and "is running" in output
+def test_local_cluster_example_runs_without_input_until_ctrl_c() -> None:
+    program = start_python("sys.stdin.close()\n" + example_with("port=9000").replace("port=9000, ", ""))
+    assert "is running" in line_of(program)
+    program.send_signal(signal.SIGINT)
+    _, errors = program.communicate(timeout=TIMEOUT)
+    assert (program.returncode, errors) == (0, "")
 
 
 def test_loading_example_applies_the_run_options(
