@@ -6,7 +6,8 @@ _NETWORK_SQL_STATES = ('08', '57P0', '53300')
 _PROTOCOL_VIOLATION = '08P01'
 _CLOSED_MESSAGES = ('connection already closed', 'connection is closed', 'the underlying connection is closed')
 _MONGO_SHUTDOWN_CODES = (91, 11600)
-_MYSQL_CODES = (1040, 1053, 2002, 2003, 2006, 2013)
+_MYSQL_CODES = (1040, 1053, 1203, 1226, 1927, 2002, 2003, 2005, 2006, 2013)
+_MYSQL_PACKET_TOO_LARGE = 1153
 _RECORD_CLASSES = {'ArithmeticError', 'AssertionError', 'AttributeError', 'ClientResponseError', 'DataError', 'FileNotFoundError', 'HTTPError', 'IntegrityError', 'InvalidURL', 'LookupError', 'TypeError', 'ValueError'}
 def is_network_error(error: BaseException) -> bool:
     ...
@@ -19,6 +20,8 @@ def _is_mysql_outage(error: BaseException, classes: set[tuple[str, str]]) -> boo
 def _is_mongo_shutdown(error: BaseException) -> bool:
     ...
 def _sql_state(error: BaseException) -> str:
+    ...
+def _is_outage_state(error: BaseException, state: str) -> bool:
     ...
 def _is_fatal(error: BaseException) -> bool:
     ...
