@@ -251,6 +251,14 @@ impl Job {
         }
     }
 
+    /// Pauses or resumes the timeout of the running call, which is waiting for a thread. The next call starts unpaused.
+    #[doc(hidden)]
+    pub fn set_timeout_paused(&self, is_paused: bool) {
+        if self.run.policy.options.handler_timeout.is_some() {
+            self.run.with(|scheduler, view| scheduler.set_timeout_paused(self.work.slot, is_paused, view));
+        }
+    }
+
     /// Reports the result of the current action, and returns the next. A cancelled call never counts as a success.
     #[inline]
     pub fn finish(&mut self, succeeded: bool) -> Action {

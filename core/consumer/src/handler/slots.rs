@@ -52,6 +52,8 @@ pub(super) struct Slot {
     pub(super) since: Instant,
     /// When the handler timeout expires or, once the job is cancelled, when to stop waiting for it.
     pub(super) deadline: Option<Instant>,
+    /// What is left of the handler timeout while it is paused.
+    pub(super) time_left: Option<Duration>,
     /// The records after `item` that the job may take without locking. Until the lease ends, `item` may belong to a
     /// call that has long returned.
     pub(super) lease: Option<Arc<Lease>>,

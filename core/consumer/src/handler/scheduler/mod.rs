@@ -567,6 +567,18 @@ impl Scheduler {
         }
     }
 
+    /// Pauses or resumes the timeout of a job's running call. A cancelled job keeps its deadline.
+    pub(super) fn set_timeout_paused(&mut self, key: SlotKey, is_paused: bool, view: &mut HandlerView<'_>) {
+        let Some(slot) = self.slots.get_mut(key).filter(|slot| !slot.is_cancelled()) else { return };
+        if is_paused && let Some(deadline) = slot.deadline.take() {
+            slot.time_left = Some(deadline - self.now);
+        } else if !is_paused && let Some(time_left) = slot.time_left.take() {
+            let deadline = Some(self.now + time_left);
+            slot.deadline = deadline;
+            self.set_timer(TimerKind::Calls, deadline, view);
+        }
+    }
+
     /// Takes the record or batch of the next call that may start now, with the size of its lease. It comes from the
     /// partition queue `only` if that is given, and otherwise from the queue that [`FairShare`] chooses.
     fn take(
@@ -619,6 +631,7 @@ impl Scheduler {
             item: item.clone(),
             since: self.now,
             deadline,
+            time_left: None,
             lease: lease.clone(),
             cancellation,
             is_suspended: false,
