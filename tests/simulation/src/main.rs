@@ -230,7 +230,7 @@ fn replay(mut plan: Plan, smaller: bool) -> ExitCode {
     }
     let outcome = run(&plan, true);
     outcome.trace.iter().for_each(|line| eprintln!("{line}"));
-    match serde_json::to_string_pretty(&plan) {
+    match plan.to_json() {
         Ok(text) => println!("{text}"),
         Err(error) => return refuse(&format!("the plan can't be written: {error}")),
     }

@@ -128,6 +128,14 @@ fn invalid_plans_are_rejected() {
     }
 }
 
+#[test]
+fn a_printed_plan_has_one_line_for_each_step_and_can_be_read_again() {
+    let plan = mostly_on_wire_v2(1);
+    let text = plan.to_json().unwrap();
+    assert_eq!(serde_json::from_str::<Plan>(&text).unwrap(), plan);
+    assert!(text.lines().count() <= plan.members.len() + plan.steps.len() + 25, "{text}");
+}
+
 /// Replays minimised schedules that once found a bug.
 #[test]
 fn saved_regression_plans_pass() {

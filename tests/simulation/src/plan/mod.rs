@@ -72,6 +72,18 @@ impl Plan {
         format!("make simulate SEED={} ARGS='{}'", self.seed, flags.join(" "))
     }
 
+    /// The plan as JSON, with each member and each step on one line.
+    pub fn to_json(&self) -> serde_json::Result<String> {
+        fn lines(items: &[impl Serialize]) -> serde_json::Result<String> {
+            let lines = items.iter().map(|item| Ok(format!("\n    {}", serde_json::to_string(item)?)));
+            Ok(lines.collect::<serde_json::Result<Vec<_>>>()?.join(","))
+        }
+        let rest = serde_json::to_string_pretty(&Self { members: Vec::new(), steps: Vec::new(), ..self.clone() })?;
+        Ok(rest
+            .replace(r#""members": []"#, &format!("\"members\": [{}\n  ]", lines(&self.members)?))
+            .replace(r#""steps": []"#, &format!("\"steps\": [{}\n  ]", lines(&self.steps)?)))
+    }
+
     pub(crate) fn restarts_cluster(&self) -> bool {
         self.steps.iter().any(|step| matches!(step.what, Action::RestartCluster { .. }))
     }
