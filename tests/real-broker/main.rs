@@ -15,6 +15,7 @@ mod committing;
 mod controlling;
 mod dead_letters;
 mod failures;
+mod group_kinds;
 mod handling;
 mod leading;
 mod reading;
@@ -39,6 +40,7 @@ fn main() -> ExitCode {
         controlling::tests(),
         dead_letters::tests(),
         failures::tests(),
+        group_kinds::tests(),
         handling::tests(),
         leading::tests(),
         reading::tests(),

@@ -79,7 +79,10 @@ async fn truncated_topic() -> Fixture {
     let lines = ["log_retention_check_interval_ms: 200"];
     let fixture = Fixture::own_with(&lines, &[("LOG_SEGMENT_BYTES", "20000")]).await;
     fixture.create(1).await;
-    fixture.fill(1, 0..100, 1000).await;
+    // A Wire v2 broker keeps a batch in one segment, and retention deletes only whole segments.
+    for first in (0..100).step_by(10) {
+        fixture.fill(1, first..first + 10, 1000).await;
+    }
     let first = fixture.consumer(&[("max_poll_records", 5u64.into())]);
     let mut seen = Seen::default();
     read(&first, &mut seen, 5).await;
