@@ -1,6 +1,6 @@
 # Static checks. Linters and formatters cover source and tests; type checkers cover source only.
 
-.PHONY: lint lint-toolchain lint-rust lint-python lint-node lint-c lint-api lint-workflows check-minimum-rust audit
+.PHONY: lint lint-toolchain lint-rust lint-python lint-node lint-c lint-api lint-faults lint-workflows check-minimum-rust audit
 
 C_FILES = $(foreach folder,c/examples c/tests c/tests/* include include/* bench demo tests/install tests/windows,$(wildcard $(addprefix $(folder)/*.,c cpp hpp))) c/examples/probes.h
 PYTHON_SOURCE := python/cursus_consumer examples demo bench scripts
@@ -8,7 +8,7 @@ PYTHON_TESTS := python/tests tests/install tests/monitoring tests/windows
 
 ##@ Static checks
 
-lint: lint-rust lint-api lint-python lint-node lint-c docs-check ## Check formatting, lints, types, generated files and API compatibility
+lint: lint-rust lint-api lint-python lint-node lint-c lint-faults docs-check ## Check formatting, lints, types, generated files, fault patches and API compatibility
 
 # Each Rust release adds lints, and may change the rustdoc format that lint-api reads.
 LINT_RUST := 1.95.0
@@ -41,6 +41,9 @@ lint-c: dev-c $(VENV)/.lint
 
 lint-api: dev-node $(VENV)/.lint ## Check that the Rust, Python and TypeScript APIs are backward compatible with the released ones
 	$(BIN)/python scripts/check_api.py
+
+lint-faults:
+	$(PYTHON) scripts/faults.py --check
 
 # Not part of `make lint`, because pip, npm and cargo cannot install a current actionlint from their registries alone.
 lint-workflows: ## Check the GitHub Actions workflows; needs actionlint on PATH

@@ -3,7 +3,7 @@
 
 A fault is a patch in `tests/faults`. Its header describes the symptom, and its "Test:" line has the command of one
 test. That test must pass without the patch and panic with it. A patch that does not apply or compile, and a test that
-hangs or crashes, do not count.
+hangs or crashes, do not count. With `--check`, it only checks that each patch applies, and builds nothing.
 """
 
 import os
@@ -87,12 +87,12 @@ def copy_tree() -> None:
             copy.write_bytes(content)
 
 
-def apply(fault: Fault, *more: str) -> str:
-    """Apply a patch to the copy. Return git's error, if any."""
+def apply(fault: Fault, *more: str, tree: Path = TREE) -> str:
+    """Apply a patch, by default to the copy. Return git's error, if any."""
     # Stop git from finding the enclosing repository.
-    environment = os.environ | {"GIT_CEILING_DIRECTORIES": str(TREE.parent)}
+    environment = os.environ | {"GIT_CEILING_DIRECTORIES": str(tree.parent)}
     command = ["git", "apply", *more, str(fault.patch)]
-    done = subprocess.run(command, cwd=TREE, env=environment, capture_output=True, text=True, check=False)
+    done = subprocess.run(command, cwd=tree, env=environment, capture_output=True, text=True, check=False)
     why = "; ".join(done.stderr.splitlines()) or f"git apply: exit code {done.returncode}"
     return why if done.returncode else ""
 
@@ -180,6 +180,16 @@ def check(fault: Fault) -> None:
         fault.problems.append(f"the test didn't fail: {fault.outcome}")
 
 
+def check_patches() -> int:
+    """Check every patch's header, and that it applies to the working tree. Return 1 if one does not."""
+    faults = [read(path.stem) for path in sorted(FAULTS.glob("*.patch"))]
+    errors = {fault.name: apply(fault, "--check", tree=ROOT) for fault in faults}
+    problems = [f"tests/faults/{name}.patch: {error}" for name, error in errors.items() if error]
+    if problems:
+        print(*problems, REFRESH, sep="\n", file=sys.stderr)
+    return int(bool(problems))
+
+
 def main(names: list[str]) -> int:
     """Check the named faults, or all. Return 1 if any is not caught."""
     # Exit through the `finally` blocks, which kill the running test.
@@ -219,4 +229,4 @@ def main(names: list[str]) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(check_patches() if sys.argv[1:] == ["--check"] else main(sys.argv[1:]))
