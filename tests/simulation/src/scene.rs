@@ -89,6 +89,12 @@ impl Scene {
         self.network.bandwidth_limit(bytes_per_second);
     }
 
+    /// Makes the brokers share a processor that builds this many bytes of replies a second. A reply is sent only once it
+    /// is complete.
+    pub fn limit_reply_rate(&self, bytes_per_second: u64) {
+        self.network.limit_reply_rate(bytes_per_second);
+    }
+
     /// Makes all connections half-open, as a router restart would. New ones work.
     pub fn forget_connections(&self) {
         self.network.forget();

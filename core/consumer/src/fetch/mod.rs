@@ -23,6 +23,7 @@ mod sizing;
 mod stream_delay;
 mod streaming;
 mod truncation;
+mod unanswered;
 mod verifier;
 
 pub(crate) use manager::{Event, FetchManager, Response};

@@ -261,6 +261,8 @@ impl PartitionFetch {
         let Exit { end, sizer, stream_delay, fetch_epoch, scratch_group, has_succeeded, .. } = exit;
         (self.task, self.sizer) = (None, *sizer);
         self.mode.stream_delay = stream_delay;
+        // A stream's frames could not grow again once the unanswered records have arrived.
+        self.mode.is_caught_up &= !self.sizer.has_unanswered();
         let is_failure =
             matches!(end, End::Lost(_) | End::Rejected(_) | End::TooLarge { .. } | End::Closed { .. } | End::Behind(_));
         let failures = if is_failure { self.failures.fetch_add(1, Relaxed) } else { 0 };

@@ -34,6 +34,7 @@ pub(super) async fn fetch(
         batch: Some(records),
         wait_ms: (!wait.is_zero()).then_some(wait.as_millis() as u64),
     };
+    let sent = Instant::now();
     let batch = match hedged_fetch(fetcher, checkout, control, request, wait, reservation).await {
         Ok(reply) => reply.0,
         Err(error) if error.means(&Meaning::ReplyTooLarge) => {
@@ -45,6 +46,9 @@ pub(super) async fn fetch(
         Err(RequestError::Unsent(reason)) => return Err(End::Lost(reason)),
         Err(RequestError::Lost(reason) | RequestError::Corrupt(reason)) => {
             fetcher.sizer.on_lost();
+            if sent.elapsed() >= fetcher.request_timeout {
+                fetcher.sizer.on_silence(records);
+            }
             return Err(End::Lost(reason));
         }
     };
@@ -63,8 +67,8 @@ pub(super) async fn lost_while_paused(connection: &Connection, control: &Connect
     }
 }
 
-/// Sends a fetch, and a duplicate on a second connection if the first stays silent. `checkout`, the fetcher's share of a
-/// connection, moves to the connection that responds first.
+/// Sends a fetch, and another for its first record on a second connection if the first stays silent. `checkout`, the
+/// fetcher's share of a connection, moves to the connection that responds first.
 async fn hedged_fetch(
     fetcher: &mut Fetcher,
     checkout: &mut ConnectionCheckout,
@@ -97,13 +101,16 @@ async fn hedged_fetch(
         hedge = checkout.hedge(&fetcher.partition, sent, fetcher.hedge_delay + fetcher.wait) => hedge,
     };
     let other = hedge.connection.clone();
-    let again = Fenced(Consume { group: Some(fetcher.scratch_group.clone()), ..request.0.clone() }, Vec::new());
+    // The broker may be silent because it is building a huge response, so do not ask for that again.
+    let again = Consume { group: Some(fetcher.scratch_group.clone()), batch: Some(1), ..request.0.clone() };
+    let again = Fenced(again, Vec::new());
     let first = first.map_ok(|reply| (reply, false));
     let second = pin!(fetch_on(&other, &again, time, reservation, &admitted, &health).map_ok(|reply| (reply, true)));
     let (reply, moved) = first_response(first, second).await?;
     if moved {
         (*checkout, fetcher.group, fetcher.tokens) = (hedge, None, Vec::new());
         fetcher.is_verified = false;
+        fetcher.sizer.on_silence(reservation.records());
     } else {
         // The first connection was only slow, so wait longer before duplicating the next fetch.
         fetcher.hedge_delay *= 2;

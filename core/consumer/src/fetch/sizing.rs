@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cursus_wire::{MAX_BODY, RecordBatch};
 
+use super::unanswered::Unanswered;
 use crate::protocol::Limits;
 
 #[derive(Debug, Clone)]
@@ -25,6 +26,7 @@ pub(crate) struct FetchSizer {
     /// The least mean size of the records of a response that the broker has refused. It decays slowly, because the
     /// small records that precede the large ones prove nothing.
     refused_bytes: u64,
+    unanswered: Unanswered,
     topic: Arc<TopicSizes>,
 }
 
@@ -102,6 +104,7 @@ impl FetchSizer {
             recent: Sample::default(),
             record_bytes: None,
             refused_bytes: 0,
+            unanswered: Unanswered::default(),
             topic,
         };
         sizer.learn_from_topic();
@@ -125,7 +128,16 @@ impl FetchSizer {
     }
 
     pub(crate) fn records(&self) -> u32 {
-        self.next
+        self.next.min(self.unanswered.limit().unwrap_or(u32::MAX))
+    }
+
+    pub(super) fn knows_record_size(&self) -> bool {
+        self.record_bytes.is_some()
+    }
+
+    /// Whether records of an unanswered request are still to be fetched.
+    pub(super) fn has_unanswered(&self) -> bool {
+        self.unanswered.limit().is_some()
     }
 
     /// The records per frame of a stream whose frames should have this many `bytes`.
@@ -145,6 +157,7 @@ impl FetchSizer {
     }
 
     pub(super) fn on_batch(&mut self, batch: &RecordBatch) {
+        self.unanswered.on_response(batch.len() as u32);
         if batch.is_empty() {
             return;
         }
@@ -189,6 +202,11 @@ impl FetchSizer {
         self.resize((self.next / 2).max(1));
     }
 
+    /// Shrinks the next fetches after the broker has left a fetch or a frame of `records` records unanswered.
+    pub(super) fn on_silence(&mut self, records: u32) {
+        self.unanswered = Unanswered::new(records);
+    }
+
     /// Shrinks the next fetches after one of `records` records exceeded the response size limit.
     pub(crate) fn too_large(&mut self, records: u32) {
         self.refused_bytes = self.refused_bytes.max(self.max_response / u64::from(records.max(1)));
@@ -198,9 +216,11 @@ impl FetchSizer {
     }
 
     /// Whether a stream that was opened for `records` records per frame should be reopened, because over eight times as
-    /// many would fit the target size and `frame_bytes`.
-    pub(super) fn outgrew(&self, records: u32, frame_bytes: u64) -> bool {
-        self.frame_records(frame_bytes) / 8 > records
+    /// many would fit the target size and `frame_bytes`. If it was opened before any size was known, any more are enough.
+    pub(super) fn outgrew(&self, records: u32, is_guess: bool, frame_bytes: u64) -> bool {
+        let fit = self.frame_records(frame_bytes);
+        // The least size of a frame is no sign that more records fit.
+        fit / 8 > records || is_guess && fit > records.max(MIN_FRAME_RECORDS)
     }
 
     /// Whether a stream's first frame is so far above the target size that the stream should be reopened for fewer records
@@ -346,6 +366,30 @@ mod tests {
             sizer.on_batch(&frame_of(10_000, 2));
         }
         assert_eq!(sizer.records(), before);
+    }
+
+    #[test]
+    fn the_records_of_an_unanswered_request_are_fetched_in_small_parts() {
+        let mut sizer = after_small_records();
+        sizer.on_silence(8192);
+        for _ in 0..64 {
+            assert_eq!(sizer.records(), 128, "small records say nothing about the later ones");
+            sizer.on_batch(&frame_of(100, 128));
+        }
+        assert_eq!(sizer.records(), 8192);
+    }
+
+    #[test]
+    fn silence_is_forgotten_at_the_end_of_the_log() {
+        let mut sizer = after_small_records();
+        let sizes = [(); 4].map(|()| {
+            sizer.on_silence(sizer.records());
+            sizer.records()
+        });
+        assert_eq!(sizes, [128, 2, 1, 1]);
+        sizer.on_silence(8192);
+        sizer.on_batch(&RecordBatch::parse(cursus_wire::batch::encode("t", 0, "1", false, &[])).unwrap());
+        assert_eq!(sizer.records(), 8192);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use tokio::time::{Duration, Instant, timeout};
 use super::fetcher::{End, Fetcher};
 use super::{download::Download, mismatch::wrong_partition, sizing::MIN_FRAME_RECORDS};
 use crate::delivery::Demand;
-use crate::transport::{RequestError, StreamPermit};
+use crate::transport::{MAX_STREAM_SILENCE, RequestError, StreamPermit};
 
 /// This many full frames in a row indicate a backlog, which fetch requests drain faster: a broker streams at most half as
 /// fast, and once no more records are appended, only one frame per 100 ms.
@@ -29,7 +29,9 @@ pub(super) async fn run(fetcher: &mut Fetcher, permit: &StreamPermit) -> End {
         Ok(end) => end,
         Err(error) if error.means(&Meaning::NoStreamLeft) => fetcher.no_stream(error.to_string()),
         Err(RequestError::Broker(error)) => End::Rejected(error),
-        Err(_) if permit.is_blackholed() => End::Restart,
+        Err(_) if permit.is_blackholed() && fetcher.has_succeeded => End::Restart,
+        // The broker's streams may be slow to start, so the next one would fail too.
+        Err(error) if permit.is_blackholed() => End::NoStream { fallback: None, reason: error.to_string() },
         // The broker has given up on a full socket. A new stream would fill one again.
         Err(RequestError::Withdrawn(_)) => End::Backlog,
         Err(error) => End::Lost(error.to_string()),
@@ -38,6 +40,7 @@ pub(super) async fn run(fetcher: &mut Fetcher, permit: &StreamPermit) -> End {
 
 async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, RequestError> {
     let records = fetcher.sizer.frame_records(fetcher.delivery.intake.frame_bytes(&fetcher.partition));
+    let is_guess = !fetcher.sizer.knows_record_size();
     let request = Request {
         topic: fetcher.partition.topic.clone(),
         partition: fetcher.partition.partition,
@@ -65,8 +68,12 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
     let mut full = 0;
     Ok(loop {
         let waiting_since = Instant::now();
-        let head = stream.next_head().await?;
+        let head = stream.next_head().await;
         let pause = waiting_since.elapsed();
+        if head.is_err() && pause >= MAX_STREAM_SILENCE {
+            fetcher.sizer.on_silence(records);
+        }
+        let head = head?;
         if head.is_empty() {
             permit.idle.fetch_add(1, Ordering::Relaxed);
         } else {
@@ -129,7 +136,7 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
                 if full == BACKLOG_FRAMES || full > 0 && records > MIN_FRAME_RECORDS && is_flood() {
                     break End::Backlog;
                 }
-                if fetcher.sizer.outgrew(records, fetcher.delivery.intake.frame_bytes(&fetcher.partition))
+                if fetcher.sizer.outgrew(records, is_guess, fetcher.delivery.intake.frame_bytes(&fetcher.partition))
                     || head.memory() > OVERSIZED_FRAME && fetcher.sizer.records() < records
                 {
                     break End::Restart;

@@ -45,4 +45,4 @@ pub(crate) use recent_leaders::{Leaders, RecentLeaders};
 pub(crate) use request::{Conditions, Precondition};
 pub(crate) use resolver::Resolver;
 pub(crate) use routes::Routes;
-pub(crate) use stream::StreamPermit;
+pub(crate) use stream::{MAX_STREAM_SILENCE, StreamPermit};

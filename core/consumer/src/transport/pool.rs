@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cursus_wire::extended::AnyRequest;
@@ -46,8 +46,6 @@ pub(crate) struct ConnectionPool {
     cancelled: CancellationToken,
     max_fetching: usize,
     max_streams: usize,
-    /// Whether streams get extra time for their first frame. All streams share this flag; see [`StreamPermit`].
-    slow_start: Arc<AtomicBool>,
     pub(super) lone_broker: LoneBroker,
     probes: Probes,
     state: Mutex<PoolState>,
@@ -197,7 +195,6 @@ impl ConnectionPool {
             cancelled,
             max_fetching,
             max_streams,
-            slow_start: Arc::default(),
             lone_broker: LoneBroker::default(),
             probes: Probes::default(),
             state: Mutex::new(state),
@@ -243,8 +240,7 @@ impl ConnectionPool {
         let mut state = self.state();
         let token = state.streaming.entry(address.clone()).or_default();
         let is_free = Arc::strong_count(token) <= self.max_streams;
-        is_free
-            .then(|| StreamPermit::new(address.clone(), Arc::clone(&self.context), Arc::clone(&self.slow_start), token))
+        is_free.then(|| StreamPermit::new(address.clone(), Arc::clone(&self.context), token))
     }
 
     /// Returns a connection for probes, on which only the caller reads from `partitions`. At the limit for this kind, it

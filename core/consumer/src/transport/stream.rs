@@ -21,7 +21,7 @@ use crate::address::Address;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// After this much silence a second connection is opened. If that succeeds, the stream's connection is considered dead.
-const PROBE_AFTER: Duration = Duration::from_millis(7_500);
+pub(crate) const MAX_STREAM_SILENCE: Duration = Duration::from_millis(7_500);
 
 /// Checks for a broker's silent streams whether it accepts new connections. Concurrent checks share one connection.
 #[derive(Clone, Default)]
@@ -48,10 +48,6 @@ pub(crate) struct StreamPermit {
     context: Arc<TransportContext>,
     /// The connection went silent although the broker is reachable.
     blackholed: Arc<AtomicBool>,
-    /// Set if the last stream was considered dead before its first frame arrived. Streams may just be slow to start, so
-    /// the next ones wait for the full `IDLE_TIMEOUT`, without the check after `PROBE_AFTER`, until one receives a
-    /// frame.
-    slow_start: Arc<AtomicBool>,
     /// The number of keep-alives since the last record.
     pub(crate) idle: Arc<AtomicU32>,
     /// While this reference exists, the stream counts towards `max_streams_per_broker`.
@@ -59,14 +55,9 @@ pub(crate) struct StreamPermit {
 }
 
 impl StreamPermit {
-    pub(super) fn new(
-        address: Address,
-        context: Arc<TransportContext>,
-        slow_start: Arc<AtomicBool>,
-        token: &Arc<Reachability>,
-    ) -> Self {
+    pub(super) fn new(address: Address, context: Arc<TransportContext>, token: &Arc<Reachability>) -> Self {
         let (blackholed, idle) = (Arc::default(), Arc::default());
-        Self { address, context, blackholed, slow_start, idle, token: Arc::clone(token) }
+        Self { address, context, blackholed, idle, token: Arc::clone(token) }
     }
 
     /// Whether the stream ended because its connection went silent while the broker was reachable.
@@ -91,10 +82,9 @@ impl StreamPermit {
         }
         connection.reduce_read_ahead();
         let (address, context) = (self.address.clone(), Arc::clone(&self.context));
-        let (blackholed, slow_start) = (Arc::clone(&self.blackholed), Arc::clone(&self.slow_start));
-        let may_probe = !slow_start.load(Ordering::Relaxed);
+        let blackholed = Arc::clone(&self.blackholed);
         let reachability = Reachability::clone(&self.token);
-        Ok(Stream { address, context, connection, has_frames: false, may_probe, reachability, blackholed, slow_start })
+        Ok(Stream { address, context, connection, reachability, blackholed })
     }
 }
 
@@ -103,11 +93,8 @@ pub(crate) struct Stream {
     address: Address,
     context: Arc<TransportContext>,
     connection: FramedSocket,
-    has_frames: bool,
-    may_probe: bool,
     reachability: Reachability,
     blackholed: Arc<AtomicBool>,
-    slow_start: Arc<AtomicBool>,
 }
 
 impl Stream {
@@ -115,22 +102,19 @@ impl Stream {
     pub(crate) async fn next_head(&mut self) -> Result<Head, RequestError> {
         let (address, context) = (&self.address, &self.context);
         let probe = async {
-            sleep(PROBE_AFTER).await;
+            sleep(MAX_STREAM_SILENCE).await;
             self.reachability.check(address, context).await
         };
         let head = tokio::select! {
             biased;
             head = timeout(IDLE_TIMEOUT, self.connection.next_head()) => head,
-            true = probe, if self.may_probe => {
-                self.slow_start.store(!self.has_frames, Ordering::Relaxed);
+            true = probe => {
                 self.blackholed.store(true, Ordering::Relaxed);
                 return Err(self.lost("the stream went silent although the broker accepts new connections"));
             }
         };
         match head {
             Ok(Ok(head)) => {
-                (self.has_frames, self.may_probe) = (true, true);
-                self.slow_start.store(false, Ordering::Relaxed);
                 self.connection.pause();
                 Ok(head)
             }

@@ -2,6 +2,7 @@
 //!
 //! As with TCP, bytes arrive in order or not at all. A blocked direction delivers its bytes once it is unblocked.
 
+mod processor;
 mod socket;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -18,7 +19,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, sleep};
 
 use crate::draw::Draw;
-use crate::network::socket::SimulatedSocket;
+use crate::network::{processor::Processor, socket::SimulatedSocket};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Direction {
@@ -86,6 +87,8 @@ pub(crate) struct Wires {
     /// The bandwidth to each member over all its connections, in bytes per second.
     bandwidth_limit: Option<u64>,
     full_until: BTreeMap<usize, Instant>,
+    /// Shared by all brokers. Without it, replies cost no time.
+    processor: Option<Processor>,
     tap: Option<Arc<dyn Tap>>,
     /// Total bytes that members have read.
     taken: u64,
@@ -145,6 +148,7 @@ impl SimulatedNetwork {
             slower: Duration::ZERO,
             bandwidth_limit: None,
             full_until: BTreeMap::new(),
+            processor: None,
             tap: None,
             taken: 0,
             sent: 0,
@@ -200,6 +204,10 @@ impl SimulatedNetwork {
     /// Limits the bandwidth to each member.
     pub(crate) fn bandwidth_limit(&self, bytes_per_second: u64) {
         self.lock().bandwidth_limit = Some(bytes_per_second);
+    }
+
+    pub(crate) fn limit_reply_rate(&self, bytes_per_second: u64) {
+        self.lock().processor = Some(Processor::new(bytes_per_second));
     }
 
     /// Resets the chosen connections. In-flight data is lost, and both ends get an error.

@@ -1,14 +1,15 @@
 //! One end of a simulated connection.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::{Direction, SimulatedNetwork, Wires};
+use super::{Direction, Processor, SimulatedNetwork, Wires};
 
 pub(super) struct SimulatedSocket {
     network: SimulatedNetwork,
@@ -17,6 +18,14 @@ pub(super) struct SimulatedSocket {
     way: Direction,
     arrival: Option<Pin<Box<Sleep>>>,
     yielded: bool,
+    reply: Reply,
+}
+
+/// The state of the reply that a broker is writing. A flush ends it.
+enum Reply {
+    None,
+    Building(JoinHandle<()>),
+    Built,
 }
 
 impl Direction {
@@ -30,7 +39,7 @@ impl Direction {
 
 impl SimulatedSocket {
     pub(super) fn new(network: &SimulatedNetwork, id: u64, way: Direction) -> Self {
-        Self { network: network.clone(), id, way, arrival: None, yielded: false }
+        Self { network: network.clone(), id, way, arrival: None, yielded: false, reply: Reply::None }
     }
 
     /// Reads the available bytes, or returns when the next ones arrive.
@@ -158,7 +167,26 @@ impl AsyncWrite for SimulatedSocket {
         Poll::Ready(Ok(count))
     }
 
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+    /// A broker passes all parts of a reply at once, so its size is known here.
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        if self.way == Direction::ToMember && matches!(self.reply, Reply::None) {
+            let build = |processor: &Processor| processor.build(parts.iter().map(|part| part.len()).sum());
+            let work = self.network.lock().processor.as_ref().map(build);
+            self.reply = work.map_or(Reply::Built, Reply::Building);
+        }
+        if let Reply::Building(work) = &mut self.reply {
+            ready!(Pin::new(work).poll(context))?;
+            self.reply = Reply::Built;
+        }
+        self.poll_write(context, parts.iter().find(|part| !part.is_empty()).map_or(&[], |part| part))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.reply = Reply::None;
         Poll::Ready(Ok(()))
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cursus_embedded::{Request, WireVersion};
+use cursus_wire::binary::frame::MAX_PAYLOAD;
 use tokio::time::{Duration, Instant};
 
 use super::ledger::{Ledger, Totals};
@@ -133,17 +134,14 @@ impl<'a> Meter<'a> {
     fn count_fetch(&mut self, request: &Request) {
         let [partition, offset, records] = ["partition=", "offset=", "batch="].map(|name| argument(request, name));
         let bytes = self.ledger.bytes_from(partition, offset, records);
-        let limit = match self.scene.cluster.config().wire_version {
-            WireVersion::V1 => cursus_wire::MAX_BODY,
-            WireVersion::V2 => cursus_wire::binary::frame::MAX_PAYLOAD,
-        };
         self.costs.fetches += 1;
         self.costs.empty_fetches += u64::from(bytes == 0);
-        if bytes > limit as u64 {
+        // Wire v2 ends a response at its limit instead.
+        if self.scene.cluster.config().wire_version == WireVersion::V1 && bytes > cursus_wire::MAX_BODY as u64 {
             self.costs.refusals += 1;
             self.costs.refused += bytes;
         } else {
-            self.largest_response = self.largest_response.max(bytes);
+            self.largest_response = self.largest_response.max(bytes.min(MAX_PAYLOAD as u64));
         }
     }
 }

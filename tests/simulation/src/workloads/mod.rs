@@ -1,4 +1,4 @@
-//! Measures what even and uneven workloads cost the brokers and the application, without faults or rebalances. A service
+//! Measures what even and uneven workloads cost the brokers and the application, without rebalances. A service
 //! works off a backlog, while other partitions may get live records.
 
 mod costs;
@@ -8,6 +8,7 @@ mod seeds;
 mod service;
 mod shape;
 mod table;
+mod trouble;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -25,6 +26,7 @@ use self::service::Application;
 pub use self::service::Service;
 pub use self::shape::{Sizes, Spread};
 pub use self::table::{Row, rows};
+pub use self::trouble::Trouble;
 use crate::{Scene, play};
 
 const STEP: Duration = Duration::from_millis(100);
@@ -82,6 +84,10 @@ pub struct Workload {
     pub round_trip: Duration,
     /// Whether streams send one frame per append or 100 ms, as those of real brokers do.
     pub has_paced_streams: bool,
+    /// Whether a consumer that catches up before the onset finds no record, and so learns no size.
+    pub starts_empty: bool,
+    /// What goes wrong from the onset.
+    pub trouble: Option<Trouble>,
 }
 
 /// The result of a workload.
@@ -134,6 +140,7 @@ impl Workload {
                 tokio::select! {
                     biased;
                     outcome = self.watch(scene, &consumer, &ledger, &backlog) => outcome,
+                    never = self.cause_trouble(scene, &ledger, backlog.total()) => never,
                     never = self.write_parts(scene, &ledger, backlog.total()) => never,
                     never = self.write_live(scene, &ledger, Purpose::Live) => never,
                 }
@@ -182,13 +189,15 @@ impl Workload {
         ])
     }
 
-    /// Lets the consumer catch up with one record of each partition, unless the backlog is already there.
+    /// Lets the consumer catch up, unless the backlog is already there.
     async fn warm_up(&self, scene: &Scene, ledger: &Ledger) {
         if !matches!(self.onset, Onset::Parts(..)) {
             return;
         }
-        for partition in 0..self.partitions {
-            ledger.append(&scene.cluster, partition, 1, self.sizes, Purpose::WarmUp);
+        if !self.starts_empty {
+            for partition in 0..self.partitions {
+                ledger.append(&scene.cluster, partition, 1, self.sizes, Purpose::WarmUp);
+            }
         }
         let _ = tokio::time::timeout(WARM_UP, self.write_live::<()>(scene, ledger, Purpose::WarmUp)).await;
     }
@@ -210,6 +219,14 @@ impl Workload {
                 self.write(scene, ledger, records * part / parts..records * (part + 1) / parts, purpose);
                 sleep(interval).await;
             }
+        }
+        std::future::pending().await
+    }
+
+    /// Never returns.
+    async fn cause_trouble<T>(&self, scene: &Scene, ledger: &Ledger, records: u64) -> T {
+        if let Some(trouble) = self.trouble {
+            trouble.cause(scene, ledger, records).await;
         }
         std::future::pending().await
     }

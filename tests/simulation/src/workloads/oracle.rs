@@ -18,6 +18,9 @@ const CONNECTIONS_PER_RESTART: u64 = 2;
 /// or a refusal.
 const FETCHES_PER_START: u64 = 30;
 
+/// The fetches with which a partition reads the records of an unanswered request. That may happen twice.
+const FETCHES_AFTER_SILENCE: u64 = 2 * 64;
+
 pub(super) struct Oracle<'a> {
     workload: &'a Workload,
     consumer: &'a Consumer,
@@ -69,7 +72,8 @@ impl<'a> Oracle<'a> {
         // Records that arrive after the consumer has caught up may need a fetch for each append.
         let full_fetches = costs.bytes / self.even_fetch_bytes();
         let starts = partitions + costs.nacks + costs.refusals;
-        let fetches = 2 * full_fetches + totals.appends + FETCHES_PER_START * starts;
+        let silences = if self.workload.trouble.is_some() { partitions } else { 0 };
+        let fetches = 2 * full_fetches + totals.appends + FETCHES_PER_START * starts + FETCHES_AFTER_SILENCE * silences;
         let with_records = costs.fetches - costs.empty_fetches;
         self.expect(with_records <= fetches, || format!("{with_records} fetches with records, over {fetches}"));
     }

@@ -59,6 +59,8 @@ fn drawn_even(draw: &Draw) -> Workload {
         wire_version: draw.pick(&[WireVersion::V1, WireVersion::V2]),
         round_trip: Duration::from_millis(draw.pick(&[0, 10, 30])),
         has_paced_streams: false,
+        starts_empty: false,
+        trouble: None,
     }
 }
 

@@ -4,7 +4,7 @@ use cursus_consumer::Ordering;
 use cursus_embedded::WireVersion;
 use tokio::time::Duration;
 
-use super::{DEFAULT_BUFFER, Onset, Service, Sizes, Spread, Workload};
+use super::{DEFAULT_BUFFER, Onset, Service, Sizes, Spread, Trouble, Workload};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -36,6 +36,8 @@ const FAST: Workload = Workload {
     wire_version: WireVersion::V2,
     round_trip: Duration::ZERO,
     has_paced_streams: false,
+    starts_empty: false,
+    trouble: None,
 };
 
 /// A slow service. Most have a quarter of the default buffer, because the cluster keeps their backlogs in memory.
@@ -70,7 +72,7 @@ fn beside(name: &'static str, workload: Workload, control: Workload) -> Row {
 
 /// All rows, in the order of the table.
 pub fn rows() -> Vec<Row> {
-    [slow_services(), pausing_services(), streams(), uneven_sizes(), uneven_rates()].concat()
+    [slow_services(), pausing_services(), streams(), uneven_sizes(), uneven_rates(), late_replies()].concat()
 }
 
 fn slow_services() -> Vec<Row> {
@@ -174,6 +176,13 @@ fn uneven_rates() -> Vec<Row> {
         onset: Onset::Parts(30, SECOND),
         ..paced(FAST)
     };
+    let after_one_record = Workload {
+        partitions: 1,
+        backlog: 16 * MB,
+        sizes: Sizes::Even(40_000),
+        onset: Onset::Parts(20, SECOND),
+        ..paced(FAST)
+    };
     let first_read = Workload { partitions: 1, backlog: 52 * MB, sizes: Sizes::Even(200), ..distant };
     let single_records = Workload {
         service: Service::Loop(10 * MS),
@@ -197,6 +206,11 @@ fn uneven_rates() -> Vec<Row> {
             Workload { backlog: 60 * MB, spread: Spread::Batches(200), ..batches },
         ),
         beside(
+            "empty partition: then batches of 20 records of 40 kB",
+            Workload { starts_empty: true, ..after_one_record },
+            after_one_record,
+        ),
+        beside(
             "seek: to the beginning, with a full buffer",
             Workload { onset: Onset::BeforeSeek, ..first_read },
             first_read,
@@ -206,5 +220,25 @@ fn uneven_rates() -> Vec<Row> {
             single_records,
             Workload { onset: Onset::within(200), ..single_records },
         ),
+    ]
+}
+
+fn late_replies() -> Vec<Row> {
+    // A real broker with a tenth of a core builds about 10 MB a second.
+    let jump = |small_records: u64| Workload {
+        partitions: 4,
+        backlog: 4 * (small_records * 150 + 70 * MB),
+        sizes: Sizes::Runs { small: 100, large: 1_000_000, length: 70, every: small_records + 70 },
+        trouble: Some(Trouble::SlowBrokers(10 * MB)),
+        ..FAST
+    };
+    let streamed = Workload { mode: "streaming", onset: Onset::within(0), ..jump(1_000) };
+    let healthy = Workload { service: Service::Loop(MS / 10), round_trip: 30 * MS, ..FAST };
+    let with = |trouble| Workload { trouble: Some(trouble), ..healthy };
+    vec![
+        uneven("slow broker: from 100 bytes to 1 MB", jump(10_000)),
+        uneven("slow broker: the same on streams", streamed),
+        beside("false alarm: a broker is silent for 10 s", with(Trouble::SilentBroker(10 * SECOND)), healthy),
+        beside("false alarm: half-open connections", with(Trouble::HalfOpenConnections), healthy),
     ]
 }

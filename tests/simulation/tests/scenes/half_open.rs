@@ -30,8 +30,8 @@ fn half_open_connections_are_replaced_within_a_session() {
             scene.cluster.fill("t", all as u64, 100).unwrap();
             let consumer = scene.consumer(&[("mode", mode.into())]);
             read(&consumer, all).await;
-            // Inject the fault at different phases.
-            for (round, after) in [0, 1_100, 5_300, 20_700].into_iter().enumerate() {
+            // Inject the fault at different phases. By the last one, suspended streams have opened again.
+            for (round, after) in [0, 1_100, 5_300, 20_700, 130_000].into_iter().enumerate() {
                 sleep(Duration::from_millis(after)).await;
                 let before = scene.connections();
                 scene.forget_connections();
@@ -54,7 +54,7 @@ fn half_open_connections_are_replaced_within_a_session() {
             consumer.close(None).await;
             assert_eq!(consumer.statistics().given_up, Vec::<String>::new(), "{mode}, {partitions} partitions");
             let committed: u64 = scene.cluster.committed("g", "t").values().sum();
-            assert!(committed >= 4 * all as u64, "{mode}, {partitions} partitions: {committed} are committed");
+            assert!(committed >= 5 * all as u64, "{mode}, {partitions} partitions: {committed} are committed");
         });
     }
 }

@@ -160,6 +160,23 @@ fn a_stream_that_works_resets_the_delay_before_the_next_attempt() {
     });
 }
 
+#[test]
+fn a_stream_that_never_sends_a_frame_is_replaced_by_fetch_requests() {
+    play(v2(1), async |scene| {
+        scene.cluster.create_topic("t", 1).unwrap();
+        let _holds = [(); 10].map(|()| scene.cluster.hold("STREAM"));
+        let consumer = scene.consumer(&[("mode", "streaming".into())]);
+        consumer.start(None).await.unwrap();
+        sleep(10 * SECOND).await;
+        for _ in 0..4 {
+            scene.cluster.fill("t", 1, 100).unwrap();
+            assert!(read(&consumer, 1).await < SECOND);
+            sleep(10 * SECOND).await;
+        }
+        assert_eq!(received(scene, "STREAM"), 1);
+    });
+}
+
 fn lag(consumer: &Consumer) -> Option<u64> {
     consumer.statistics().partitions.into_values().next().unwrap().lag
 }

@@ -111,6 +111,25 @@ fn a_batch_that_needs_two_frames_does_not_end_its_stream() {
 }
 
 #[test]
+fn a_stream_of_an_empty_partition_adapts_to_its_first_records() {
+    // A second frame would come 100 ms after the first.
+    assert_beside_control("empty partition", |empty, _| {
+        empty.connections <= 2 && empty.longest_delay < Duration::from_millis(100)
+    });
+}
+
+#[test]
+fn a_slow_broker_delivers_records_that_have_suddenly_grown() {
+    // Each partition may waste two replies of 64 MiB, which together are twice its records.
+    assert_beside_control("slow broker", |jump, even| jump.time <= 3 * even.time);
+}
+
+#[test]
+fn silence_that_no_large_reply_has_caused_costs_little_more_than_itself() {
+    assert_beside_control("false alarm", |silent, healthy| silent.time <= healthy.time + Duration::from_secs(10));
+}
+
+#[test]
 fn a_seek_at_most_doubles_the_fetches() {
     assert_beside_control("seek", |after_seek, first_read| after_seek.fetches <= 2 * first_read.fetches);
 }

@@ -1,0 +1,31 @@
+//! Limits the fetches that follow a request which the broker has left unanswered.
+//!
+//! A broker builds a whole response before it sends any of it, and finishes it even for a closed connection. If the
+//! records have suddenly grown, a slow broker therefore looks silent, and repeating the request only adds to its work.
+//! The large records may be anywhere among those requested, so all of these are fetched in small parts.
+
+/// The most fetches for the records of one unanswered request. That is the price if the connection was at fault instead.
+const PARTS: u32 = 64;
+
+/// The records of an unanswered request that have not arrived since.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Unanswered {
+    remaining: u32,
+    part: u32,
+}
+
+impl Unanswered {
+    pub(super) fn new(records: u32) -> Self {
+        Self { remaining: records, part: records.div_ceil(PARTS) }
+    }
+
+    /// The most records that the next fetch may request, if there is a limit.
+    pub(super) fn limit(self) -> Option<u32> {
+        (self.remaining > 0).then_some(self.part)
+    }
+
+    /// An empty response ends the limit, because the log has no more of the requested records.
+    pub(super) fn on_response(&mut self, records: u32) {
+        self.remaining = if records == 0 { 0 } else { self.remaining.saturating_sub(records) };
+    }
+}
