@@ -12,7 +12,7 @@ docs: docs-c docs-python docs-node docs-rust ## Build the manual and the API ref
 	@echo "To browse it: $(PYTHON) -m http.server --bind 127.0.0.1 --directory $(SITE)"
 
 # Do not pass --quiet: it suppresses the warnings that fail a strict build.
-docs-check: $(DOCS_VENV)/.ready ## Check the manual's internal links, anchors and copies of example files
+docs-check: $(DOCS_VENV)/.ready ## Check the manual's internal links, anchors, shell blocks and copies of example files
 	$(DOCS_VENV)/bin/mkdocs build --site-dir target/docs-check
 
 docs-copies: $(DOCS_VENV)/.ready ## Update the manual's copies of example files

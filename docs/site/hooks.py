@@ -30,6 +30,8 @@ TABS = {"python": "Python", "js": "Node", "c": "C", "cpp": "C++", "rust": "Rust"
 CODE_BLOCK = rf"^```({'|'.join(TABS)})\n(?:(?!```).*\n)*```\n*"
 INCLUDED_FILES = r"^<!-- include -->\n(?:- .*\n?)+"
 COPIED_FILE = re.compile(r"^(<!-- copy of (\S+) -->\n```\w+\n).*?^```$", re.MULTILINE | re.DOTALL)
+SHELL_BLOCK = re.compile(r"^ *```(?:sh|bash|zsh|shell|console)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
+QUOTED = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""", re.DOTALL)
 
 # A warning of this logger fails a strict build.
 logger = logging.getLogger("mkdocs.hooks")
@@ -79,11 +81,19 @@ def update_copies() -> None:
             page.write_text(current, encoding="utf-8")
 
 
+def shell_comments(markdown: str) -> list[str]:
+    """Return the comments in shell blocks. An interactive zsh, as on macOS, passes them on as arguments."""
+    blocks = (QUOTED.sub("_", block) for block in SHELL_BLOCK.findall(markdown))
+    return [comment for block in blocks for comment in re.findall(r"(?<![^\s;&|(])#.*", block)]
+
+
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
     """Check and include example files, drop rustdoc attributes, link examples to their pages, and make code tabs."""
     folder = (ROOT / page.file.src_uri).parent
     if with_current_copies(markdown, folder) != markdown:
         logger.warning("%s differs from an example file that it copies: run `make docs-copies`", page.file.src_uri)
+    for comment in shell_comments(markdown):
+        logger.warning("%s: zsh fails on the comment %r in a shell block: move it out", page.file.src_uri, comment)
     markdown = re.sub(INCLUDED_FILES, lambda links: as_code_blocks(links[0], folder), markdown, flags=re.MULTILINE)
     markdown = markdown.replace("```rust,no_run", "```rust")
     markdown = re.sub(r"\]\(([\w./]*examples/\w+\.\w+)\)", r"](\1.md)", markdown)
