@@ -488,9 +488,9 @@ void cursus_settings_set_consumer_id(cursus_settings_t *settings,
 
 /**
  * The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has
- * the broker push records on one connection per partition, for the lowest latency. It still polls
- * on a backlog, after a stream fails, and for partitions beyond `max_streams_per_broker`. `auto`
- * polls until it has caught up, then streams. Delivery guarantees are the same.
+ * the broker push records on one connection per partition. It still polls on a backlog, after a
+ * stream fails, and for partitions beyond `max_streams_per_broker`. `auto` polls until it has
+ * caught up, then streams. Delivery guarantees are the same.
  *
  * One of auto, polling, streaming. Default: auto.
  */
@@ -1710,11 +1710,13 @@ void cursus_run_options_set_max_wait_ms(cursus_run_options_t *options,
 void cursus_run_options_free(cursus_run_options_t *options);
 
 /**
- * The maximum number of handler calls that run at the same time.
+ * The maximum number of handler calls that run at the same time. Each running call occupies one
+ * slot.
  *
  * Default: 16.
  */
-void cursus_run_options_set_concurrency(cursus_run_options_t *options, size_t value);
+void cursus_run_options_set_concurrency(cursus_run_options_t *options,
+                                        size_t value);
 
 /**
  * Which records are handled one at a time and in offset order. `partition`: all records of a
@@ -1754,8 +1756,8 @@ void cursus_run_options_set_max_retry_backoff_ms(cursus_run_options_t *options,
 /**
  * The time after which a handler call is cancelled and counts as failed. It must be shorter than
  * `max_poll_interval_ms`. A thread or a promise is not interrupted, so the handler must check for
- * cancellation. In asyncio and Node, time in which the event loop is blocked does not count, up to
- * twice the timeout while other calls finish.
+ * cancellation. In asyncio and Node, the timer pauses while the event loop is blocked. If other
+ * calls keep finishing, a call is still cancelled within twice this time.
  *
  * `CURSUS_WAIT_FOREVER` means no limit. Default: no timeout.
  */
@@ -1805,9 +1807,8 @@ void cursus_run_options_set_split_on_failure(cursus_run_options_t *options,
 
 /**
  * How many records the run may give up within any minute, besides those that `max_failure_ratio`
- * allows. Permanent failures count only with that option. Beyond this limit, a failed record waits
- * and is retried. Without a dead-letter topic and a failure callback, the limit is 0. A failed
- * batch with more records than the limit is split.
+ * allows. Beyond this limit, a failed record waits and is retried. Without a dead-letter topic and
+ * a failure callback, the limit is 0. A failed batch with more records than the limit is split.
  *
  * Default: 10 with a failure ratio, and otherwise no limit.
  */
@@ -1824,10 +1825,10 @@ void cursus_run_options_set_max_calls_per_second(cursus_run_options_t *options,
                                                  double value);
 
 /**
- * How many records the run may give up for each one that it handles, such as 0.02. This allowance
- * accumulates up to 1,000 times the ratio, and is used before `max_failures_per_minute`. With this
- * option, permanent failures count too, and failed batches are split if the run has a dead-letter
- * topic or a failure callback.
+ * How many records the run may give up for each one that it handles, such as 0.02. The run and each
+ * topic save up to 1,000 times the ratio. Giving up a record needs the savings of both, or else
+ * counts towards `max_failures_per_minute`. "Handling failures" in the manual lists this option's
+ * other effects.
  *
  * At most 1. Default: none.
  */

@@ -13,7 +13,7 @@ export type Ordering = 'partition' | 'key' | 'none'
 
 /** The options of `run` and `runBatches` that the consumer's settings can also supply. */
 export interface HandlerOptions {
-  /** The maximum number of handler calls that run at the same time. Default: 16. */
+  /** The maximum number of handler calls that run at the same time. Each running call occupies one slot. Default: 16. */
   readonly concurrency?: number | undefined
   /**
    * Which records are handled one at a time and in offset order. `partition`: all records of a partition. `key`: the records of a
@@ -34,8 +34,8 @@ export interface HandlerOptions {
   readonly maxRetryBackoffMs?: number | undefined
   /**
    * The time after which a handler call is cancelled and counts as failed. It must be shorter than `maxPollIntervalMs`. A thread
-   * or a promise is not interrupted, so the handler must check for cancellation. In asyncio and Node, time in which the event
-   * loop is blocked does not count, up to twice the timeout while other calls finish. Default: no timeout.
+   * or a promise is not interrupted, so the handler must check for cancellation. In asyncio and Node, the timer pauses while the
+   * event loop is blocked. If other calls keep finishing, a call is still cancelled within twice this time. Default: no timeout.
    */
   readonly handlerTimeoutMs?: number | undefined
   /**
@@ -57,10 +57,9 @@ export interface HandlerOptions {
    */
   readonly maxConsecutiveFailures?: number | undefined
   /**
-   * How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Permanent failures
-   * count only with that option. Beyond this limit, a failed record waits and is retried. Without a dead-letter topic and a
-   * failure callback, the limit is 0. A failed batch with more records than the limit is split. May be `Infinity`. Default: 10
-   * with a failure ratio, and otherwise no limit.
+   * How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Beyond this limit, a
+   * failed record waits and is retried. Without a dead-letter topic and a failure callback, the limit is 0. A failed batch with
+   * more records than the limit is split. May be `Infinity`. Default: 10 with a failure ratio, and otherwise no limit.
    */
   readonly maxFailuresPerMinute?: number | undefined
   /**
@@ -69,9 +68,9 @@ export interface HandlerOptions {
    */
   readonly maxCallsPerSecond?: number | undefined
   /**
-   * How many records the run may give up for each one that it handles, such as 0.02. This allowance accumulates up to 1,000 times
-   * the ratio, and is used before `max_failures_per_minute`. With this option, permanent failures count too, and failed batches
-   * are split if the run has a dead-letter topic or a failure callback. At most 1. Default: none.
+   * How many records the run may give up for each one that it handles, such as 0.02. The run and each topic save up to 1,000
+   * times the ratio. Giving up a record needs the savings of both, or else counts towards `max_failures_per_minute`. "Handling
+   * failures" in the manual lists this option's other effects. At most 1. Default: none.
    */
   readonly maxFailureRatio?: number | undefined
 }

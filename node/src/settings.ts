@@ -37,9 +37,8 @@ export interface ConsumerSettings {
   readonly consumerId?: string | null | undefined
   /**
    * The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker push records on one
-   * connection per partition, for the lowest latency. It still polls on a backlog, after a stream fails, and for partitions
-   * beyond `maxStreamsPerBroker`. `auto` polls until it has caught up, then streams. Delivery guarantees are the same. `auto` by
-   * default.
+   * connection per partition. It still polls on a backlog, after a stream fails, and for partitions beyond `maxStreamsPerBroker`.
+   * `auto` polls until it has caught up, then streams. Delivery guarantees are the same. `auto` by default.
    */
   readonly mode?: 'auto' | 'polling' | 'streaming' | null | undefined
   /**
@@ -204,7 +203,7 @@ export interface ConsumerSettings {
   readonly stopAtEnd?: boolean | null | undefined
   /**
    * The option `concurrency` of each run that does not pass it. The maximum number of handler calls that run at the same time.
-   * Default: 16.
+   * Each running call occupies one slot. Default: 16.
    */
   readonly concurrency?: number | null | undefined
   /**
@@ -232,8 +231,8 @@ export interface ConsumerSettings {
   /**
    * The option `handlerTimeoutMs` of each run that does not pass it, in milliseconds. The time after which a handler call is
    * cancelled and counts as failed. It must be shorter than `maxPollIntervalMs`. A thread or a promise is not interrupted, so the
-   * handler must check for cancellation. In asyncio and Node, time in which the event loop is blocked does not count, up to twice
-   * the timeout while other calls finish. Default: no timeout.
+   * handler must check for cancellation. In asyncio and Node, the timer pauses while the event loop is blocked. If other calls
+   * keep finishing, a call is still cancelled within twice this time. Default: no timeout.
    */
   readonly handlerTimeoutMs?: number | null | undefined
   /**
@@ -264,9 +263,9 @@ export interface ConsumerSettings {
   readonly splitOnFailure?: boolean | null | undefined
   /**
    * The option `maxFailuresPerMinute` of each run that does not pass it. How many records the run may give up within any minute,
-   * besides those that `max_failure_ratio` allows. Permanent failures count only with that option. Beyond this limit, a failed
-   * record waits and is retried. Without a dead-letter topic and a failure callback, the limit is 0. A failed batch with more
-   * records than the limit is split. Default: 10 with a failure ratio, and otherwise no limit.
+   * besides those that `max_failure_ratio` allows. Beyond this limit, a failed record waits and is retried. Without a dead-letter
+   * topic and a failure callback, the limit is 0. A failed batch with more records than the limit is split. Default: 10 with a
+   * failure ratio, and otherwise no limit.
    */
   readonly maxFailuresPerMinute?: number | null | undefined
   /**
@@ -276,9 +275,9 @@ export interface ConsumerSettings {
   readonly maxCallsPerSecond?: number | null | undefined
   /**
    * The option `maxFailureRatio` of each run that does not pass it. How many records the run may give up for each one that it
-   * handles, such as 0.02. This allowance accumulates up to 1,000 times the ratio, and is used before `max_failures_per_minute`.
-   * With this option, permanent failures count too, and failed batches are split if the run has a dead-letter topic or a failure
-   * callback. At most 1. Default: none.
+   * handles, such as 0.02. The run and each topic save up to 1,000 times the ratio. Giving up a record needs the savings of both,
+   * or else counts towards `max_failures_per_minute`. "Handling failures" in the manual lists this option's other effects. At
+   * most 1. Default: none.
    */
   readonly maxFailureRatio?: number | null | undefined
 }

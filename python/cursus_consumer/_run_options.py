@@ -12,7 +12,9 @@ class RunOptions(TypedDict, total=False):
     """
 
     concurrency: int
-    """The maximum number of handler calls that run at the same time. Default: 16."""
+    """The maximum number of handler calls that run at the same time. Each running call occupies one slot.
+    Default: 16.
+    """
     ordering: Literal["partition", "key", "none"]
     """Which records are handled one at a time and in offset order. `partition`: all records of a partition. `key`: the
     records of a partition that have the same key, where records without a key count as one key. `none`: any records may
@@ -31,8 +33,8 @@ class RunOptions(TypedDict, total=False):
     handler_timeout: float | timedelta | None
     """The time after which a handler call is cancelled and counts as failed. It must be shorter than
     `max_poll_interval_ms`. A thread or a promise is not interrupted, so the handler must check for cancellation. In
-    asyncio and Node, time in which the event loop is blocked does not count, up to twice the timeout while other calls
-    finish.
+    asyncio and Node, the timer pauses while the event loop is blocked. If other calls keep finishing, a call is still
+    cancelled within twice this time.
     Default: no timeout.
     """
     max_pending: int | None
@@ -58,9 +60,9 @@ class RunOptions(TypedDict, total=False):
     Default: false.
     """
     max_failures_per_minute: int | None
-    """How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Permanent
-    failures count only with that option. Beyond this limit, a failed record waits and is retried. Without a dead-letter
-    topic and a failure callback, the limit is 0. A failed batch with more records than the limit is split.
+    """How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Beyond
+    this limit, a failed record waits and is retried. Without a dead-letter topic and a failure callback, the limit is
+    0. A failed batch with more records than the limit is split.
     Default: 10 with a failure ratio, and otherwise no limit.
     """
     max_calls_per_second: float | None
@@ -69,8 +71,8 @@ class RunOptions(TypedDict, total=False):
     Default: no limit.
     """
     max_failure_ratio: float | None
-    """How many records the run may give up for each one that it handles, such as 0.02. This allowance accumulates up to
-    1,000 times the ratio, and is used before `max_failures_per_minute`. With this option, permanent failures count too,
-    and failed batches are split if the run has a dead-letter topic or a failure callback.
+    """How many records the run may give up for each one that it handles, such as 0.02. The run and each topic save up
+    to 1,000 times the ratio. Giving up a record needs the savings of both, or else counts towards
+    `max_failures_per_minute`. "Handling failures" in the manual lists this option's other effects.
     At most 1. Default: none.
     """

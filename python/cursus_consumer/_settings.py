@@ -39,9 +39,9 @@ class OptionalSettings(TypedDict, total=False):
     """
     mode: Literal["auto", "polling", "streaming"] | None
     """The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker push
-    records on one connection per partition, for the lowest latency. It still polls on a backlog, after a stream fails,
-    and for partitions beyond `max_streams_per_broker`. `auto` polls until it has caught up, then streams. Delivery
-    guarantees are the same.
+    records on one connection per partition. It still polls on a backlog, after a stream fails, and for partitions
+    beyond `max_streams_per_broker`. `auto` polls until it has caught up, then streams. Delivery guarantees are the
+    same.
     `auto` by default.
     """
     auto_offset_reset: Literal["earliest", "latest", "error"] | None
@@ -213,7 +213,7 @@ class OptionalSettings(TypedDict, total=False):
     """
     concurrency: int | None
     """The option `concurrency` of each run that does not pass it. The maximum number of handler calls that run at the
-    same time.
+    same time. Each running call occupies one slot.
     Default: 16.
     """
     ordering: Literal["partition", "key", "none"] | None
@@ -241,8 +241,8 @@ class OptionalSettings(TypedDict, total=False):
     handler_timeout_ms: int | None
     """The option `handler_timeout` of each run that does not pass it, in milliseconds. The time after which a handler
     call is cancelled and counts as failed. It must be shorter than `max_poll_interval_ms`. A thread or a promise is not
-    interrupted, so the handler must check for cancellation. In asyncio and Node, time in which the event loop is
-    blocked does not count, up to twice the timeout while other calls finish.
+    interrupted, so the handler must check for cancellation. In asyncio and Node, the timer pauses while the event loop
+    is blocked. If other calls keep finishing, a call is still cancelled within twice this time.
     Default: no timeout.
     """
     max_pending: int | None
@@ -272,9 +272,9 @@ class OptionalSettings(TypedDict, total=False):
     """
     max_failures_per_minute: int | None
     """The option `max_failures_per_minute` of each run that does not pass it. How many records the run may give up
-    within any minute, besides those that `max_failure_ratio` allows. Permanent failures count only with that option.
-    Beyond this limit, a failed record waits and is retried. Without a dead-letter topic and a failure callback, the
-    limit is 0. A failed batch with more records than the limit is split.
+    within any minute, besides those that `max_failure_ratio` allows. Beyond this limit, a failed record waits and is
+    retried. Without a dead-letter topic and a failure callback, the limit is 0. A failed batch with more records than
+    the limit is split.
     Default: 10 with a failure ratio, and otherwise no limit.
     """
     max_calls_per_second: float | None
@@ -284,9 +284,9 @@ class OptionalSettings(TypedDict, total=False):
     """
     max_failure_ratio: float | None
     """The option `max_failure_ratio` of each run that does not pass it. How many records the run may give up for each
-    one that it handles, such as 0.02. This allowance accumulates up to 1,000 times the ratio, and is used before
-    `max_failures_per_minute`. With this option, permanent failures count too, and failed batches are split if the run
-    has a dead-letter topic or a failure callback.
+    one that it handles, such as 0.02. The run and each topic save up to 1,000 times the ratio. Giving up a record needs
+    the savings of both, or else counts towards `max_failures_per_minute`. "Handling failures" in the manual lists this
+    option's other effects.
     At most 1. Default: none.
     """
 

@@ -1,10 +1,11 @@
 //! Generates the Markdown reference pages for settings, errors, statistics and control commands.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use cursus_consumer::error::ERRORS;
 use cursus_consumer::metrics::METRICS;
-use cursus_consumer::settings::{Kind, SETTINGS};
+use cursus_consumer::settings::{Kind, SETTINGS, Setting};
 use cursus_consumer::statistics::{Kind as StatisticKind, PARTITION_STATISTICS, STATISTICS, Statistic};
 use cursus_embedded::control_port::{Argument, TABLE};
 
@@ -19,34 +20,70 @@ pub(crate) fn cell(text: &str) -> String {
     text.replace('|', "\\|")
 }
 
+/// The sections of the settings page, with the common settings first. The table itself keeps the order in which the
+/// settings were added.
+const SETTING_GROUPS: [(&str, &str); 6] = [
+    ("Common settings", "brokers topic group_id commit_mode auto_offset_reset stop_at_end"),
+    (
+        "Polls and commits",
+        "max_poll_records max_poll_bytes max_poll_interval_ms auto_commit_interval_ms enable_auto_commit",
+    ),
+    (
+        "Groups",
+        "group_protocol group_template topic_glob require_existing_group consumer_id heartbeat_interval_ms \
+         expected_session_timeout_ms revocation_timeout_ms",
+    ),
+    ("Fetching", "mode max_buffered_bytes read_isolation compression fetch_batch_size fetch_wait_ms"),
+    (
+        "TLS and authentication",
+        "tls tls_ca_file tls_cert_file tls_key_file tls_server_name tls_min_version principal auth_token \
+         auth_token_file send_token_unencrypted",
+    ),
+    (
+        "Connections",
+        "address_map wire_version required_features connect_timeout_ms request_timeout_ms retry_backoff_ms \
+         retry_backoff_max_ms metadata_refresh_ms topic_missing_timeout_ms max_connections_per_broker \
+         max_streams_per_broker",
+    ),
+];
+
 pub(crate) fn settings() -> String {
     let mut page = page(
         "Settings",
-        "The table lists every consumer setting by its name in Rust, Python and C. Node uses camelCase, such as `groupId`. \
+        "These are the names in Rust, Python and C. Node uses camelCase, such as `groupId`. \
          Creating a consumer fails for an unknown name, an invalid value or conflicting settings. Numbers and booleans \
          are also accepted as strings, as read from environment variables: `\"500\"`, `\"true\"`, `\"false\"`. \
          The [run options](run-options.md#settings-and-environment-variables) can be given as settings too.",
     );
-    page.push_str("\n| Setting | Values | Default | Description |\n| --- | --- | --- | --- |\n");
-    for row in SETTINGS {
-        let values = match row.kind {
-            Kind::Text => "string".to_owned(),
-            Kind::Choice(choices) => choices.iter().map(|choice| format!("`{choice}`")).collect::<Vec<_>>().join(", "),
-            Kind::List => "list of strings, or a comma-separated string".to_owned(),
-            Kind::Integer { min, max } => format!("{} to {}", with_separators(min), with_separators(max)),
-            Kind::Boolean => "true or false".to_owned(),
-            Kind::Path => "file path".to_owned(),
-            other => unreachable!("no description for the type of {}: {other:?}", row.name),
-        };
-        let default = match (shown_default(row), row.kind) {
-            (Some(""), _) => "none".to_owned(),
-            (None, _) => "required".to_owned(),
-            (Some(number), Kind::Integer { .. }) => number.parse().map_or(number.to_owned(), with_separators),
-            (Some(text), _) => format!("`{text}`"),
-        };
-        let _ = writeln!(page, "| `{}` | {values} | {default} | {} |", row.name, cell(&paragraph(row.doc)));
+    let mut unlisted: BTreeMap<_, _> = SETTINGS.iter().map(|row| (row.name, row)).collect();
+    for (title, names) in SETTING_GROUPS {
+        let _ = writeln!(page, "\n## {title}\n\n| Setting | Values | Default | Description |\n|---|---|---|---|");
+        for name in names.split(' ') {
+            let row = unlisted.remove(name).unwrap_or_else(|| panic!("{name} is no setting, or is in two groups"));
+            page.push_str(&setting_row(row));
+        }
     }
+    assert!(unlisted.is_empty(), "add {:?} to SETTING_GROUPS in {}", unlisted.keys(), file!());
     page
+}
+
+fn setting_row(row: &Setting) -> String {
+    let values = match row.kind {
+        Kind::Text => "string".to_owned(),
+        Kind::Choice(choices) => choices.iter().map(|choice| format!("`{choice}`")).collect::<Vec<_>>().join(", "),
+        Kind::List => "list of strings, or a comma-separated string".to_owned(),
+        Kind::Integer { min, max } => format!("{} to {}", with_separators(min), with_separators(max)),
+        Kind::Boolean => "true or false".to_owned(),
+        Kind::Path => "file path".to_owned(),
+        other => unreachable!("no description for the type of {}: {other:?}", row.name),
+    };
+    let default = match (shown_default(row), row.kind) {
+        (Some(""), _) => "none".to_owned(),
+        (None, _) => "required".to_owned(),
+        (Some(number), Kind::Integer { .. }) => number.parse().map_or(number.to_owned(), with_separators),
+        (Some(text), _) => format!("`{text}`"),
+    };
+    format!("| `{}` | {values} | {default} | {} |\n", row.name, cell(&paragraph(row.doc)))
 }
 
 pub(crate) fn errors() -> String {

@@ -332,12 +332,13 @@ pub(crate) fn reference() -> String {
          that gets no retry. They take code, so they are not settings.\n\n\
          ## Settings and environment variables\n\n\
          Each option is also a setting of the consumer, which its runs use \
-         [unless they pass the option](operations.md#configuration). Node's settings are in \
-         camelCase. Durations are whole milliseconds. The setting `retry_backoff_ms` is not among them: it applies to \
-         requests to the brokers.\n\n\
+         [unless they pass the option](operations.md#configuration). Its variable is \
+         `CURSUS_CONSUMER_` and the setting in upper case. Node's settings are in camelCase.\n\n\
+         Durations are whole milliseconds. Only these options have other names as settings. The setting `retry_backoff_ms` applies \
+         to requests to the brokers.\n\n\
          | Option | Setting, and key in a settings file | Environment variable |\n| --- | --- | --- |\n",
     );
-    for row in RUN_OPTIONS {
+    for row in RUN_OPTIONS.iter().filter(|row| row.name != row.setting_name) {
         let (name, setting) = (row.name, row.setting_name);
         let _ = writeln!(page, "| `{name}` | `{setting}` | `CURSUS_CONSUMER_{}` |", setting.to_uppercase());
     }

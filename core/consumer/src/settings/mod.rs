@@ -80,7 +80,7 @@ pub struct Setting {
 
 macro_rules! settings {
     ($($(#[doc = $doc:literal])+ $name:ident: $type:ty => $given:ty = $kind:expr, $default:expr;)*) => {
-        /// All settings, in the order of the reference page.
+        /// All settings, in the order in which they were added.
         pub const SETTINGS: &[Setting] = &[$(Setting {
             name: stringify!($name),
             kind: $kind,
@@ -179,9 +179,9 @@ settings! {
     /// be the same for two members.
     consumer_id: Member => &str = Kind::Text, Some("consumer");
     /// The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker
-    /// push records on one connection per partition, for the lowest latency. It still polls on a backlog, after a
-    /// stream fails, and for partitions beyond `max_streams_per_broker`. `auto` polls until it has caught up, then
-    /// streams. Delivery guarantees are the same.
+    /// push records on one connection per partition. It still polls on a backlog, after a stream fails, and for
+    /// partitions beyond `max_streams_per_broker`. `auto` polls until it has caught up, then streams. Delivery
+    /// guarantees are the same.
     mode: String => &str = Kind::Choice(&["auto", "polling", "streaming"]), Some("auto");
     /// Where to start if a partition has no committed offset, or its position is outside the log, as after retention.
     /// `earliest`: the oldest retained record. `latest`: the end of the log, which is committed immediately.

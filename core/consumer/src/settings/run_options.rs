@@ -75,7 +75,7 @@ macro_rules! run_options {
 
 // Add rows at the end: C++ programs may initialize `run_options` by position.
 run_options! {
-    /// The maximum number of handler calls that run at the same time.
+    /// The maximum number of handler calls that run at the same time. Each running call occupies one slot.
     concurrency(usize): usize = 16, "16", { is_positive: true };
     /// Which records are handled one at a time and in offset order. `partition`: all records of a partition. `key`: the
     /// records of a partition that have the same key, where records without a key count as one key. `none`: any records
@@ -93,8 +93,8 @@ run_options! {
         { setting_name: "handler_max_retry_backoff_ms" };
     /// The time after which a handler call is cancelled and counts as failed. It must be shorter than
     /// `max_poll_interval_ms`. A thread or a promise is not interrupted, so the handler must check for cancellation. In
-    /// asyncio and Node, time in which the event loop is blocked does not count, up to twice the timeout while other calls
-    /// finish.
+    /// asyncio and Node, the timer pauses while the event loop is blocked. If other calls keep finishing, a call is
+    /// still cancelled within twice this time.
     handler_timeout(Duration): Option<Duration> = None, "no timeout", { is_positive: true };
     /// How many records handlers may run ahead in a partition, counted from its first unfinished record. Later records
     /// that have finished count too. If that record is stuck, the partition's delivery stops at this limit.
@@ -112,16 +112,16 @@ run_options! {
     /// Whether to halve a batch after its last failed attempt, and each half that fails, until the bad records are
     /// alone. The handler then receives good records more than once. It has no effect on a handler for single records.
     split_on_failure(bool): bool = false, "false", { is_for_batches: true };
-    /// How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Permanent
-    /// failures count only with that option. Beyond this limit, a failed record waits and is retried. Without a
-    /// dead-letter topic and a failure callback, the limit is 0. A failed batch with more records than the limit is split.
+    /// How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Beyond
+    /// this limit, a failed record waits and is retried. Without a dead-letter topic and a failure callback, the limit
+    /// is 0. A failed batch with more records than the limit is split.
     max_failures_per_minute(u32): Option<u32> = None, "10 with a failure ratio, and otherwise no limit";
     /// How many handler calls the whole run may start per second, retries included. The calls are evenly spaced. A batch
     /// counts as one call.
     max_calls_per_second(f64): Option<f64> = None, "no limit", { is_positive: true };
-    /// How many records the run may give up for each one that it handles, such as 0.02. This allowance accumulates up
-    /// to 1,000 times the ratio, and is used before `max_failures_per_minute`. With this option, permanent failures count
-    /// too, and failed batches are split if the run has a dead-letter topic or a failure callback.
+    /// How many records the run may give up for each one that it handles, such as 0.02. The run and each topic save up
+    /// to 1,000 times the ratio. Giving up a record needs the savings of both, or else counts towards
+    /// `max_failures_per_minute`. "Handling failures" in the manual lists this option's other effects.
     max_failure_ratio(f64): Option<f64> = None, "none", { max: Some(1) };
 }
 

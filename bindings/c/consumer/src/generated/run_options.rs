@@ -4,7 +4,7 @@ use cursus_c_pointers::Text;
 
 use crate::run_options::{cursus_run_options_t, set, set_milliseconds, set_text};
 
-/// The maximum number of handler calls that run at the same time.
+/// The maximum number of handler calls that run at the same time. Each running call occupies one slot.
 ///
 /// Default: 16.
 #[unsafe(no_mangle)]
@@ -49,8 +49,8 @@ pub extern "C" fn cursus_run_options_set_max_retry_backoff_ms(options: Option<&c
 
 /// The time after which a handler call is cancelled and counts as failed. It must be shorter than
 /// `max_poll_interval_ms`. A thread or a promise is not interrupted, so the handler must check for cancellation. In
-/// asyncio and Node, time in which the event loop is blocked does not count, up to twice the timeout while other calls
-/// finish.
+/// asyncio and Node, the timer pauses while the event loop is blocked. If other calls keep finishing, a call is
+/// still cancelled within twice this time.
 ///
 /// `CURSUS_WAIT_FOREVER` means no limit. Default: no timeout.
 #[unsafe(no_mangle)]
@@ -96,9 +96,9 @@ pub extern "C" fn cursus_run_options_set_split_on_failure(options: Option<&cursu
     set(options, "split_on_failure", value);
 }
 
-/// How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Permanent
-/// failures count only with that option. Beyond this limit, a failed record waits and is retried. Without a
-/// dead-letter topic and a failure callback, the limit is 0. A failed batch with more records than the limit is split.
+/// How many records the run may give up within any minute, besides those that `max_failure_ratio` allows. Beyond
+/// this limit, a failed record waits and is retried. Without a dead-letter topic and a failure callback, the limit
+/// is 0. A failed batch with more records than the limit is split.
 ///
 /// Default: 10 with a failure ratio, and otherwise no limit.
 #[unsafe(no_mangle)]
@@ -115,9 +115,9 @@ pub extern "C" fn cursus_run_options_set_max_calls_per_second(options: Option<&c
     set(options, "max_calls_per_second", value);
 }
 
-/// How many records the run may give up for each one that it handles, such as 0.02. This allowance accumulates up
-/// to 1,000 times the ratio, and is used before `max_failures_per_minute`. With this option, permanent failures count
-/// too, and failed batches are split if the run has a dead-letter topic or a failure callback.
+/// How many records the run may give up for each one that it handles, such as 0.02. The run and each topic save up
+/// to 1,000 times the ratio. Giving up a record needs the savings of both, or else counts towards
+/// `max_failures_per_minute`. "Handling failures" in the manual lists this option's other effects.
 ///
 /// At most 1. Default: none.
 #[unsafe(no_mangle)]

@@ -63,9 +63,9 @@ pub extern "C" fn cursus_settings_set_consumer_id(settings: Option<&cursus_setti
 }
 
 /// The fetch mode. `polling` sends fetch requests, which is fastest on a backlog. `streaming` has the broker
-/// push records on one connection per partition, for the lowest latency. It still polls on a backlog, after a
-/// stream fails, and for partitions beyond `max_streams_per_broker`. `auto` polls until it has caught up, then
-/// streams. Delivery guarantees are the same.
+/// push records on one connection per partition. It still polls on a backlog, after a stream fails, and for
+/// partitions beyond `max_streams_per_broker`. `auto` polls until it has caught up, then streams. Delivery
+/// guarantees are the same.
 ///
 /// One of auto, polling, streaming. Default: auto.
 #[unsafe(no_mangle)]
