@@ -93,7 +93,7 @@ PAIRS = [
 ]
 
 # The programs that `--beside` compares. Python and Node run this checkout's scripts on the other checkout's packages.
-# Rust and C run the other checkout's executables, so they are limited to the work that is unchanged since 0.3.0.
+# Rust and C run the other checkout's executables, so only programs that do the same work in both are listed.
 COMPARABLE = {
     *ENGINE,
     *(f"Python, {name}" for name in BAD_RECORDS),
