@@ -834,6 +834,9 @@ class Job:
     def take_whole_slice(self) -> None:
         """Let the job's task run for a whole time slice, because no other task resumes with it."""
 
+    def set_timeout_paused(self, is_paused: bool) -> None:
+        """Pause or resume the timeout of the running handler call."""
+
     def finish(self) -> None:
         """Report that the current action is done.
 

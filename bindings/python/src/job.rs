@@ -283,6 +283,15 @@ impl Job {
         self.with_active(py, |active| active.budget.as_ref().map(|budget| budget.start_slice(self.id, true))).map(drop)
     }
 
+    /// Pause or resume the timeout of the running handler call.
+    fn set_timeout_paused(&self, py: Python<'_>, is_paused: bool) -> PyResult<()> {
+        let set = |active: &mut Active| {
+            active.job.set_timeout_paused(is_paused);
+            Some(())
+        };
+        self.with_active(py, set).map(drop)
+    }
+
     /// Report that the current action is done.
     ///
     /// If `action` is `fail`, calling this ends the run with `HandlerFailedError`.

@@ -9,6 +9,7 @@ from typing import Any
 
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallScope
 from cursus_consumer._handlers.coroutines import NEW_CONTEXT, Work, waiting_place, with_contexts
+from cursus_consumer._handlers.executors import RunThreads, run_threads
 from cursus_consumer._handlers.failures import CallNotes
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._handlers.turns import Turns
@@ -34,7 +35,8 @@ class TaskRun(BaseRun):
         """
         uncancelled: dict[int, asyncio.Task[None]] = {}
         working: dict[int, tuple[Job, Work]] = {}
-        turns = Turns()
+        turns, threads = Turns(), RunThreads()
+        self._variables.run(run_threads.set, threads)
         self.runner.watch_event_loop()
 
         def on_done(job: Job, task: "asyncio.Task[None]") -> None:
@@ -58,6 +60,7 @@ class TaskRun(BaseRun):
                         uncancelled.pop(event).cancel()
         finally:
             self.runner.abort()
+            threads.close()
             # Skip tasks whose event loop is closed, which happens if this coroutine is being garbage collected.
             if tasks := [task for task in uncancelled.values() if not task.get_loop().is_closed() and task.cancel()]:
                 await asyncio.wait(tasks, timeout=CANCELLATION_TIMEOUT)
