@@ -210,3 +210,27 @@ def test_timeout_says_where_the_handler_was_waiting(
     outer, inner = (f"test_handler_tasks.py:{it.__code__.co_firstlineno + 1}" for it in (handle, query))
     assert isinstance(cause, TimedOutError)
     assert str(cause).endswith(f"It was waiting in handle ({outer}) > query ({inner})")
+
+
+def test_a_dump_of_the_tasks_shows_where_the_handler_waits(run: Run, consumer: AsyncConsumer) -> None:
+    started, may_return = asyncio.Event(), asyncio.Event()
+
+    async def handle(record: Record) -> None:
+        started.set()
+        await may_return.wait()
+
+    async def main() -> None:
+        running = asyncio.create_task(consumer.run(handle))
+        await started.wait()
+        awaited: Any = next(task for task in asyncio.all_tasks() if task.get_name() == "cursus-handler").get_coro()
+        names = []
+        # `asyncio.print_call_graph` follows the same attributes.
+        while hasattr(awaited, "cr_await"):
+            names.append(awaited.cr_frame.f_code.co_name)
+            awaited = awaited.cr_await
+        consumer.stop()
+        may_return.set()
+        await running
+        assert names[-2:] == ["handle", "wait"]
+
+    run(main())

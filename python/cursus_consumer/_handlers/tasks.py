@@ -8,7 +8,7 @@ from types import CoroutineType, coroutine
 from typing import Any
 
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallScope
-from cursus_consumer._handlers.coroutines import NEW_CONTEXT, Work, waiting_place, with_contexts
+from cursus_consumer._handlers.coroutines import NEW_CONTEXT, WithContexts, Work, waiting_place
 from cursus_consumer._handlers.executors import RunThreads, run_threads
 from cursus_consumer._handlers.failures import CallNotes
 from cursus_consumer._handlers.results import reject_deferred
@@ -86,7 +86,7 @@ class TaskRun(BaseRun):
 
     async def _work_or_interrupt(self, job: Job, work: Work) -> None:
         try:
-            await with_contexts(work, self.context_for(job))
+            await WithContexts(work, self.context_for(job))
         except (asyncio.CancelledError, GeneratorExit, KeyboardInterrupt):
             raise
         except BaseException as error:
