@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Generator, Mapping
-from contextlib import contextmanager
+from contextlib import suppress
 from functools import partial
 from threading import Lock
 from time import perf_counter
@@ -50,7 +50,9 @@ def _attributes(labels: Mapping[str, str]) -> dict[str, str | int]:
     return {"messaging.system": "cursus", **{_ATTRIBUTE_NAMES[name]: value for name, value in labels.items() if value}}
 
 
-def _error_type(error: BaseException) -> str:
+def _error_type(error: BaseException | None) -> str | None:
+    if error is None:
+        return None
     kind = type(error)
     return kind.__qualname__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__qualname__}"
 
@@ -109,6 +111,26 @@ def _instruments_of(provider: MeterProvider, families: list[MetricFamily]) -> _I
     return _instruments[provider]
 
 
+_Steps = Generator[None, BaseException | None, None]
+
+
+class _Scope:
+    """Runs a generator around a call, and sends it the call's exception.
+
+    `contextmanager`, which OpenTelemetry uses too, would assign to that exception, and a frozen one refuses.
+    """
+
+    def __init__(self, steps: _Steps) -> None:
+        self._steps = steps
+
+    def __enter__(self) -> None:
+        next(self._steps)
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        with suppress(StopIteration):
+            self._steps.send(error)
+
+
 class _Spans:
     """Creates the spans of one consumer's handler and `on_failure` calls, and records the handler's durations."""
 
@@ -116,27 +138,16 @@ class _Spans:
         self._tracer, self._durations, self._labels = tracer, durations, labels
         self._unsuccessful = CallNotes[SpanContext]()
 
-    @contextmanager
-    def handler(self, item: Record[Any, Any] | Batch[Any, Any]) -> Generator[None]:
+    def handler(self, item: Record[Any, Any] | Batch[Any, Any]) -> _Scope:
         """Start a trace for a handler call. As children of the span around `run`, all calls would share one trace."""
-        call = handler_context()
-        attempt = call.attempt
-        with self._span("process", item, INVALID_SPAN_CONTEXT) as span:
-            # Note the span now, because `on_failure` can start before a call that timed out returns.
-            self._unsuccessful.put(item, attempt, span.get_span_context())
-            yield
-            if not call.cancelled:
-                self._unsuccessful.pop(item, attempt)
+        return _Scope(self._span("process", item, INVALID_SPAN_CONTEXT))
 
-    @contextmanager
-    def on_failure(self, item: Record[Any, Any] | Batch[Any, Any]) -> Generator[None]:
+    def on_failure(self, item: Record[Any, Any] | Batch[Any, Any]) -> _Scope:
         """Continue the trace of the last attempt."""
         parent = self._unsuccessful.pop(item, handler_context().attempt)
-        with self._span("on_failure", item, parent or INVALID_SPAN_CONTEXT):
-            yield
+        return _Scope(self._span("on_failure", item, parent or INVALID_SPAN_CONTEXT))
 
-    @contextmanager
-    def _span(self, operation: str, item: Record[Any, Any] | Batch[Any, Any], parent: SpanContext) -> Generator[Span]:
+    def _span(self, operation: str, item: Record[Any, Any] | Batch[Any, Any], parent: SpanContext) -> _Steps:
         call = handler_context()
         first = item[0] if isinstance(item, Batch) else item
         series = _attributes({**self._labels, "topic": first.topic}) | {"messaging.operation.name": operation}
@@ -150,19 +161,27 @@ class _Spans:
             attributes["messaging.batch.message_count"] = len(item)
         name, context = f"{operation} {first.topic}", set_span_in_context(NonRecordingSpan(parent))
         with self._tracer.start_as_current_span(name, context, SpanKind.CONSUMER, attributes) as span:
-            failure, started = None, perf_counter()
-            try:
-                yield span
-            except BaseException as error:
-                failure = _error_type(error)
-                raise
-            finally:
-                if failure := "cancelled" if call.cancelled else failure:
-                    span.set_attribute("error.type", failure)
-                    span.set_status(StatusCode.ERROR)
-                    series["error.type"] = failure
-                if operation == "process":
-                    self._durations.record(perf_counter() - started, series)
+            attempt, started = call.attempt, perf_counter()
+            if operation == "process":
+                # Note the span now, because `on_failure` can start before a call that timed out returns.
+                self._unsuccessful.put(item, attempt, span.get_span_context())
+            error = yield
+            if failure := "cancelled" if call.cancelled else _error_type(error):
+                series["error.type"] = failure
+                _mark_failed(span, failure, error)
+            if operation == "process":
+                self._durations.record(perf_counter() - started, series)
+                if not failure:
+                    self._unsuccessful.pop(item, attempt)
+
+
+def _mark_failed(span: Span, error_type: str, error: BaseException | None) -> None:
+    span.set_attribute("error.type", error_type)
+    if isinstance(error, Exception) and span.is_recording():
+        span.record_exception(error)
+        span.set_status(StatusCode.ERROR, f"{type(error).__name__}: {error}")
+    else:
+        span.set_status(StatusCode.ERROR)
 
 
 def instrument(

@@ -3,8 +3,8 @@
 A run is one call of `run` or `run_batches`. A job is a sequence of handler calls that one thread or task makes.
 """
 
-from collections.abc import Callable, Generator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from contextvars import Context, copy_context
 from functools import partial
 from inspect import isasyncgenfunction, isgeneratorfunction
@@ -95,7 +95,8 @@ class BaseRun:
         # Classify first, or a predicate would take the handler's error for a cause of that of `on_failure`.
         failure = self._classifier.failure(error)
         if handler_error is not None and error is not handler_error and error.__context__ is None:
-            error.__context__ = handler_error
+            # A frozen dataclass refuses a plain assignment.
+            object.__setattr__(error, "__context__", handler_error)
         if job.fail(failure, CallErrors(error, handler_error)):
             release_locals(error)
 
@@ -122,20 +123,17 @@ class BaseRun:
         if self._interrupt is None and not job.cancelled:
             self._interrupt = TypeError(*error.args) if isinstance(error, DeferredWork) else error
 
-    @contextmanager
-    def worker_errors(self) -> Generator[None]:
-        """Wrap a run's main loop, so that it raises what the handler threads or tasks have stored.
+    def __enter__(self) -> None:
+        """Wrap the run's main loop. With `contextmanager`, a callback's frozen exception could not pass through."""
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        """Raise what the handler threads or tasks have stored.
 
         A `HandlerFailedError` gets the details stored by `fail`. An error stored by `interrupt` is raised instead of
         any `CursusError`.
         """
-        try:
-            yield
-        except CursusError as error:
-            if isinstance(error, HandlerFailedError) and self._failure is not None:
-                item, error.attempts, error.__cause__, error.handler_error = self._failure
-                error.record, error.batch = (None, item) if isinstance(item, Batch) else (item, None)
-            if self._interrupt is None:
-                raise
-        if self._interrupt is not None:
+        if isinstance(error, HandlerFailedError) and self._failure is not None:
+            item, error.attempts, error.__cause__, error.handler_error = self._failure
+            error.record, error.batch = (None, item) if isinstance(item, Batch) else (item, None)
+        if self._interrupt is not None and (error is None or isinstance(error, CursusError)):
             raise self._interrupt

@@ -46,7 +46,7 @@ class TaskRun(BaseRun):
             job.release()
 
         try:
-            with self.worker_errors():
+            with self:
                 while (event := await next_event()) is not None:
                     if isinstance(event, Job):
                         work: Any = self._work(event, turns)

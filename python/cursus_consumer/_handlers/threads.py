@@ -46,7 +46,7 @@ class ThreadRun(BaseRun):
         unfinished: set[Job] = set()
         token = enclosing_runs.set(self.runs)
         try:
-            with self.worker_errors():
+            with self:
                 while job := self.runner.next_job(self.consumer):
                     unfinished.add(job)
                     if len(workers) < len(unfinished):
