@@ -210,3 +210,32 @@ def test_topics_must_be_strings(topics: Any, kind: str) -> None:
 def test_positional_settings_point_to_keyword_arguments(consumer_class: Any, argument: object) -> None:
     with pytest.raises(TypeError, match=r"keyword arguments.*\*\*settings"):
         consumer_class(argument)
+
+
+class Integer:
+    """Like numpy's integers, this is not an `int`."""
+
+    def __init__(self, value: int) -> None:
+        self.value = value
+
+    def __index__(self) -> int:
+        return self.value
+
+
+class Array(list[Integer]):
+    def __index__(self) -> int:
+        raise TypeError("only integer scalar arrays can be converted to a scalar index")
+
+
+def test_integers_may_be_of_any_type_with_index(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+    cluster.produce("orders", ["x"] * 5, partition=1)
+    consumer: Any = make_consumer(standalone=True, fetch_wait_ms=Integer(100))
+    consumer.assign(Array([Integer(0), Integer(1)]))
+    consumer.start(timeout=TIMEOUT)
+    consumer.pause(Integer(0))
+    consumer.seek(Integer(1), Integer(3))
+    assert consumer.paused() == [TopicPartition("orders", 0)]
+    assert [record.offset for record in consumer.poll(timeout=Integer(45), max_records=Integer(1))] == [3]
+    for wrong in (True, 1.0, [Array()]):
+        with pytest.raises(TypeError, match="TopicPartition or its number"):
+            consumer.pause(wrong)

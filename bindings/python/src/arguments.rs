@@ -10,7 +10,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyDelta, PyFloat, PyInt, PyType};
 
 use crate::errors::{OrRaise, invalid_argument};
-use crate::interpreter::type_name;
+use crate::interpreter::{call_python, type_name};
 
 /// The class `BaseConsumer`, for `is_consumer`. It is stored here when the extension is imported, so that
 /// this module need not depend on the `consumer` module.
@@ -20,6 +20,15 @@ pub(crate) static CONSUMER_TYPE: OnceLock<Py<PyType>> = OnceLock::new();
 /// would block forever.
 pub(crate) fn is_consumer(value: &Bound<'_, PyAny>) -> bool {
     CONSUMER_TYPE.get().is_some_and(|class| value.get_type().is_subclass(class.bind(value.py())).unwrap_or(false))
+}
+
+/// Returns the value as an `int` if it is one or has `__index__`, as numpy's integers do. A `bool` does not count.
+pub(crate) fn integer<'py>(value: &Bound<'py, PyAny>) -> Option<Bound<'py, PyInt>> {
+    if value.is_instance_of::<PyBool>() {
+        return None;
+    }
+    let index = || call_python(|| value.call_method0("__index__").ok()?.cast_into().ok());
+    value.cast::<PyInt>().ok().cloned().or_else(index)
 }
 
 /// A timeout argument: seconds, a `timedelta`, or `None` for no limit.
@@ -41,8 +50,11 @@ impl<'py> FromPyObject<'_, 'py> for Seconds {
         if value.is_none() {
             return Ok(Self::NEVER);
         }
-        if is_number(&value) {
+        if value.is_instance_of::<PyFloat>() {
             return seconds(&value);
+        }
+        if let Some(number) = integer(&value) {
+            return seconds(&number);
         }
         // Check for a `timedelta` last, because that check imports `datetime`.
         if value.is_instance_of::<PyDelta>() {
@@ -53,11 +65,6 @@ impl<'py> FromPyObject<'_, 'py> for Seconds {
             type_name(&value)
         )))
     }
-}
-
-fn is_number(value: &Bound<'_, PyAny>) -> bool {
-    let is_number = value.is_instance_of::<PyFloat>() || value.is_instance_of::<PyInt>();
-    is_number && !value.is_instance_of::<PyBool>()
 }
 
 fn seconds(number: &Bound<'_, PyAny>) -> PyResult<Seconds> {
@@ -109,9 +116,9 @@ impl<'py> FromPyObject<'_, 'py> for MaxRecords {
     type Error = PyErr;
 
     fn extract(value: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
-        if !value.is_instance_of::<PyInt>() || value.is_instance_of::<PyBool>() {
+        let Some(value) = integer(&value) else {
             return Err(PyTypeError::new_err(format!("must be an int, not {}", type_name(&value))));
-        }
+        };
         if value.lt(1)? {
             let message = format!(
                 "max_records={} is not accepted: it must be 1 or more, or None to use max_poll_records",

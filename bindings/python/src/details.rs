@@ -4,8 +4,9 @@ use cursus_bindings_common::details::{FIELDS, Getter};
 use cursus_consumer::RecordDetails;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyDict, PyInt};
+use pyo3::types::{PyBytes, PyDict};
 
+use crate::arguments::integer;
 use crate::interpreter::{call_python, type_name};
 
 fn class(py: Python<'_>) -> PyResult<Bound<'_, PyAny>> {
@@ -26,7 +27,7 @@ pub(crate) fn from_python(details: &Bound<'_, PyAny>) -> PyResult<Vec<(&'static 
         let (expected, bytes) = match field.getter {
             Getter::Text(_) => ("a str", value.extract::<String>().ok().map(String::into_bytes)),
             Getter::Bytes(_) => ("bytes", value.cast::<PyBytes>().ok().map(|bytes| bytes.as_bytes().to_vec())),
-            _ => ("an int", value.cast::<PyInt>().ok().map(|number| number.to_string().into_bytes())),
+            _ => ("an int", integer(&value).map(|number| number.to_string().into_bytes())),
         };
         let wrong_type =
             || PyTypeError::new_err(format!("{} must be {expected}, not {}", field.name, type_name(&value)));

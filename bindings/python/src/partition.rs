@@ -4,9 +4,9 @@ use cursus_bindings_common::PartitionRef;
 use cursus_consumer::{Topic, TopicPartition as Partition};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyByteArray, PyBytes, PyDict, PyInt, PyList, PyMapping, PyString, PyTuple};
+use pyo3::types::{PyByteArray, PyBytes, PyDict, PyInt, PyList, PyMapping, PyString, PyTuple};
 
-use crate::arguments::{Unsigned, is_consumer};
+use crate::arguments::{Unsigned, integer, is_consumer};
 use crate::errors::invalid_argument;
 use crate::interpreter::{call_python, type_name};
 
@@ -86,13 +86,13 @@ impl<'py> FromPyObject<'_, 'py> for PartitionArg {
         if let Ok(partition) = value.cast::<TopicPartition>() {
             return Ok(Self(PartitionRef::Full(partition.get().0.clone())));
         }
-        if !value.is_instance_of::<PyInt>() || value.is_instance_of::<PyBool>() {
+        let Some(number) = integer(&value) else {
             let name = type_name(&value);
             return Err(PyTypeError::new_err(format!(
                 "a partition must be a TopicPartition or its number, not {name}"
             )));
-        }
-        Ok(Self(PartitionRef::Number(value.extract::<Unsigned<u32>>()?.0)))
+        };
+        Ok(Self(PartitionRef::Number(number.extract::<Unsigned<u32>>()?.0)))
     }
 }
 
@@ -124,7 +124,10 @@ impl<'py> FromPyObject<'_, 'py> for PartitionsArg {
         }
         call_python(|| {
             let entries = match value.try_iter() {
-                Err(error) if error.is_instance_of::<PyTypeError>(value.py()) => return Err(rejection()),
+                // Try `__index__` only now, because arrays have that method too.
+                Err(error) if error.is_instance_of::<PyTypeError>(value.py()) => {
+                    return Ok(Self(vec![integer(&value).ok_or_else(rejection)?.extract::<PartitionArg>()?.0]));
+                }
                 other => other?,
             };
             entries.map(|entry| Ok(entry?.extract::<PartitionArg>()?.0)).collect::<PyResult<_>>().map(Self)

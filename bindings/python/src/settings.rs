@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use cursus_consumer::{Settings, SettingsBuilder, Value};
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple};
+use pyo3::types::{PyBool, PyDict, PyFloat, PyList, PyString, PyTuple};
 
+use crate::arguments::integer;
 use crate::errors::invalid_argument;
 use crate::interpreter::type_name;
 use crate::runtime::enter;
@@ -47,8 +48,8 @@ fn convert(object: &Bound<'_, PyAny>) -> PyResult<Value> {
     if let Ok(flag) = object.cast::<PyBool>() {
         return Ok(Value::Boolean(flag.is_true()));
     }
-    if object.is_instance_of::<PyInt>() {
-        return Ok(object
+    if let Some(number) = integer(object) {
+        return Ok(number
             .extract()
             .map_or_else(|_| Value::Other("a number of over 127 bits".to_owned()), Value::Integer));
     }
