@@ -24,11 +24,28 @@ def http_reply(status: int, headers: str = "", length: int = 0) -> bytes:
 
 
 @contextmanager
+def refusing_port() -> Iterator[int]:
+    """Yield a port that refuses connections.
+
+    A connected socket holds it, because macOS silently drops connections to one that is only bound.
+    """
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        socket.create_connection(listener.getsockname(), source_address=("127.0.0.1", 0)) as holder,
+    ):
+        yield holder.getsockname()[1]
+
+
+@contextmanager
 def scripted_server(*steps: str | bytes) -> Iterator[int]:
     """Yield a port. Each connection gets the next step, and the last repeats: a reply, "reset", "close" or "hang".
 
     With the single step "refuse", the port is reserved but does not listen.
     """
+    if steps == ("refuse",):
+        with refusing_port() as port:
+            yield port
+        return
     remaining, ended = list(steps), Event()
 
     class Connection(BaseRequestHandler):
@@ -49,12 +66,7 @@ def scripted_server(*steps: str | bytes) -> Iterator[int]:
                     while client.recv(65536):
                         pass
 
-    with ThreadingTCPServer(("127.0.0.1", 0), Connection, bind_and_activate=False) as server:
-        server.server_bind()
-        if steps == ("refuse",):
-            yield server.server_address[1]
-            return
-        server.server_activate()
+    with ThreadingTCPServer(("127.0.0.1", 0), Connection) as server:
         serving = Background(lambda: server.serve_forever(0.01))
         try:
             yield server.server_address[1]

@@ -1,12 +1,12 @@
 """The connection check names the failing step of each wrong set-up."""
 
-import socket
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from command_line import cli, group_changes
 from cursus_consumer.testing import EmbeddedCluster
+from servers import refusing_port
 
 pytestmark = pytest.mark.parametrize("wire_version", [1, 2])
 
@@ -16,9 +16,8 @@ LOGIN = ["-Xprincipal=alice", "-Xauth_token=hunter2"]
 
 @pytest.fixture
 def closed_port() -> Iterator[str]:
-    with socket.socket() as reserved:
-        reserved.bind(("127.0.0.1", 0))
-        yield f"127.0.0.1:{reserved.getsockname()[1]}"
+    with refusing_port() as port:
+        yield f"127.0.0.1:{port}"
 
 
 def failure(cluster: EmbeddedCluster, step: str, *options: str) -> str:

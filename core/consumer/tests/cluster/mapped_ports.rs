@@ -6,7 +6,7 @@ use cursus_consumer::admin::Admin;
 use cursus_consumer::{Commit, Consumer, Environment, Value};
 use cursus_embedded::{Certificate, Clients, Cluster, Options, WireVersion};
 use tempfile::TempDir;
-use tokio::net::TcpSocket;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use crate::common::*;
 
@@ -29,12 +29,15 @@ async fn behind_mapped_port(version: WireVersion) -> (Cluster, Cluster) {
     (cluster, other)
 }
 
-/// Reserves a port that refuses connections.
-fn closed_port() -> (TcpSocket, String) {
+/// Reserves a port that refuses connections. A connected socket holds it, because macOS silently drops connections to
+/// one that is only bound.
+async fn closed_port() -> ((TcpListener, TcpStream), String) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let address = socket.local_addr().unwrap().to_string();
-    (socket, address)
+    let stream = socket.connect(listener.local_addr().unwrap()).await.unwrap();
+    let address = stream.local_addr().unwrap().to_string();
+    ((listener, stream), address)
 }
 
 fn admin(cluster: &Cluster, more: &[(&str, Value)]) -> Admin {
@@ -118,7 +121,7 @@ async fn a_principal_without_the_group_permission_can_query_a_standalone_broker(
 #[tokio::test]
 async fn tls_verifies_the_bootstrap_host_of_a_standalone_broker() {
     let (cluster, folder) = (brokers(1, V2).await, TempDir::new().unwrap());
-    let (reserved, _) = closed_port();
+    let ((_listener, reserved), _) = closed_port().await;
     // The certificate does not name this loopback address.
     cluster.advertise(0, Some(&format!("[::ffff:127.0.0.1]:{}", reserved.local_addr().unwrap().port()))).unwrap();
     consume(&cluster, &tls(&cluster, &folder)).await;
@@ -159,11 +162,11 @@ async fn mapped_brokers_are_verified_under_their_advertised_names() {
 #[tokio::test]
 async fn the_check_suggests_the_entry_that_works() {
     for version in WireVersion::ALL {
-        let (cluster, (_reserved, advertised)) = (brokers(3, version).await, closed_port());
+        let (cluster, (_reserved, advertised)) = (brokers(3, version).await, closed_port().await);
         cluster.advertise(1, Some(&advertised)).unwrap();
         cluster.move_coordinator("g", 1).unwrap();
         let entry = format!("{advertised}={}", cluster.brokers()[1]);
-        let (_wrong, wrong) = closed_port();
+        let (_wrong, wrong) = closed_port().await;
         let first = ("brokers", Value::from(cluster.brokers().remove(0)));
         for (more, expected) in [
             (vec![], format!("add {entry} to address_map")),
