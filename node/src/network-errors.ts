@@ -107,15 +107,30 @@ const MESSAGES = new Set<unknown>([
 /** The classes of a server's error reply in ioredis and node-redis. */
 const REDIS_REPLIES = new Set(['ErrorReply', 'ReplyError', 'SimpleError'])
 
+/** Deno's `fetch` reports a failed connection only in words. A URL in the same text has no spaces, so it cannot match. */
+const DENO_FETCH_FAILURES = [
+  'connection closed before message completed',
+  'connection error received: not a result of an error',
+  'dns error',
+  'invalid peer certificate',
+  'peer closed connection without sending TLS close_notify',
+  'stream closed because of a broken pipe',
+  'stream error received: refused stream',
+  'tls handshake eof',
+]
+
 const GRPC_UNAVAILABLE = 14
 
 /** MariaDB's ER_CONNECTION_KILLED, for which mysql2 has no name. */
 const MARIADB_CONNECTION_KILLED = 1927
 
+/** ER_NET_PACKET_TOO_LARGE. The server then closes the connection, so the rollback fails too. */
+const MYSQL_PACKET_TOO_LARGE = 1153
+
 /** ShutdownInProgress and InterruptedAtShutdown. */
 const MONGO_SHUTDOWN_CODES = new Set<unknown>([91, 11600])
 
-const RULES = [matches, isBrokenConnection, isKilledConnection, isRedisLoading]
+const RULES = [matches, isBrokenConnection, isDenoFetchFailure, isKilledConnection, isRedisLoading]
 
 /** Bounds the search, because a getter can make a chain of causes endless. */
 const MAX_ERRORS = 1_000
@@ -151,11 +166,12 @@ interface ErrorFields {
 export function isNetworkError(error: unknown): boolean {
   const errors = new Set([error])
   for (const next of errors) {
-    const fields = Object(next) as ErrorFields
-    if (orElse(() => RULES.some((rule) => rule(fields)), false)) return true
-    if (errors.size < MAX_ERRORS) for (const cause of orElse(() => causesOf(fields), [])) errors.add(cause)
+    if (errors.size >= MAX_ERRORS) break
+    for (const cause of orElse(() => causesOf(Object(next) as ErrorFields), [])) errors.add(cause)
   }
-  return false
+  const includes = (rule: (fields: ErrorFields) => boolean) =>
+    [...errors].some((next) => orElse(() => rule(Object(next) as ErrorFields), false))
+  return RULES.some(includes) && !includes(isPacketTooLarge)
 }
 
 function matches({ name, message, code, syscall, severity }: ErrorFields): boolean {
@@ -173,6 +189,21 @@ function isBrokenConnection({ message, code, cause, isAxiosError, fatal }: Error
   if (message === 'fetch failed') return (Object(cause) as ErrorFields).code === 'EPIPE'
   // mysql2 marks the errors of its socket as fatal.
   return code === 'EPIPE' && (isAxiosError === true || fatal === true)
+}
+
+function isDenoFetchFailure(error: ErrorFields): boolean {
+  if (error.name !== 'TypeError') return false
+  if (error.message === 'error reading a body from connection') return true
+  // Older versions have the reason in the error itself.
+  const isWrapper = error.message === 'fetch failed'
+  if (!isWrapper && !String(error.message).startsWith('error sending request ')) return false
+  const reason = String((isWrapper ? (Object(error.cause) as ErrorFields) : error).message)
+  // A socket's error ends with its number. That of a file, which may be the request's body, ends with the path.
+  return /\(os error \d+\)$/.test(reason) || DENO_FETCH_FAILURES.some((words) => reason.includes(words))
+}
+
+function isPacketTooLarge({ errno, sqlState }: ErrorFields): boolean {
+  return errno === MYSQL_PACKET_TOO_LARGE && sqlState !== undefined
 }
 
 function isKilledConnection({ errno, sqlState }: ErrorFields): boolean {

@@ -204,6 +204,47 @@ void test("MySQL's errors count only if they concern the connection or the user'
   )
 })
 
+void test('an oversized packet is not an outage, although the rollback then fails', () => {
+  const tooLarge = { code: 'ER_NET_PACKET_TOO_LARGE', errno: 1153, sqlState: '08S01' }
+  const lost = { code: 'PROTOCOL_CONNECTION_LOST' }
+  const chains = [
+    { ...lost, cause: tooLarge },
+    new AggregateError([lost, tooLarge]),
+    { ...lost, cause: { errno: 1153 } },
+  ]
+  assert.deepEqual(chains.map(isNetworkError), [false, false, true])
+})
+
+void test("the errors of Deno's fetch are recognised by their words", () => {
+  const failed = (reason: string) => new TypeError('fetch failed', { cause: new Error(reason) })
+  const connect = 'error sending request for url (https://127.0.0.1:1/): client error (Connect): '
+  const send =
+    'error sending request from 127.0.0.1:2 for http://127.0.0.1:1/ (127.0.0.1:1): client error (SendRequest): '
+  const outages = [
+    failed(`${connect}tcp connect error: Connection refused (os error 111)`),
+    failed(`${connect}tls handshake eof`),
+    failed(`${connect}invalid peer certificate: UnknownIssuer`),
+    failed(`${connect}dns error: failed to lookup address information: Name or service not known`),
+    failed(`${send}connection closed before message completed`),
+    failed('Connection reset by peer (os error 104)'),
+    failed('peer closed connection without sending TLS close_notify'),
+    failed('stream closed because of a broken pipe'),
+    failed('stream error received: refused stream before processing any application logic'),
+    new TypeError('error reading a body from connection'),
+    new TypeError(`${connect}tcp connect error: Connection refused (os error 111)`),
+  ]
+  const others = [
+    failed(`${send}invalid HTTP version parsed`),
+    new TypeError("Error fetching file 'file:///missing': No such file or directory (os error 2)"),
+    new TypeError('Fetch failed: Maximum number of redirects (20) reached'),
+    new TypeError("Invalid URL: 'dns error'"),
+    failed("No such file or directory (os error 2): readfile '/missing'"),
+    new TypeError('Invalid gzip header'),
+    new Error('Permission denied (os error 13)'),
+  ]
+  assert.deepEqual([...outages, ...others].filter(isNetworkError), outages)
+})
+
 void test('any thrown value can be classified', () => {
   const cyclic = new Error('again')
   cyclic.cause = cyclic

@@ -50,6 +50,7 @@ _MYSQL_CODES = (
 )
 # MySQL gives this error the state of a connection failure, although a record causes it.
 _MYSQL_PACKET_TOO_LARGE = 1153
+_MYSQL_PACKAGES = {"MySQLdb", "_mysql_connector", "mysql", "pymysql"}
 # Bad data, a missing file and an HTTP status. In an `except` block, these are a fallback's own failure.
 _RECORD_CLASSES = {
     "ArithmeticError",
@@ -80,11 +81,35 @@ def is_network_error(error: BaseException) -> bool:
         if id(current) in seen:
             continue
         seen.add(id(current))
-        classes = {(kind.__module__.partition(".")[0], kind.__name__) for kind in type(current).__mro__}
+        classes = _classes(current)
+        if _follows_large_packet(current, classes):
+            continue
         if _is_outage(current, classes):
             return True
         pending += _causes(current, {name for _, name in classes})
     return False
+
+
+def _classes(error: BaseException) -> set[tuple[str, str]]:
+    return {(kind.__module__.partition(".")[0], kind.__name__) for kind in type(error).__mro__}
+
+
+def _follows_large_packet(error: BaseException, classes: set[tuple[str, str]]) -> bool:
+    """Recognise the database errors of an oversized record. MySQL closes the connection, so the rollback fails too."""
+    if not (_is_from_mysql(classes) or ("sqlalchemy", "DBAPIError") in classes):
+        return False
+    pending, seen = [error], set()
+    while pending:
+        current = pending.pop()
+        seen.add(id(current))
+        if _is_from_mysql(_classes(current)) and _mysql_code(current) == _MYSQL_PACKET_TOO_LARGE:
+            return True
+        pending += (it for it in (current.__cause__, current.__context__) if it is not None and id(it) not in seen)
+    return False
+
+
+def _is_from_mysql(classes: set[tuple[str, str]]) -> bool:
+    return any(package in _MYSQL_PACKAGES for package, _ in classes)
 
 
 def _is_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
@@ -106,6 +131,9 @@ def _is_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
         return "number of parameters" not in str(error)
     if classes & {("psycopg2", "InterfaceError"), ("asyncpg", "InterfaceError")}:
         return str(error).rpartition("(): ")[2] in _CLOSED_MESSAGES
+    if ("asyncpg", "InternalClientError") in classes:
+        # An idle connection has received the server's last error, but not yet the end of the stream.
+        return str(error).startswith("cannot switch to ")
     return ("sqlalchemy", "DBAPIError") in classes and getattr(error, "connection_invalidated", False)
 
 
@@ -135,8 +163,11 @@ def _sql_state(error: BaseException) -> str:
 def _is_outage_state(error: BaseException, state: str) -> bool:
     if state == _PROTOCOL_VIOLATION:
         return _is_fatal(error)
-    code = getattr(error, "errno", None) or next(iter(error.args), None)
-    return state.startswith(_NETWORK_SQL_STATES) and code != _MYSQL_PACKET_TOO_LARGE
+    return state.startswith(_NETWORK_SQL_STATES) and _mysql_code(error) != _MYSQL_PACKET_TOO_LARGE
+
+
+def _mysql_code(error: BaseException) -> object:
+    return getattr(error, "errno", None) or next(iter(error.args), None)
 
 
 def _is_fatal(error: BaseException) -> bool:

@@ -6,6 +6,7 @@ import errno
 import json
 import socket
 from contextlib import closing
+from itertools import pairwise
 from types import SimpleNamespace
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
@@ -258,6 +259,69 @@ def test_imitated_mysql_errors_with_an_sql_state(module, code, state, expected):
         error.errno = code
     assert is_network_error(error) is expected
     assert is_network_error(RuntimeError(error)) is expected
+
+
+@pytest.mark.parametrize("module", ["MySQLdb", "pymysql.err"])
+def test_an_oversized_packet_is_no_outage_although_the_rollback_then_fails(module):
+    from sqlalchemy.exc import DBAPIError
+
+    mysql_error = type("Error", (Exception,), {"__module__": module})
+
+    def chain(*errors):
+        for later, earlier in pairwise(errors):
+            later.__context__ = earlier
+        return errors[0]
+
+    def failed_rollback(first):
+        return chain(mysql_error(2006, "MySQL server has gone away"), BrokenPipeError(), first)
+
+    def in_sqlalchemy(error):
+        return chain(DBAPIError(None, None, error, connection_invalidated=True), error)
+
+    for wrap in (RuntimeError, in_sqlalchemy):
+        assert not is_network_error(wrap(failed_rollback(mysql_error(1153, "Got a packet bigger than"))))
+        assert is_network_error(wrap(failed_rollback(mysql_error(1062, "Duplicate entry '1153'"))))
+        assert is_network_error(wrap(failed_rollback(KeyError(1153))))
+    # The handler falls back to another store for large records, and that is down.
+    assert is_network_error(chain(ConnectionRefusedError(), mysql_error(1153, "Got a packet bigger than")))
+
+
+def test_an_idle_asyncpg_connection_that_has_received_the_shutdown_message():
+    import asyncpg
+
+    def message(kind, body):
+        return kind + (len(body) + 4).to_bytes(4, "big") + body
+
+    async def query():
+        sessions = asyncio.Queue()
+        async with await asyncio.start_server(lambda _, writer: sessions.put_nowait(writer), "127.0.0.1", 0) as server:
+            port = server.sockets[0].getsockname()[1]
+            connecting = asyncio.create_task(asyncpg.connect(f"postgresql://test@127.0.0.1:{port}/test", ssl=False))
+            with closing(await sessions.get()) as session:
+                login = message(b"R", bytes(4)) + message(b"S", b"server_version\x0015.0\0") + message(b"Z", b"I")
+                session.write(login + message(b"E", b"SFATAL\0C57P01\0Mterminating connection\0\0"))
+                connection = await connecting
+                try:
+                    await connection.execute("SELECT 1")
+                finally:
+                    connection.terminate()
+
+    error = error_of(query)
+    assert isinstance(error, asyncpg.InternalClientError) and is_network_error(error)
+    assert not is_network_error(asyncpg.InternalClientError("no binary format encoder for type"))
+
+
+def test_sharing_an_asyncpg_connection_is_no_outage(database):
+    import asyncpg
+
+    async def share():
+        connection = await asyncpg.connect(database)
+        results = await asyncio.gather(*(connection.execute("SELECT 1") for _ in range(2)), return_exceptions=True)
+        await connection.close()
+        return results[1]
+
+    error = asyncio.run(share())
+    assert "another operation is in progress" in str(error) and not is_network_error(error)
 
 
 def test_redis_has_too_many_clients():
