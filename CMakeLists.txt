@@ -46,6 +46,7 @@ foreach(name consumer embedded)
     BYPRODUCTS ${shared} ${import} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR} USES_TERMINAL VERBATIM)
   cursus_import(${name} SHARED ${shared})
   set_property(TARGET cursus::${name} PROPERTY IMPORTED_IMPLIB ${import})
+  set_property(TARGET cursus::${name} PROPERTY IMPORTED_SONAME ${cursus_${name}_imported_soname})
 endforeach()
 
 if(CURSUS_WINDOWS)

@@ -10,6 +10,12 @@ option(CURSUS_WINDOWS "The libraries are built for Windows" ${WIN32})
 set(cursus_consumer_abi 0.1)
 set(cursus_embedded_abi ${version})
 
+# CMake gives a macOS program an rpath only if IMPORTED_SONAME has this prefix. In a template, configure_file would mangle it.
+set(soname_prefix "")
+if(CURSUS_MACH_O)
+  set(soname_prefix "@rpath/")
+endif()
+
 foreach(library cursus_consumer cursus_embedded)
   if(CURSUS_WINDOWS)
     # The DLL keeps cargo's name, which its import library records.
@@ -33,6 +39,7 @@ foreach(library cursus_consumer cursus_embedded)
     set(${library}_soname lib${library}.so.${${library}_abi})
     set(${library}_link lib${library}.so)
   endif()
+  set(${library}_imported_soname ${soname_prefix}${${library}_soname})
 endforeach()
 
 # From `rustc --print native-static-libs`, without the unwinder: the C compiler adds libgcc_s, or libgcc_eh with -static.

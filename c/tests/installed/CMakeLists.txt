@@ -73,6 +73,11 @@ foreach(example redrive_c redrive_cpp)
   set_tests_properties(examples.${example} PROPERTIES FIXTURES_REQUIRED cmake TIMEOUT 120 ENVIRONMENT LD_LIBRARY_PATH=${folder})
 endforeach()
 
+foreach(method find_package FetchContent)
+  add_test(NAME macos.rpath.${method} COMMAND ${CMAKE_COMMAND} -DMETHOD=${method} -DWORK=${built}/macos-${method}
+    -P ${CMAKE_CURRENT_SOURCE_DIR}/macos/check.cmake)
+endforeach()
+
 if(NOT APPLE AND NOT SANITIZER)
   include(static.cmake)
 endif()
