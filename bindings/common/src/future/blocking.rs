@@ -140,11 +140,12 @@ mod portable_parker {
 
 #[cfg(test)]
 mod tests {
+    use super::portable_parker::Parker;
     use super::*;
 
     #[test]
     fn portable_parker_ends_one_sleep_per_wakeup() {
-        let parker = Arc::new(portable_parker::Parker::new());
+        let parker = Arc::new(Parker::new());
         parker.wake_by_ref();
         assert!(parker.sleep(Duration::MAX), "an early wakeup is kept");
         thread::scope(|threads| {
