@@ -1,10 +1,11 @@
 /** Process exit, worker threads and garbage collection. */
 
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { test } from 'node:test'
 import { Worker } from 'node:worker_threads'
 
-import { killBrokers, runNode, startCluster } from './support.mjs'
+import { committed, killBrokers, runNode, startCluster } from './support.mjs'
 
 const BEGIN = `
   import { Consumer } from 'cursus-consumer'
@@ -150,6 +151,27 @@ void test('worker threads consume concurrently and can be terminated', async (t)
   await cluster.waitFor(() => seen.size === 401)
   await worker.terminate()
 })
+
+for (const [name, program] of Object.entries({
+  loop: 'for await (const record of consumer) await work(record)',
+  run: 'await consumer.run(work)',
+})) {
+  void test(`a terminated worker's ${name} commits its finished records and leaves the group`, async (t) => {
+    const cluster = await startCluster(t, { records: 5 })
+    const source = `
+      const { parentPort, workerData } = require('node:worker_threads')
+      const { Consumer } = require('cursus-consumer')
+      const consumer = new Consumer({ brokers: workerData, topic: 't', groupId: 'g', autoCommitIntervalMs: 600_000 })
+      consumer.on('revoked', () => {})
+      const work = ({ offset }) => offset < 3n || new Promise(() => parentPort.postMessage('stuck'));
+      (async () => { ${program} })()`
+    const worker = new Worker(source, { eval: true, workerData: cluster.brokers })
+    await once(worker, 'message')
+    await worker.terminate()
+    await cluster.waitForMembers('g', 0)
+    assert.equal(await committed(cluster), 3)
+  })
+}
 
 void test('record memory is collected even if the JavaScript heap is small', async (t) => {
   const cluster = await startCluster(t)

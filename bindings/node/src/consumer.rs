@@ -15,7 +15,7 @@ use napi_derive::napi;
 use tokio::sync::oneshot;
 
 use crate::arguments::{BatchingArg, PartitionArg, offset, offsets, partition_refs, starts, timeout};
-use crate::hooks::{enter, promise};
+use crate::hooks::{close_with_environment, enter, promise};
 use crate::poller::Poller;
 use crate::records::{RecordRef, Span, position, positions};
 use crate::run_options::run_options;
@@ -55,11 +55,9 @@ impl Consumer {
     #[napi(constructor)]
     pub fn new(env: &Env, input: Object<'_>) -> napi::Result<Self> {
         let settings = settings(env, &input)?;
-        enter(env, || Client::new(settings)).map(|client| Self {
-            client: Arc::new(client),
-            alive: None,
-            pauses: Vec::new(),
-        })
+        let client = Arc::new(enter(env, || Client::new(settings))?);
+        close_with_environment(env, &client)?;
+        Ok(Self { client, alive: None, pauses: Vec::new() })
     }
 
     #[napi(getter)]

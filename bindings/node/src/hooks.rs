@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use cursus_bindings_common::{Timeout, guard, guard_async, runtime};
+use cursus_bindings_common::{Client, Timeout, guard, guard_async, runtime};
 use cursus_consumer::{Error, Result};
 use futures_util::future::{BoxFuture, Either, select};
 use napi::bindgen_prelude::{BufferSlice, FnArgs, Function, FunctionRef, Unknown};
@@ -15,6 +15,7 @@ use napi::{Env, Status};
 use napi_derive::napi;
 use tokio::sync::oneshot;
 
+use crate::cleanup::Cleanup;
 use crate::errors::error_by_number;
 use crate::value::OwnedValue;
 
@@ -29,6 +30,7 @@ struct Hooks {
     error: FunctionRef<OwnedValue, Unknown<'static>>,
     settle: Arc<Settle>,
     allocate: FunctionRef<u32, BufferSlice<'static>>,
+    cleanup: Cleanup,
 }
 
 /// Registers the TypeScript layer's callbacks. Call it before any other function of the addon. `error` builds an error
@@ -52,13 +54,23 @@ pub fn connect(
                 Ok(FnArgs::from((promise, ok, result.unwrap_or_else(|error| error))))
             },
         )?;
-    let hooks = Hooks { error: error.create_ref()?, settle: Arc::new(settle), allocate: allocate.create_ref()? };
+    let hooks = Hooks {
+        error: error.create_ref()?,
+        settle: Arc::new(settle),
+        allocate: allocate.create_ref()?,
+        cleanup: Cleanup::new(env)?,
+    };
     env.set_instance_data(hooks, (), |_| ())
 }
 
 fn hooks(env: &Env) -> napi::Result<&'static mut Hooks> {
     let missing = || napi::Error::from_reason("the addon was loaded directly: import cursus-consumer instead");
     env.get_instance_data::<Hooks>()?.ok_or_else(missing)
+}
+
+/// Arranges for the consumer to close when its thread's JavaScript environment ends.
+pub(crate) fn close_with_environment(env: &Env, client: &Arc<Client>) -> napi::Result<()> {
+    hooks(env).map(|hooks| hooks.cleanup.add(client))
 }
 
 /// Converts an engine error to the matching error class of the package.

@@ -13,6 +13,7 @@
 
 mod arguments;
 mod chunk_cache;
+mod cleanup;
 mod consumer;
 #[cfg(feature = "testing")]
 mod embedded;
