@@ -12,6 +12,7 @@
 """
 
 import asyncio
+import logging
 from collections import Counter
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
@@ -20,6 +21,8 @@ from cursus_consumer import AsyncConsumer, Record, is_network_error, load_settin
 from cursus_consumer.prometheus import register_metrics
 from fastapi import FastAPI, HTTPException, Response
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
+
+logger = logging.getLogger("worker")
 
 
 class Worker:
@@ -32,6 +35,12 @@ class Worker:
     async def process(self, record: Record) -> None:
         """Process a record. This may await a database or another service."""
         self.totals[record.key.decode()] += 1
+
+
+def log_failure(running: asyncio.Task[None]) -> None:
+    """Log why the run has failed. Nothing awaits its task until the server shuts down."""
+    if not running.cancelled() and (error := running.exception()) is not None:
+        logger.error("the worker has ended: %r", error)
 
 
 @asynccontextmanager
@@ -47,6 +56,7 @@ async def lifespan(app: FastAPI) -> AsyncGenerator[None]:
             unavailable_on=is_network_error,
         )
         app.state.running = running = asyncio.create_task(run)
+        running.add_done_callback(log_failure)
         yield
         consumer.stop()
         await running

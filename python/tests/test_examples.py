@@ -1,5 +1,6 @@
 """Runs the programs in `examples`. test_exactly_once.py covers the exactly-once example."""
 
+import asyncio
 import importlib.util
 import json
 import os
@@ -19,7 +20,7 @@ from typing import Any
 from urllib.request import urlopen
 
 import pytest
-from cursus_consumer import ClosedError, Consumer
+from cursus_consumer import ClosedError, Consumer, CursusError
 from cursus_consumer.testing import EmbeddedCluster
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
@@ -90,6 +91,24 @@ def test_web_service_consumes_while_serving_requests(cluster: EmbeddedCluster, g
         messages = server.stderr.read()
     assert "Application shutdown complete" in messages and "Traceback" not in messages, messages
     assert sum(cluster.committed(group, "orders").values()) == 3, "processed records are committed on shutdown"
+
+
+def test_web_service_logs_why_its_run_failed(
+    cluster: EmbeddedCluster, group: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    settings = {"BROKERS": ",".join(cluster.brokers), "TOPIC": "orders", "GROUP_ID": group, "DEAD_LETTER_TOPIC": "typo"}
+    for name, value in settings.items():
+        monkeypatch.setenv(f"CURSUS_CONSUMER_{name}", value)
+    example = load("fastapi_worker")
+    monkeypatch.setattr(example, "register_metrics", lambda _: None)
+
+    async def serve() -> None:
+        with pytest.raises(CursusError, match="typo"):
+            async with example.lifespan(example.app):
+                await asyncio.wait([example.app.state.running], timeout=TIMEOUT)
+                assert re.search("the worker has ended: .*typo", caplog.text)
+
+    asyncio.run(serve())
 
 
 def test_the_pool_keeps_the_order_of_each_partition(cluster: EmbeddedCluster, start: Start, group: str) -> None:
