@@ -1,16 +1,18 @@
 /**
- * Exports consumers' metrics through `prom-client`, which the application must install.
+ * Exports consumers' metrics through `prom-client` or its successor `@prometheus-io/client`. The application must
+ * install one of them.
  *
  * @module
  */
 
-import { type Aggregator, type Metric, register, type Registry, type RegistryContentType } from 'prom-client'
+import type { Aggregator } from 'prom-client'
 
 import type { Consumer } from './consumer.js'
 import { ConsumerSet } from './exporting.js'
 import type { MetricFamily, Sample } from './monitoring.js'
+import { defaultRegistry, type Registry } from './prometheus-client.js'
 
-const registries = new WeakMap<Registry<RegistryContentType>, { consumers: ConsumerSet; metrics: SnapshotMetric[] }>()
+const registries = new WeakMap<Registry, { consumers: ConsumerSet; metrics: SnapshotMetric[] }>()
 
 /** A metric that reads the engine's values. prom-client's own histogram cannot take existing bucket counts. */
 class SnapshotMetric {
@@ -59,11 +61,11 @@ function seriesOf(name: string, { labels, value }: Sample): object[] {
   ]
 }
 
-/** Exports a consumer's metrics until it is unregistered or garbage collected. Consumers can share a registry. */
-export function registerMetrics(
-  consumer: Consumer<unknown, unknown>,
-  registry: Registry<RegistryContentType> = register,
-): void {
+/**
+ * Exports a consumer's metrics until it is unregistered or garbage collected. Consumers can share a registry. The default
+ * is the global one of `prom-client` if that is installed, and otherwise that of `@prometheus-io/client`.
+ */
+export function registerMetrics(consumer: Consumer<unknown, unknown>, registry: Registry = defaultRegistry): void {
   const families = consumer.metrics()
   let entry = registries.get(registry)
   // The application may have cleared the registry, or removed single metrics, since the last call.
@@ -74,14 +76,11 @@ export function registerMetrics(
     entry = { consumers, metrics: families.map((family) => new SnapshotMetric(family, consumers)) }
     registries.set(registry, entry)
   }
-  for (const metric of entry.metrics) if (!isRegistered(metric)) registry.registerMetric(metric as unknown as Metric)
+  for (const metric of entry.metrics) if (!isRegistered(metric)) registry.registerMetric(metric)
   entry.consumers.add(consumer)
 }
 
 /** Removes a consumer's series from a registry, if it has any. */
-export function unregisterMetrics(
-  consumer: Consumer<unknown, unknown>,
-  registry: Registry<RegistryContentType> = register,
-): void {
+export function unregisterMetrics(consumer: Consumer<unknown, unknown>, registry: Registry = defaultRegistry): void {
   registries.get(registry)?.consumers.delete(consumer)
 }

@@ -2,18 +2,23 @@
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { test } from 'node:test'
+import { cp, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { createRequire } from 'node:module'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { test, type TestContext } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 
 import { SpanKind, SpanStatusCode, trace } from '@opentelemetry/api'
 import { AggregationTemporality, MeterProvider, MetricReader } from '@opentelemetry/sdk-metrics'
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node'
+import * as successor from '@prometheus-io/client'
 import { type Consumer, type Handler, HandlerFailedError, type Record, type RunOptions } from 'cursus-consumer'
 import { instrument, uninstrument } from 'cursus-consumer/opentelemetry'
 import { registerMetrics, unregisterMetrics } from 'cursus-consumer/prometheus'
-import { AggregatorRegistry, type OpenMetricsContentType, Registry } from 'prom-client'
+import { AggregatorRegistry, type OpenMetricsContentType, register, Registry } from 'prom-client'
 
-import { consume, runNode, startCluster, TIMEOUT } from './support.mjs'
+import { consume, PACKAGE, runNode, startCluster, TIMEOUT } from './support.mjs'
 
 class Reader extends MetricReader {
   protected override onShutdown = () => Promise.resolve()
@@ -199,4 +204,37 @@ void test('importing the package loads no exporter', async () => {
     const loaded = Object.keys(createRequire(import.meta.url).cache)
     console.log(loaded.length > 0, loaded.filter((it) => /prom-client|opentelemetry|exporting/.test(it)))`
   assert.deepEqual(await runNode(program), { code: 0, out: 'true []\n' })
+})
+
+/** Returns the `require` of a project that has a copy of the exporter, and only these packages. */
+async function projectWith(t: TestContext, ...packages: string[]): Promise<NodeJS.Require> {
+  const folder = await mkdtemp(join(tmpdir(), 'cursus-'))
+  t.after(() => rm(folder, { recursive: true }))
+  for (const path of ['dist', ...packages.map((name) => `node_modules/${name}`)]) {
+    await cp(join(PACKAGE, path), join(folder, path), { recursive: true })
+  }
+  await writeFile(join(folder, 'package.json'), '{}')
+  return createRequire(join(folder, 'package.json'))
+}
+
+void test("prom-client's successor is the default only if it is alone", async (t) => {
+  const consumer = consume(await startCluster(t))
+  const live = /^cursus_consumer_live\{.*\} 1$/m
+  const load = await projectWith(t, '@prometheus-io/client', '@opentelemetry/api', 'tdigest', 'bintrees')
+  const exporter = load('./dist/prometheus.js') as { registerMetrics: typeof registerMetrics }
+  exporter.registerMetrics(consumer)
+  assert.match(await (load('@prometheus-io/client') as typeof successor).register.metrics(), live)
+
+  t.after(() => [register, successor.register].forEach((registry) => registry.clear()))
+  registerMetrics(consumer)
+  assert.match(await register.metrics(), live)
+  assert.doesNotMatch(await successor.register.metrics(), live)
+  registerMetrics(consumer, successor.register)
+  assert.match(await successor.register.metrics(), live)
+})
+
+void test('a missing Prometheus client is told from a broken one', async (t) => {
+  const [bare, broken] = [await projectWith(t), await projectWith(t, 'prom-client')]
+  assert.throws(() => bare('./dist/prometheus.js'), /install prom-client or @prometheus-io\/client/)
+  assert.throws(() => broken('./dist/prometheus.js'), /Cannot find module '(?!prom-client)/)
 })
