@@ -113,7 +113,8 @@ fn certificate(error: &CertificateError, settings: &Settings) -> String {
         }
         CertificateError::BadSignature => {
             format!(
-                "the signature of the broker's certificate doesn't match its issuer's key: check that {ca} is up to date"
+                "the signature of the broker's certificate doesn't match its issuer's key: check that {ca} is up to date, \
+                 and that the RSA keys of the broker and its CA have at least 2048 bits"
             )
         }
         CertificateError::Other(other) => match other.0.downcast_ref() {
