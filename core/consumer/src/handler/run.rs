@@ -404,7 +404,7 @@ impl Job {
 
 impl Drop for Job {
     fn drop(&mut self) {
-        self.report(Outcome::Dropped);
+        self.report(Outcome::Dropped(None));
     }
 }
 

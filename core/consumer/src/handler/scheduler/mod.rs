@@ -61,7 +61,8 @@ pub(super) enum Outcome {
     /// The call's result does not count.
     Cancelled(CancelReason),
     NotStarted,
-    Dropped,
+    /// The job ended early. The text describes the panic that ended it, if one did.
+    Dropped(Option<String>),
 }
 
 pub(super) enum Event {
@@ -734,9 +735,9 @@ impl Scheduler {
             }
             Outcome::Cancelled(CancelReason::TimedOut) => self.on_timeout(item, took, view),
             Outcome::Cancelled(_) => self.put_back(item, None, view),
-            Outcome::Dropped => {
+            Outcome::Dropped(panic) => {
                 let message = "a handler's worker was dropped before its end: its executor may have shut down";
-                self.fail(Error::new(ErrorKind::InvalidState, message), view);
+                self.fail(Error::new(ErrorKind::InvalidState, panic.as_deref().unwrap_or(message)), view);
                 self.put_back(item, None, view);
             }
             Outcome::Failed(failed) => self.on_failure(item, failed, took, view),
