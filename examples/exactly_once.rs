@@ -27,6 +27,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let arguments: Vec<String> = env::args().skip(1).collect();
     let [brokers, input, output, group, transactional_id] = &arguments[..] else {
         return Err("usage: exactly_once BROKERS INPUT OUTPUT GROUP TRANSACTIONAL_ID".into());

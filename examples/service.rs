@@ -11,7 +11,8 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use cursus_consumer::{Consumer, Environment, Failure, Handler, Ordering, Record, RunOptions, Settings, metrics};
+use cursus_consumer::{Consumer, Environment, Failure, Handler, Ordering, Record, RunOptions, Settings};
+use cursus_consumer::{is_network_error, metrics};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -72,7 +73,7 @@ async fn run([brokers, topic, group, dead_letter_topic, port]: [String; 5]) -> R
         .handler_timeout(Duration::from_secs(30))
         .dead_letter_topic(dead_letter_topic)
         .max_failure_ratio(0.02);
-    let result = consumer.run_with(options, Handler::records(process)).await;
+    let result = consumer.run_with(options, Handler::each_record(process).unavailable_on(is_network_error)).await;
     // Only now is it safe to close what the handler uses. After a failure, this commits the finished records.
     consumer.close(None).await;
     Ok(result?)
@@ -80,6 +81,7 @@ async fn run([brokers, topic, group, dead_letter_topic, port]: [String; 5]) -> R
 
 #[tokio::main]
 async fn main() -> ExitCode {
+    tracing_subscriber::fmt().with_writer(io::stderr).init();
     let Ok(arguments) = std::env::args().skip(1).collect::<Vec<_>>().try_into() else {
         eprintln!("usage: service HOST:PORT[,HOST:PORT] TOPIC GROUP DEAD_LETTER_TOPIC HTTP_PORT");
         return ExitCode::from(2);

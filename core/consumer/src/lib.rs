@@ -63,7 +63,7 @@ pub use consumer::{
 pub use dead_letters::DeadLetter;
 pub use environment::Environment;
 pub use error::{Error, ErrorKind, Result};
-pub use handler::{Failure, Ordering, RunOptions};
+pub use handler::{AnyError, Failure, Ordering, RunOptions, is_network_error};
 pub use histogram::Histogram;
 pub use settings::{Settings, SettingsBuilder, Value};
 pub use statistics::{PartitionStatistics, Statistics};

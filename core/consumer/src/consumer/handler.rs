@@ -2,11 +2,12 @@
 
 use std::{cell::Cell, fmt, time::Duration};
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::future::{BoxFuture, ErrInto};
+use futures_util::{FutureExt, TryFutureExt};
 
 use crate::batch::{Batch, Batching, Record};
 use crate::error::Error;
-use crate::handler::{Action, Failure, Job, KeptErrors};
+use crate::handler::{Action, AnyError, Classifier, Failure, Job, KeptErrors};
 
 /// A handler that never suspends yields to its executor after this many calls.
 const CALLS_PER_YIELD: u64 = 256;
@@ -34,28 +35,156 @@ impl HandlerContext {
 }
 
 type FailureCallback<T, E> = Box<dyn Fn(T, Cause<E>) -> BoxFuture<'static, Result<(), E>> + Send + Sync>;
-type Classifier<E> = Box<dyn Fn(&E) -> Failure + Send + Sync>;
 
 /// The functions that [`Consumer::run_with`](crate::Consumer::run_with) calls. `T` is [`Record`] or [`Batch`].
+///
+/// Create it with [`each_record`](Self::each_record) or [`each_batch`](Self::each_batch). A failed call is retried up to
+/// [`max_retries`](crate::RunOptions::max_retries) times, unless a [`Failure`], [`unavailable_on`](Self::unavailable_on) or
+/// [`permanent_on`](Self::permanent_on) classifies its error.
 pub struct Handler<T, H, E> {
     function: H,
     item: fn(&Job) -> T,
     pub(super) batching: Option<Batching>,
     pub(super) on_failure: Option<FailureCallback<T, E>>,
-    classifier: Option<Classifier<E>>,
+    classifier: Classifier<E>,
+}
+
+impl Handler<Record, (), AnyError> {
+    /// Calls the function for each record. Its error may be anything that converts into `Box<dyn Error + Send + Sync>`,
+    /// such as anyhow's error or a thiserror enum.
+    ///
+    /// The log, health checks and dead letters show the error's message with its causes. A [`Failure`] counts wherever
+    /// it is among them.
+    ///
+    /// # Examples
+    ///
+    /// Calls run on tasks of their own, so each takes a clone of the state that they share. In a closure, name the
+    /// error type, as `anyhow::Ok` does.
+    ///
+    /// ```
+    /// use std::sync::{Arc, Mutex};
+    ///
+    /// use cursus_consumer::Handler;
+    ///
+    /// let total = Arc::new(Mutex::new(0));
+    /// let handler = Handler::each_record(move |record| {
+    ///     let total = total.clone();
+    ///     async move {
+    ///         let amount: u64 = str::from_utf8(record.value())?.parse()?;
+    ///         *total.lock().unwrap() += amount;
+    ///         anyhow::Ok(())
+    ///     }
+    /// });
+    /// ```
+    pub fn each_record<H, F, E>(function: H) -> Handler<Record, impl Fn(Record) -> ErrInto<F, AnyError>, AnyError>
+    where
+        H: Fn(Record) -> F,
+        F: Future<Output = Result<(), E>>,
+        E: Into<AnyError>,
+    {
+        Handler::records(move |record| function(record).err_into())
+    }
+}
+
+impl Handler<Batch, (), AnyError> {
+    /// Like [`each_record`](Handler::each_record), with batches, each from one partition. A batch succeeds, fails and is
+    /// retried as a whole.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use cursus_consumer::{Batch, Batching, Handler};
+    ///
+    /// async fn save(batch: Batch) -> anyhow::Result<()> {
+    ///     for record in &batch {
+    ///         println!("{}", str::from_utf8(record.value())?);
+    ///     }
+    ///     Ok(())
+    /// }
+    ///
+    /// let handler = Handler::each_batch(Batching::new(500, Duration::from_secs(1))?, save);
+    /// # anyhow::Ok(())
+    /// ```
+    pub fn each_batch<H, F, E>(
+        batching: Batching,
+        function: H,
+    ) -> Handler<Batch, impl Fn(Batch) -> ErrInto<F, AnyError>, AnyError>
+    where
+        H: Fn(Batch) -> F,
+        F: Future<Output = Result<(), E>>,
+        E: Into<AnyError>,
+    {
+        Handler::batches(batching, move |batch| function(batch).err_into())
+    }
+}
+
+impl<T, H> Handler<T, H, AnyError> {
+    /// Treats an error as [`Failure::unavailable`] if `predicate` accepts it or one of its causes. Accept only errors that
+    /// no record can cause, because such a record would wait forever.
+    ///
+    /// Each call adds a predicate. They also apply to the errors of [`on_failure`](Self::on_failure), but not to an
+    /// error that a [`Failure`] has classified.
+    ///
+    /// `#[error(transparent)]` hides the error that it wraps from `downcast_ref`, so test for your own enum in that
+    /// case. eyre likewise hides its outermost error, unless you add context with `wrap_err`.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use cursus_consumer::{Handler, is_network_error};
+    ///
+    /// # #[derive(Debug, thiserror::Error)]
+    /// # enum DatabaseError { #[error("no connection is free")] PoolTimedOut }
+    /// # async fn save(_: cursus_consumer::Record) -> anyhow::Result<()> { Ok(()) }
+    /// let handler = Handler::each_record(save)
+    ///     .unavailable_on(is_network_error)
+    ///     .unavailable_on(|error| matches!(error.downcast_ref(), Some(DatabaseError::PoolTimedOut)))
+    ///     .permanent_on(|error| error.is::<serde_json::Error>());
+    /// ```
+    #[must_use]
+    pub fn unavailable_on(
+        mut self,
+        predicate: impl Fn(&(dyn std::error::Error + 'static)) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.classifier.unavailable_on.push(Box::new(predicate));
+        self
+    }
+
+    /// Like [`unavailable_on`](Self::unavailable_on), for errors to treat as [`Failure::permanent`]. An error that
+    /// matches both is unavailable.
+    #[must_use]
+    pub fn permanent_on(
+        mut self,
+        predicate: impl Fn(&(dyn std::error::Error + 'static)) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.classifier.permanent_on.push(Box::new(predicate));
+        self
+    }
 }
 
 impl<H: Fn(Record) -> F, F: Future<Output = Result<(), E>>, E> Handler<Record, H, E> {
-    /// Calls the function for each record.
+    /// Like [`each_record`](Handler::each_record), which most programs should use, but keeps the error's own type.
+    ///
+    /// That can be any type, so the run can read only a [`Failure`], anyhow's error, `Box<dyn Error + Send + Sync>`,
+    /// `io::Error`, [`Error`] and strings. Other errors need [`classify`](Self::classify). Without it, the run warns
+    /// once, shows only the name of their type, and ignores a `Failure` in them.
     pub fn records(function: H) -> Self {
-        Self { function, item: Job::record, batching: None, on_failure: None, classifier: None }
+        Self { function, item: Job::record, batching: None, on_failure: None, classifier: Classifier::default() }
     }
 }
 
 impl<H: Fn(Batch) -> F, F: Future<Output = Result<(), E>>, E> Handler<Batch, H, E> {
-    /// Calls the function with batches, each from one partition. A batch succeeds, fails and is retried as a whole.
+    /// Like [`each_batch`](Handler::each_batch), with the errors of [`records`](Handler::records).
     pub fn batches(batching: Batching, function: H) -> Self {
-        Self { function, item: Job::batch, batching: Some(batching), on_failure: None, classifier: None }
+        Self {
+            function,
+            item: Job::batch,
+            batching: Some(batching),
+            on_failure: None,
+            classifier: Classifier::default(),
+        }
     }
 }
 
@@ -63,6 +192,17 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
     /// Calls `callback` after the last failed attempt, instead of ending the run. The record or batch counts as processed once
     /// the callback returns `Ok` and, with a dead-letter topic, it has been written there. An error from the callback
     /// ends the run, unless it is [`Failure::unavailable`]. The calls for a partition are made one at a time, in offset order.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # async fn save(_: cursus_consumer::Record) -> anyhow::Result<()> { Ok(()) }
+    /// # async fn quarantine(_: &[u8], _: &str) -> std::io::Result<()> { Ok(()) }
+    /// let handler = cursus_consumer::Handler::each_record(save).on_failure(|record, cause| async move {
+    ///     quarantine(record.value(), &cause.to_string()).await?;
+    ///     Ok(())
+    /// });
+    /// ```
     #[must_use]
     pub fn on_failure<C>(self, callback: impl Fn(T, Cause<E>) -> C + Send + Sync + 'static) -> Self
     where
@@ -71,14 +211,11 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
         Self { on_failure: Some(Box::new(move |item, cause| callback(item, cause).boxed())), ..self }
     }
 
-    /// Describes the handler's errors for the log and for dead letters, and decides which are retried.
-    ///
-    /// Without it, a [`Failure`] speaks for itself, also in a `Box<dyn Error + Send + Sync>`. Other errors are retried. They
-    /// are described by their message if they are such a box, an `io::Error`, an [`Error`] or a string, and otherwise by
-    /// the name of their type.
+    /// Replaces the way in which the handler's errors are described and classified, also for a [`Failure`] in them.
     #[must_use]
-    pub fn classify(self, classifier: impl Fn(&E) -> Failure + Send + Sync + 'static) -> Self {
-        Self { classifier: Some(Box::new(classifier)), ..self }
+    pub fn classify(mut self, classifier: impl Fn(&E) -> Failure + Send + Sync + 'static) -> Self {
+        self.classifier.custom = Some(Box::new(classifier));
+        self
     }
 
     /// Calls the handler and the failure callback as `job` directs, until the job ends. Returns an error if a record or
@@ -115,8 +252,7 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
             action = match error {
                 None => job.finish(true),
                 Some(error) => {
-                    let failure =
-                        self.classifier.as_ref().map_or_else(|| Failure::of(&error), |classify| classify(&error));
+                    let failure = self.classifier.classify(&error);
                     errors.fail(job, &failure, error);
                     job.action()
                 }
@@ -196,6 +332,15 @@ impl<E: std::error::Error + 'static> std::error::Error for HandlerError<E> {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
             Self::Failed { cause: Cause::Error(error), .. } => Some(error),
+            Self::Failed { cause: Cause::TimedOut(error), .. } | Self::Consumer(error) => Some(error),
+        }
+    }
+}
+
+impl std::error::Error for HandlerError<AnyError> {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Failed { cause: Cause::Error(error), .. } => Some(&**error),
             Self::Failed { cause: Cause::TimedOut(error), .. } | Self::Consumer(error) => Some(error),
         }
     }

@@ -1,5 +1,6 @@
 //! Runs handlers as tasks of an async executor.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -10,12 +11,13 @@ use futures_util::{FutureExt, future::join};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio_util::task::TaskTracker;
+use tracing::Instrument;
 
 use super::handler::CONTEXT;
 use super::{Cause, Consumer, Handler, HandlerError};
 use crate::batch::{Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
-use crate::handler::{KeptErrors, Policy, Run, RunEvent, RunOptions};
+use crate::handler::{Job, KeptErrors, Policy, Run, RunEvent, RunOptions};
 use crate::types::TopicPartition;
 
 /// The task that handles one partition. [`Consumer::run_on`] passes it to the application's executor.
@@ -77,8 +79,9 @@ impl Consumer {
     /// records and, unless its target is the position, the current record. [`Commit::All`](crate::Commit::All) commits the processed
     /// records.
     ///
-    /// Workers are spawned on the current runtime. If the engine shares that runtime, a handler that blocks its thread
-    /// can delay heartbeats. Use another runtime or [`run_on`](Self::run_on) for such handlers.
+    /// Workers are spawned on the current runtime, in the caller's `tracing` span. They yield between calls, but if the
+    /// engine shares that runtime, a call that blocks its thread for seconds delays heartbeats. Use another runtime or
+    /// [`run_on`](Self::run_on) for such handlers.
     ///
     /// # Errors
     ///
@@ -89,7 +92,7 @@ impl Consumer {
     ///
     /// # Panics
     ///
-    /// A handler's panic propagates to the caller.
+    /// A handler's panic propagates to the caller. The log and [`health`](Self::health) name it.
     ///
     /// # Cancel safety
     ///
@@ -147,8 +150,11 @@ impl Consumer {
         self.driver().start_run(Policy::partition_workers(self.settings()))
     }
 
-    /// Like [`run`](Self::run), with a choice of ordering, concurrency, batches, retries and a timeout. Each partition is
-    /// committed up to its first unfinished record. A pause takes effect immediately, and no group is required.
+    /// Calls a [`Handler`] for every record or batch, with a choice of ordering, concurrency, retries, a timeout and a
+    /// dead-letter topic. Returns once the consumer has been [stopped](Self::stop) or closed through a clone.
+    ///
+    /// Each partition is committed up to its first unfinished record. A pause takes effect immediately, and no group is
+    /// required. Rebalances, spans and panics are as for [`run`](Self::run).
     ///
     /// # Errors
     ///
@@ -163,13 +169,20 @@ impl Consumer {
     /// # Examples
     ///
     /// ```no_run
-    /// use cursus_consumer::{Handler, Ordering, RunOptions};
+    /// use cursus_consumer::{Consumer, Handler, Ordering, Record, RunOptions, is_network_error};
     ///
-    /// # async fn save(_: &[u8]) -> std::io::Result<()> { Ok(()) }
-    /// # async fn example(consumer: cursus_consumer::Consumer) -> Result<(), Box<dyn std::error::Error>> {
-    /// let options = RunOptions::default().ordering(Ordering::Key).concurrency(64).max_retries(3);
-    /// consumer.run_with(options, Handler::records(|record| async move { save(record.value()).await })).await?;
-    /// # Ok(()) }
+    /// async fn save(record: Record) -> anyhow::Result<()> {
+    ///     println!("{}", str::from_utf8(record.value())?);
+    ///     Ok(())
+    /// }
+    ///
+    /// async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
+    ///     let options = RunOptions::default().ordering(Ordering::Key).concurrency(64).max_retries(3);
+    ///     let result = consumer.run_with(options, Handler::each_record(save).unavailable_on(is_network_error)).await;
+    ///     // After a failure, this commits the finished records.
+    ///     consumer.close(None).await;
+    ///     Ok(result?)
+    /// }
     /// ```
     pub async fn run_with<T, H, F, E>(
         &self,
@@ -240,6 +253,13 @@ fn current_runtime() -> Result<Handle> {
     Handle::try_current().map_err(|_| Error::new(ErrorKind::InvalidState, message))
 }
 
+/// Why a job's task ends the run.
+enum JobEnd<E> {
+    Failed(HandlerError<E>),
+    /// The job comes along, so that the run cannot end before the panic has reached its caller.
+    Panicked(Box<Job>, Box<dyn Any + Send>),
+}
+
 /// Spawns a task for each `Job` (a sequence of handler calls) until the run ends. `spawn` also receives the slice of
 /// the job's first record, which identifies its partition and assignment epoch.
 async fn dispatch<T, H, F, E>(
@@ -272,11 +292,13 @@ where
                         result = AssertUnwindSafe(handler.perform(&mut job, &errors)).catch_unwind() => result,
                     };
                     // Send the failure or panic before `job` is dropped, because dropping it may end the run.
-                    if let Some(failed) = result.map(Result::err).transpose() {
-                        drop(report.send(failed));
+                    match result {
+                        Ok(Ok(())) => {}
+                        Ok(Err(error)) => drop(report.send(JobEnd::Failed(error))),
+                        Err(payload) => drop(report.send(JobEnd::Panicked(Box::new(job), payload))),
                     }
                 };
-                spawn(source, Box::pin(CONTEXT.scope(Default::default(), task)));
+                spawn(source, Box::pin(CONTEXT.scope(Default::default(), task).in_current_span()));
                 continue;
             }
             Ok(Some(RunEvent::Cancel(_))) => continue,
@@ -290,6 +312,12 @@ where
                 Err(_) => return ended.map(drop).map_err(|error| failure.unwrap_or(error.into())),
             },
         };
-        failure = Some(report_received.unwrap_or_else(|panic| resume_unwind(panic)));
+        match report_received {
+            JobEnd::Failed(error) => failure = Some(error),
+            JobEnd::Panicked(job, payload) => {
+                job.fail_with_panic(&*payload);
+                resume_unwind(payload);
+            }
+        }
     }
 }

@@ -1,8 +1,9 @@
 //! A handler's classification of a failed call: the cause, and whether to retry.
 
-use std::any::{Any, type_name};
+use std::error::Error;
 use std::{fmt, panic::Location, sync::Arc, time::Duration};
 
+use super::error_chain::{chain, message};
 use crate::batch::MAX_DURATION;
 
 /// Whether and when a failed call is repeated.
@@ -12,7 +13,7 @@ pub(super) enum Retry {
     /// The record is too early. Without a delay, the backoff applies.
     After(Option<Duration>),
     Never,
-    /// The record waits. A given delay holds every call of the run.
+    /// The record waits. A given delay holds every call of its topic.
     WhenAvailable(Option<Duration>),
 }
 
@@ -26,17 +27,40 @@ impl Retry {
     }
 }
 
-/// The cause of a failed call, and whether to retry it. A handler can return it as its error, or derive it from its own
-/// error type with [`Handler::classify`](crate::Handler::classify).
+/// The cause of a failed call, and whether to retry it. A handler can return it as its error, or anywhere among that
+/// error's sources. [`Handler::unavailable_on`](crate::Handler::unavailable_on) classifies the errors of libraries.
 ///
 /// The cause appears in the log, in `last_error` and in the dead letter's metadata. Comparisons ignore the location and
 /// the traceback.
-#[derive(Debug, Clone, Eq)]
+///
+/// ```
+/// use cursus_consumer::{Failure, Record};
+///
+/// # async fn post(_: &str) -> anyhow::Result<u16> { Ok(200) }
+/// async fn deliver(record: Record) -> anyhow::Result<()> {
+///     let order = str::from_utf8(record.value()).map_err(Failure::permanent)?;
+///     if post(order).await? == 503 {
+///         anyhow::bail!(Failure::unavailable("the warehouse is down"));
+///     }
+///     Ok(())
+/// }
+/// ```
+#[derive(Clone, Eq)]
 pub struct Failure {
     pub(super) cause: String,
     pub(super) retry: Retry,
     pub(super) location: String,
     pub(super) traceback: Option<Arc<str>>,
+    marker: Box<Marker>,
+}
+
+/// The `source` of a [`Failure`], with a copy of all but its cause. `#[error(transparent)]` and the boxed errors of anyhow
+/// and eyre hide the error that they wrap from `downcast_ref`, but pass on its source.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Marker {
+    retry: Retry,
+    location: String,
+    traceback: Option<Arc<str>>,
 }
 
 impl Failure {
@@ -55,47 +79,48 @@ impl Failure {
     /// with `max_failure_ratio`.
     #[track_caller]
     pub fn permanent(cause: impl fmt::Display) -> Self {
-        Self { retry: Retry::Never, ..Self::new(cause) }
+        Self::new(cause).with_retry(Retry::Never)
     }
 
     /// A failure that is retried after `delay` instead of the backoff. The retry counts towards `max_retries`.
     #[track_caller]
     pub fn retry_after(delay: Duration, cause: impl fmt::Display) -> Self {
-        Self { retry: Retry::After(Some(delay)), ..Self::new(cause) }
+        Self::new(cause).with_retry(Retry::After(Some(delay)))
     }
 
     /// For the bindings: [`retry_after`](Self::retry_after) with the usual backoff, if the given delay is unusable.
     #[doc(hidden)]
     #[track_caller]
     pub fn retry_after_backoff(cause: impl fmt::Display) -> Self {
-        Self { retry: Retry::After(None), ..Self::new(cause) }
+        Self::new(cause).with_retry(Retry::After(None))
     }
 
     /// A dependency is down, and the record is fine. The record is retried with backoff, and holds up only its key or
     /// partition. It spends no attempt and is not given up, however long that takes.
     #[track_caller]
     pub fn unavailable(cause: impl fmt::Display) -> Self {
-        Self { retry: Retry::WhenAvailable(None), ..Self::new(cause) }
+        Self::new(cause).with_retry(Retry::WhenAvailable(None))
     }
 
-    /// Like [`unavailable`](Self::unavailable), and no call of the run starts for this time. Zero means the usual
-    /// backoff.
+    /// Like [`unavailable`](Self::unavailable), and no call for the record's topic starts for this time. Zero means
+    /// the usual backoff.
     #[track_caller]
     pub fn unavailable_for(delay: Duration, cause: impl fmt::Display) -> Self {
-        Self { retry: Retry::WhenAvailable((!delay.is_zero()).then_some(delay)), ..Self::new(cause) }
+        Self::new(cause).with_retry(Retry::WhenAvailable((!delay.is_zero()).then_some(delay)))
     }
 
     /// Says where the handler failed, for the log and the dead letter. The default is the line that created this value.
     /// An empty text means that the place is unknown.
     #[must_use]
     pub fn with_location(self, location: impl Into<String>) -> Self {
-        Self { location: location.into(), ..self }
+        Self::marked(self.cause, Marker { location: location.into(), ..*self.marker })
     }
 
     /// Adds a stack trace, whose first 4,000 bytes are logged with the first failure of each kind.
     #[must_use]
     pub fn with_traceback(self, traceback: &str) -> Self {
-        Self { traceback: (!traceback.is_empty()).then(|| traceback.into()), ..self }
+        let traceback = (!traceback.is_empty()).then(|| traceback.into());
+        Self::marked(self.cause, Marker { traceback, ..*self.marker })
     }
 
     /// Does nothing. It remains for programs that were written for 0.6.0.
@@ -105,24 +130,34 @@ impl Failure {
         self
     }
 
-    pub(super) fn unlocated(cause: impl fmt::Display) -> Self {
-        Self { cause: cause.to_string(), retry: Retry::WithBackoff, location: String::new(), traceback: None }
+    pub(super) fn with_retry(self, retry: Retry) -> Self {
+        Self::marked(self.cause, Marker { retry, ..*self.marker })
     }
 
-    /// Describes an error of any type: by its message if the type is a common one, and otherwise by the type's name.
-    pub(crate) fn of<E: 'static>(error: &E) -> Self {
-        type Boxed = Box<dyn std::error::Error + Send + Sync>;
-        fn shown<T: fmt::Display + 'static>(error: &dyn Any) -> Option<Failure> {
-            error.downcast_ref::<T>().map(Failure::unlocated)
+    pub(super) fn unlocated(cause: impl fmt::Display) -> Self {
+        Self::marked(cause.to_string(), Marker { retry: Retry::WithBackoff, location: String::new(), traceback: None })
+    }
+
+    /// The only constructor, so that the fields always agree with the marker.
+    fn marked(cause: String, marker: Marker) -> Self {
+        let Marker { retry, location, traceback } = marker.clone();
+        Self { cause, retry, location, traceback, marker: Box::new(marker) }
+    }
+
+    /// Describes an error by its message and causes. A `Failure` among them gives the classification and the location.
+    pub(super) fn of_chain(error: &(dyn Error + 'static)) -> Self {
+        match chain(error).find_map(|cause| cause.downcast_ref::<Marker>()) {
+            Some(marker) => Self::marked(message(error), marker.clone()),
+            None => Self::unlocated(message(error)),
         }
-        let error: &dyn Any = error;
-        let boxed = error.downcast_ref::<Boxed>().and_then(|boxed| boxed.downcast_ref::<Self>());
-        if let Some(failure) = error.downcast_ref::<Self>().or(boxed) {
-            return failure.clone();
+    }
+
+    /// Like [`of_chain`](Self::of_chain). It also finds a `Failure` that was attached as context, which is no source.
+    pub(super) fn of_anyhow(error: &anyhow::Error) -> Self {
+        match error.downcast_ref::<Self>() {
+            Some(failure) => Self::marked(message(error.as_ref()), (*failure.marker).clone()),
+            None => Self::of_chain(error.as_ref()),
         }
-        let common = [shown::<Boxed>, shown::<std::io::Error>, shown::<crate::Error>, shown::<String>, shown::<&str>];
-        let described = common.iter().find_map(|describe| describe(error));
-        described.unwrap_or_else(|| Self::unlocated(format_args!("an error of type {}", type_name::<E>())))
     }
 }
 
@@ -138,7 +173,33 @@ impl fmt::Display for Failure {
     }
 }
 
-impl std::error::Error for Failure {}
+impl fmt::Debug for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { cause, retry, location, traceback, marker: _ } = self;
+        let mut f = f.debug_struct("Failure");
+        f.field("cause", cause).field("retry", retry).field("location", location).field("traceback", traceback).finish()
+    }
+}
+
+impl Error for Failure {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        Some(&*self.marker)
+    }
+}
+
+/// Applications that print an error's sources show this text.
+impl fmt::Display for Marker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self.retry {
+            Retry::WithBackoff => "reported as a failed call",
+            Retry::After(_) => "reported as too early",
+            Retry::Never => "reported as permanent",
+            Retry::WhenAvailable(_) => "reported as an unavailable dependency",
+        })
+    }
+}
+
+impl Error for Marker {}
 
 #[cfg(test)]
 mod tests {
@@ -148,13 +209,5 @@ mod tests {
     fn the_location_is_in_the_application_or_unknown() {
         assert_eq!(Failure::unavailable("down").location, format!("{}:{}", file!(), line!()));
         assert_eq!(["bad"].map(Failure::permanent)[0].location, "");
-    }
-
-    #[test]
-    fn errors_of_common_types_keep_their_message_and_classification() {
-        let boxed: Box<dyn std::error::Error + Send + Sync> = Failure::permanent("bad").into();
-        assert_eq!(Failure::of(&boxed), Failure::permanent("bad"));
-        assert_eq!(Failure::of(&std::io::Error::other("full")), Failure::new("full"));
-        assert_eq!(Failure::of(&7_u8), Failure::new("an error of type u8"));
     }
 }

@@ -7,6 +7,9 @@
 //! it to the failure callback and the dead-letter topic, only once the records before it are finished or given up.
 
 mod admission;
+mod any_error;
+mod classifier;
+mod error_chain;
 mod event_loop;
 mod failure;
 mod fair_share;
@@ -19,6 +22,7 @@ mod limits;
 mod log;
 mod messages;
 mod min_tree;
+mod network_error;
 mod outage;
 mod partition;
 mod policy;
@@ -32,8 +36,11 @@ mod window;
 mod window_pool;
 
 pub use crate::settings::run_options::{Ordering, RunOptions};
+pub use any_error::AnyError;
+pub(crate) use classifier::Classifier;
 pub use failure::Failure;
 pub use item::Action;
 pub use kept_errors::KeptErrors;
+pub use network_error::is_network_error;
 pub(crate) use policy::Policy;
 pub use run::{Job, Run, RunEvent};

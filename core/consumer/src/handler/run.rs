@@ -1,6 +1,7 @@
 //! The non-blocking interface for running handlers. Each language binding uses it to call handlers on its own threads
 //! or tasks.
 
+use std::any::Any;
 use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -12,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::scheduler::{Event, Outcome, Scheduler, Work};
 use super::slots::{CancelReason, Cancellation};
-use super::{Action, Failure, Ordering, Policy, item::Failed, item::KeptError, letters::Write, messages};
+use super::{Action, Failure, Ordering, Policy, item::Failed, item::KeptError, letters::Write, messages, redaction};
 use crate::batch::{Batch, Record, RecordId};
 use crate::dead_letters::{Letters, loop_error};
 use crate::delivery::{EngineRequests, HandlerView, Lease, PollGuard, RunOrder};
@@ -284,6 +285,17 @@ impl Job {
         let failed = Arc::new(Failed { kept, ..Failed::new(failure, values) });
         self.last_failure = Arc::downgrade(&failed);
         self.report(Outcome::Failed(failed))
+    }
+
+    /// Ends the run because the current call has panicked, and names the panic in the log and in health checks.
+    pub(crate) fn fail_with_panic(mut self, payload: &(dyn Any + Send)) {
+        let text = payload.downcast_ref::<String>().map(String::as_str).or(payload.downcast_ref::<&str>().copied());
+        let (batch, record) = (self.batch(), self.record());
+        let text = redaction::cause(text.unwrap_or("no message"), batch.iter().map(|record| record.value()));
+        let caller = if self.action() == Action::Report { "the failure callback" } else { "the handler" };
+        let message = format!("{caller} panicked at offset {} of {}: {text}", record.offset(), record.partition());
+        tracing::error!(target: "cursus_consumer::handlers", "{message}");
+        self.report(Outcome::Dropped(Some(message)));
     }
 
     /// Returns true if the call that has just failed waits for earlier records before it is reported.

@@ -13,6 +13,7 @@ mod control;
 mod coordinators;
 mod credential_files;
 mod front_example;
+mod handler_errors;
 mod handlers;
 mod health;
 mod leaderless;

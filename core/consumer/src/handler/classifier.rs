@@ -1,0 +1,154 @@
+//! Turns the errors of a Rust handler into [`Failure`]s.
+
+use std::any::{Any, type_name};
+use std::error::Error;
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::any_error::{AnyError, BoxedError};
+use super::error_chain::chain;
+use super::failure::{Failure, Retry};
+
+type Custom<E> = Box<dyn Fn(&E) -> Failure + Send + Sync>;
+type Predicate = Box<dyn Fn(&(dyn Error + 'static)) -> bool + Send + Sync>;
+
+/// The rules that the application has given for one handler's errors.
+pub(crate) struct Classifier<E> {
+    pub(crate) custom: Option<Custom<E>>,
+    /// The predicates are empty unless `E` is [`AnyError`].
+    pub(crate) unavailable_on: Vec<Predicate>,
+    pub(crate) permanent_on: Vec<Predicate>,
+    has_warned: AtomicBool,
+}
+
+impl<E> Default for Classifier<E> {
+    fn default() -> Self {
+        Self { custom: None, unavailable_on: Vec::new(), permanent_on: Vec::new(), has_warned: AtomicBool::new(false) }
+    }
+}
+
+impl<E: 'static> Classifier<E> {
+    pub(crate) fn classify(&self, error: &E) -> Failure {
+        let failure = match &self.custom {
+            Some(classify) => classify(error),
+            None => read(error).unwrap_or_else(|| self.name_type()),
+        };
+        let error = (error as &dyn Any).downcast_ref::<AnyError>();
+        let Some(error) = error.filter(|_| failure.retry == Retry::WithBackoff) else { return failure };
+        let matches = |predicates: &[Predicate]| chain(&**error).any(|cause| predicates.iter().any(|it| it(cause)));
+        if matches(&self.unavailable_on) {
+            failure.with_retry(Retry::WhenAvailable(None))
+        } else if matches(&self.permanent_on) {
+            failure.with_retry(Retry::Never)
+        } else {
+            failure
+        }
+    }
+
+    fn name_type(&self) -> Failure {
+        let name = type_name::<E>();
+        if !self.has_warned.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                target: "cursus_consumer::handlers",
+                "the run cannot read the handler's errors of type {name}, so it omits their messages and ignores a \
+                 `Failure` in them: use `run_with` with `Handler::each_record` or `Handler::each_batch`"
+            );
+        }
+        Failure::unlocated(format_args!("an error of type {name}"))
+    }
+}
+
+/// Reads an error of a common type. The released constructors accept errors without any trait to read them by.
+fn read(error: &dyn Any) -> Option<Failure> {
+    fn standard<T: Error + 'static>(error: &dyn Any) -> Option<Failure> {
+        error.downcast_ref::<T>().map(|error| Failure::of_chain(error))
+    }
+    let readers: [fn(&dyn Any) -> Option<Failure>; 8] = [
+        |error| error.downcast_ref().map(AnyError::to_failure),
+        |error| error.downcast_ref().map(Failure::of_anyhow),
+        |error| error.downcast_ref::<BoxedError>().map(|error| Failure::of_chain(&**error)),
+        |error| error.downcast_ref::<String>().map(Failure::unlocated),
+        |error| error.downcast_ref::<&str>().map(Failure::unlocated),
+        standard::<Failure>,
+        standard::<io::Error>,
+        standard::<crate::Error>,
+    ];
+    readers.iter().find_map(|read| read(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::num::ParseIntError;
+    use std::time::Duration;
+
+    use anyhow::anyhow;
+
+    use super::*;
+    use crate::is_network_error;
+
+    #[derive(Debug, thiserror::Error)]
+    enum Wrapper {
+        #[error("cannot save")]
+        Source(#[source] BoxedError),
+        #[error("cannot save: {0}")]
+        Quoting(#[source] BoxedError),
+        #[error(transparent)]
+        Transparent(Failure),
+    }
+
+    fn classify<E: 'static>(error: &E) -> Failure {
+        Classifier::default().classify(error)
+    }
+
+    #[test]
+    fn a_failure_counts_in_every_wrapper() {
+        let delay = Duration::from_secs(7);
+        let failure = || Failure::unavailable_for(delay, "down").with_location("here").with_traceback("trace");
+        let wrapped: [(AnyError, &str); 9] = [
+            (failure().into(), "down"),
+            (anyhow!(failure()).into(), "down"),
+            (anyhow!(failure()).context("cannot save").into(), "cannot save: down"),
+            (anyhow!("refused").context(failure()).into(), "down: refused"),
+            (BoxedError::from(anyhow!(failure())).into(), "down"),
+            (Wrapper::Source(failure().into()).into(), "cannot save: down"),
+            (Wrapper::Quoting(failure().into()).into(), "cannot save: down"),
+            (Wrapper::Transparent(failure()).into(), "down"),
+            (io::Error::other(failure()).into(), "down"),
+        ];
+        for (error, cause) in wrapped {
+            let found = classify(&error);
+            assert_eq!(found, Failure::unavailable_for(delay, cause));
+            assert_eq!((found.location.as_str(), found.traceback.as_deref()), ("here", Some("trace")));
+        }
+    }
+
+    #[test]
+    fn errors_of_common_types_keep_their_message_and_classification() {
+        assert_eq!(classify(&BoxedError::from(Failure::permanent("bad"))), Failure::permanent("bad"));
+        assert_eq!(classify(&anyhow!(Failure::permanent("bad")).context("order")), Failure::permanent("order: bad"));
+        assert_eq!(classify(&io::Error::other("full")), Failure::new("full"));
+        assert_eq!(classify(&"bad"), Failure::new("bad"));
+        assert_eq!(classify(&7_u8), Failure::new("an error of type u8"));
+    }
+
+    #[test]
+    fn a_failure_precedes_unavailable_on_which_precedes_permanent_on() {
+        let mut classifier = Classifier::<AnyError>::default();
+        classifier.unavailable_on.push(Box::new(is_network_error));
+        classifier.permanent_on.push(Box::new(|error| error.is::<ParseIntError>() || error.is::<Wrapper>()));
+        let reset = || io::Error::new(io::ErrorKind::ConnectionReset, "reset");
+        let invalid = || "x".parse::<u8>().unwrap_err();
+        let cases: [(AnyError, Retry); 7] = [
+            (anyhow!(reset()).into(), Retry::WhenAvailable(None)),
+            (anyhow!(invalid()).into(), Retry::Never),
+            (anyhow!(invalid()).context("order").into(), Retry::Never),
+            (Wrapper::Source(reset().into()).into(), Retry::WhenAvailable(None)),
+            (Wrapper::Transparent(Failure::unavailable("down")).into(), Retry::WhenAvailable(None)),
+            (anyhow!(reset()).context(Failure::permanent("too large")).into(), Retry::Never),
+            (anyhow!("unknown").into(), Retry::WithBackoff),
+        ];
+        for (error, retry) in cases {
+            assert_eq!(classifier.classify(&error).retry, retry, "{error}");
+        }
+    }
+}

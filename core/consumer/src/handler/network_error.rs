@@ -1,0 +1,123 @@
+//! Recognises the errors with which the standard library and tokio report an outage.
+
+use std::error::Error;
+use std::io::{self, ErrorKind};
+
+use super::error_chain::chain;
+
+/// `UnexpectedEof` is absent, because decoding a truncated record causes it too.
+const NETWORK_KINDS: [ErrorKind; 10] = [
+    ErrorKind::AddrNotAvailable,
+    ErrorKind::BrokenPipe,
+    ErrorKind::ConnectionAborted,
+    ErrorKind::ConnectionRefused,
+    ErrorKind::ConnectionReset,
+    ErrorKind::HostUnreachable,
+    ErrorKind::NetworkDown,
+    ErrorKind::NetworkUnreachable,
+    ErrorKind::NotConnected,
+    ErrorKind::TimedOut,
+];
+
+/// The start of the standard library's message for a failed DNS lookup on Unix, which has no kind or code.
+const FAILED_LOOKUP: &str = "failed to lookup address information";
+
+/// `WSAHOST_NOT_FOUND`, `WSATRY_AGAIN`, `WSANO_RECOVERY` and `WSANO_DATA`: the failed DNS lookups of Windows.
+const WINDOWS_LOOKUP_CODES: std::ops::RangeInclusive<i32> = 11_001..=11_004;
+
+/// The message of tokio's `Elapsed`.
+const ELAPSED: &str = "deadline has elapsed";
+
+/// Returns true if the error or one of its causes is a failed connection or a timeout. Pass it to
+/// [`Handler::unavailable_on`](crate::Handler::unavailable_on).
+///
+/// It recognises the [`io::Error`] of a refused, reset or broken connection, an unreachable host, a failed DNS lookup
+/// or a timeout, and the error of [`tokio::time::timeout`]. A missing file, invalid data and an unexpected end of input
+/// are not network errors, because a record can cause them.
+///
+/// Most clients also have errors of their own for an outage, such as sqlx's `PoolTimedOut` and reqwest's timeout. Add
+/// a second predicate for those.
+///
+/// ```
+/// use std::io::{Error, ErrorKind};
+///
+/// use cursus_consumer::is_network_error;
+///
+/// let refused = anyhow::Error::from(Error::from(ErrorKind::ConnectionRefused)).context("cannot save the order");
+/// assert!(is_network_error(refused.as_ref()));
+/// assert!(!is_network_error(&Error::from(ErrorKind::NotFound)));
+/// ```
+pub fn is_network_error(error: &(dyn Error + 'static)) -> bool {
+    chain(error).any(|error| error.downcast_ref().is_some_and(is_outage) || is_outage_message(&error.to_string()))
+}
+
+fn is_outage(error: &io::Error) -> bool {
+    NETWORK_KINDS.contains(&error.kind()) || error.raw_os_error().is_some_and(|it| WINDOWS_LOOKUP_CODES.contains(&it))
+}
+
+/// `#[error(transparent)]` and eyre hide the type of the error that they wrap, and keep only its message. A message
+/// that merely quotes such an error does not count, because the quotation may come from a record.
+fn is_outage_message(message: &str) -> bool {
+    message == ELAPSED || message.starts_with(FAILED_LOOKUP) || os_error(message).is_some_and(|it| is_outage(&it))
+}
+
+/// Returns the operating system's error that has exactly this message.
+fn os_error(message: &str) -> Option<io::Error> {
+    let (_, code) = message.strip_suffix(')')?.rsplit_once("(os error ")?;
+    Some(io::Error::from_raw_os_error(code.parse().ok()?)).filter(|error| error.to_string() == message)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::time::Duration;
+
+    use super::*;
+
+    #[derive(Debug, thiserror::Error)]
+    enum Wrapper {
+        #[error("cannot save")]
+        Source(#[source] io::Error),
+        #[error(transparent)]
+        Transparent(io::Error),
+    }
+
+    fn refused() -> io::Error {
+        (1..20_000).map(io::Error::from_raw_os_error).find(|it| it.kind() == ErrorKind::ConnectionRefused).unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failed_connections_and_timeouts_are_found_in_every_wrapper() {
+        let elapsed = tokio::time::timeout(Duration::from_secs(1), std::future::pending::<()>()).await.unwrap_err();
+        let outages: [&(dyn Error + 'static); 7] = [
+            &refused(),
+            &elapsed,
+            &Wrapper::Source(ErrorKind::TimedOut.into()),
+            &Wrapper::Transparent(refused()),
+            &io::Error::other(io::Error::new(ErrorKind::ConnectionReset, "the peer is gone")),
+            &io::Error::other("failed to lookup address information: Name or service not known"),
+            &io::Error::from_raw_os_error(11_001),
+        ];
+        for error in outages {
+            assert!(is_network_error(error), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn errors_that_a_record_can_cause_are_not_network_errors() {
+        let truncated = (&b"ab"[..]).read_exact(&mut [0; 4]).unwrap_err();
+        let missing = || std::fs::read("no such file").unwrap_err();
+        let others: [&(dyn Error + 'static); 7] = [
+            &truncated,
+            &missing(),
+            &Wrapper::Transparent(missing()),
+            &serde_json::from_str::<u32>("").unwrap_err(),
+            &io::Error::other(format!("the order has an invalid note: {}", refused())),
+            &io::Error::other("the order's deadline has elapsed"),
+            &io::Error::other("(os error none)"),
+        ];
+        for error in others {
+            assert!(!is_network_error(error), "{error:?}");
+        }
+    }
+}

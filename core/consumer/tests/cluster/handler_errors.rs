@@ -1,0 +1,164 @@
+//! How a Rust handler's errors and panics reach dead letters, the log, health checks and the caller.
+
+use std::error::Error;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use cursus_consumer::{Batching, Consumer, Failure, Handler, HandlerError, Record, RunOptions, is_network_error};
+use cursus_embedded::Cluster;
+use tempfile::NamedTempFile;
+use tracing::{Dispatch, subscriber::DefaultGuard};
+
+use crate::common::*;
+
+#[derive(Debug, thiserror::Error)]
+enum OrderError {
+    #[error(transparent)]
+    Classified(#[from] Failure),
+    #[error("the order is malformed")]
+    Malformed(#[from] serde_json::Error),
+}
+
+/// Captures what this thread logs.
+struct Log {
+    file: NamedTempFile,
+    _guards: (Dispatch, DefaultGuard),
+}
+
+impl Log {
+    fn capture() -> Self {
+        // With only one subscriber, `tracing` disables a message permanently if another test's thread reaches it first.
+        let second = Dispatch::new(tracing_subscriber::registry());
+        let file = NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt().with_writer(Arc::new(file.reopen().unwrap())).finish();
+        Self { file, _guards: (second, tracing::subscriber::set_default(subscriber)) }
+    }
+
+    fn count(&self, text: &str) -> usize {
+        std::fs::read_to_string(&self.file).unwrap().matches(text).count()
+    }
+}
+
+/// Returns a cluster with three records, and a consumer that stops after them.
+async fn job() -> (Cluster, Arc<Consumer>) {
+    let cluster = cluster_with(1, 1, 3).await;
+    cluster.create_topic("dead", 1).unwrap();
+    let consumer = consumer_with(&cluster, &[("stop_at_end", true.into())]);
+    (cluster, consumer)
+}
+
+fn options() -> RunOptions {
+    RunOptions::default().max_retries(1).retry_backoff(Duration::from_millis(1)).dead_letter_topic("dead")
+}
+
+/// Returns a handler that fails more often than `options` retries, and then succeeds.
+fn outage<E>(error: fn() -> E) -> impl Fn(Record) -> std::future::Ready<Result<(), E>> {
+    let calls = AtomicU32::new(0);
+    move |_| std::future::ready(if calls.fetch_add(1, Ordering::Relaxed) < 4 { Err(error()) } else { Ok(()) })
+}
+
+async fn assert_no_letter<H, F, E>(handler: Handler<Record, H, E>)
+where
+    H: Fn(Record) -> F + Send + Sync + 'static,
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: std::fmt::Debug + Send + 'static,
+{
+    let (cluster, consumer) = job().await;
+    within_timeout("the run", consumer.run_with(options(), handler)).await.unwrap();
+    assert_eq!((cluster.end_offsets("dead")[&0], cluster.committed("g", "t")[&0]), (0, 3));
+}
+
+#[tokio::test]
+async fn a_wrapped_failure_makes_its_record_wait() {
+    assert_no_letter(Handler::each_record(outage(|| anyhow!(Failure::unavailable("down")).context("save")))).await;
+    assert_no_letter(Handler::each_record(outage(|| OrderError::from(Failure::unavailable("down"))))).await;
+    assert_no_letter(Handler::records(outage(|| anyhow!(Failure::unavailable("down"))))).await;
+}
+
+#[tokio::test]
+async fn unavailable_on_makes_a_record_wait() {
+    let refused = outage(|| anyhow::Error::from(io::Error::from(io::ErrorKind::ConnectionRefused)));
+    assert_no_letter(Handler::each_record(refused).unavailable_on(is_network_error).permanent_on(|_| true)).await;
+}
+
+#[tokio::test]
+async fn a_permanent_error_is_not_retried_and_its_letter_and_the_log_have_its_causes() {
+    let log = Log::capture();
+    let (cluster, consumer) = job().await;
+    let handler = Handler::each_record(|_| async { serde_json::from_str::<()>("").map_err(OrderError::from) });
+    let handler = handler.permanent_on(|error| error.is::<serde_json::Error>());
+    within_timeout("the run", consumer.run_with(options(), handler)).await.unwrap();
+
+    let reader = consumer_with(&cluster, &[("topic", "dead".into()), ("group_id", "reader".into())]);
+    let letter = within_timeout("a letter", reader.poll(None)).await.unwrap().get(0).unwrap().dead_letter().unwrap();
+    let cause = "the order is malformed: EOF while parsing a value at line 1 column 0";
+    assert_eq!((letter.cause.as_str(), letter.attempts), (cause, 1));
+    assert_ne!(log.count(cause), 0);
+    assert_eq!(log.count("cannot read the handler's errors"), 0);
+}
+
+#[tokio::test]
+async fn the_failure_callback_gets_the_original_error_and_its_own_errors_are_classified() {
+    let (cluster, consumer) = job().await;
+    let store = Arc::new(outage(|| io::Error::from(io::ErrorKind::TimedOut)));
+    let handler = Handler::each_record(|_| async { anyhow::Ok(serde_json::from_str::<()>("")?) });
+    let handler = handler.unavailable_on(is_network_error).on_failure(move |record, cause| {
+        assert!(matches!(cause, cursus_consumer::Cause::Error(error) if error.is::<serde_json::Error>()));
+        let stored = store(record);
+        async { Ok(stored.await?) }
+    });
+    within_timeout("the run", consumer.run_with(RunOptions::default(), handler)).await.unwrap();
+    assert_eq!(cluster.committed("g", "t")[&0], 3);
+}
+
+#[tokio::test]
+async fn a_failed_run_converts_into_the_error_of_either_kind_of_main() {
+    async fn with_anyhow(consumer: &Consumer) -> anyhow::Result<()> {
+        let handler = Handler::each_record(|_| async { Err(io::Error::other("full")).context("cannot save") });
+        Ok(consumer.run_with(RunOptions::default(), handler).await?)
+    }
+    async fn with_box(consumer: &Consumer) -> Result<(), Box<dyn Error>> {
+        let save = |_| async { Err::<(), Box<dyn Error + Send + Sync>>("full".into()) };
+        let handler = Handler::each_batch(Batching::new(1, Duration::ZERO)?, save);
+        Ok(consumer.run_with(RunOptions::default(), handler).await?)
+    }
+    let (_cluster, consumer) = job().await;
+    let error = within_timeout("the run", with_anyhow(&consumer)).await.unwrap_err();
+    assert_eq!(error.to_string(), "the handler failed at offset 0 of t-0, on attempt 1: cannot save: full");
+    assert!(error.root_cause().is::<io::Error>());
+    assert!(consumer.health().reason.unwrap().ends_with("cannot save: full"));
+    let error = within_timeout("the run", with_box(&consumer)).await.unwrap_err();
+    assert!(error.is::<HandlerError<cursus_consumer::AnyError>>(), "{error}");
+}
+
+#[tokio::test]
+async fn a_run_warns_once_about_errors_that_it_cannot_read() {
+    let log = Log::capture();
+    let (cluster, consumer) = job().await;
+    let handler = Handler::records(|_| async { Err(OrderError::from(Failure::permanent("bad"))) });
+    within_timeout("the run", consumer.run_with(options(), handler)).await.unwrap();
+    assert_eq!(cluster.end_offsets("dead")[&0], 3);
+    assert_eq!(log.count("cannot read the handler's errors of type cluster::handler_errors::OrderError"), 1);
+}
+
+#[tokio::test]
+async fn health_and_the_log_name_a_panic_without_the_value() {
+    async fn handle(record: Record) -> anyhow::Result<()> {
+        assert!(record.partition().partition == 0, "cannot parse {}", record.value().escape_ascii());
+        std::future::pending().await
+    }
+    let log = Log::capture();
+    let cluster = cluster_with(1, 2, 0).await;
+    (0..2).for_each(|partition| _ = cluster.produce("t", partition, [("key", "card 4111")]).unwrap());
+    let consumer = consumer(&cluster);
+    let own = consumer.clone();
+    let run = tokio::spawn(async move { own.run_with(RunOptions::default(), Handler::each_record(handle)).await });
+    let payload = within_timeout("the panic", run).await.unwrap_err().into_panic();
+    assert_eq!(payload.downcast_ref::<String>().unwrap(), "cannot parse card 4111");
+    let message = "the handler panicked at offset 0 of t-1: cannot parse <value>";
+    assert_eq!(consumer.health().reason.unwrap(), format!("the last run failed: {message}"));
+    assert_eq!((log.count(message), log.count("card 4111")), (1, 0));
+}
