@@ -1,9 +1,11 @@
 //! The services that are injected into a consumer.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use cursus_net::{Network, Randomness, SystemRandomness, Tcp};
+use tokio::time::{Instant, Timeout};
 
 /// The runtime, network, randomness and wall clock that a consumer uses. Tests and simulations can replace each of them.
 #[derive(Clone)]
@@ -30,7 +32,8 @@ impl Environment {
         Self::on(tokio::runtime::Handle::current())
     }
 
-    /// Like [`current`](Self::current), on the given runtime.
+    /// Like [`current`](Self::current), on the given runtime. The consumer can then be used from any executor,
+    /// with [`run_on`](crate::Consumer::run_on) for handlers.
     pub fn on(runtime: tokio::runtime::Handle) -> Self {
         Self {
             runtime,
@@ -56,5 +59,17 @@ impl Environment {
     #[must_use]
     pub fn with_wall_clock(self, now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
         Self { wall_clock: Arc::new(now), ..self }
+    }
+
+    /// Like tokio's `timeout_at`, for callers that may be on another executor. They borrow this runtime's timer.
+    pub(crate) fn timeout_at<F: Future>(&self, deadline: Instant, future: F) -> Timeout<F> {
+        let _entered = tokio::runtime::Handle::try_current().is_err().then(|| self.runtime.enter());
+        tokio::time::timeout_at(deadline, future)
+    }
+}
+
+impl fmt::Debug for Environment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Environment").finish_non_exhaustive()
     }
 }

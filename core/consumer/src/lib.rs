@@ -1,23 +1,78 @@
-//! A consumer for the Cursus message broker. It runs on the tokio runtime that it is given.
+//! A consumer for the Cursus message broker, on tokio. Delivery is at least once, and in order within a partition.
+//!
+//! There are two ways to consume: a loop for simple programs, and a handler for services.
+//!
+//! # A loop
+//!
+//! Asking for the next record marks the previous one as processed, and the consumer commits in the background.
+//!
+//! ```no_run
+//! use cursus_consumer::{Consumer, Environment, Settings};
+//!
+//! #[tokio::main]
+//! async fn main() -> anyhow::Result<()> {
+//!     tracing_subscriber::fmt().init();
+//!     let settings = Settings::builder().brokers("127.0.0.1:9000").topic("orders").group_id("billing").build()?;
+//!     let consumer = Consumer::new(settings, Environment::current());
+//!
+//!     let stopper = consumer.clone();
+//!     tokio::spawn(async move { tokio::signal::ctrl_c().await.map(|()| stopper.stop(None)) });
+//!
+//!     let mut records = consumer.records();
+//!     while let Some(record) = records.next().await? {
+//!         println!("{}@{}: {}", record.partition(), record.offset(), record.value().escape_ascii());
+//!     }
+//!     Ok(())
+//! }
+//! ```
+//!
+//! [`Consumer::batches`], [`poll`](Consumer::poll) and [`stream`](Consumer::stream) are the other forms of a loop.
+//!
+//! # A handler
+//!
+//! [`Consumer::run_with`] calls a [`Handler`] concurrently, in order per key. It retries failed calls, waits for a
+//! dependency that is down, and writes bad records to a dead-letter topic.
+//!
+//! ```no_run
+//! use cursus_consumer::{Consumer, Failure, Handler, Ordering, Record, RunOptions, is_network_error};
+//!
+//! # async fn save(_: &str) -> std::io::Result<()> { Ok(()) }
+//! async fn process(record: Record) -> anyhow::Result<()> {
+//!     let order = str::from_utf8(record.value()).map_err(Failure::permanent)?;
+//!     save(order).await?;
+//!     Ok(())
+//! }
+//!
+//! async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
+//!     let options = RunOptions::default()
+//!         .ordering(Ordering::Key)
+//!         .max_retries(3)
+//!         .max_failure_ratio(0.02)
+//!         .dead_letter_topic("orders.failed");
+//!     let result = consumer.run_with(options, Handler::each_record(process).unavailable_on(is_network_error)).await;
+//!     consumer.close(None).await;
+//!     Ok(result?)
+//! }
+//! ```
+//!
+//! # Acknowledgements
+//!
+//! With `commit_mode=ack`, a loop decides for each record whether it is finished or delivered again.
 //!
 //! ```no_run
 #![doc = include_str!("../tests/cluster/front_example.rs")]
-//!
-//! # async fn example() -> Result<()> {
-//! use cursus_consumer::{Environment, Settings};
-//!
-//! let settings = Settings::builder().brokers("127.0.0.1:9000").topic("orders").group_id("billing").commit_mode("ack");
-//! let consumer = Consumer::new(settings.build()?, Environment::current());
-//! let result = consume(&consumer, |record| std::fs::write("last-order", record.value())).await;
-//! consumer.close(None).await;
-//! result
-//! # }
 //! ```
 //!
-//! A record passes through these modules: a connection (`transport`) reads a frame, the adapter of its wire version (`protocol`)
-//! decodes it, and the partition's fetcher (`fetch`) adds it to the buffer (`delivery`), from which [`Consumer::poll`] takes
-//! it. `group` decides which partitions are fetched, `metadata` from which brokers, and `offsets` from which offsets. The
-//! `engine` routes events between them.
+//! # Setting up
+//!
+//! - [`SettingsBuilder`] lists the settings, and [`RunOptions`] the options of a run.
+//! - The examples use `anyhow`, `tracing-subscriber`, and `tokio` with the features `macros`, `rt-multi-thread` and
+//!   `signal`.
+//! - The consumer logs through `tracing`, so install a subscriber to see its warnings. [`Consumer::health`] and
+//!   [`metrics`] serve probes and dashboards.
+//! - The crate enables rustls's `aws_lc_rs` feature, so an application that uses `ring` must install its provider with
+//!   `rustls::crypto::ring::default_provider().install_default()`.
+//! - The crate `cursus-embedded` has an in-process cluster for tests.
 #![forbid(unsafe_code)]
 
 mod absence;
@@ -57,8 +112,8 @@ pub use batch::{Batch, Batching, Record, RecordView};
 #[doc(hidden)]
 pub use consumer::aliases::RecordRef;
 pub use consumer::{
-    Batches, Cause, Commit, Consumer, Handler, HandlerContext, HandlerError, HealthReport, Records, RunError, Worker,
-    driver,
+    Batches, Cause, Commit, Consumer, Handler, HandlerContext, HandlerError, HealthReport, RecordStream, Records,
+    RunError, Worker, driver,
 };
 pub use dead_letters::DeadLetter;
 pub use environment::Environment;

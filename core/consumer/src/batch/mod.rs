@@ -118,7 +118,7 @@ impl Batch {
 
     /// Iterates over the records without copying or reference counting.
     pub fn iter(&self) -> impl Iterator<Item = RecordView<'_>> {
-        Views { slices: &self.slices, index: self.slices.first().map_or(0, |slice| slice.records.start) }
+        self.into_iter()
     }
 
     /// Splits the batch by partition.
@@ -181,8 +181,18 @@ impl Batch {
     }
 }
 
+impl<'a> IntoIterator for &'a Batch {
+    type Item = RecordView<'a>;
+    type IntoIter = Views<'a>;
+
+    #[inline]
+    fn into_iter(self) -> Views<'a> {
+        Views { slices: &self.slices, index: self.slices.first().map_or(0, |slice| slice.records.start) }
+    }
+}
+
 /// Iterates over a batch. Unlike `flat_map` it inlines into the caller's loop, which then decodes only the fields it uses.
-struct Views<'a> {
+pub struct Views<'a> {
     slices: &'a [Slice],
     /// The index, within its frame, of the next record to return from `slices[0]`.
     index: usize,

@@ -43,6 +43,15 @@ fn indexing_spans_slices_and_a_commit_uses_the_last_record_of_each_partition() {
 }
 
 #[test]
+fn a_for_loop_borrows_a_batch() {
+    let mut offsets = Vec::new();
+    for record in &batch(&Arc::default()) {
+        offsets.push(record.offset());
+    }
+    assert_eq!(offsets, [10, 11, 12, 0, 1, 13]);
+}
+
+#[test]
 fn a_selection_keeps_the_requested_order_and_commits_the_highest_offsets() {
     let batch = batch(&Arc::default());
     let offsets = |batch: &Batch| batch.iter().map(|record| record.offset()).collect::<Vec<_>>();

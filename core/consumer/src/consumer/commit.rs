@@ -207,6 +207,24 @@ impl Consumer {
     /// [`ErrorKind::Rebalancing`] if the partition was revoked after the record was read; [`ErrorKind::InvalidState`]
     /// with auto-commit, with `commit_mode=manual` or without a group; [`ErrorKind::InvalidArgument`] for another
     /// consumer's record; [`ErrorKind::Closed`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use cursus_consumer::ErrorKind;
+    ///
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
+    /// let mut records = consumer.records();
+    /// while let Some(record) = records.next().await? {
+    ///     println!("{record:?}");
+    ///     match consumer.ack(&record) {
+    ///         // The partition's next owner receives the record again.
+    ///         Err(error) if matches!(error.kind(), ErrorKind::Rebalancing | ErrorKind::Closed) => {}
+    ///         result => result?,
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn ack(&self, record: &Record) -> Result<()> {
         self.check_own(record.consumer)?;
         if record.slice.frame.acks.advance(record.index) {

@@ -1,15 +1,16 @@
 //! Adapts async Rust functions for use as record or batch handlers.
 
-use std::{cell::Cell, fmt, time::Duration};
+use std::{cell::Cell, fmt, pin::pin, time::Duration};
 
 use futures_util::future::{BoxFuture, ErrInto};
 use futures_util::{FutureExt, TryFutureExt};
 
+use super::time_slice::{Stride, TimeSlice};
 use crate::batch::{Batch, Batching, Record};
 use crate::error::Error;
 use crate::handler::{Action, AnyError, Classifier, Failure, Job, KeptErrors};
 
-/// A handler that never suspends yields to its executor after this many calls.
+/// A handler that never suspends yields to its executor after this many calls, or sooner if they are slow.
 const CALLS_PER_YIELD: u64 = 256;
 
 tokio::task_local! {
@@ -224,7 +225,7 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
     where
         E: 'static,
     {
-        let mut calls = 0;
+        let (mut calls, mut stride, slice) = (0, Stride::default(), TimeSlice::default());
         let cause = |job: &Job| {
             job.timeout_error()
                 .map(Cause::TimedOut)
@@ -242,8 +243,10 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
                     drop(errors.take_unused());
                     return Ok(());
                 }
-                (Action::Handle, _) => (self.function)((self.item)(job)).await.err(),
-                (Action::Report, Some(callback)) => callback((self.item)(job), cause(job)).await.err(),
+                (Action::Handle, _) => slice.watch(pin!((self.function)((self.item)(job)))).await.err(),
+                (Action::Report, Some(callback)) => {
+                    slice.watch(pin!(callback((self.item)(job), cause(job)))).await.err()
+                }
                 (Action::Report | Action::Fail, _) => {
                     let (records, attempts, cause) = (job.batch(), job.attempt(), cause(job));
                     return Err(HandlerError::Failed { records, attempts, cause });
@@ -258,7 +261,11 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
                 }
             };
             calls += 1;
-            if calls % CALLS_PER_YIELD == 0 {
+            if stride.step().is_some_and(|now| slice.is_over(now)) {
+                job.suspend();
+                slice.yield_now().await;
+                action = job.begin();
+            } else if calls % CALLS_PER_YIELD == 0 {
                 job.suspend();
                 tokio::task::yield_now().await;
                 action = job.begin();

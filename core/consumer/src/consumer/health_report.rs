@@ -27,6 +27,16 @@ pub struct HealthReport {
 
 impl Consumer {
     /// Returns the consumer's liveness and readiness. It sends no request and does not start the consumer.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
+    /// if let Some(reason) = consumer.health().reason {
+    ///     println!("not ready: {reason}");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn health(&self) -> HealthReport {
         let failure = self.liveness_failure();
         let (live, reason) = (failure.is_none(), failure.or_else(|| self.readiness_failure()));

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use tracing::Instrument;
 
 use crate::batch::{MAX_DURATION, check_offset};
@@ -32,7 +32,9 @@ mod query;
 mod run;
 mod seek;
 mod stop;
+mod stream;
 mod subscription;
+mod time_slice;
 pub(crate) mod weak;
 
 pub use commit::Commit;
@@ -40,6 +42,7 @@ pub use handler::{Cause, Handler, HandlerContext, HandlerError};
 pub use health_report::HealthReport;
 pub use poll::{Batches, Records};
 pub use run::{RunError, Worker};
+pub use stream::RecordStream;
 
 /// The default timeout of [`Consumer::close`].
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,10 +64,23 @@ struct Handle {
     has_source: AtomicBool,
     /// The timeout of the stop, if it closed the consumer before the application had finished.
     expired_stop: OnceLock<Duration>,
+    /// Shared by polls and iterators, because an application may create a new one for each record.
+    time_slice: time_slice::TimeSlice,
 }
 
 impl Consumer {
     /// Creates a consumer without connecting. It joins its group on [`start`](Self::start) or the first poll.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use cursus_consumer::{Consumer, Environment, Settings};
+    ///
+    /// # #[tokio::main] async fn main() -> cursus_consumer::Result<()> {
+    /// let settings = Settings::builder().brokers("127.0.0.1:9000").topic("orders").group_id("billing").build()?;
+    /// let consumer = Consumer::new(settings, Environment::current());
+    /// # Ok(()) }
+    /// ```
     pub fn new(settings: Settings, environment: Environment) -> Self {
         let (messages, idle) = mpsc::unbounded_channel();
         let has_source = AtomicBool::new(
@@ -76,6 +92,7 @@ impl Consumer {
             idle: Mutex::new(Some(idle)),
             has_source,
             expired_stop: OnceLock::new(),
+            time_slice: time_slice::TimeSlice::default(),
         }))
     }
 
@@ -149,8 +166,9 @@ impl Consumer {
             let end = EngineExitGuard(Arc::clone(&self.0.shared));
             let settings = self.settings();
             let (topic, group) = (settings.topic(), settings.group_id());
-            // The span has error level so that events carry the topic and group at every log level.
-            let span = tracing::error_span!("consumer", topic = topic.map(display), group);
+            // The span has error level so that events carry the topic and group at every log level. It has no
+            // parent, because it would keep the caller's span open until the consumer closes.
+            let span = tracing::error_span!(parent: None, "consumer", topic = topic.map(display), group);
             let running = async move {
                 let _end = end;
                 engine.run().await;
@@ -172,6 +190,17 @@ impl Consumer {
     ///
     /// [`ErrorKind::InvalidState`] if the consumer has a group; [`ErrorKind::InvalidArgument`] for a partition of
     /// another topic.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use cursus_consumer::{Topic, TopicPartition};
+    ///
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> anyhow::Result<()> {
+    /// let orders = Topic::new("orders")?;
+    /// consumer.assign([(TopicPartition::new(orders.clone(), 0), Some(500)), (TopicPartition::new(orders, 1), None)])?;
+    /// # Ok(()) }
+    /// ```
     pub fn assign(&self, partitions: impl IntoIterator<Item = (TopicPartition, Option<u64>)>) -> Result<()> {
         if let Some(group) = self.0.shared.settings.group_id() {
             let message = format!(
@@ -202,6 +231,15 @@ impl Consumer {
     /// # Cancel safety
     ///
     /// If the future is dropped, the consumer continues to join in the background.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
+    /// consumer.start(Some(std::time::Duration::from_secs(30))).await?;
+    /// println!("reading {:?}", consumer.assignment());
+    /// # Ok(()) }
+    /// ```
     pub async fn start(&self, timeout: Option<Duration>) -> Result<()> {
         let deadline = deadline(timeout);
         self.start_nowait()?;
@@ -219,7 +257,7 @@ impl Consumer {
                 State::Closing | State::Closed => return Err(self.ended()),
                 State::New | State::Rebalancing => {}
             }
-            if !wait(changed, deadline).await {
+            if !self.wait(changed, deadline).await {
                 return Err(self.not_started(timeout));
             }
         }
@@ -246,6 +284,17 @@ impl Consumer {
                 Error::new(ErrorKind::TimedOut, message)
             }
             None => Error::new(ErrorKind::TimedOut, format!("{waited} from {brokers}. Still trying")),
+        }
+    }
+
+    /// Waits for the future `changed` to complete. Returns false if the deadline passes first.
+    async fn wait(&self, changed: impl Future<Output = ()>, deadline: Option<Instant>) -> bool {
+        match deadline {
+            Some(deadline) => self.0.shared.environment.timeout_at(deadline, changed).await.is_ok(),
+            None => {
+                changed.await;
+                true
+            }
         }
     }
 
@@ -301,6 +350,17 @@ impl Consumer {
     /// [`ErrorKind::InvalidState`] if the partition is not assigned; [`ErrorKind::Rebalancing`] if it was just revoked;
     /// [`ErrorKind::Closed`]. While the event of a partition's assignment is being handled, a seek in that partition
     /// does nothing instead of failing if it has been revoked meanwhile.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
+    /// consumer.start(None).await?;
+    /// for partition in consumer.assignment() {
+    ///     consumer.seek(&partition, 500)?;
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn seek(&self, partition: &TopicPartition, offset: u64) -> Result<()> {
         self.check_topic([partition])?;
         check_offset(offset)?;
@@ -314,6 +374,18 @@ impl Consumer {
     /// # Errors
     ///
     /// As for [`seek`](Self::seek). After an error, no partition has changed.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
+    /// let partitions = consumer.assignment();
+    /// consumer.pause(&partitions)?;
+    /// // The poll returns no records of these partitions, and keeps the consumer in its group.
+    /// let others = consumer.poll(Some(std::time::Duration::from_secs(1))).await?;
+    /// consumer.resume(&partitions)?;
+    /// # Ok(()) }
+    /// ```
     pub fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
         self.check_topic(partitions)?;
         self.0.shared.delivery.flow.pause(partitions)
@@ -342,6 +414,18 @@ impl Consumer {
     /// # Cancel safety
     ///
     /// Closing starts when the future is first polled, and continues if the future is dropped.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
+    /// # async fn consume(_: &cursus_consumer::Consumer) -> cursus_consumer::Result<()> { Ok(()) }
+    /// let result = consume(&consumer).await;
+    /// // Close before returning an error, so that the finished records are committed.
+    /// consumer.close(None).await;
+    /// result?;
+    /// # Ok(()) }
+    /// ```
     pub async fn close(&self, timeout: Option<Duration>) {
         stop::finish_handlers(self, timeout).await;
         self.close_now(timeout).await;
@@ -355,7 +439,7 @@ impl Consumer {
         // never yields.
         while self.0.shared.delivery.handlers.are_attached() {
             let changed = self.0.shared.delivery.lifecycle.changed();
-            if !self.0.shared.delivery.handlers.are_attached() || timeout_at(deadline, changed).await.is_err() {
+            if !self.0.shared.delivery.handlers.are_attached() || !self.wait(changed, Some(deadline)).await {
                 break;
             }
         }
@@ -418,15 +502,4 @@ fn close_deadline(timeout: Option<Duration>) -> Instant {
 fn deadline(timeout: Option<Duration>) -> Option<Instant> {
     // A timeout that overflows the clock means no deadline.
     timeout.and_then(|timeout| Instant::now().checked_add(timeout))
-}
-
-/// Waits for the future `changed` to complete. Returns false if the deadline passes first.
-async fn wait(changed: impl Future<Output = ()>, deadline: Option<Instant>) -> bool {
-    match deadline {
-        Some(deadline) => timeout_at(deadline, changed).await.is_ok(),
-        None => {
-            changed.await;
-            true
-        }
-    }
 }

@@ -1,9 +1,13 @@
 //! Polling, and iterators over records and batches.
 
+use std::pin::pin;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::driver::{Driver, IteratorState, Lease};
-use super::{Consumer, deadline, wait};
+use super::time_slice::Stride;
+use super::{Consumer, deadline};
 use crate::batch::{Batch, Batching, Record};
 use crate::engine::Message;
 use crate::error::{ErrorKind, Result};
@@ -15,6 +19,9 @@ impl Consumer {
     /// immediately.
     ///
     /// With auto-commit, each poll marks the records of the previous poll as processed.
+    ///
+    /// Like the iterators, it yields to the executor after 10 ms without a wait, even if records are ready. Heartbeats
+    /// therefore continue on a runtime with one thread, unless one batch takes seconds to process.
     ///
     /// # Errors
     ///
@@ -57,6 +64,10 @@ impl Consumer {
         let deadline = deadline(timeout);
         let driver = self.driver();
         let poll = driver.begin_poll(max_records)?;
+        let slice = &self.0.time_slice;
+        if slice.is_over(Instant::now()) {
+            slice.yield_now().await;
+        }
         // Fast path: a busy consumer usually has records buffered.
         if let Some(batch) = poll.try_next()? {
             return Ok(batch);
@@ -66,7 +77,7 @@ impl Consumer {
             if let Some(batch) = poll.try_next()? {
                 return Ok(batch);
             }
-            if !wait(changed, deadline).await {
+            if !slice.watch(pin!(self.wait(changed, deadline))).await {
                 return Ok(Batch::default());
             }
         }
@@ -92,16 +103,43 @@ impl Consumer {
     /// # Ok(()) }
     /// ```
     pub fn records(&self) -> Records {
-        Records { consumer: self.clone(), iteration: IteratorState::default(), lease: None }
+        let (iteration, stride) = Default::default();
+        Records { consumer: self.clone(), iteration, lease: None, stride, ends_at_stop: false }
     }
 
     /// Like [`records`](Self::records), but yields batches of at most `max_poll_records` records.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
+    /// let mut batches = consumer.batches();
+    /// while let Some(batch) = batches.next().await? {
+    ///     for record in &batch {
+    ///         println!("{record:?}");
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn batches(&self) -> Batches {
         Batches { consumer: self.clone(), iteration: IteratorState::default() }
     }
 
     /// Like [`batches`](Self::batches), but waits for a batch to fill. The record limit of `batching` replaces
     /// `max_poll_records`, while `max_poll_bytes` still applies.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use cursus_consumer::Batching;
+    ///
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
+    /// let mut batches = consumer.batches_of(Batching::new(500, std::time::Duration::from_secs(1))?);
+    /// while let Some(batch) = batches.next().await? {
+    ///     println!("{} records", batch.len());
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn batches_of(&self, batching: Batching) -> Batches {
         Batches { consumer: self.clone(), iteration: IteratorState::batching(batching) }
     }
@@ -127,6 +165,8 @@ pub struct Records {
     consumer: Consumer,
     lease: Option<Lease>,
     iteration: IteratorState,
+    stride: Stride,
+    ends_at_stop: bool,
 }
 
 impl Drop for Records {
@@ -136,6 +176,12 @@ impl Drop for Records {
 }
 
 impl Records {
+    /// Makes the iterator end when a stop begins, instead of when the consumer has closed.
+    pub(super) fn ending_at_stop(mut self) -> Self {
+        self.ends_at_stop = true;
+        self
+    }
+
     /// Waits for the next record. Returns `None` once the consumer has finished closing.
     ///
     /// # Errors
@@ -146,11 +192,22 @@ impl Records {
     ///
     /// Dropping the future loses no records.
     pub async fn next(&mut self) -> Result<Option<Record>> {
+        if self.stride.step().is_some_and(|now| self.consumer.0.time_slice.is_over(now)) {
+            yield_between_steps(&self.consumer, &self.iteration).await;
+        }
         if let Some(record) = self.lease.as_ref().and_then(|lease| Some(lease.record(lease.claim()?))) {
             return Ok(Some(record));
         }
         self.lease = None;
-        let record = next(&self.consumer, |driver| driver.try_next_record(&self.iteration)).await?;
+        let step = |driver: &Driver| {
+            // Check this first, because the stop waits for one more step.
+            let has_ended = self.ends_at_stop && driver.was_stopped();
+            match driver.try_next_record(&self.iteration)? {
+                Iteration::Wait if has_ended => Ok(Iteration::End),
+                found => Ok(found),
+            }
+        };
+        let record = next(&self.consumer, step).await?;
         self.lease = self.consumer.0.shared.delivery.polls.lease(&self.iteration);
         Ok(record)
     }
@@ -176,8 +233,18 @@ impl Batches {
     ///
     /// As for [`Records::next`].
     pub async fn next(&mut self) -> Result<Option<Batch>> {
+        if self.consumer.0.time_slice.is_over(Instant::now()) {
+            yield_between_steps(&self.consumer, &self.iteration).await;
+        }
         next(&self.consumer, |driver| driver.try_next_batch(&self.iteration)).await
     }
+}
+
+/// Yields before the next record or batch is taken, so that cancelling loses none. The previous one is finished first,
+/// because the engine may commit or rebalance meanwhile.
+async fn yield_between_steps(consumer: &Consumer, iteration: &IteratorState) {
+    consumer.driver().advance(iteration);
+    consumer.0.time_slice.yield_now().await;
 }
 
 async fn next<T>(consumer: &Consumer, step: impl Fn(&Driver) -> Result<Iteration<T>>) -> Result<Option<T>> {
@@ -192,7 +259,7 @@ async fn next<T>(consumer: &Consumer, step: impl Fn(&Driver) -> Result<Iteration
         let changed = driver.changed();
         match step(&driver)? {
             Iteration::Item(item) => return Ok(Some(item)),
-            Iteration::Wait => changed.await,
+            Iteration::Wait => consumer.0.time_slice.watch(pin!(changed)).await,
             Iteration::End => return Ok(None),
         }
     }

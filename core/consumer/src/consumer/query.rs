@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cursus_wire::{Group, GroupMetadata, Topic};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::{Consumer, deadline};
 use crate::delivery::PartitionSnapshot;
@@ -149,6 +149,17 @@ impl Consumer {
     ///
     /// [`ErrorKind::Broker`] if a broker rejects a request permanently; [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`];
     /// the consumer's fatal error.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
+    /// consumer.start(None).await?;
+    /// for (partition, lag) in consumer.lag(Some(std::time::Duration::from_secs(10))).await? {
+    ///     println!("{partition} is {lag} records behind");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn lag(&self, timeout: Option<Duration>) -> Result<BTreeMap<TopicPartition, u64>> {
         let owned = self.0.shared.delivery.assignment.active();
         let position = |owned: PartitionSnapshot| Position { offset: owned.position, more: owned.has_undelivered };
@@ -196,7 +207,10 @@ impl Consumer {
         let (responder, receiver) = oneshot::channel();
         self.send(Message::Query(query(responder)))?;
         let responder = match deadline(timeout) {
-            Some(deadline) => timeout_at(deadline, receiver).await.map_err(|_| self.query_timeout(timeout_message))?,
+            Some(deadline) => {
+                let response = self.0.shared.environment.timeout_at(deadline, receiver).await;
+                response.map_err(|_| self.query_timeout(timeout_message))?
+            }
             None => receiver.await,
         };
         responder.unwrap_or_else(|_| Err(self.ended()))

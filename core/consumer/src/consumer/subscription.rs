@@ -33,6 +33,14 @@ impl Consumer {
     /// [`ErrorKind::InvalidState`] without a group, or if `group_template` is unset and already known to be required;
     /// [`ErrorKind::InvalidArgument`] for an invalid topic name, or the dead-letter topic of the current run;
     /// [`ErrorKind::Closed`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
+    /// consumer.subscribe(["orders"])?;
+    /// # Ok(()) }
+    /// ```
     pub fn subscribe<T: AsRef<str>>(&self, topics: impl IntoIterator<Item = T>) -> Result<()> {
         let settings = self.check_can_subscribe()?;
         let invalid = |problem: InvalidName| Error::new(ErrorKind::InvalidArgument, problem.to_string());

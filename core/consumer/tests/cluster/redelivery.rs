@@ -125,8 +125,11 @@ async fn nack_of_a_list_equals_nack_of_its_records() {
 async fn in_ack_mode_a_new_loop_takes_over_from_one_that_read_ahead_and_still_waits() {
     let (cluster, consumer) = buffered("ack").await;
     let (mut old, mut new) = (consumer.records(), consumer.records());
+    // While the clock stands still, a loop never yields with records ready.
+    tokio::time::pause();
     while old.next().now_or_never().is_some() {}
     assert!(new.next().now_or_never().is_none());
+    tokio::time::resume();
     // Like a destroyed stream, the old loop takes one more record before it ends.
     within_timeout("a record", old.next()).await.unwrap();
     drop(old);
