@@ -1,0 +1,14 @@
+//! The Rust recipes of `docs/failures.md`. Each of that page's blocks is a part of one of these modules.
+
+pub mod failures;
+pub mod http;
+pub mod postgres;
+pub mod stuck_key;
+
+/// Stands for the application's own code. It fails as its record's value says.
+async fn work(record: &cursus_consumer::Record) -> anyhow::Result<()> {
+    match record.value() {
+        b"refused" => Err(std::io::Error::from(std::io::ErrorKind::ConnectionRefused).into()),
+        _ => Ok(()),
+    }
+}

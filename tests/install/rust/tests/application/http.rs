@@ -1,0 +1,63 @@
+//! The recipe for reqwest.
+
+use std::time::{Duration, SystemTime};
+
+use application::http::{is_http_outage, post};
+use cursus_consumer::{Failure, Handler, Record, Topic, TopicPartition};
+
+use crate::support::*;
+
+async fn verdict_at(address: &str) -> Verdict {
+    let (client, url) =
+        (reqwest::Client::builder().no_proxy().build().unwrap(), format!("http://{address}/?token=secret"));
+    let handler = Handler::each_record(move |record| {
+        let (client, url) = (client.clone(), url.clone());
+        async move { post(&client, &url, &record).await }
+    });
+    verdict(handler.unavailable_on(is_http_outage)).await
+}
+
+async fn replying(status: &str) -> String {
+    server(format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")).await
+}
+
+async fn error_at(address: &str) -> anyhow::Error {
+    let record = Record::new(TopicPartition::new(Topic::new("orders").unwrap(), 0), 0, b"", b"order").unwrap();
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    post(&client, &format!("http://{address}/?token=secret"), &record).await.unwrap_err()
+}
+
+#[tokio::test]
+async fn an_outage_makes_the_record_wait() {
+    for address in [DEAD_ADDRESS.to_owned(), server("").await, replying("503 Service Unavailable").await] {
+        assert_eq!(verdict_at(&address).await, Verdict::Waits, "{:#}", error_at(&address).await);
+    }
+}
+
+#[tokio::test]
+async fn other_replies_and_a_malformed_url_are_no_outage() {
+    assert_eq!(verdict_at(&replying("200 OK").await).await, Verdict::Handled);
+    let given_up = |attempts, cause: &str| Verdict::GivenUp(attempts, cause.to_owned());
+    assert_eq!(verdict_at(&replying("400 Bad Request").await).await, given_up(1, "HTTP 400 Bad Request"));
+    assert_eq!(verdict_at(&replying("404 Not Found").await).await, given_up(2, "HTTP 404 Not Found"));
+    assert_eq!(verdict_at("127.0.0.1:port").await, given_up(2, "builder error: invalid port number"));
+}
+
+#[tokio::test]
+async fn an_error_does_not_show_the_url() {
+    let message = format!("{:#}", error_at(DEAD_ADDRESS).await);
+    assert!(message.contains("refused") && !message.contains("secret"), "{message}");
+}
+
+#[tokio::test]
+async fn retry_after_has_seconds_or_a_future_date() {
+    let failure = async |header: &str| {
+        let address = replying(&format!("429 Too Many Requests\r\nRetry-After: {header}")).await;
+        error_at(&address).await.downcast::<Failure>().unwrap()
+    };
+    let (cause, hour) = ("HTTP 429 Too Many Requests", Duration::from_secs(3_600));
+    assert_eq!(failure("3600").await, Failure::unavailable_for(hour, cause));
+    assert_ne!(failure(&httpdate::fmt_http_date(SystemTime::now() + hour)).await, Failure::unavailable(cause));
+    assert_eq!(failure(&httpdate::fmt_http_date(SystemTime::now() - hour)).await, Failure::unavailable(cause));
+    assert_eq!(failure("soon").await, Failure::unavailable(cause));
+}

@@ -1,0 +1,24 @@
+"""Builds and tests the crate in `rust`, which has the manual's Rust service and recipes."""
+
+import re
+import shutil
+from pathlib import Path
+
+from application import ROOT, run
+
+CRATE = Path(__file__).parent / "rust"
+
+
+def test_the_crate_passes_its_tests_outside_the_workspace(monkeypatch):
+    monkeypatch.setenv("CARGO_TARGET_DIR", str(ROOT / "target/install"))
+    shutil.copytree(CRATE, "rust", ignore=shutil.ignore_patterns("Cargo.lock", "target"))
+    manifest = Path("rust/Cargo.toml")
+    manifest.write_text(manifest.read_text().replace("../../..", ROOT.as_posix()))
+    run("cargo", "test", "--manifest-path", manifest)
+
+
+def test_the_crate_has_every_rust_recipe_of_the_manual():
+    blocks = re.findall(r"```rust\n(.*?)```", (ROOT / "docs/failures.md").read_text("utf-8"), re.DOTALL)
+    sources = [path.read_text("utf-8") for path in CRATE.glob("src/*.rs")]
+    assert blocks
+    assert [block for block in blocks if not any(block in source for source in sources)] == []
