@@ -1,9 +1,14 @@
-//! Prints what each incident costs a simulated service, for each ordering and for batches.
+//! Prints what each incident costs a simulated service, for each ordering, for batches, and on each background.
 #![allow(clippy::print_stdout)]
+
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use clap::Parser;
 use cursus_consumer::Ordering;
-use cursus_simulation::failure_costs::{Costs, Incident, Setup, Workload, measure, partition_incidents};
+use cursus_simulation::failure_costs::{
+    BACKGROUNDS, COMBINED_INCIDENTS, Costs, Incident, Setup, Workload, combine, measure, partition_incidents,
+};
 
 const INCIDENTS: [Incident; 13] = [
     Incident::Resets(1),
@@ -30,6 +35,9 @@ struct Arguments {
     /// A second member joins after a third of the time, and the first stops after two thirds.
     #[arg(long)]
     handover: bool,
+    /// Print each incident on each background instead, with a repair.
+    #[arg(long, conflicts_with_all = ["seconds", "handover"])]
+    combined: bool,
 }
 
 fn print_header() {
@@ -52,12 +60,45 @@ fn print_row(name: &str, costs: &Costs, healthy: &Costs) {
     );
 }
 
+fn print_combinations() {
+    let seconds = |time: Option<Duration>| time.map_or("-".to_owned(), |time| format!("{:.1} s", time.as_secs_f64()));
+    for backgrounds in BACKGROUNDS {
+        println!("\nBackground: {backgrounds:?}\n");
+        println!(
+            "| Incident | Throughput / healthy | Failed calls a second | Longest pause: all partitions | One partition \
+             | First retry after the repair | Last | Good records given up |"
+        );
+        println!("| --- | --- | --- | --- | --- | --- | --- | --- |");
+        let mut healthy = BTreeMap::new();
+        for incident in COMBINED_INCIDENTS {
+            let Some(setup) = combine(incident, backgrounds) else { continue };
+            let control = *healthy
+                .entry((setup.workload.topics, setup.repair))
+                .or_insert_with(|| measure(Incident::Healthy, setup).handled_after_onset);
+            let costs = measure(incident, setup);
+            println!(
+                "| {incident:?} | {:.2} | {:.1} | {} | {} | {} | {} | {} |",
+                costs.handled_after_onset as f64 / control as f64,
+                costs.late_failed_calls_per_second,
+                seconds(Some(costs.longest_silence)),
+                seconds(Some(costs.longest_pause)),
+                seconds(costs.resumption),
+                seconds(costs.recovery),
+                costs.good_letters
+            );
+        }
+    }
+}
+
 fn main() {
-    let Arguments { seconds, handover } = Arguments::parse();
+    let Arguments { seconds, handover, combined } = Arguments::parse();
+    if combined {
+        return print_combinations();
+    }
     for (ordering, batch_size) in
         [(Ordering::Key, None), (Ordering::Partition, None), (Ordering::None, None), (Ordering::Key, Some(10))]
     {
-        let setup = Setup { workload: Workload::USUAL, ordering, batch_size, seconds, has_handover: handover };
+        let setup = Setup { ordering, batch_size, seconds, has_handover: handover, ..Setup::BY_KEY };
         let healthy = measure(Incident::Healthy, setup);
         println!("\n{setup:?}: {} records when healthy, {} duplicates\n", healthy.handled, healthy.duplicates);
         print_header();
