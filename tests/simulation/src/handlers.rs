@@ -3,7 +3,8 @@
 //! In one seed of six, thousands of records arrive at once and few calls are unusual. Half of those seeds use only options
 //! that allow leases, which then reach their full size.
 //! In half of the seeds failed records go to a dead-letter topic, whose leader fails too.
-//! In some seeds, partitions are slow or down from the start, and must not starve the others.
+//! In some seeds, partitions are slow or down from the start, and must not starve the others. Those that are down must
+//! resume after a repair, while the others have bad records.
 //!
 //! The checks never call the consumer from a handler, because that would revoke the leases of fast handlers.
 
@@ -19,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::draw::Draw;
 use crate::scene::{Scene, play};
-use crate::starvation::{SLOW_CALL, Trouble, TroubledPartitions};
+use crate::starvation::{BAD_KEYS, SLOW_CALL, Trouble, TroubledPartitions};
 
 const DEAD_LETTERS: &str = "dead";
 
@@ -56,6 +57,7 @@ struct History {
     is_settling: bool,
     /// No call is unusual, except in the troubled partitions.
     checks_starvation: bool,
+    is_repaired: bool,
     counts: BTreeMap<&'static str, u64>,
     violation: Option<String>,
 }
@@ -74,6 +76,12 @@ struct Trial {
     has_dead_letters: bool,
     troubled: Option<TroubledPartitions>,
     history: Mutex<History>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Handler,
+    FailureCallback,
 }
 
 /// A call in progress. Cancellation drops it.
@@ -254,14 +262,17 @@ impl Trial {
     }
 
     /// Serves as the handler and as the failure callback. A callback that precedes a dead letter finishes nothing.
-    async fn handle(self: Arc<Self>, batch: Batch, finishes: bool) -> Result<(), Failure> {
+    async fn handle(self: Arc<Self>, batch: Batch, role: Role) -> Result<(), Failure> {
         let call = Call::begin(&self, &batch);
         let is_settling = self.history().is_settling;
-        let trouble = self.troubled.and_then(|it| it.trouble_of(call.partition)).filter(|_| !is_settling);
+        let is_repaired = is_settling || self.history().is_repaired;
+        let trouble = self.troubled.and_then(|it| it.trouble_of(call.partition)).filter(|_| !is_repaired);
+        let is_bad = self.history().checks_starvation && batch.iter().any(|it| BAD_KEYS.contains(&it.key()[0]));
         let is_fast = is_settling || self.history().checks_starvation || !self.draw.one_in(self.rarity);
         let kind = match self.draw.below(30) {
             _ if trouble == Some(Trouble::Slow) => "call of a slow partition",
             _ if trouble == Some(Trouble::Down) => "call of a partition that is down",
+            _ if is_bad && role == Role::Handler => "bad record during an outage",
             _ if is_fast => "fast call",
             0 => "stuck call",
             1..10 => "failed call",
@@ -280,10 +291,11 @@ impl Trial {
             }
             "call of a slow partition" => sleep(SLOW_CALL).await,
             "call of a partition that is down" => return Err(Failure::unavailable("drawn")),
+            "bad record during an outage" => return Err(Failure::new("drawn")),
             "slow call" => sleep(self.millis(&[1, 5, 20, 400])).await,
             _ => {}
         }
-        if finishes {
+        if role == Role::Handler || !self.has_dead_letters {
             call.finish();
         }
         Ok(())
@@ -310,16 +322,16 @@ impl Trial {
         let options = options.max_consecutive_failures(draw.pick(&[0, 0, 2, 10])).split_on_failure(draw.one_in(2));
         let report = move |batch| {
             callback.count("failure callback");
-            callback.clone().handle(batch, !callback.has_dead_letters)
+            callback.clone().handle(batch, Role::FailureCallback)
         };
         if draw.one_in(3) && !self.has_long_leases {
             let batching = Batching::new(draw.pick(&[2, 7, 100]), self.millis(&[0, 50]))?;
-            let handler = Handler::batches(batching, move |batch| handler.clone().handle(batch, true));
+            let handler = Handler::batches(batching, move |batch| handler.clone().handle(batch, Role::Handler));
             let handler = if draw.one_in(2) { handler.on_failure(move |batch, _| report(batch)) } else { handler };
             return consumer.run_with(options, handler).await;
         }
         let single = |record| Batch::from_records([&record]).expect("one record has one consumer");
-        let handler = Handler::records(move |record| handler.clone().handle(single(record), true));
+        let handler = Handler::records(move |record| handler.clone().handle(single(record), Role::Handler));
         let handler =
             if draw.one_in(2) { handler.on_failure(move |record, _| report(single(record))) } else { handler };
         consumer.run_with(options, handler).await
@@ -379,6 +391,7 @@ impl Trial {
         let produce = |partition, keys: &[u8]| self.produce_keys(partition, keys);
         let is_handled = |partition, offset| !self.history().unfinished[&partition].contains_key(&offset);
         troubled.check(Duration::from_secs(1) / RATE_LIMIT, produce, is_handled).await?;
+        troubled.check_repair(|is_repaired| self.history().is_repaired = is_repaired, produce, is_handled).await?;
         self.history().checks_starvation = false;
         Ok(())
     }

@@ -1,4 +1,5 @@
 //! Makes some partitions of a seeded run slow or unavailable, and checks that their backlog does not starve the others.
+//! After a repair, it checks the reverse: the others' traffic and bad records must not keep the outage from ending.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -15,6 +16,15 @@ const RECORDS: u32 = 400;
 
 /// The simulations give none of these keys a special meaning.
 const KEYS: Range<u8> = 30..230;
+
+/// The records with these keys fail with an unclassified error while a check runs.
+pub(crate) const BAD_KEYS: Range<u8> = 230..255;
+
+/// The time in which the healthy partitions get bad records before the repair.
+const NOISY_TIME: Duration = Duration::from_secs(5);
+
+/// The longest delay of a waiting record's retry.
+const MAX_RETRY_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The time in which the members join and settle, and then that in which the troubled partitions take the slots.
 const HEAD_START: Duration = Duration::from_secs(8);
@@ -63,7 +73,7 @@ impl TroubledPartitions {
         produce: impl Fn(u32, &[u8]),
         is_handled: impl Fn(u32, u64) -> bool,
     ) -> Result<(), String> {
-        let keys: Vec<_> = KEYS.cycle().take(RECORDS as usize).collect();
+        let keys = backlog();
         let healthy = self.count..self.partitions;
         for partitions in [0..self.count, healthy.clone()] {
             sleep(HEAD_START).await;
@@ -85,4 +95,39 @@ impl TroubledPartitions {
         }
         Ok(())
     }
+
+    /// Follows [`check`](Self::check). Sends the healthy partitions 100 records a second, of which 30 are bad, and repairs
+    /// those that are down. Fails unless each of them soon succeeds on a record. Then the outage returns.
+    pub(crate) async fn check_repair(
+        self,
+        set_repaired: impl Fn(bool),
+        produce: impl Fn(u32, &[u8]),
+        is_handled: impl Fn(u32, u64) -> bool,
+    ) -> Result<(), String> {
+        if self.trouble != Trouble::Down {
+            return Ok(());
+        }
+        // The handler of the incidents ignores every third record.
+        let has_resumed = |partition| (0..u64::from(RECORDS)).any(|it| it % 3 != 0 && is_handled(partition, it));
+        let (began, mut bad_keys) = (Instant::now(), BAD_KEYS.cycle());
+        while let Some(partition) = (0..self.count).find(|partition| !has_resumed(*partition)) {
+            let limit = MAX_RETRY_BACKOFF + BASE_DELAY;
+            if began.elapsed() > NOISY_TIME + limit {
+                return Err(format!(
+                    "partition {partition} handled no record within {limit:?} of its repair: {self:?}"
+                ));
+            }
+            set_repaired(began.elapsed() >= NOISY_TIME);
+            let keys: Vec<_> = KEYS.take(7).chain(bad_keys.by_ref().take(3)).collect();
+            (self.count..self.partitions).for_each(|partition| produce(partition, &keys));
+            sleep(Duration::from_millis(100)).await;
+        }
+        set_repaired(false);
+        (0..self.count).for_each(|partition| produce(partition, &backlog()));
+        Ok(())
+    }
+}
+
+fn backlog() -> Vec<u8> {
+    KEYS.cycle().take(RECORDS as usize).collect()
 }

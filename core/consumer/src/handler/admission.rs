@@ -14,15 +14,6 @@ const MAX_QUICK_CALLS: u32 = 16;
 /// With fewer ready partitions than this, their queues stay in the CPU cache.
 const MANY_PARTITIONS: usize = 64;
 
-/// The run backs off while this many items wait for each slot.
-const WAITING_PER_SLOT: usize = 4;
-
-/// The time between the failed calls of a run that backs off.
-const FAILURE_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The longest pause with which a backoff makes up for the failures of calls that it has not paced.
-const MAX_DEBT: Duration = Duration::from_secs(2);
-
 /// The calls that a job has made since it was last admitted.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Turn {
@@ -40,14 +31,6 @@ pub(super) enum Admission {
     No,
 }
 
-#[derive(Clone, Copy)]
-struct Backoff {
-    start: Instant,
-    /// The time from which a further call may fail. Only failures are paced, so that any number of waiting records cannot
-    /// stop the others.
-    next_failure: Instant,
-}
-
 /// The limits on the calls of a whole run.
 pub(super) struct Gate {
     concurrency: usize,
@@ -55,9 +38,6 @@ pub(super) struct Gate {
     /// No call starts until the dead-letter topic is known to be usable.
     awaits_topic_check: bool,
     is_closed: bool,
-    backoff: Option<Backoff>,
-    /// The end of the delay that a dependency has asked for.
-    pub(super) held_until: Option<Instant>,
     rate: Option<RateLimit>,
     /// The number of jobs that wait to begin a handler call.
     suspended: usize,
@@ -72,8 +52,6 @@ impl Gate {
             grants_leases: policy.allows_leases(),
             awaits_topic_check: policy.dead_letter_topic.is_some(),
             is_closed: false,
-            backoff: None,
-            held_until: None,
             rate: policy.options.max_calls_per_second.map(|rate| RateLimit::new(rate, now)),
             suspended: 0,
             quick_calls: 0,
@@ -95,15 +73,13 @@ impl Gate {
         running < self.concurrency && !self.is_closed && !self.awaits_topic_check
     }
 
-    /// While the run backs off, the time from which a partition that is not healthy may start a call. It leaves room
-    /// for `running` calls, each of which may fail too.
-    #[inline]
-    pub(super) fn pace(&self, running: usize) -> Option<Instant> {
-        self.backoff.map(|backoff| backoff.next_failure + FAILURE_INTERVAL * running as u32)
+    /// The time between calls that the rate limit requires.
+    pub(super) fn call_interval(&self) -> Duration {
+        self.rate.as_ref().map_or(Duration::ZERO, |rate| rate.interval)
     }
 
-    /// Decides on the next handler call. `paced` is the [`pace`](Self::pace), if that applies to the call's partition. A job
-    /// that has yet to be started has no `last_turn`.
+    /// Decides on the next handler call. `paced` is the time from which a backoff lets its partition start one. A job that
+    /// has yet to be started has no `last_turn`.
     #[inline]
     pub(super) fn admit(
         &self,
@@ -117,7 +93,7 @@ impl Gate {
         }
         // A new job leaves the rate limit's next calls to the jobs that are suspended.
         let ahead = if last_turn.is_none() { self.suspended } else { 0 };
-        match self.rate.as_ref().map(|rate| rate.start_at(ahead, now)).max(paced).max(self.held_until) {
+        match self.rate.as_ref().map(|rate| rate.start_at(ahead, now)).max(paced) {
             Some(time) if now < time => Admission::Held(time),
             None if self.grants_leases => Admission::Now { lease: last_turn.map_or(0, lease_after) },
             _ => Admission::Now { lease: 0 },
@@ -134,43 +110,6 @@ impl Gate {
         let is_quick = turn.took <= LEASE_TIME / MAX_QUICK_CALLS;
         self.quick_calls = if is_quick { (self.quick_calls + 1) % MAX_QUICK_CALLS } else { 0 };
         self.quick_calls > 0
-    }
-
-    pub(super) fn set_waiting(&mut self, items: usize, now: Instant) {
-        let backoff = self.backoff.unwrap_or(Backoff { start: now, next_failure: now });
-        self.backoff = (items / WAITING_PER_SLOT >= self.concurrency).then_some(backoff);
-    }
-
-    pub(super) fn is_backing_off(&self) -> bool {
-        self.backoff.is_some()
-    }
-
-    #[inline]
-    pub(super) fn backoff_start(&self) -> Option<Instant> {
-        self.backoff.map(|backoff| backoff.start)
-    }
-
-    pub(super) fn on_failure(&mut self, call_start: Instant, now: Instant) {
-        if let Some(Backoff { start, next_failure }) = &mut self.backoff {
-            // A run saves up enough failures to keep all its slots busy.
-            let saved = (now - *next_failure).min(FAILURE_INTERVAL * 2 * self.concurrency as u32);
-            // A partition that seemed healthy, because the handler ignored a record, can fail many calls at once.
-            let debt = if call_start > *start { (*next_failure - now).min(MAX_DEBT) } else { Duration::ZERO };
-            *next_failure = now - saved + debt + FAILURE_INTERVAL;
-        }
-    }
-
-    /// Allows a few more failures, because a waiting item has succeeded.
-    pub(super) fn on_recovery(&mut self) {
-        if let Some(Backoff { next_failure, .. }) = &mut self.backoff {
-            *next_failure = next_failure.checked_sub(4 * FAILURE_INTERVAL).unwrap_or(*next_failure);
-        }
-    }
-
-    /// The time from one waiting item's retry to the next. Retries thus get half of the slots, the rate and the failures.
-    pub(super) fn retry_interval(&self, call_time: Duration) -> Duration {
-        let limits = [self.rate.as_ref().map(|rate| rate.interval), self.backoff.and(Some(FAILURE_INTERVAL))];
-        2 * limits.into_iter().flatten().fold(call_time.div_f64(self.concurrency as f64), Duration::max)
     }
 
     /// Counts an admitted handler call.

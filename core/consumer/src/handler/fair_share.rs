@@ -3,6 +3,8 @@
 //! The slot goes to the topic with the fewest running calls, and there to the partition with the fewest. Ties go in turn.
 //! Partitions of each [`Standing`] are ranked separately. Otherwise a topic's healthy calls would count against its one
 //! troubled partition, which would lose every slot that it may have to a topic that is down.
+//!
+//! No call is interrupted, so a slot is kept free for a topic without a running call.
 
 use std::collections::BTreeMap;
 
@@ -10,19 +12,11 @@ use cursus_wire::Topic;
 use slab::Slab;
 
 use super::min_tree::MinTree;
+use super::pacer::Standing;
 use crate::batch::AssignmentEpoch;
 
-/// A partition's health, judged by its calls. A backoff paces all partitions but the healthy ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
-    /// It has no waiting record. If the run backs off, a call that started since then has succeeded too.
-    Healthy,
-    /// The run backs off, and one call may show that the partition is healthy. Either it has no waiting record and has
-    /// started no call since then, or it has been healthy since then, and its next call is the first retry after a reset.
-    Untried,
-    /// Any other partition.
-    Troubled,
-}
+/// The most slots that are kept free for topics without a running call, however many of those there are.
+const MAX_RESERVED: usize = 2;
 
 /// The state of a partition, as far as the choice depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +29,10 @@ pub(super) struct Claim {
 
 impl Claim {
     const NONE: Self = Self { standing: Standing::Healthy, is_ready: false, running: 0 };
+
+    fn is_active(self) -> bool {
+        self.is_ready || self.running > 0
+    }
 }
 
 /// Identifies a partition in a [`FairShare`].
@@ -47,7 +45,8 @@ pub(super) struct ShareKey {
 /// The position of a ready topic or partition. The lowest goes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
-    running: usize,
+    /// The result of [`FairShare::load`] for its running calls.
+    load: usize,
     /// The number of its latest call, counted over the whole run.
     last_call: u64,
     index: usize,
@@ -72,6 +71,9 @@ struct TopicShare {
     partitions: Slab<PartitionShare>,
     /// By standing.
     groups: [Group; 3],
+    running: usize,
+    /// The partitions that are ready or have a running call.
+    active_partitions: usize,
 }
 
 /// The first ready partition of one standing.
@@ -82,6 +84,8 @@ struct Candidate {
 }
 
 pub(super) struct FairShare {
+    concurrency: usize,
+    has_rate_limit: bool,
     /// The slots that troubled partitions may hold while a healthy one is ready.
     max_troubled: usize,
     topics: Slab<TopicShare>,
@@ -90,17 +94,25 @@ pub(super) struct FairShare {
     groups: [Group; 3],
     calls: u64,
     ready_partitions: usize,
+    /// The topics that have a running call.
+    busy_topics: usize,
+    /// The topics that are ready or have a running call.
+    active_topics: usize,
 }
 
 impl FairShare {
-    pub(super) fn new(concurrency: usize) -> Self {
+    pub(super) fn new(concurrency: usize, has_rate_limit: bool) -> Self {
         Self {
+            concurrency,
+            has_rate_limit,
             max_troubled: (concurrency / 2).max(1),
             topics: Slab::new(),
             topic_indexes: BTreeMap::new(),
             groups: Default::default(),
             calls: 0,
             ready_partitions: 0,
+            busy_topics: 0,
+            active_topics: 0,
         }
     }
 
@@ -141,8 +153,15 @@ impl FairShare {
             groups[from].running -= previous.running;
             groups[to].running += claim.running;
         }
-        self.ready_partitions = self.ready_partitions + usize::from(claim.is_ready) - usize::from(previous.is_ready);
-        let rank = Rank { running: claim.running, last_call: partition.last_call, index: key.partition };
+        let (was_busy, was_active) = (topic.running > 0, topic.active_partitions > 0);
+        topic.running = topic.running + claim.running - previous.running;
+        recount(&mut topic.active_partitions, previous.is_active(), claim.is_active());
+        recount(&mut self.ready_partitions, previous.is_ready, claim.is_ready);
+        recount(&mut self.busy_topics, was_busy, topic.running > 0);
+        recount(&mut self.active_topics, was_active, topic.active_partitions > 0);
+
+        let (last_call, rivals) = (partition.last_call, self.active_topics * topic.active_partitions);
+        let rank = Rank { load: self.load(claim.running, rivals), last_call, index: key.partition };
         self.set_rank(key, claim.standing, claim.is_ready.then_some(rank));
         if from != to {
             self.set_rank(key, previous.standing, None);
@@ -152,10 +171,25 @@ impl FairShare {
     /// Ranks a partition within its topic, and then that topic.
     #[inline]
     fn set_rank(&mut self, key: ShareKey, standing: Standing, rank: Option<Rank>) {
+        let load = self.load(self.topics[key.topic].groups[standing as usize].running, self.active_topics);
         let group = &mut self.topics[key.topic].groups[standing as usize];
         group.ready.set(key.partition, rank);
-        let topic_rank = Rank { running: group.running, last_call: group.last_call, index: key.topic };
+        let topic_rank = Rank { load, last_call: group.last_call, index: key.topic };
         self.groups[standing as usize].ready.set(key.topic, group.ready.min().and(Some(topic_rank)));
+    }
+
+    /// The running calls that count against one of `rivals` topics or partitions. Under a rate limit, those below their
+    /// equal share of the slots go in turn. Otherwise the one with the quickest calls would get nearly all of the rate.
+    #[inline]
+    fn load(&self, running: usize, rivals: usize) -> usize {
+        if self.has_rate_limit && running * rivals < self.concurrency { 0 } else { running }
+    }
+
+    /// The slots that only a topic without a running call may take.
+    #[inline]
+    fn reserved(&self) -> usize {
+        let most = if self.concurrency < 4 { 0 } else { (self.concurrency / 8).clamp(1, MAX_RESERVED) };
+        most.min(self.topics.len() - self.busy_topics)
     }
 
     pub(super) fn ready_partitions(&self) -> usize {
@@ -168,11 +202,16 @@ impl FairShare {
         self.groups[standing as usize].running
     }
 
-    /// The partition of the next call, and its standing. A healthy partition goes before those whose standing
-    /// `is_held` by a backoff.
+    /// The partition of the next call, and its standing, while `used` slots are taken. A healthy partition goes before those
+    /// whose standing `is_held` by a backoff.
     #[inline]
-    pub(super) fn next(&self, is_held: impl Fn(Standing) -> bool) -> Option<(AssignmentEpoch, Standing)> {
-        let candidates = [self.first(Standing::Healthy), self.first(Standing::Untried), self.first(Standing::Troubled)];
+    pub(super) fn next(&self, used: usize, is_held: impl Fn(Standing) -> bool) -> Option<(AssignmentEpoch, Standing)> {
+        let is_reserved = used < self.concurrency && self.concurrency - used <= self.reserved();
+        if is_reserved && self.active_topics == self.busy_topics {
+            return None;
+        }
+        let candidates =
+            [Standing::Healthy, Standing::Untried, Standing::Troubled].map(|it| self.first(it, is_reserved));
         let chosen = match candidates {
             [Some(healthy), Some(_), _] if is_held(Standing::Untried) => healthy,
             // One call can free this partition from the backoff.
@@ -186,19 +225,26 @@ impl FairShare {
     }
 
     #[inline]
-    fn first(&self, standing: Standing) -> Option<Candidate> {
-        let topic = self.groups[standing as usize].ready.min()?.index;
+    fn first(&self, standing: Standing, is_reserved: bool) -> Option<Candidate> {
+        let ready = &self.groups[standing as usize].ready;
+        let is_eligible = |rank: &Rank| !is_reserved || self.topics[rank.index].running == 0;
+        let topic = Some(ready.min()?).filter(is_eligible).or_else(|| ready.values().filter(is_eligible).min())?.index;
         let rank = self.topics[topic].groups[standing as usize].ready.min()?;
         Some(Candidate { key: ShareKey { topic, partition: rank.index }, rank })
     }
 
     fn precedes(&self, troubled: Candidate, healthy: Candidate) -> bool {
         let order = |candidate: Candidate| {
-            let topic_running: usize = self.topics[candidate.key.topic].groups.iter().map(|it| it.running).sum();
-            (topic_running, candidate.rank)
+            (self.load(self.topics[candidate.key.topic].running, self.active_topics), candidate.rank)
         };
         self.running(Standing::Troubled) < self.max_troubled && order(troubled) < order(healthy)
     }
+}
+
+/// Updates a count for one member that may have joined or left.
+#[inline]
+fn recount(count: &mut usize, was_counted: bool, is_counted: bool) {
+    *count = *count + usize::from(is_counted) - usize::from(was_counted);
 }
 
 #[cfg(test)]
@@ -213,8 +259,8 @@ mod tests {
     type Case = (&'static str, &'static [Row], &'static [Standing], Option<u64>);
 
     /// Gives each partition its row's index as the epoch. Those with running calls have had their turns in that order.
-    fn share(concurrency: usize, rows: &[Row]) -> (FairShare, Vec<(ShareKey, Claim)>) {
-        let (mut share, mut partitions) = (FairShare::new(concurrency), Vec::new());
+    fn share(mut share: FairShare, rows: &[Row]) -> (FairShare, Vec<(ShareKey, Claim)>) {
+        let mut partitions = Vec::new();
         for (index, &(topic, standing, running, is_ready)) in (0..).zip(rows) {
             let key = share.add(&Topic::new(topic).unwrap(), AssignmentEpoch(index));
             let claim = Claim { standing, is_ready, running };
@@ -274,8 +320,55 @@ mod tests {
             ("the gate gets to hold the others", &[("a", Troubled, 0, true)], &[Untried, Troubled], Some(0)),
         ];
         for &(rule, rows, held, expected) in table {
-            let chosen = share(8, rows).0.next(|standing| held.contains(&standing));
+            let chosen = share(FairShare::new(8, false), rows).0.next(0, |standing| held.contains(&standing));
             assert_eq!(chosen.map(|(epoch, _)| epoch.0), expected, "{rule}");
+        }
+    }
+
+    #[test]
+    fn the_last_slots_go_only_to_topics_without_a_running_call() {
+        const IDLE: [Row; 3] = [("x", Healthy, 0, false), ("y", Healthy, 0, false), ("z", Healthy, 0, false)];
+        let table: &[(&str, usize, &[Row], Option<u64>)] = &[
+            ("one topic", 16, &[("a", Healthy, 15, true)], Some(0)),
+            ("an idle topic", 16, &[("a", Healthy, 15, true), IDLE[0]], None),
+            ("it needs only one", 16, &[("a", Healthy, 14, true), IDLE[0]], Some(0)),
+            ("or none while it has a call", 16, &[("a", Healthy, 14, true), ("b", Healthy, 1, false)], Some(0)),
+            ("two idle topics", 16, &[("a", Healthy, 14, true), IDLE[0], IDLE[1]], None),
+            ("never more than two", 64, &[("a", Healthy, 61, true), IDLE[0], IDLE[1], IDLE[2]], Some(0)),
+            ("only one of a few", 8, &[("a", Healthy, 6, true), IDLE[0], IDLE[1]], Some(0)),
+            ("one of four", 4, &[("a", Healthy, 3, true), IDLE[0]], None),
+            ("none of three", 3, &[("a", Healthy, 2, true), IDLE[0]], Some(0)),
+            (
+                "a busy topic's better standing does not block it",
+                16,
+                &[("a", Troubled, 15, true), ("a", Untried, 0, true), ("b", Troubled, 0, true)],
+                Some(2),
+            ),
+            (
+                "nor does its better rank",
+                16,
+                &[("a", Troubled, 15, false), ("a", Healthy, 0, true), ("b", Healthy, 0, true)],
+                Some(2),
+            ),
+        ];
+        for &(rule, concurrency, rows, expected) in table {
+            let used = rows.iter().map(|(_, _, running, _)| running).sum();
+            let chosen = share(FairShare::new(concurrency, false), rows).0.next(used, |_| false);
+            assert_eq!(chosen.map(|(epoch, _)| epoch.0), expected, "{rule}");
+        }
+    }
+
+    #[test]
+    fn under_a_rate_limit_those_below_their_share_of_the_slots_go_in_turn() {
+        let table: [(&[Row], _); 4] = [
+            (&[("a", Healthy, 3, true), ("b", Healthy, 1, true)], 0),
+            (&[("a", Healthy, 3, true), ("a", Healthy, 1, true)], 0),
+            (&[("b", Healthy, 0, true), ("a", Healthy, 4, true), ("b", Healthy, 1, false)], 0),
+            (&[("a", Healthy, 0, false), ("a", Healthy, 8, true), ("a", Healthy, 1, true)], 2),
+        ];
+        for (rows, expected) in table {
+            let chosen = share(FairShare::new(8, true), rows).0.next(5, |_| false);
+            assert_eq!(chosen.map(|(epoch, _)| epoch.0), Some(expected), "{rows:?}");
         }
     }
 
@@ -286,9 +379,9 @@ mod tests {
             (&[("a", Healthy, 0, true), ("a", Troubled, 0, true)], [0, 1, 0, 1, 0, 1]),
         ];
         for (rows, expected) in table {
-            let (mut share, partitions) = share(1, rows);
+            let (mut share, partitions) = share(FairShare::new(1, false), rows);
             let calls = [(); 6].map(|()| {
-                let chosen = share.next(|_| false).unwrap().0.0;
+                let chosen = share.next(0, |_| false).unwrap().0.0;
                 let (key, claim) = partitions[chosen as usize];
                 share.update(key, Claim { running: 1, ..claim });
                 share.update(key, claim);
@@ -300,12 +393,13 @@ mod tests {
 
     #[test]
     fn calls_follow_their_partition_to_another_standing_and_leave_with_it() {
-        let (mut share, partitions) = share(8, &[("a", Healthy, 3, true)]);
+        let (mut share, partitions) = share(FairShare::new(8, false), &[("a", Healthy, 3, true)]);
         let (key, claim) = partitions[0];
         share.update(key, Claim { standing: Troubled, ..claim });
         assert_eq!((share.running(Healthy), share.running(Troubled)), (0, 3));
-        assert_eq!(share.next(|_| true), Some((AssignmentEpoch(0), Troubled)));
+        assert_eq!(share.next(3, |_| true), Some((AssignmentEpoch(0), Troubled)));
         share.remove(&Topic::new("a").unwrap(), key);
-        assert_eq!((share.running(Troubled), share.next(|_| false), share.topics.len()), (0, None, 0));
+        assert_eq!((share.running(Troubled), share.next(0, |_| false), share.topics.len()), (0, None, 0));
+        assert_eq!((share.busy_topics, share.active_topics), (0, 0));
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 
 use crate::batch::MAX_DURATION;
@@ -51,23 +52,46 @@ pub(super) struct FailureBudget {
     spent: VecDeque<Instant>,
     /// How many handled records pay for giving up on one. It is infinite without a ratio.
     price: f64,
+    /// The handled records that have not paid for anything yet.
     savings: f64,
+    /// The same for each topic. Both must pay, so that one topic's successes pay for no other's failures, and so that a bad
+    /// deploy costs no more on many topics than on one.
+    topic_savings: BTreeMap<Topic, f64>,
 }
 
 impl FailureBudget {
     pub(super) fn new(per_minute: u32, ratio: f64) -> Self {
-        Self { per_minute: per_minute as usize, spent: VecDeque::new(), price: 1.0 / ratio.abs(), savings: 0.0 }
+        Self {
+            per_minute: per_minute as usize,
+            spent: VecDeque::new(),
+            price: 1.0 / ratio.abs(),
+            savings: 0.0,
+            topic_savings: BTreeMap::new(),
+        }
     }
 
-    pub(super) fn earn(&mut self, handled: u64) {
-        self.savings = (self.savings + handled as f64).min(MAX_SAVINGS.max(self.price));
+    pub(super) fn earn(&mut self, topic: &Topic, handled: u64) {
+        let add = |savings: f64| (savings + handled as f64).min(MAX_SAVINGS.max(self.price));
+        self.savings = add(self.savings);
+        if let Some(savings) = self.topic_savings.get_mut(topic) {
+            *savings = add(*savings);
+        } else {
+            self.topic_savings.insert(topic.clone(), add(0.0));
+        }
+    }
+
+    /// Forgets the savings of the topics that the run no longer reads.
+    pub(super) fn retain_topics(&mut self, is_read: impl Fn(&Topic) -> bool) {
+        self.topic_savings.retain(|topic, _| is_read(topic));
     }
 
     /// Counts the records and returns true, if they may be given up.
-    pub(super) fn spend(&mut self, records: usize, now: Instant) -> bool {
+    pub(super) fn spend(&mut self, topic: &Topic, records: usize, now: Instant) -> bool {
         self.spent.drain(..self.spent.partition_point(|time| *time + MINUTE <= now));
-        if self.price * records as f64 <= self.savings {
-            self.savings -= self.price * records as f64;
+        let cost = self.price * records as f64;
+        if let Some(savings) = self.topic_savings.get_mut(topic).filter(|savings| cost <= savings.min(self.savings)) {
+            *savings -= cost;
+            self.savings -= cost;
         } else if self.spent.len() + records <= self.per_minute {
             self.spent.extend(std::iter::repeat_n(now, records));
         } else {
@@ -145,10 +169,26 @@ mod tests {
 
     #[test]
     fn records_count_against_the_budget_for_a_minute() {
-        let (mut budget, start) = (FailureBudget::new(3, 0.0), Instant::now());
-        assert!(budget.spend(2, start) && !budget.spend(2, start) && budget.spend(1, start + MINUTE / 2));
-        assert!(!budget.spend(1, start + MINUTE / 2));
-        assert!(!budget.spend(3, start + MINUTE) && budget.spend(2, start + MINUTE));
+        let (mut budget, start, topic) = (FailureBudget::new(3, 0.0), Instant::now(), Topic::new("t").unwrap());
+        let mut spend = |records, time| budget.spend(&topic, records, time);
+        assert!(spend(2, start) && !spend(2, start) && spend(1, start + MINUTE / 2));
+        assert!(!spend(1, start + MINUTE / 2));
+        assert!(!spend(3, start + MINUTE) && spend(2, start + MINUTE));
+    }
+
+    #[test]
+    fn a_letter_needs_the_savings_of_its_topic_and_of_the_run() {
+        let (mut budget, now) = (FailureBudget::new(0, 0.02), Instant::now());
+        let [orders, emails] = ["orders", "emails"].map(|name| Topic::new(name).unwrap());
+        budget.earn(&orders, 5_000);
+        assert!(!budget.spend(&emails, 1, now));
+        budget.earn(&emails, 100);
+        assert!(!budget.spend(&emails, 3, now) && budget.spend(&emails, 2, now));
+        assert!(!budget.spend(&orders, 19, now) && budget.spend(&orders, 18, now));
+        budget.earn(&emails, 1_000);
+        assert!(!budget.spend(&orders, 3, now) && budget.spend(&orders, 2, now));
+        budget.retain_topics(|topic| *topic == orders);
+        assert!(!budget.spend(&emails, 1, now));
     }
 
     #[test]

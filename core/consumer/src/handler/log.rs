@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 
 use super::item::Item;
@@ -122,10 +123,10 @@ impl FailureLog {
         }
     }
 
-    pub(super) fn held(&mut self, delay: Duration, failure: &str, now: Instant) {
+    pub(super) fn held(&mut self, topic: &Topic, delay: Duration, failure: &str, now: Instant) {
         if delay >= INTERVAL && self.hold_period.restart_if_over(INTERVAL, now) {
             self.warn(format!(
-                "no handler call starts for {delay:.0?}, because an error asks for that delay: {failure}"
+                "no handler call starts for {delay:.0?} in the topic {topic}, because an error asks for that delay: {failure}"
             ));
         }
     }
@@ -203,8 +204,6 @@ fn traceback_of(item: &Item) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use cursus_wire::Topic;
-
     use super::*;
     use crate::handler::item::Failed;
     use crate::{Failure, batch::Record};

@@ -19,6 +19,10 @@ impl<T: Copy + Ord> MinTree<T> {
         *self.nodes.get(1)?
     }
 
+    pub(super) fn values(&self) -> impl Iterator<Item = T> {
+        self.nodes[self.nodes.len() / 2..].iter().flatten().copied()
+    }
+
     #[inline]
     pub(super) fn set(&mut self, index: usize, mut value: Option<T>) {
         if index >= self.nodes.len() / 2 {

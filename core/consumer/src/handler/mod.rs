@@ -24,6 +24,7 @@ mod messages;
 mod min_tree;
 mod network_error;
 mod outage;
+mod pacer;
 mod partition;
 mod policy;
 mod redaction;

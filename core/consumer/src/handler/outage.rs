@@ -209,6 +209,7 @@ mod tests {
             due: now + SECOND / 2,
             failed_retries: previous.map_or(0, |it| it.failed_retries + 1),
             call_time: Duration::ZERO,
+            has_timed_out: false,
             message: String::new(),
         }
     }

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use tokio::time::{Duration, Instant};
 
-use super::fair_share::{Claim, ShareKey, Standing};
+use super::fair_share::{Claim, ShareKey};
+use super::pacer::{Pacer, RecentCalls, Standing};
 use super::waiting::{BRIEF, Wait, WaitReason};
 use super::{Ordering, history::FailureHistory, limits::ConsecutiveFailures, window_pool::WindowPool};
 use super::{Policy, item::Item, lanes::Lanes, letters::LetterQueue, policy::Profile, window::Window};
@@ -57,20 +58,15 @@ pub(super) struct PartitionQueue {
     is_suspended: bool,
     /// No handler call may start, because one from before the last seek or assignment is still running.
     is_blocked: bool,
+    /// No handler call may start, because a dependency of the topic has asked for a delay. A drain may wait for its end.
+    pub(super) is_held: bool,
     /// The number of records or batches that jobs have taken and not returned, or that wait for a job to report them.
     running: usize,
     drain: Option<Drain>,
     /// An incomplete batch has been delivered before its time, because the window was full.
     pub(super) has_cut_batch: bool,
     pub(super) share: ShareKey,
-    /// When the latest call started.
-    last_start: Option<Instant>,
-    /// The value of `last_start` before that, which is restored if the job does not make its call.
-    previous_start: Option<Instant>,
-    /// When the latest call started that has succeeded while records of the run were waiting.
-    pub(super) last_successful_start: Option<Instant>,
-    /// When the retry of a waiting item last failed.
-    pub(super) last_failed_retry: Option<Instant>,
+    pub(super) recent_calls: RecentCalls,
     /// The earliest time for which the queue has set the scheduler's timer.
     pub(super) due: Option<Instant>,
 }
@@ -100,14 +96,12 @@ impl PartitionQueue {
             is_paused: false,
             is_suspended: false,
             is_blocked: false,
+            is_held: false,
             running: 0,
             drain: None,
             has_cut_batch: false,
             share,
-            last_start: None,
-            previous_start: None,
-            last_successful_start: None,
-            last_failed_retry: None,
+            recent_calls: RecentCalls::default(),
             due: None,
         }
     }
@@ -186,28 +180,19 @@ impl PartitionQueue {
         has_record && !self.is_paused && !self.is_suspended && !self.is_blocked && !awaits_letter
     }
 
-    /// Whether the partition is in trouble. `backoff_start` is given while the run backs off.
     #[inline]
-    pub(super) fn standing(&self, backoff_start: Option<Instant>) -> Standing {
-        let has_succeeded = backoff_start <= self.last_successful_start;
-        match (self.history.waits.is_empty(), has_succeeded) {
-            (true, true) => Standing::Healthy,
-            (true, false) if self.last_start < backoff_start => Standing::Untried,
-            (false, true) if backoff_start.is_some() && self.is_first_retry_due() => Standing::Untried,
-            _ => Standing::Troubled,
-        }
+    pub(super) fn standing(&self, pacer: &Pacer) -> Standing {
+        pacer.standing(&self.recent_calls, self.history.waits.values().map(|wait| &**wait))
     }
 
-    /// Whether no call runs, and every waiting item may start its first retry.
-    fn is_first_retry_due(&self) -> bool {
-        self.running == 0
-            && self.lanes.next_waiting().is_none()
-            && self.history.waits.values().all(|wait| wait.failed_retries == 0)
+    /// Whether the partition has started a call during the backoff, and is not known to be healthy or down yet.
+    pub(super) fn is_on_trial(&self, pacer: &Pacer) -> bool {
+        self.history.waits.is_empty() && self.standing(pacer) == Standing::Troubled
     }
 
     #[inline]
-    pub(super) fn claim(&self, backoff_start: Option<Instant>) -> Claim {
-        Claim { standing: self.standing(backoff_start), is_ready: self.has_ready(), running: self.running }
+    pub(super) fn claim(&self, pacer: &Pacer) -> Claim {
+        Claim { standing: self.standing(pacer), is_ready: self.has_ready() && !self.is_held, running: self.running }
     }
 
     /// Takes the next record or batch of a ready queue for a job, and reports it as delivered.
@@ -231,7 +216,7 @@ impl PartitionQueue {
             view.mark_changed(&self.name);
             return None;
         }
-        self.previous_start = self.last_start.replace(now);
+        self.recent_calls.on_start(now);
         Some(item)
     }
 
@@ -334,7 +319,7 @@ impl PartitionQueue {
 
     /// Requeues a record or batch whose handler was never called. Unless it is a retry, it no longer counts as delivered.
     pub(super) fn put_back_unstarted(&mut self, item: Item, progress: &mut Progress) {
-        self.last_start = self.previous_start;
+        self.recent_calls.on_not_started();
         if item.is_first_call() {
             item.slices.iter().for_each(|slice| progress.put_back(slice.offsets()));
         }

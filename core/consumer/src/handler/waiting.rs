@@ -1,5 +1,5 @@
-//! The state of records that *wait* for a dependency or for the failure budget. A waiting record is retried with its own
-//! backoff, and those calls do not count towards `max_retries`.
+//! The state of records that *wait* for a dependency or for the failure budget. A waiting record is retried after a
+//! growing delay, and those calls do not count towards `max_retries`.
 
 use tokio::time::{Duration, Instant};
 
@@ -29,18 +29,18 @@ pub(super) struct Wait {
     pub(super) failed_retries: u32,
     /// How long the last call took, which is the estimate for the next.
     pub(super) call_time: Duration,
+    /// The last call exceeded `handler_timeout`.
+    pub(super) has_timed_out: bool,
     pub(super) message: String,
 }
 
-/// The number of a run's waiting items, and the pace of their retries. The items stay in their partitions' queues, where
+/// The number of a run's waiting items. The items stay in their partitions' queues, where
 /// the scheduler counts them in a *review*.
 #[derive(Default)]
 pub(super) struct WaitingRecords {
     count: usize,
     paused: usize,
     needs_review: bool,
-    /// No waiting item is retried before this time.
-    next_retry: Option<Instant>,
 }
 
 impl WaitingRecords {
@@ -69,22 +69,5 @@ impl WaitingRecords {
     pub(super) fn on_counted(&mut self, count: usize, paused: usize) {
         self.count = count;
         self.paused = paused;
-        if count == 0 {
-            self.next_retry = None;
-        }
-    }
-
-    /// When the next retry may start, if its own backoff ends at `due`.
-    pub(super) fn retry_start(&self, due: Instant) -> Instant {
-        self.next_retry.map_or(due, |next| next.max(due))
-    }
-
-    /// Makes the following retry start at least `interval` after this one.
-    pub(super) fn on_retry(&mut self, start: Instant, interval: Duration) {
-        self.next_retry = Some(start + interval);
-    }
-
-    pub(super) fn retry_sooner(&mut self, time: Duration) {
-        self.next_retry = self.next_retry.and_then(|next| next.checked_sub(time));
     }
 }

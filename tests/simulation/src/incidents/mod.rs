@@ -22,7 +22,7 @@ use self::progress::{Backlog, Pending};
 use crate::draw::Draw;
 use crate::handlers::HandlerOutcome;
 use crate::scene::{Scene, play};
-use crate::starvation::{SLOW_CALL, Trouble, TroubledPartitions};
+use crate::starvation::{BAD_KEYS, SLOW_CALL, Trouble, TroubledPartitions};
 
 const DEAD_LETTERS: &str = "dead";
 const BAD_KEY: u8 = 7;
@@ -210,6 +210,7 @@ impl Service {
             _ if trouble == Some(Trouble::Down) => "unavailable partition",
             _ if (0..ledger.keys_down).any(has_key) => "unavailable key",
             _ if ledger.has_resets && self.draw.one_in(10 + self.slow_calls / 5) => "unavailable once",
+            _ if ledger.checks_starvation && BAD_KEYS.into_iter().any(has_key) => "bad record during an outage",
             Release::Broken => "broken",
             Release::Usual if has_key(BAD_KEY) => "bad key",
             _ => "handled",
@@ -323,10 +324,8 @@ impl Service {
                 let is_handled = fate.is_some_and(|fate| fate.handled_in.is_some());
                 Pending { offset, key, is_handled, fails: offset % 3 != 0 && is_failing(&key) || has_failing_batch }
             });
-            if trouble == Some(Trouble::Slow) {
-                backlog.slow_work += SLOW_CALL * records.clone().count() as u32;
-            }
-            backlog.add(*partition, ordering, records);
+            let extra_call_time = if trouble == Some(Trouble::Slow) { SLOW_CALL } else { Duration::ZERO };
+            backlog.add(*partition, ordering, extra_call_time, records);
         }
         backlog
     }
@@ -347,7 +346,10 @@ impl Service {
         self.ledger().checks_starvation = true;
         let is_handled =
             |partition, offset| self.ledger().fates.get(&(partition, offset)).is_some_and(|it| it.handled_in.is_some());
-        troubled.check(self.spacing(), |partition, keys| self.produce(partition, keys), is_handled).await?;
+        let produce = |partition, keys: &[u8]| self.produce(partition, keys);
+        troubled.check(self.spacing(), produce, is_handled).await?;
+        let set_repaired = |is_repaired: bool| self.ledger().troubled = (!is_repaired).then_some(troubled);
+        troubled.check_repair(set_repaired, produce, is_handled).await?;
         self.ledger().checks_starvation = false;
         Ok(())
     }
@@ -355,10 +357,11 @@ impl Service {
     /// Waits until the records that can run now are handled.
     async fn check_progress(&self) -> Result<(), String> {
         let (began, backlog) = (Instant::now(), self.backlog());
-        let limit = backlog.time_limit(self.spacing() + Duration::from_millis(40) / self.slow_calls as u32);
-        let mut left = backlog.runnable;
+        let time_per_call = self.spacing() + Duration::from_millis(40) / self.slow_calls as u32;
+        let mut left = backlog.runnable.clone();
         *self.ledger().counts.entry("record checked for progress").or_default() += left.len() as u64;
-        while let Some(record) = left.first() {
+        let limit_of = |(partition, _): &(u32, u64)| backlog.time_limit(*partition, time_per_call);
+        while let Some((limit, record)) = left.iter().map(|record| (limit_of(record), record)).min() {
             if began.elapsed() > limit {
                 return Err(format!("no progress: record {record:?} could have run for {limit:?}"));
             }

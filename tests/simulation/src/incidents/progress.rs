@@ -1,6 +1,6 @@
 //! The rule of progress: a record that can succeed, and that no ordering or stated limit holds back, runs in a bounded time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cursus_consumer::Ordering;
@@ -28,17 +28,29 @@ pub(super) struct Pending {
 pub(super) struct Backlog {
     /// The records that were never handled, and that nothing holds back.
     pub(super) runnable: BTreeSet<(u32, u64)>,
-    /// The time that the calls of slow partitions take, one after another.
-    pub(super) slow_work: Duration,
+    partitions: BTreeMap<u32, Work>,
+}
+
+/// What one partition has left.
+#[derive(Default)]
+struct Work {
     failing: u32,
     records: u32,
+    extra_call_time: Duration,
 }
 
 impl Backlog {
-    pub(super) fn add(&mut self, partition: u32, ordering: Ordering, records: impl Iterator<Item = Pending>) {
+    pub(super) fn add(
+        &mut self,
+        partition: u32,
+        ordering: Ordering,
+        extra_call_time: Duration,
+        records: impl Iterator<Item = Pending>,
+    ) {
+        let work = self.partitions.entry(partition).or_insert(Work { extra_call_time, ..Work::default() });
         let (mut first_failing, mut held_keys) = (None, BTreeSet::new());
         for record in records {
-            self.records += 1;
+            work.records += 1;
             let is_held = match ordering {
                 Ordering::Partition => first_failing.is_some(),
                 Ordering::Key => held_keys.contains(&record.key),
@@ -50,15 +62,20 @@ impl Backlog {
             if record.fails {
                 first_failing.get_or_insert(record.offset);
                 held_keys.insert(record.key);
-                self.failing += 1;
+                work.failing += 1;
             } else if !record.is_handled {
                 self.runnable.insert((partition, record.offset));
             }
         }
     }
 
-    /// The time within which all runnable records must be handled. Retries may take half of the calls.
-    pub(super) fn time_limit(&self, time_per_call: Duration) -> Duration {
-        BASE_DELAY + DELAY_PER_FAILING_RECORD * self.failing + 2 * time_per_call * self.records + self.slow_work
+    /// The time within which a partition's runnable records must be handled. Retries may take half of the calls. The
+    /// partitions go in turn, so another's backlog counts only up to this one's length.
+    pub(super) fn time_limit(&self, partition: u32, time_per_call: Duration) -> Duration {
+        let own = &self.partitions[&partition];
+        let turns = self.partitions.values().map(|work| {
+            DELAY_PER_FAILING_RECORD * work.failing.min(own.records) + 2 * time_per_call * work.records.min(own.records)
+        });
+        BASE_DELAY + turns.sum::<Duration>() + own.extra_call_time * own.records
     }
 }

@@ -65,7 +65,7 @@ pub(crate) async fn next_job(consumer: &Consumer, run: &Run) -> Job {
 fn seeded_handlers_keep_their_order_and_lose_nothing() {
     let counts: BTreeMap<_, _> =
         (0..100).flat_map(|seed| run_handlers(seed).unwrap_or_else(|error| panic!("seed {seed}: {error}"))).collect();
-    assert_eq!(counts.len(), 21, "some kinds of event never occurred: {counts:?}");
+    assert_eq!(counts.len(), 22, "some kinds of event never occurred: {counts:?}");
 }
 
 #[test]

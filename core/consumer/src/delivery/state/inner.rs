@@ -201,9 +201,11 @@ impl Inner {
         let (open, finished) = (progress.open_count(), progress.uncommittable_count());
         (self.rule().reports_each_record() && open + finished > 0).then(|| {
             let first = progress.first_unfinished();
-            let extent = format!(
-                "{partition} will be redelivered from offset {first} (in progress: {open}, finished: at most {finished})"
-            );
+            let waiting = progress.waiting_count();
+            let counts = [("in progress:", open - waiting), ("waiting:", waiting), ("finished: at most", finished)];
+            let counts = counts.iter().filter(|(_, count)| *count > 0).map(|(label, count)| format!("{label} {count}"));
+            let extent =
+                format!("{partition} will be redelivered from offset {first} ({})", Vec::from_iter(counts).join(", "));
             Repeats { extent, reason: progress.reason_left() }
         })
     }

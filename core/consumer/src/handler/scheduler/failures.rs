@@ -7,8 +7,8 @@ use tokio::time::Duration;
 use super::Scheduler;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
-use crate::handler::fair_share::Standing;
 use crate::handler::item::{Action, Ending, Failed, Item};
+use crate::handler::pacer::{PacedFailure, Standing};
 use crate::handler::{Failure, Ordering, log, messages, policy::Profile, timers::TimerKind, waiting::WaitReason};
 
 impl Scheduler {
@@ -31,16 +31,14 @@ impl Scheduler {
         // The shutdown may have broken a call that was already running. Without a destination, a failure gives up nothing.
         item.follows_stop |=
             view.stop_deadline().is_some() && !is_callback && !item.is_permanent() && self.policy.can_give_up();
-        if let Some(wait) = item.wait.as_ref().filter(|_| item.is_waiting) {
-            // The next retry was scheduled as if this call took as long as the item's previous one.
-            let [charged, used] = [wait.call_time, took].map(|time| self.gate.retry_interval(time));
-            self.waiting.retry_sooner(charged.saturating_sub(used));
-        }
+        let failure = PacedFailure {
+            standing: self.standing(item.epoch()).unwrap_or(Standing::Troubled),
+            is_unavailable: item.is_unavailable(),
+            took,
+            expected: item.wait.as_ref().filter(|_| item.is_waiting).map(|wait| wait.call_time),
+        };
+        self.pacer.on_failure(failure, self.now);
         let reason = self.reason_to_wait(&item);
-        // A healthy partition's bad records could otherwise use up the pace, and no waiting record would be retried.
-        if reason.is_some() || self.standing(item.epoch()) != Some(Standing::Healthy) {
-            self.gate.on_failure(self.now - took, self.now);
-        }
         let is_over_budget = item.wait.as_ref().is_some_and(|wait| wait.reason == WaitReason::OverBudget);
         item.is_waiting = reason.is_some() || item.is_waiting && is_over_budget;
         self.log.failed(&item, self.now);
@@ -121,8 +119,8 @@ impl Scheduler {
             return self.end_run(item, Ending::Limit(limit), view);
         }
         if let Some(budget) = self.budget.as_mut().filter(|_| self.policy.is_budgeted(&item)) {
-            budget.earn(queue.window.pass(item.offset()));
-            match budget.spend(item.len(), self.now) {
+            budget.earn(&queue.name.topic, queue.window.pass(item.offset()));
+            match budget.spend(&queue.name.topic, item.len(), self.now) {
                 true => {}
                 false if queue.is_draining() => return queue.leave_unfinished(item),
                 false => return self.wait(item, WaitReason::OverBudget, Duration::ZERO, view),

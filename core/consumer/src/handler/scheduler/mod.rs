@@ -5,16 +5,18 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 
+use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 
 use super::admission::{Admission, Gate, Turn};
-use super::fair_share::{FairShare, Standing};
+use super::fair_share::FairShare;
 use super::history::{FailureHistory, RETENTION};
 use super::item::{Action, Failed, Item};
 use super::letters::Write;
 use super::limits::FailureBudget;
 use super::log::{FailureLog, FailureReport};
 use super::outage::OutageEvidence;
+use super::pacer::{Pacer, Standing};
 use super::policy::Profile;
 use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots};
 use super::timers::{QueueTimers, TimerKind, TimerTable};
@@ -86,6 +88,9 @@ pub(super) struct Scheduler {
     failed_items: VecDeque<Item>,
     slots: Slots,
     gate: Gate,
+    pacer: Pacer,
+    /// The topics whose dependency has asked for a delay, each with the end of that delay.
+    holds: BTreeMap<Topic, Instant>,
     timers: TimerTable,
     queue_timers: QueueTimers,
     /// A call of `next_event` found nothing, so its caller must be woken when there is an event.
@@ -112,13 +117,16 @@ impl Scheduler {
     pub(super) fn new(shared: Arc<Shared>, policy: Arc<Policy>) -> Self {
         let now = Instant::now();
         let ratio = policy.options.max_failure_ratio.unwrap_or(0.0);
+        let gate = Gate::new(&policy, now);
         Self {
             shared,
-            gate: Gate::new(&policy, now),
+            pacer: Pacer::new(policy.options.concurrency, gate.call_interval()),
+            gate,
+            holds: BTreeMap::new(),
             budget: policy.options.max_failures_per_minute.map(|limit| FailureBudget::new(limit, ratio)),
             waiting: WaitingRecords::default(),
             outage: OutageEvidence::new(policy.options.max_failure_ratio.is_some()),
-            shares: FairShare::new(policy.options.concurrency),
+            shares: FairShare::new(policy.options.concurrency, policy.options.max_calls_per_second.is_some()),
             policy,
             now,
             version: None,
@@ -184,50 +192,49 @@ impl Scheduler {
         if !self.failed_items.is_empty() {
             return true;
         }
-        let Some((_, admission)) = self.next_call(None, None) else { return false };
+        let Some((_, _, admission)) = self.next_call(None, None) else { return false };
         if let Admission::Held(time) = admission {
             self.set_timer(TimerKind::Gate, Some(time), view);
         }
         matches!(admission, Admission::Now { .. })
     }
 
-    /// The queue whose call comes next, and whether that call may start. Returns `None` if no queue is ready. If `only` is
-    /// given, no other queue is considered.
+    /// The queue whose call comes next, its standing, and whether that call may start. Returns `None` if no queue is
+    /// ready. If `only` is given, no other queue is considered.
     #[inline]
     fn next_call(
         &self,
         only: Option<AssignmentEpoch>,
         last_turn: Option<Turn>,
-    ) -> Option<(AssignmentEpoch, Admission)> {
+    ) -> Option<(AssignmentEpoch, Standing, Admission)> {
         let (epoch, standing) = match only {
             Some(epoch) => {
-                let queue = self.queues.get(&epoch).filter(|queue| queue.has_ready())?;
-                (epoch, queue.standing(self.gate.backoff_start()))
+                let claim = self.queues.get(&epoch)?.claim(&self.pacer);
+                claim.is_ready.then_some((epoch, claim.standing))?
             }
-            None => self.shares.next(|standing| self.pace(standing).is_some_and(|time| self.now < time))?,
+            None => {
+                let is_held = |standing| self.pace(standing).is_some_and(|time| self.now < time);
+                self.shares.next(self.slots.len(), is_held)?
+            }
         };
-        Some((epoch, self.gate.admit(self.slots.len(), self.pace(standing), last_turn, self.now)))
+        Some((epoch, standing, self.gate.admit(self.slots.len(), self.pace(standing), last_turn, self.now)))
     }
 
     /// While the run backs off, the time from which a partition of this standing may start a call.
     #[inline]
     fn pace(&self, standing: Standing) -> Option<Instant> {
-        match standing {
-            Standing::Healthy => None,
-            // Slow calls from before the backoff would otherwise stop a healthy partition until they have failed.
-            Standing::Untried => {
-                let recent = self.slots.iter().filter(|slot| self.gate.backoff_start() <= Some(slot.since));
-                let paced = recent.filter(|slot| self.standing(slot.item.epoch()) != Some(Standing::Healthy));
-                self.gate.pace(paced.count())
+        self.pacer.next_call(standing, || {
+            if standing == Standing::Untried {
+                // The slow calls of partitions that are down would otherwise stop a healthy one until they have failed.
+                let queues = self.slots.iter().filter_map(|slot| self.queues.get(&slot.item.epoch()));
+                return queues.filter(|queue| queue.is_on_trial(&self.pacer)).count();
             }
-            Standing::Troubled => {
-                self.gate.pace(self.slots.len().saturating_sub(self.shares.running(Standing::Healthy)))
-            }
-        }
+            self.slots.len().saturating_sub(self.shares.running(Standing::Healthy))
+        })
     }
 
     fn standing(&self, epoch: AssignmentEpoch) -> Option<Standing> {
-        self.queues.get(&epoch).map(|queue| queue.standing(self.gate.backoff_start()))
+        self.queues.get(&epoch).map(|queue| queue.standing(&self.pacer))
     }
 
     /// Takes the failures to log, which must happen without the delivery lock.
@@ -256,6 +263,9 @@ impl Scheduler {
         self.version = Some(view.version());
 
         let held = view.hold_partitions();
+        if let Some(budget) = &mut self.budget {
+            budget.retain_topics(|topic| view.is_subscribed(topic));
+        }
         self.lost_histories.retain(|_, (since, history)| self.now < *since + RETENTION && !history.is_empty());
         for (_, lost) in self.queues.extract_if(.., |epoch, _| !held.contains_key(epoch)) {
             self.shares.remove(&lost.name.topic, lost.share);
@@ -296,6 +306,7 @@ impl Scheduler {
             let drain_until = self.drain_deadline(*epoch, partition, view);
             let Some(queue) = self.queues.get_mut(epoch) else { continue };
             queue.configure(partition, &self.policy, blocked.contains(epoch));
+            queue.is_held = self.holds.contains_key(&partition.name.topic);
             if let Some(until) = drain_until {
                 queue.drain(until, self.now);
             }
@@ -350,8 +361,8 @@ impl Scheduler {
         let release = partition.is_revoking.then(|| partition.release_at.unwrap_or(default_release));
         let close = view.stop_deadline().map(|deadline| stop_work_at(deadline, self.now));
         let end = release.into_iter().chain(close).min()?;
-        let is_paced = self.gate.is_backing_off() && self.standing(epoch) != Some(Standing::Healthy);
-        if is_paced || self.gate.held_until > Some(self.now + BRIEF) {
+        let is_paced = self.standing(epoch).is_some_and(|standing| self.pacer.paces(standing));
+        if is_paced || self.holds.get(&partition.name.topic).is_some_and(|end| *end > self.now + BRIEF) {
             return Some(self.now);
         }
         Some(self.now + end.duration_since(self.now).mul_f64(DRAIN_SHARE))
@@ -368,10 +379,15 @@ impl Scheduler {
         }
         let Some(queue) = queue else { return };
         if let Some(budget) = self.budget.as_mut().filter(|_| self.policy.options.max_failure_ratio.is_some()) {
-            budget.earn(queue.window.pass(view.progress(&queue.name).first_unfinished()));
+            budget.earn(&queue.name.topic, queue.window.pass(view.progress(&queue.name).first_unfinished()));
         }
         let deadline = queue.advance(&mut self.window_pool, view, self.now);
         self.queue_timers.set(epoch, &mut queue.due, deadline);
+        if queue.is_draining() {
+            let running =
+                self.slots.iter().filter(|slot| slot.item.epoch() == epoch).map(|slot| slot.item.len() as u64);
+            view.progress(&queue.name).set_running(running.sum());
+        }
         if queue.is_drained(view) {
             view.release(&queue.name);
             self.lost_histories.insert(queue.name.clone(), (self.now, std::mem::take(&mut queue.history)));
@@ -390,7 +406,7 @@ impl Scheduler {
     #[inline]
     fn offer(&mut self, epoch: AssignmentEpoch, view: &mut HandlerView<'_>) {
         let Some(queue) = self.queues.get_mut(&epoch) else { return };
-        let claim = queue.claim(self.gate.backoff_start());
+        let claim = queue.claim(&self.pacer);
         self.shares.update(queue.share, claim);
         if !claim.is_ready {
             let due = queue.lanes.next_deadline();
@@ -592,11 +608,12 @@ impl Scheduler {
             return self.failed_items.pop_front().map(|item| (item, 0));
         }
         loop {
-            let (epoch, Admission::Now { lease }) = self.next_call(only, last_turn)? else { return None };
+            let (epoch, standing, Admission::Now { lease }) = self.next_call(only, last_turn)? else { return None };
             let queue = self.queues.get_mut(&epoch)?;
             let taken = if queue.has_ready() { queue.take(view, self.now).map(|item| (item, lease)) } else { None };
             self.offer(epoch, view);
             if taken.is_some() {
+                self.pacer.on_call(standing, self.now);
                 return taken;
             }
             // The item may have been waiting under an earlier assignment.

@@ -9,7 +9,7 @@ impl Scheduler {
     pub(super) fn publish_waits(&mut self, view: &mut HandlerView<'_>) {
         let waits = self.queues.values().filter_map(PartitionQueue::waiting).map(|(wait, _)| wait);
         let oldest = waits.filter(|wait| self.outage.is_lasting(wait, self.now)).min_by_key(|wait| wait.since);
-        let (count, is_backing_off) = (self.waiting.count(), self.gate.is_backing_off());
+        let (count, is_backing_off) = (self.waiting.count(), self.pacer.is_backing_off());
         let message = oldest
             .map(|wait| messages::waiting_message(wait, count, is_backing_off, &self.policy, &self.shared.settings));
         // Without a message, the log says that the wait is over. During a backoff or a rebalance, it may not be.

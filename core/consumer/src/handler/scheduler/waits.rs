@@ -1,6 +1,6 @@
-//! Makes failed items wait, paces their retries, and tells `OutageEvidence` how the calls end.
+//! Makes failed items wait, releases them for their retries, and tells `OutageEvidence` and `Pacer` how the calls end.
 
-use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tokio::time::Duration;
@@ -8,6 +8,7 @@ use tokio::time::Duration;
 use super::Scheduler;
 use crate::delivery::HandlerView;
 use crate::handler::outage::{FailedCall, FailureKind};
+use crate::handler::pacer::Standing;
 use crate::handler::waiting::{Wait, WaitReason};
 use crate::handler::{
     failure::Retry, item::Item, limits::MINUTE, messages, partition::PartitionQueue, timers::TimerKind,
@@ -51,9 +52,6 @@ impl Scheduler {
             Some(wait) => (wait.since, wait.failed_retries.saturating_add(1)),
             None => (queue.history.inherited.remove(&item.offset()).unwrap_or(self.now), 0),
         };
-        if failed_retries > 0 {
-            queue.last_failed_retry = Some(self.now);
-        }
         let mut delay = self.policy.wait_delay(&item, failed_retries, &*self.shared.environment.randomness);
         if reason == WaitReason::OverBudget {
             // `max_failures_per_minute` allows further dead letters after a minute at most.
@@ -61,8 +59,10 @@ impl Scheduler {
         }
         let (due, message) = (self.now + delay, messages::failure_message(&item));
         if let Retry::WhenAvailable(Some(_)) = item.retry() {
-            self.gate.held_until = self.gate.held_until.max(Some(due));
-            self.log.held(delay, &message, self.now);
+            let end = self.holds.entry(queue.name.topic.clone()).or_insert(due);
+            *end = due.max(*end);
+            self.log.held(&queue.name.topic, delay, &message, self.now);
+            self.update_claims();
             view.revoke_leases(None);
             self.version = None;
         }
@@ -73,26 +73,30 @@ impl Scheduler {
         item.is_waiting = true;
         let earlier = item.wait.as_ref().map_or(0, |it| it.unavailable_calls);
         let unavailable_calls = earlier.saturating_add(item.is_unavailable().into());
-        item.wait = Some(Arc::new(Wait { reason, unavailable_calls, since, due, failed_retries, call_time, message }));
+        let has_timed_out = item.has_timed_out();
+        let wait = Wait { reason, unavailable_calls, since, due, failed_retries, call_time, has_timed_out, message };
+        item.wait = Some(Arc::new(wait));
         self.put_back(item.again(), Some(delay), view);
     }
 
     /// Notes a successful call while records wait.
     #[cold]
     pub(super) fn on_success(&mut self, item: &Item, took: Duration, view: &mut HandlerView<'_>) {
+        let standing = self.standing(item.epoch()).unwrap_or(Standing::Troubled);
         if let Some(queue) = self.queues.get_mut(&item.epoch()) {
-            queue.last_successful_start = queue.last_successful_start.max(Some(self.now - took));
+            queue.recent_calls.on_success(self.now - took);
+            if item.is_waiting {
+                queue.recent_calls.on_recovery();
+            }
         }
         if item.is_waiting {
             self.outage.on_recovery(self.now);
         } else {
-            self.outage.on_success(self.gate.is_backing_off(), self.now);
+            self.outage.on_success(self.pacer.is_backing_off(), self.now);
         }
         self.restore_readiness(view);
         let Some(wait) = item.wait.as_ref().filter(|_| item.is_waiting) else { return };
-        // Two further retries may start at once, so a recovery gathers speed.
-        self.waiting.retry_sooner(2 * self.gate.retry_interval(wait.call_time));
-        self.gate.on_recovery();
+        self.pacer.on_recovery(standing, wait);
 
         // Whatever made this item fail has been repaired. Exhausted items may have failed for the same reason, so call
         // them again before giving them up.
@@ -120,37 +124,55 @@ impl Scheduler {
             if self.waiting.count_with_paused() == 0 {
                 self.outage.on_waits_ended();
             }
-            let was_backing_off = self.gate.is_backing_off();
-            self.gate.set_waiting(count, now);
-            if self.gate.is_backing_off() != was_backing_off {
-                for queue in self.queues.values() {
-                    self.shares.update(queue.share, queue.claim(self.gate.backoff_start()));
-                }
+            if self.pacer.set_waiting(count, now) {
+                self.update_claims();
             }
-            self.gate.held_until.take_if(|until| count == 0 || *until <= now);
             self.publish_waits(view);
         }
         self.set_timer(TimerKind::Waiting, (self.waiting.count() > 0).then(|| now + REVIEW_INTERVAL), view);
+        if !self.holds.is_empty() {
+            self.end_holds(view);
+        }
         self.release_waiting(view);
     }
 
-    /// Lets waiting items start when they are due. If the pace delays several, the partition whose retries have not failed
-    /// for the longest time goes first, so that one reset does not queue behind the whole outage of another partition.
-    /// Among those without a failed retry, that is the one with the latest success.
+    /// Ends the explicit delays that have passed, and those of topics that have no waiting item left.
+    fn end_holds(&mut self, view: &mut HandlerView<'_>) {
+        let waiting = self.queues.values().filter(|queue| queue.waiting().is_some());
+        let topics: BTreeSet<_> = waiting.map(|queue| &queue.name.topic).collect();
+        let count = self.holds.len();
+        // During a rebalance, the partitions may return with their waiting items.
+        self.holds.retain(|topic, end| self.now < *end && (topics.contains(topic) || !view.is_settled()));
+        self.set_timer(TimerKind::Waiting, self.holds.values().min().copied(), view);
+        if self.holds.len() < count {
+            self.update_claims();
+        }
+    }
+
+    /// Updates every queue's claim to a slot, after the start or end of a backoff or an explicit delay.
+    fn update_claims(&mut self) {
+        for queue in self.queues.values_mut() {
+            queue.is_held = self.holds.contains_key(&queue.name.topic);
+            self.shares.update(queue.share, queue.claim(&self.pacer));
+        }
+    }
+
+    /// Lets waiting items start when they are due, and when the pace of retries allows it.
     fn release_waiting(&mut self, view: &mut HandlerView<'_>) {
         loop {
             let queues = self.queues.iter_mut().filter(|(_, queue)| !queue.is_paused);
-            let waiting = queues.filter_map(|(epoch, queue)| Some((queue.lanes.next_waiting()?, *epoch, queue)));
-            let first = waiting.min_by_key(|(due, _, it)| {
-                (self.waiting.retry_start(*due), it.last_failed_retry, Reverse(it.last_successful_start), *due)
+            let waiting = queues.filter_map(|(epoch, queue)| {
+                let due = queue.lanes.next_waiting()?;
+                Some((self.pacer.retry_start(queue.standing(&self.pacer), due), due, *epoch, queue))
             });
-            let Some((due, epoch, queue)) = first else { return };
-            let start = self.waiting.retry_start(due);
+            let first = waiting.min_by_key(|(start, due, _, queue)| (*start, queue.recent_calls.retry_rank(), *due));
+            let Some((start, _, epoch, queue)) = first else { return };
             if self.now < start {
                 return self.set_timer(TimerKind::Waiting, Some(start), view);
             }
             let call_time = queue.lanes.release_waiting().unwrap_or_default();
-            self.waiting.on_retry(start, self.gate.retry_interval(call_time));
+            queue.recent_calls.on_retry(self.now);
+            self.pacer.on_retry(queue.standing(&self.pacer), start, call_time);
             self.advance(epoch, view);
         }
     }

@@ -1,7 +1,9 @@
 //! The application's own incidents, with the options of the example services.
 
+mod combinations;
 mod costs;
 mod isolation;
+mod neighbours;
 mod waiting;
 
 use std::collections::BTreeSet;
@@ -351,4 +353,5 @@ fn seeded_incidents_leave_each_record_handled_or_with_one_letter() {
             .all(|kind| kinds.contains(kind))
     );
     assert!(kinds.contains("unavailable partition") && kinds.contains("slow partition"), "{kinds:?}");
+    assert!(kinds.contains("bad record during an outage"), "{kinds:?}");
 }

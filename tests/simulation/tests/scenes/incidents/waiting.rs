@@ -174,7 +174,7 @@ fn a_handler_gives_up_on_all_queued_records_of_a_key_after_one_wait() {
 }
 
 #[test]
-fn an_explicit_delay_holds_every_call_unless_it_is_zero() {
+fn an_explicit_delay_holds_every_call_of_its_topic_unless_it_is_zero() {
     for (delay, early_calls) in [(20 * SECOND, 1..2), (Duration::ZERO, 100..110)] {
         with_records(1, 100, async |scene| {
             let end = Instant::now() + 19 * SECOND;

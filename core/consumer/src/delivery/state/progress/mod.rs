@@ -52,6 +52,8 @@ pub(crate) struct Progress {
     skipped: Ranges,
     /// The first record that a stopping run has left to the next owner on purpose, and why.
     left: Option<(u64, &'static str)>,
+    /// How many of the open records were in no call, when a stop or revocation last looked.
+    waiting: u64,
 }
 
 impl Progress {
@@ -134,6 +136,15 @@ impl Progress {
 
     pub(crate) fn open_count(&self) -> u64 {
         self.open.iter().map(|(open, _)| open.end - open.start).sum()
+    }
+
+    /// Notes that handlers are working on only this many of the open records. The others have failed, and wait.
+    pub(crate) fn set_running(&mut self, records: u64) {
+        self.waiting = self.open_count().saturating_sub(records);
+    }
+
+    pub(crate) fn waiting_count(&self) -> u64 {
+        self.waiting.min(self.open_count())
     }
 
     /// The number of offsets that are finished, but that no commit can cover because an earlier one is not.
@@ -310,6 +321,7 @@ impl Progress {
         self.next = offset;
         self.reached = self.reached.min(offset);
         self.queued.clear();
+        self.waiting = 0;
         self.open.remove(offset..u64::MAX);
         self.finished_end = self.finished_end.min(offset);
         self.processed = self.processed.map(|processed| processed.min(offset));

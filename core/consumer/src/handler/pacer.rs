@@ -1,0 +1,441 @@
+//! Limits the calls to a dependency that is down, without delaying the partitions that do not need it.
+//!
+//! The run *backs off* while many items wait. It then paces the calls of every partition that is not healthy, so that about
+//! ten fail each second. The retries of waiting items have a pace of their own, also outside a backoff.
+//!
+//! `docs/internals/scheduler.md` describes the rules.
+
+use tokio::time::{Duration, Instant};
+
+use super::waiting::{Wait, WaitReason};
+
+/// The run backs off while this many items wait for each slot.
+const WAITING_PER_SLOT: usize = 4;
+
+/// The time between the failed calls of a run that backs off.
+const FAILURE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The longest pause with which a backoff makes up for the failures of calls that it has not paced.
+const MAX_DEBT: Duration = Duration::from_secs(2);
+
+/// The further failures that a backoff allows after each recovery, so that the end of an outage gathers speed.
+const FAILURES_PER_RECOVERY: u32 = 4;
+
+/// The most items that may wait in a healthy partition. Each more adds unpaced calls to a total outage.
+const MAX_HEALTHY_WAITS: usize = 3;
+
+/// A partition's health, judged by its calls. A backoff paces all partitions but the healthy ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// It has no waiting item. During a backoff it may have a few [minor](is_minor) waits, but a call that started since then
+    /// must have succeeded.
+    Healthy,
+    /// It has no waiting item, and has started no call during the backoff. One call may show that it is healthy.
+    Untried,
+    /// Any other partition.
+    Troubled,
+}
+
+/// The times of a partition's latest calls.
+#[derive(Debug, Default)]
+pub(super) struct RecentCalls {
+    last_start: Option<Instant>,
+    /// The value of `last_start` before that, which is restored if the job does not make its call.
+    previous_start: Option<Instant>,
+    /// When the latest call started that has succeeded while items of the run were waiting.
+    last_successful_start: Option<Instant>,
+    /// When a waiting item was last released for a retry, unless one has succeeded since.
+    last_retry: Option<Instant>,
+}
+
+impl RecentCalls {
+    #[inline]
+    pub(super) fn on_start(&mut self, now: Instant) {
+        self.previous_start = self.last_start.replace(now);
+    }
+
+    pub(super) fn on_not_started(&mut self) {
+        self.last_start = self.previous_start;
+    }
+
+    pub(super) fn on_success(&mut self, start: Instant) {
+        self.last_successful_start = self.last_successful_start.max(Some(start));
+    }
+
+    pub(super) fn on_retry(&mut self, now: Instant) {
+        self.last_retry = Some(now);
+    }
+
+    pub(super) fn on_recovery(&mut self) {
+        self.last_retry = None;
+    }
+
+    /// The partition's place among those whose retries the pace delays; the lowest goes first. Those that are down thus go
+    /// in turn, and one reset does not queue behind them.
+    pub(super) fn retry_rank(&self) -> Option<Instant> {
+        self.last_retry
+    }
+}
+
+/// Whether a wait may be an ordinary day's: a reset, or a bad record that another partition's outage has made a suspect.
+/// Such a record can be suspected several times.
+fn is_minor(wait: &Wait) -> bool {
+    match wait.reason {
+        WaitReason::Unavailable => wait.unavailable_calls == 1,
+        WaitReason::Suspected => wait.failed_retries == 0 || !wait.has_timed_out,
+        WaitReason::OverBudget => false,
+    }
+}
+
+/// A call that has just failed.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PacedFailure {
+    /// That of its partition, before this failure.
+    pub(super) standing: Standing,
+    pub(super) is_unavailable: bool,
+    pub(super) took: Duration,
+    /// If it was the retry of a waiting item, the time that the item's previous call took.
+    pub(super) expected: Option<Duration>,
+}
+
+#[derive(Clone, Copy)]
+struct RunBackoff {
+    start: Instant,
+    /// The time from which a further call may fail. Only failures are paced, so that any number of waiting records cannot
+    /// stop the others.
+    next_failure: Instant,
+    last_paced_call: Instant,
+}
+
+pub(super) struct Pacer {
+    concurrency: usize,
+    /// The time between calls that `max_calls_per_second` requires.
+    call_interval: Duration,
+    backoff: Option<RunBackoff>,
+    /// No paced retry starts before this time.
+    next_retry: Option<Instant>,
+}
+
+impl Pacer {
+    pub(super) fn new(concurrency: usize, call_interval: Duration) -> Self {
+        Self { concurrency, call_interval, backoff: None, next_retry: None }
+    }
+
+    /// Begins or ends the backoff, for this number of waiting items. Returns true if it did either.
+    pub(super) fn set_waiting(&mut self, items: usize, now: Instant) -> bool {
+        if items == 0 {
+            self.next_retry = None;
+        }
+        let backs_off = items / WAITING_PER_SLOT >= self.concurrency;
+        if backs_off == self.is_backing_off() {
+            return false;
+        }
+        self.backoff = backs_off.then_some(RunBackoff { start: now, next_failure: now, last_paced_call: now });
+        true
+    }
+
+    pub(super) fn is_backing_off(&self) -> bool {
+        self.backoff.is_some()
+    }
+
+    /// The standing of a partition with these calls and waiting items.
+    #[inline]
+    pub(super) fn standing<'a>(
+        &self,
+        calls: &RecentCalls,
+        mut waits: impl ExactSizeIterator<Item = &'a Wait>,
+    ) -> Standing {
+        let count = waits.len();
+        let Some(RunBackoff { start, .. }) = self.backoff else {
+            return if count == 0 { Standing::Healthy } else { Standing::Troubled };
+        };
+        let has_succeeded = calls.last_successful_start >= Some(start);
+        if has_succeeded && count <= MAX_HEALTHY_WAITS && waits.all(is_minor) {
+            Standing::Healthy
+        } else if count == 0 && calls.last_start < Some(start) {
+            Standing::Untried
+        } else {
+            Standing::Troubled
+        }
+    }
+
+    /// Whether the backoff paces the calls of a partition of this standing.
+    #[inline]
+    pub(super) fn paces(&self, standing: Standing) -> bool {
+        standing != Standing::Healthy && self.is_backing_off()
+    }
+
+    /// If the backoff paces a partition of this standing, the time from which it may start a call. That leaves room for
+    /// `running` calls that may fail too.
+    #[inline]
+    pub(super) fn next_call(&self, standing: Standing, running: impl FnOnce() -> usize) -> Option<Instant> {
+        let backoff = self.backoff.filter(|_| standing != Standing::Healthy)?;
+        // The failures of healthy partitions can renew the debt forever, and must not end the retries of the others.
+        let next_failure = backoff.next_failure.min(backoff.last_paced_call + MAX_DEBT);
+        Some(next_failure + FAILURE_INTERVAL * running() as u32)
+    }
+
+    /// Notes that a partition of this standing starts a call.
+    #[inline]
+    pub(super) fn on_call(&mut self, standing: Standing, now: Instant) {
+        if let Some(backoff) = self.backoff.as_mut().filter(|_| standing != Standing::Healthy) {
+            backoff.last_paced_call = now;
+        }
+    }
+
+    pub(super) fn on_failure(&mut self, failure: PacedFailure, now: Instant) {
+        if failure.standing == Standing::Healthy && !failure.is_unavailable {
+            // A healthy partition's bad records could otherwise use up the pace.
+            return;
+        }
+        if let Some(expected) = failure.expected.filter(|_| failure.standing != Standing::Healthy) {
+            // The next retry was scheduled as if this call took as long as the item's previous one.
+            self.retry_sooner(self.retry_interval(expected).saturating_sub(self.retry_interval(failure.took)));
+        }
+        let Some(RunBackoff { start, next_failure, .. }) = &mut self.backoff else { return };
+        // A run saves up enough failures to keep all its slots busy.
+        let saved = (now - *next_failure).min(FAILURE_INTERVAL * 2 * self.concurrency as u32);
+        // A partition that seemed healthy, because the handler ignored a record, can fail many calls at once. Calls from
+        // before the backoff leave no debt, which would only prolong a brief outage.
+        let debt = if now - failure.took > *start { (*next_failure - now).min(MAX_DEBT) } else { Duration::ZERO };
+        *next_failure = now - saved + debt + FAILURE_INTERVAL;
+    }
+
+    /// Notes that a waiting item has succeeded, in a partition that had this standing.
+    pub(super) fn on_recovery(&mut self, standing: Standing, wait: &Wait) {
+        let failures = if standing == Standing::Healthy {
+            // That says nothing about the dependency that is down, so it only takes back the item's own failure.
+            u32::from(wait.reason == WaitReason::Unavailable)
+        } else {
+            // Two further retries may start at once.
+            self.retry_sooner(2 * self.retry_interval(wait.call_time));
+            FAILURES_PER_RECOVERY
+        };
+        if let Some(RunBackoff { next_failure, .. }) = &mut self.backoff {
+            *next_failure = next_failure.checked_sub(failures * FAILURE_INTERVAL).unwrap_or(*next_failure);
+        }
+    }
+
+    /// When a waiting item may be retried, if its own delay ends at `due`.
+    pub(super) fn retry_start(&self, standing: Standing, due: Instant) -> Instant {
+        self.next_retry.filter(|_| standing != Standing::Healthy).map_or(due, |next| next.max(due))
+    }
+
+    /// Notes a retry from `start` on, of an item whose last call took `call_time`.
+    pub(super) fn on_retry(&mut self, standing: Standing, start: Instant, call_time: Duration) {
+        if standing != Standing::Healthy {
+            self.next_retry = Some(start + self.retry_interval(call_time));
+        }
+    }
+
+    /// The time from one waiting item's retry to the next. Retries thus get half of the slots, the rate and the failures.
+    fn retry_interval(&self, call_time: Duration) -> Duration {
+        let failure_interval = self.backoff.map_or(Duration::ZERO, |_| FAILURE_INTERVAL);
+        2 * call_time.div_f64(self.concurrency as f64).max(self.call_interval).max(failure_interval)
+    }
+
+    fn retry_sooner(&mut self, time: Duration) {
+        self.next_retry = self.next_retry.and_then(|next| next.checked_sub(time));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Standing::{Healthy, Troubled, Untried};
+    use super::*;
+    use crate::handler::waiting::WaitReason::{OverBudget, Suspected, Unavailable};
+
+    const MS: Duration = Duration::from_millis(1);
+    const SLOTS: usize = 8;
+
+    fn backing_off(start: Instant) -> Pacer {
+        let mut pacer = Pacer::new(SLOTS, Duration::ZERO);
+        assert!(pacer.set_waiting(WAITING_PER_SLOT * SLOTS, start));
+        pacer
+    }
+
+    fn wait(reason: WaitReason, failed_retries: u32) -> Wait {
+        let now = Instant::now();
+        let unavailable_calls = if reason == Unavailable { failed_retries + 1 } else { 0 };
+        Wait {
+            reason,
+            unavailable_calls,
+            since: now,
+            due: now,
+            failed_retries,
+            call_time: MS,
+            has_timed_out: false,
+            message: String::new(),
+        }
+    }
+
+    fn failure(standing: Standing) -> PacedFailure {
+        PacedFailure { standing, is_unavailable: true, took: Duration::ZERO, expected: None }
+    }
+
+    #[test]
+    fn the_run_backs_off_while_four_items_wait_for_each_slot() {
+        let (mut pacer, now) = (Pacer::new(SLOTS, Duration::ZERO), Instant::now());
+        for (items, has_changed, backs_off) in
+            [(31, false, false), (32, true, true), (99, false, true), (31, true, false)]
+        {
+            assert_eq!((pacer.set_waiting(items, now), pacer.is_backing_off()), (has_changed, backs_off), "{items}");
+            for standing in [Healthy, Untried, Troubled] {
+                let is_paced = backs_off && standing != Healthy;
+                assert_eq!((pacer.paces(standing), pacer.next_call(standing, || 0).is_some()), (is_paced, is_paced));
+            }
+        }
+    }
+
+    /// A partition's latest call.
+    #[derive(Debug, Clone, Copy, PartialEq)]
+    enum Call {
+        /// It started before the backoff.
+        EarlierSuccess,
+        NotStarted,
+        Running,
+        Success,
+    }
+
+    /// The latest call, each waiting item's reason and failed retries, and the standing during a backoff.
+    type StandingCase = (Call, &'static [(WaitReason, u32)], Standing);
+
+    #[test]
+    fn a_partitions_standing_follows_from_its_calls_and_waiting_items() {
+        let table: &[StandingCase] = &[
+            (Call::EarlierSuccess, &[], Untried),
+            (Call::NotStarted, &[], Untried),
+            (Call::Running, &[], Troubled),
+            (Call::Success, &[], Healthy),
+            (Call::EarlierSuccess, &[(Unavailable, 0)], Troubled),
+            (Call::Success, &[(Unavailable, 0)], Healthy),
+            (Call::Success, &[(Unavailable, 0), (Suspected, 0), (Suspected, 0)], Healthy),
+            (Call::Success, &[(Unavailable, 0); 4], Troubled),
+            (Call::Success, &[(Suspected, 0), (Unavailable, 1)], Troubled),
+            (Call::Success, &[(Suspected, 5)], Healthy),
+            (Call::Success, &[(OverBudget, 0)], Troubled),
+        ];
+        let before = Instant::now();
+        for &(call, waits, expected) in table {
+            let mut calls = RecentCalls::default();
+            let start = if call == Call::EarlierSuccess { before } else { before + 2 * MS };
+            calls.on_start(start);
+            match call {
+                Call::EarlierSuccess | Call::Success => calls.on_success(start),
+                Call::NotStarted => calls.on_not_started(),
+                Call::Running => {}
+            }
+            let waits: Vec<_> = waits.iter().map(|(reason, retries)| wait(*reason, *retries)).collect();
+            assert_eq!(backing_off(before + MS).standing(&calls, waits.iter()), expected, "{call:?} {waits:?}");
+            let otherwise = if waits.is_empty() { Healthy } else { Troubled };
+            assert_eq!(Pacer::new(SLOTS, Duration::ZERO).standing(&calls, waits.iter()), otherwise);
+        }
+    }
+
+    #[derive(Debug, Clone, Copy)]
+    enum Event {
+        /// This many milliseconds pass.
+        Pause(u32),
+        Start(Standing),
+        /// This many calls fail as unavailable.
+        Down(Standing, u32),
+        Bad(Standing),
+        /// This many calls fail that began before the backoff.
+        Earlier(u32),
+        Recovery(Standing, WaitReason),
+    }
+
+    #[test]
+    fn failures_delay_the_next_paced_call_and_recoveries_bring_it_forward() {
+        use Event::*;
+        // The last column is the delay of the next call, in milliseconds.
+        let table: &[(&str, &[Event], u32)] = &[
+            ("the first call is free", &[], 0),
+            ("ten failures a second", &[Down(Troubled, 3)], 300),
+            ("of any kind", &[Bad(Troubled), Bad(Untried)], 200),
+            ("a healthy partition's outage counts", &[Down(Healthy, 2)], 200),
+            ("its bad records do not", &[Bad(Healthy)], 0),
+            ("savings", &[Pause(1_000), Down(Troubled, 12)], 200),
+            ("for two rounds of the slots", &[Pause(60_000), Start(Troubled), Down(Troubled, 17)], 100),
+            ("earlier calls leave no debt", &[Earlier(50)], 100),
+            ("the debt is limited", &[Down(Healthy, 500), Pause(1_500), Start(Troubled)], 600),
+            ("and cannot be renewed", &[Down(Healthy, 50), Pause(1_900), Start(Healthy), Down(Healthy, 50)], 100),
+            ("a recovery allows four more", &[Down(Troubled, 5), Recovery(Troubled, Unavailable)], 100),
+            ("a reset takes back its own", &[Down(Healthy, 5), Recovery(Healthy, Unavailable)], 400),
+            ("a stray error had none", &[Down(Healthy, 5), Recovery(Healthy, Suspected)], 500),
+        ];
+        for &(rule, events, expected) in table {
+            let start = Instant::now() + 1_000 * MS;
+            let (mut pacer, mut now) = (backing_off(start), start + MS);
+            pacer.on_call(Troubled, now);
+            pacer.backoff.as_mut().unwrap().next_failure = now;
+            for &event in events {
+                let (failure, count) = match event {
+                    Down(standing, count) => (failure(standing), count),
+                    Bad(standing) => (PacedFailure { is_unavailable: false, ..failure(standing) }, 1),
+                    Earlier(count) => (PacedFailure { took: 2 * MS, ..failure(Troubled) }, count),
+                    _ => (failure(Troubled), 0),
+                };
+                (0..count).for_each(|_| pacer.on_failure(failure, now));
+                match event {
+                    Pause(time) => now += time * MS,
+                    Start(standing) => pacer.on_call(standing, now),
+                    Recovery(standing, reason) => pacer.on_recovery(standing, &wait(reason, 1)),
+                    _ => {}
+                }
+            }
+            assert_eq!(pacer.next_call(Troubled, || 0).unwrap() - now, expected * MS, "{rule}");
+        }
+    }
+
+    #[test]
+    fn only_the_first_timeout_of_a_suspect_is_minor() {
+        let timed_out = |failed_retries| Wait { has_timed_out: true, ..wait(Suspected, failed_retries) };
+        assert!(is_minor(&timed_out(0)) && !is_minor(&timed_out(1)));
+    }
+
+    #[test]
+    fn the_pace_leaves_room_for_running_calls() {
+        let start = Instant::now();
+        assert_eq!(backing_off(start).next_call(Troubled, || 5), Some(start + 500 * MS));
+    }
+
+    #[test]
+    fn retries_get_half_of_the_slots_the_rate_and_the_failures() {
+        // Whether the run backs off, the rate limit's interval, the call's time and the time to the next retry.
+        let table = [(false, 0, 80, 20), (false, 50, 80, 100), (true, 50, 80, 200), (true, 50, 8_000, 2_000)];
+        for (backs_off, call_interval, call_time, expected) in table {
+            let (mut pacer, now) = (Pacer::new(SLOTS, call_interval * MS), Instant::now());
+            pacer.set_waiting(if backs_off { 99 } else { 1 }, now);
+            pacer.on_retry(Healthy, now, call_time * MS);
+            assert_eq!(pacer.retry_start(Troubled, now), now);
+            pacer.on_retry(Troubled, now, call_time * MS);
+            assert_eq!((pacer.retry_start(Troubled, now), pacer.retry_start(Healthy, now)), (now + expected * MS, now));
+            pacer.set_waiting(0, now);
+            assert_eq!(pacer.retry_start(Troubled, now), now);
+        }
+    }
+
+    #[test]
+    fn a_quick_failure_or_a_recovery_brings_the_next_retry_forward() {
+        let now = Instant::now();
+        let mut pacer = backing_off(now);
+        pacer.on_retry(Troubled, now, 8_000 * MS);
+        pacer.on_failure(PacedFailure { took: 4_000 * MS, expected: Some(8_000 * MS), ..failure(Troubled) }, now);
+        assert_eq!(pacer.retry_start(Troubled, now), now + 1_000 * MS);
+        pacer.on_recovery(Healthy, &wait(Unavailable, 0));
+        pacer.on_recovery(Troubled, &wait(Unavailable, 1));
+        assert_eq!(pacer.retry_start(Troubled, now), now + 600 * MS);
+    }
+
+    #[test]
+    fn partitions_are_retried_in_turn_unless_their_last_retry_has_succeeded() {
+        let now = Instant::now();
+        let mut partitions = [(); 3].map(|()| RecentCalls::default());
+        partitions[0].on_retry(now + 2 * MS);
+        partitions[0].on_recovery();
+        partitions[1].on_retry(now);
+        partitions[2].on_retry(now + MS);
+        assert!(partitions.windows(2).all(|pair| pair[0].retry_rank() < pair[1].retry_rank()));
+    }
+}
