@@ -6,7 +6,6 @@ import sys
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import ContextVar
-from functools import cache
 from threading import RLock
 from typing import Any
 
@@ -94,14 +93,12 @@ run_threads: ContextVar[RunThreads] = ContextVar("cursus_consumer_threads")
 def _may_have_chosen_executor(loop: asyncio.AbstractEventLoop) -> bool:
     """Return False only if the default executor is certain to be asyncio's. Other loops, such as uvloop, hide it."""
     executor: object = getattr(loop, "_default_executor", "hidden")
-    return executor is not None and _traits(executor) != _asyncio_traits()
+    return executor is not None and _traits(executor) != _ASYNCIO_TRAITS
 
 
 def _traits(executor: object) -> tuple[object, ...]:
     return type(executor), getattr(executor, "_thread_name_prefix", None), getattr(executor, "_max_workers", None)
 
 
-@cache
-def _asyncio_traits() -> tuple[object, ...]:
-    """Describe the executor that asyncio creates on first use, as for a name lookup."""
-    return _traits(ThreadPoolExecutor(thread_name_prefix="asyncio"))
+_ASYNCIO_TRAITS = _traits(ThreadPoolExecutor(thread_name_prefix="asyncio"))
+"""Those of the executor that asyncio creates on first use, as for a name lookup."""

@@ -32,10 +32,13 @@ async fn behind_mapped_port(version: WireVersion) -> (Cluster, Cluster) {
 /// Reserves a port that refuses connections. A connected socket holds it, because macOS silently drops connections to
 /// one that is only bound.
 async fn closed_port() -> ((TcpListener, TcpStream), String) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let stream = socket.connect(listener.local_addr().unwrap()).await.unwrap();
+    let bound = || {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        socket
+    };
+    let listener = bound().listen(1).unwrap();
+    let stream = bound().connect(listener.local_addr().unwrap()).await.unwrap();
     let address = stream.local_addr().unwrap().to_string();
     ((listener, stream), address)
 }
