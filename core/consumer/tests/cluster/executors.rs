@@ -41,7 +41,7 @@ fn runtime_in_the_background() -> Runtime {
 }
 
 /// Runs `consume` beside the engine on one thread. The slow backlog is shorter than tokio's budget of 128 operations.
-fn assert_heartbeats_continue(consume: impl AsyncFn(&Consumer, Arc<Work>)) {
+fn assert_heartbeats_continue(consume: impl AsyncFn(&Consumer, Arc<Work>) + Copy) {
     let brokers = runtime_in_the_background();
     for (milliseconds, records) in [(1, 5_000), (100, 100)] {
         let cluster = brokers.block_on(cluster_with(1, 1, records));
