@@ -11,6 +11,7 @@ use rustls::{ClientConfig, RootCertStore};
 
 use super::Settings;
 use super::files::{self, Contents};
+use super::key_type::{SUPPORTED, unsupported_type};
 use super::verifier::PinningVerifier;
 use crate::error::{Error, ErrorKind, Result};
 
@@ -74,12 +75,19 @@ impl TlsLoader<'_> {
                 "it has no private key in PEM format. Decrypt a password-protected key with openssl pkey first",
             )
         })?;
+        let unsupported = unsupported_type(&key);
         builder.with_client_auth_cert(chain, key).map_err(|error| {
             if matches!(error, rustls::Error::InvalidCertificate(_)) {
                 return self.file_error("tls_cert_file", "its first certificate is damaged, or is not X.509 version 3");
             }
-            let cert = self.settings.spelled("tls_cert_file");
-            self.file_error("tls_key_file", &format!("it isn't the key of {cert}: {error}"))
+            let reason = match (unsupported, &error) {
+                (Some(name), _) => format!("its key type ({name}) is not supported: use {SUPPORTED}"),
+                (None, rustls::Error::InconsistentKeys(_)) => {
+                    format!("it isn't the key of {}: {error}", self.settings.spelled("tls_cert_file"))
+                }
+                (None, _) => format!("its key is damaged, or of an unsupported type: use {SUPPORTED}"),
+            };
+            self.file_error("tls_key_file", &reason)
         })
     }
 

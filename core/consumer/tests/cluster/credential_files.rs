@@ -48,3 +48,52 @@ fn a_utf16_file_is_rejected_with_its_encoding() {
         Settings::builder().brokers("localhost:1").topic("t").principal("p").auth_token_file(file.path().to_str());
     assert!(settings.build().unwrap_err().message().contains("UTF-16: save it as UTF-8"));
 }
+
+// Throwaway keys from `openssl genpkey`.
+const RSA_1024: &str = "\
+    MIICeAIBADANBgkqhkiG9w0BAQEFAASCAmIwggJeAgEAAoGBAOVApQgnfX9KYc1q5RUBEHsB3y1TZk1Vzk02bZIN+2Qg02n0El98l+6Of52h\
+    oNKrKiBfNGpeU++bhddSqTAXGPrMsYzx0yuI/38GKHIq2QH5s555VJdAVC4P1fCZd13Ju48HoHtFIXCpZG12iTbNvcAK/Ks6snBHUkYkmJUW\
+    JE//AgMBAAECgYBKHQr9Rt8Afsh9gzhKAQ0V5zYCTjr9d2b5eUYU+KYz6ZTPZRNngT0Q50qEaFM4qBM3Ye/tD0+tX6b2RIfjvyPYnB7SET69\
+    mu+noFkKSkw4Mn9PmY6pitPvKhoeN900C9kb+Zz+Q27geeaBdhvdw/xLgsHcZLh8nKDkauBTeIn3YQJBAPLAstyI4ul/Jl5MTDavWuEW9lsE\
+    Wl8WqrD04iL8LqVPK8dpad8PzMqXjppRouVXk2Z31+/fzisRosMwIB9drfECQQDxw1hx9MNK2HXAUdoa/a1YrmrZA9MQaw27M3U3QiqGp8Pe\
+    cNmL5hICKsY6Vrqcbu2wsaOR6GcPV4XK1ZK84azvAkEA2IkRQu0L05JqzDSsyx7SJvRPnlKctjNG4QAfc2uVxDmB6KfcG3BBkfls57SoZIEg\
+    54dBZCQ0CHD7ybZ1AOWUUQJBAMZtzQQLHtcpfswQ4nDQ0Rw+W9guuWd6VlTV0Vk/Z2QKAktqWEPo29MHhJeRY6zNpy0lP9mb5CrFbTyjusJo\
+    f+UCQQC896Rtt7iZf3o9lA6qEu61RgWKwhdht8zrrZAa8WX9yZ2nFoQnyV0QnXnt0iKzKkCcmOLklRBEMgsaQiRO+qZn";
+const RSA_512_PKCS1: &str = "\
+    MIIBPAIBAAJBALuA1dx64Fjx+2teZObHbBjx1qok6RdsITJyVWV7xK6mLwVY2Lz4sd0c7S0Ce2akh5XmTUcT2Cmw5mTgZmuA5ksCAwEAAQJB\
+    AKT0mzD1CRo3CLFUwgAlwXvQhsH45vesMShoXaiCUm4yUbfumalDqxSXIut1NHv6Alb5nqfYYr6ZsTrbrpjygYECIQD0ME3p6SEDuCZ3xWss\
+    sE7C6MOaP794baAMOGQGdsS66QIhAMSSnfKFtUbQBantwN4IyTgUacB8DlCkh/2Rai59fG8TAiEAiG8IyV2pRZO5YogaRqDHkN1OlLtzdo0B\
+    tHI5aOcpKikCIQCkK4c6Wy0QnP998hDX3yKecX34wiL6es8QmPfDKA5afQIgDVNmfCfGR6H08mVZ56UzyoU7b/tPHHXE1xeVjAAIGzY=";
+const RSA_PSS: &str = "\
+    MIIBUwIBADALBgkqhkiG9w0BAQoEggE/MIIBOwIBAAJBANbKhOlZ68wqud8FkbGn4/Eoy/zYI53KvbjggKBgX9FRHMO6DP3Oep5IqcC+6laO\
+    e6JedBpvdQ9d/HVhxq48dm0CAwEAAQJBAMUqTA1klLXqtopJs27P/cZ+u5mS0kbjN3rA4nHVZb9eNXhkvsFFtBHlzphLSbrocV7V21Vo6m4a\
+    R4Xga5AuqCUCIQD4sRU5q/MQaAuQs51yIb4DN0Q8qP0i9QpWKlS48R7nPwIhAN0aZoe6GF0Gr2mdKL8E+GJ/Z2ZuFodD7b47u1kqzkNTAiEA\
+    4KMkZwm47vLsr3JvH6728fS0AI8syKzK/3YRPVUf8wUCID3fuXmaFl9SE5yWomRyW6AUzzbW7+8Cj3GA/bjCRd6JAiBJkO0QTJ1yPimpFEjN\
+    37gdwBQbc7NDNgo3xPjm8Rb7VA==";
+const SECP256K1_SEC1: &str = "\
+    MHQCAQEEID1Vv/tr10gcIGQ6fJgm5zI4OTfmWxdI6jvH8+B8V12AoAcGBSuBBAAKoUQDQgAEptbHD8Z9B2GXBRlYHJrMZ18MkTl0913MENhW\
+    HdUaHtWjPbYEDiRI4gvmdbnwOXzPUKkGewDfqp1HZTRCViyRgA==";
+const P256: &str = "\
+    MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgHfzRJoRPLQaKvfcEECnCPCyESUjVihec2ycXPTYDe+2hRANCAAQdCmOK3x2e\
+    wHRGl/4v/Znm/co22usQ2NqoWIy9UUotkHbOjYRk/gQNT+FyEaXb8TaOv7Qj9VgYDXU0KvJVQp/n";
+
+#[tokio::test]
+async fn an_unsupported_key_is_told_from_a_wrong_one() {
+    let (cluster, folder) = (cluster_with(1, 1, 0).await, tempfile::tempdir().unwrap());
+    cluster.use_tls(folder.path(), Certificate::Valid, Clients::Known).unwrap();
+    let [ca, certificate, key] = ["ca.pem", "client.pem", "client.key"].map(|name| folder.path().join(name));
+    for (label, base64, expected) in [
+        ("PRIVATE KEY", RSA_1024, "(RSA with 1024 bits) is not supported: use RSA with 2048"),
+        ("RSA PRIVATE KEY", RSA_512_PKCS1, "(RSA with 512 bits) is not supported"),
+        ("PRIVATE KEY", RSA_PSS, "(RSA-PSS) is not supported"),
+        ("EC PRIVATE KEY", SECP256K1_SEC1, "(ECDSA with another curve) is not supported"),
+        ("PRIVATE KEY", &RSA_1024[..64], "its key is damaged"),
+        ("PRIVATE KEY", P256, "it isn't the key of tls_cert_file"),
+    ] {
+        fs::write(&key, format!("-----BEGIN {label}-----\n{base64}\n-----END {label}-----\n")).unwrap();
+        let settings = Settings::builder().brokers("localhost:1").topic("t").tls(true).tls_ca_file(ca.to_str());
+        let error = settings.tls_cert_file(certificate.to_str()).tls_key_file(key.to_str()).build().unwrap_err();
+        assert!(error.message().contains(expected), "{error}");
+    }
+    cluster.stop().await;
+}
