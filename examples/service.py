@@ -11,7 +11,8 @@ import logging
 import os
 import signal
 import sys
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
+from socketserver import ThreadingTCPServer
 from threading import Thread
 
 from cursus_consumer import Consumer, PermanentError, Record, UnavailableError, is_network_error, load_settings
@@ -32,7 +33,13 @@ def process(record: Record) -> None:
         raise UnavailableError("cannot write to standard output") from error
 
 
-def serve(consumer: Consumer, port: int) -> ThreadingHTTPServer:
+class Server(ThreadingTCPServer):
+    """Unlike `ThreadingHTTPServer`, this does not look up its host name, which can take 30 s on macOS."""
+
+    allow_reuse_address = daemon_threads = True
+
+
+def serve(consumer: Consumer, port: int) -> Server:
     """Serve health checks and metrics on a thread. A real service would add these routes to its web framework."""
 
     class Routes(BaseHTTPRequestHandler):
@@ -58,7 +65,7 @@ def serve(consumer: Consumer, port: int) -> ThreadingHTTPServer:
             """Keep probes and scrapes out of the log."""
 
     register_metrics(consumer)
-    server = ThreadingHTTPServer((os.environ.get("HTTP_HOST") or "127.0.0.1", port), Routes)
+    server = Server((os.environ.get("HTTP_HOST") or "127.0.0.1", port), Routes)
     Thread(target=server.serve_forever, daemon=True).start()
     logger.info("listening on http://%s:%d", *server.server_address)
     return server

@@ -111,6 +111,18 @@ def test_web_service_logs_why_its_run_failed(
     asyncio.run(serve())
 
 
+def test_the_service_starts_without_a_name_lookup(consumer: Consumer, monkeypatch: pytest.MonkeyPatch) -> None:
+    example = load("service")
+    monkeypatch.setattr(example, "register_metrics", lambda _: None)
+    monkeypatch.setattr("socket.getfqdn", lambda _: pytest.fail("this can take 30 s on macOS"))
+    with example.serve(consumer, 0) as server:
+        try:
+            with urlopen(f"http://127.0.0.1:{server.server_address[1]}/livez", timeout=TIMEOUT) as response:
+                assert response.read() == b"ok"
+        finally:
+            server.shutdown()
+
+
 def test_the_pool_keeps_the_order_of_each_partition(cluster: EmbeddedCluster, start: Start, group: str) -> None:
     cluster.fill("orders", 20_000, 10)
     pool = start("process_pool", "orders", group)
