@@ -3,6 +3,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let settings = Settings::from_values([
         ("brokers", brokers().into()),
         ("topic", "orders".into()),
