@@ -1975,7 +1975,7 @@ bool cursus_call_retry_after(cursus_call_t *call,
  * retried with backoff. It spends no attempt and is not given up, however long that takes. Records
  * that need not follow it continue, unless so many wait that their partitions back off.
  *
- * `delay_ms` holds every call of the run for that long; a negative value selects the backoff. A
+ * `delay_ms` holds every call of its topic for that long; a negative value selects the backoff. A
  * failure callback may use this function too.
  */
 bool cursus_call_fail_unavailable(cursus_call_t *call,

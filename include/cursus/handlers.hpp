@@ -82,7 +82,7 @@ public:
                              source_line where = source_line::current())
       : located_error(message, where), delay_(delay) {}
 
-  /** How long to hold every call of the run. If it is absent, negative or not finite, the backoff applies. */
+  /** How long to hold every call of its topic. If it is absent, negative or not finite, the backoff applies. */
   std::optional<timeout> delay() const noexcept { return delay_; }
 
 private:

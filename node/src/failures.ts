@@ -62,7 +62,7 @@ export class RetryAfterError extends Error {
  */
 export class UnavailableError extends Error {
   override name = this.constructor.name
-  /** How many milliseconds every call of the run waits. For a delay that is missing, negative or not finite, the backoff applies. */
+  /** How many milliseconds every call of its topic waits. For a delay that is missing, negative or not finite, the backoff applies. */
   readonly delayMs: number | undefined
 
   constructor(

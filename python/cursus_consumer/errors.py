@@ -365,7 +365,7 @@ class UnavailableError(Exception):
     The record waits, and is retried with backoff. It spends no attempt and is not given up, however long that takes.
     Records that need not follow it continue, unless so many wait that their partitions back off.
 
-    A `delay` holds every call of the run. It is seconds, a `timedelta` or the text of a `Retry-After` header. Any
+    A `delay` holds every call of its topic. It is seconds, a `timedelta` or the text of a `Retry-After` header. Any
     unusable value, such as a negative one, selects the backoff.
     """
 

@@ -182,7 +182,7 @@ pub extern "C" fn cursus_call_retry_after(call: Option<&cursus_call_t>, delay_ms
 /// backoff. It spends no attempt and is not given up, however long that takes. Records that need not follow it continue,
 /// unless so many wait that their partitions back off.
 ///
-/// `delay_ms` holds every call of the run for that long; a negative value selects the backoff. A failure callback may
+/// `delay_ms` holds every call of its topic for that long; a negative value selects the backoff. A failure callback may
 /// use this function too.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_fail_unavailable(call: Option<&cursus_call_t>, delay_ms: i64, message: Text<'_>) -> bool {

@@ -60,7 +60,7 @@ metrics! {
     held_bytes, "cursus.consumer.held", "By" = Gauge(|it| it.held_bytes as f64);
     /// Calls of the handler or the failure callback that are running.
     handlers_in_flight, "cursus.consumer.handler.in_flight", "{call}" = Gauge(|it| it.handlers_in_flight as f64);
-    /// How long the oldest waiting record has waited for a dependency or the failure budget, or 0 below 3 s.
+    /// Measures a wait: how long the oldest record has waited for a dependency or the failure budget, or 0 below 3 s.
     handler_backoff_seconds, "cursus.consumer.handler.backoff", "s" = Gauge(|it| it.handler_backoff_seconds.unwrap_or(0.0));
     /// How long the oldest ongoing failure has lasted, or 0. Failures of handlers do not count.
     failing_seconds, "cursus.consumer.failing", "s" = Gauge(|it| it.failing_seconds.unwrap_or(0.0));
