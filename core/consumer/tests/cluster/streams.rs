@@ -100,7 +100,8 @@ async fn stream_is_reopened_after_three_missed_keepalives() {
     skip_time(Duration::from_secs(16)).await;
     read(&consumer, &mut seen, 20).await;
     seen.assert_exactly_in_order();
-    assert!(streams(&cluster).len() > opened);
+    // The records of the silent stream are fetched first.
+    within_timeout("a new stream", cluster.wait_for("a new stream", |c| streams(c).len() > opened)).await;
     closed(&consumer).await;
 }
 
