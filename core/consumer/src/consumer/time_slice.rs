@@ -6,6 +6,7 @@
 use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{Duration, Instant};
 
 /// How long a task may consume before it yields.
@@ -32,8 +33,13 @@ impl TimeSlice {
 
     pub(super) async fn yield_now(&self) {
         // The first yield lets tokio poll its sockets and timers, and the second lets it run the tasks that they woke.
-        tokio::task::yield_now().await;
-        tokio::task::yield_now().await;
+        let yields = async {
+            tokio::task::yield_now().await;
+            tokio::task::yield_now().await;
+        };
+        // A combinator such as `buffer_unordered` polls again without returning to the executor. This collection ignores
+        // such polls until the executor has woken it.
+        FuturesUnordered::from_iter([yields]).next().await;
         *self.start() = Some(Instant::now());
     }
 

@@ -102,6 +102,17 @@ fn a_stream_yields() {
 }
 
 #[test]
+fn a_stream_yields_behind_a_combinator_that_polls_ahead() {
+    assert_heartbeats_continue(async |consumer, work| {
+        let calls = consumer.stream().unwrap().map(|record| async {
+            work.step();
+            consumer.ack(&record.unwrap()).unwrap();
+        });
+        calls.buffer_unordered(4).collect::<()>().await;
+    });
+}
+
+#[test]
 fn a_handler_yields() {
     assert_heartbeats_continue(async |consumer, work| {
         let handler = Handler::each_record(move |_| {
