@@ -66,6 +66,8 @@ struct Handle {
     expired_stop: OnceLock<Duration>,
     /// Shared by polls and iterators, because an application may create a new one for each record.
     time_slice: time_slice::TimeSlice,
+    /// How many `RecordStream`s exist. A new one may be created before the old one is dropped.
+    streams: Mutex<usize>,
 }
 
 impl Consumer {
@@ -93,6 +95,7 @@ impl Consumer {
             has_source,
             expired_stop: OnceLock::new(),
             time_slice: time_slice::TimeSlice::default(),
+            streams: Mutex::new(0),
         }))
     }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::pin::Pin;
+use std::sync::PoisonError;
 use std::task::{Context, Poll};
 
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
@@ -57,10 +58,16 @@ impl Consumer {
                 format!("a stream commits only acknowledged records, but {name} is {mode}: set {name} to ack");
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
-        // A stage that collects records acknowledges the last ones only when the stream ends.
-        self.driver().set_acks_follow_stop(true);
+        self.count_streams(|count| count + 1);
         let records = stream::unfold(Some(self.records().ending_at_stop()), next).fuse().boxed();
         Ok(RecordStream { consumer: self.clone(), records })
+    }
+
+    fn count_streams(&self, change: fn(usize) -> usize) {
+        let mut count = self.0.streams.lock().unwrap_or_else(PoisonError::into_inner);
+        *count = change(*count);
+        // A stage that collects records acknowledges the last ones only when the stream ends.
+        self.driver().set_acks_follow_stop(*count > 0);
     }
 }
 
@@ -89,7 +96,7 @@ impl Stream for RecordStream {
 
 impl Drop for RecordStream {
     fn drop(&mut self) {
-        self.consumer.driver().set_acks_follow_stop(false);
+        self.consumer.count_streams(|count| count - 1);
     }
 }
 

@@ -69,6 +69,16 @@ async fn a_job_reaches_its_end_with_an_incomplete_chunk() {
 }
 
 #[tokio::test]
+async fn dropping_a_replaced_stream_does_not_keep_a_job_from_ending() {
+    let cluster = cluster_with(1, 1, 3).await;
+    let consumer = acknowledging(&cluster, &[("stop_at_end", true.into())]);
+    let (replaced, stream) = (consumer.stream().unwrap(), consumer.stream().unwrap());
+    drop(replaced);
+    let chunk = within_timeout("the last chunk", stream.try_chunks(4).try_next()).await.unwrap().unwrap();
+    assert_eq!(chunk.len(), 3);
+}
+
+#[tokio::test]
 async fn a_stream_ends_after_a_fatal_error() {
     let cluster = cluster_with(1, 1, 0).await;
     let consumer = acknowledging(&cluster, &[("topic", "nowhere".into()), ("topic_missing_timeout_ms", 50u64.into())]);
