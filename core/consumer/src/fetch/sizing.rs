@@ -204,7 +204,7 @@ impl FetchSizer {
 
     /// Shrinks the next fetches after the broker has left a fetch or a frame of `records` records unanswered.
     pub(super) fn on_silence(&mut self, records: u32) {
-        self.unanswered = Unanswered::new(records);
+        self.unanswered.add(records);
     }
 
     /// Shrinks the next fetches after one of `records` records exceeded the response size limit.
@@ -377,6 +377,16 @@ mod tests {
             sizer.on_batch(&frame_of(100, 128));
         }
         assert_eq!(sizer.records(), 8192);
+    }
+
+    #[test]
+    fn the_silence_of_a_part_does_not_end_the_limit_of_the_whole() {
+        let mut sizer = after_small_records();
+        sizer.on_silence(8192);
+        sizer.on_silence(128);
+        (0..64).for_each(|_| sizer.on_batch(&frame_of(100, 2)));
+        (0..10).for_each(|_| sizer.on_batch(&frame_of(100, 128)));
+        assert_eq!(sizer.records(), 128);
     }
 
     #[test]

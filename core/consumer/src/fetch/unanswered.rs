@@ -7,25 +7,33 @@
 /// The most fetches for the records of one unanswered request. That is the price if the connection was at fault instead.
 const PARTS: u32 = 64;
 
-/// The records of an unanswered request that have not arrived since.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Unanswered {
+/// The records of one unanswered request that have not arrived since.
+#[derive(Debug, Clone, Copy)]
+struct Request {
     remaining: u32,
     part: u32,
 }
 
+/// The unanswered requests, largest first. A part may go unanswered too while the broker is still busy with the whole.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Unanswered(Vec<Request>);
+
 impl Unanswered {
-    pub(super) fn new(records: u32) -> Self {
-        Self { remaining: records, part: records.div_ceil(PARTS) }
+    pub(super) fn add(&mut self, records: u32) {
+        self.0.retain(|request| request.remaining > records);
+        self.0.push(Request { remaining: records, part: records.div_ceil(PARTS) });
     }
 
     /// The most records that the next fetch may request, if there is a limit.
-    pub(super) fn limit(self) -> Option<u32> {
-        (self.remaining > 0).then_some(self.part)
+    pub(super) fn limit(&self) -> Option<u32> {
+        self.0.last().map(|request| request.part)
     }
 
     /// An empty response ends the limit, because the log has no more of the requested records.
     pub(super) fn on_response(&mut self, records: u32) {
-        self.remaining = if records == 0 { 0 } else { self.remaining.saturating_sub(records) };
+        self.0.retain_mut(|request| {
+            request.remaining = request.remaining.saturating_sub(records);
+            records > 0 && request.remaining > 0
+        });
     }
 }
