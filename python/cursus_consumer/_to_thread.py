@@ -23,8 +23,8 @@ async def to_thread(function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.
     `handler_context().cancelled` to return early.
 
     Each handler call gets a thread. The loop's default executor is used instead if the program has set one, under other
-    event loops such as uvloop, and for a call's further concurrent functions. Time in which a call only waits for a
-    thread does not count towards `handler_timeout`.
+    event loops such as uvloop, and for a call's concurrent functions beyond four. Time in which a call only waits for
+    a thread does not count towards `handler_timeout`.
     """
     start = Start()
     try:

@@ -101,7 +101,7 @@ def test_each_call_gets_a_thread_until_the_run_ends(cluster: EmbeddedCluster, ha
     until(lambda: not own_threads(), "the threads end")
 
 
-def test_one_call_with_many_functions_gets_one_thread(cluster: EmbeddedCluster) -> None:
+def test_one_call_with_many_functions_gets_four_threads(cluster: EmbeddedCluster) -> None:
     submitted, threads = Event(), []
 
     def block() -> None:
@@ -115,7 +115,7 @@ def test_one_call_with_many_functions_gets_one_thread(cluster: EmbeddedCluster) 
         await functions
 
     asyncio.run(job_of(cluster, 1).run(handle))
-    assert (len(threads), sum(name.startswith("cursus") for name in threads)) == (100, 1)
+    assert (len(threads), sum(name.startswith("cursus") for name in threads)) == (100, 4)
 
 
 def test_a_call_does_not_time_out_in_the_queue_of_the_programs_executor(

@@ -15,6 +15,9 @@ from cursus_consumer.errors import UnavailableError
 LONG_WAIT = 1.0
 """After how many seconds in the default executor's queue a function deserves a warning."""
 
+THREADS_PER_CALL = 4
+"""How many concurrent functions of one handler call get a thread of the run."""
+
 Start = Future[None]
 """Either a function's thread starts this future or its task cancels it, whichever is first."""
 
@@ -22,8 +25,8 @@ Start = Future[None]
 class RunThreads:
     """The threads of one run.
 
-    Each handler call gets a thread, unless the program may have chosen a default executor. If a call has several
-    functions at once, the others use the default executor, which keeps the number of threads bounded.
+    Each handler call gets threads, unless the program may have chosen a default executor. If a call has many
+    functions at once, the rest use the default executor, which keeps the number of threads bounded.
     """
 
     def __init__(self) -> None:
@@ -36,7 +39,8 @@ class RunThreads:
     def submit(self, job: Job, start: Start, call: Callable[[], Any]) -> "asyncio.Future[Any]":
         """Run `call` on a thread, unless the caller cancels `start` first."""
         loop = asyncio.get_running_loop()
-        executor = None if job in self._functions or _may_have_chosen_executor(loop) else self._executor
+        is_at_limit = sum(self._functions.get(job, ())) >= THREADS_PER_CALL
+        executor = None if is_at_limit or _may_have_chosen_executor(loop) else self._executor
 
         def run() -> Any:
             if not start.set_running_or_notify_cancel():
