@@ -233,7 +233,7 @@ void test("prom-client's successor is the default only if it is alone", async (t
   assert.match(await successor.register.metrics(), live)
 })
 
-void test('a missing Prometheus client is told from a broken one', async (t) => {
+void test('the exporter advises installing a Prometheus client only if none is installed', async (t) => {
   const [bare, broken] = [await projectWith(t), await projectWith(t, 'prom-client')]
   assert.throws(() => bare('./dist/prometheus.js'), /install prom-client or @prometheus-io\/client/)
   assert.throws(() => broken('./dist/prometheus.js'), /Cannot find module '(?!prom-client)/)

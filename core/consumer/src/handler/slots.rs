@@ -52,7 +52,7 @@ pub(super) struct Slot {
     pub(super) since: Instant,
     /// When the handler timeout expires or, once the job is cancelled, when to stop waiting for it.
     pub(super) deadline: Option<Instant>,
-    /// What is left of the handler timeout while it is paused.
+    /// The remaining time of the handler timeout, while that timeout is paused.
     pub(super) time_left: Option<Duration>,
     /// The records after `item` that the job may take without locking. Until the lease ends, `item` may belong to a
     /// call that has long returned.

@@ -17,15 +17,15 @@ pub struct Costs {
     pub duplicates: u64,
     /// Over the whole time.
     pub failed_calls: u64,
-    /// Those that the incident caused in the last quarter of the time before the repair or the end.
+    /// The rate of the calls that the incident failed, in the last quarter of the time before the repair or the end.
     pub late_failed_calls_per_second: f64,
     /// Records in the dead-letter topic.
     pub letters: u64,
-    /// Those of them that are not bad.
+    /// The dead letters whose records are not bad.
     pub good_letters: u64,
     /// The longest time before the repair in which a partition had failed records, and made no call to the dependency.
     pub longest_pause: Duration,
-    /// The same, for all partitions together.
+    /// The longest such time in which no partition called the dependency.
     pub longest_silence: Duration,
     /// The time from the repair to the first call of a failed record that finds the dependency working.
     pub resumption: Option<Duration>,

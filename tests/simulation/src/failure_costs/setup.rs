@@ -125,7 +125,7 @@ pub struct Setup {
     pub seconds: u32,
     /// A second member joins after a third of the time, and the first stops after two thirds.
     pub has_handover: bool,
-    /// What else goes on. [`on`](Self::on) sets it.
+    /// The conditions that accompany the incident. Set them with [`on`](Self::on).
     pub backgrounds: &'static [Background],
     /// When the incident ends, if it does.
     pub repair: Option<Duration>,

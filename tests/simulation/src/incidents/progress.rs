@@ -31,7 +31,7 @@ pub(super) struct Backlog {
     partitions: BTreeMap<u32, Work>,
 }
 
-/// What one partition has left.
+/// One partition's uncommitted records.
 #[derive(Default)]
 struct Work {
     failing: u32,

@@ -86,7 +86,7 @@ pub struct Workload {
     pub has_paced_streams: bool,
     /// Whether a consumer that catches up before the onset finds no record, and so learns no size.
     pub starts_empty: bool,
-    /// What goes wrong from the onset.
+    /// The fault of the brokers or the network, which begins at the onset.
     pub trouble: Option<Trouble>,
 }
 

@@ -1,4 +1,4 @@
-//! What goes wrong with the brokers during a workload.
+//! The faults of the brokers and the network that a workload can have.
 
 use tokio::time::{Duration, sleep};
 
