@@ -184,11 +184,11 @@ impl Pacer {
     }
 
     pub(super) fn on_failure(&mut self, failure: PacedFailure, now: Instant) {
-        if failure.standing == Standing::Healthy && !failure.is_unavailable {
-            // A healthy partition's bad records could otherwise use up the pace.
+        if failure.standing == Standing::Healthy && (!failure.is_unavailable || failure.expected.is_some()) {
+            // A healthy partition's bad records and unpaced retries could otherwise use up the pace.
             return;
         }
-        if let Some(expected) = failure.expected.filter(|_| failure.standing != Standing::Healthy) {
+        if let Some(expected) = failure.expected {
             // The next retry was scheduled as if this call took as long as the item's previous one.
             self.retry_sooner(self.retry_interval(expected).saturating_sub(self.retry_interval(failure.took)));
         }
@@ -340,6 +340,8 @@ mod tests {
         /// This many calls fail as unavailable.
         Down(Standing, u32),
         Bad(Standing),
+        /// A waiting item's retry fails as unavailable.
+        StillDown(Standing),
         /// This many calls fail that began before the backoff.
         Earlier(u32),
         Recovery(Standing, WaitReason),
@@ -355,6 +357,7 @@ mod tests {
             ("of any kind", &[Bad(Troubled), Bad(Untried)], 200),
             ("a healthy partition's outage counts", &[Down(Healthy, 2)], 200),
             ("its bad records do not", &[Bad(Healthy)], 0),
+            ("nor do its retries", &[StillDown(Healthy), StillDown(Troubled)], 100),
             ("savings", &[Pause(1_000), Down(Troubled, 12)], 200),
             ("for two rounds of the slots", &[Pause(60_000), Start(Troubled), Down(Troubled, 17)], 100),
             ("earlier calls leave no debt", &[Earlier(50)], 100),
@@ -373,6 +376,7 @@ mod tests {
                 let (failure, count) = match event {
                     Down(standing, count) => (failure(standing), count),
                     Bad(standing) => (PacedFailure { is_unavailable: false, ..failure(standing) }, 1),
+                    StillDown(standing) => (PacedFailure { expected: Some(MS), ..failure(standing) }, 1),
                     Earlier(count) => (PacedFailure { took: 2 * MS, ..failure(Troubled) }, count),
                     _ => (failure(Troubled), 0),
                 };

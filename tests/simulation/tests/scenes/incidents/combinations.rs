@@ -44,6 +44,7 @@ fn broken_rules(incident: Incident, setup: Setup, costs: &Costs, plain: &Costs) 
         Incident::TopicDown | Incident::TopicBroken | Incident::TopicThrottled if has(Background::LiveTraffic) => 0.45,
         Incident::PartitionsDown(_) if has(Background::LiveTraffic) => 0.7,
         Incident::TopicDown | Incident::TopicBroken | Incident::TopicThrottled | Incident::PartitionsDown(_) => 0.8,
+        Incident::KeysDown(100) if has(Background::ManyPartitions) => 0.4,
         _ => 0.0,
     };
     let calls_per_second = match setup.backgrounds.first() {
