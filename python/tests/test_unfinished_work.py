@@ -61,7 +61,7 @@ def test_a_stop_logs_the_finished_records_that_will_repeat(
     finally:
         may_finish.set()
     run.result()
-    assert "in progress: 1, finished: at most 6" in consumer.stats().given_up[0]
+    assert "in progress: 1, already finished: at most 6" in consumer.stats().given_up[0]
 
 
 def test_a_stop_names_the_record_at_which_a_fast_handler_is_stuck(cluster, consumer, caplog):

@@ -202,11 +202,16 @@ impl Inner {
         (self.rule().reports_each_record() && open + finished > 0).then(|| {
             let first = progress.first_unfinished();
             let waiting = progress.waiting_count();
-            let counts = [("in progress:", open - waiting), ("waiting:", waiting), ("finished: at most", finished)];
+            let counts = [
+                ("in progress:", open - waiting),
+                ("waiting for a retry:", waiting),
+                ("already finished: at most", finished),
+            ];
             let counts = counts.iter().filter(|(_, count)| *count > 0).map(|(label, count)| format!("{label} {count}"));
             let extent =
                 format!("{partition} will be redelivered from offset {first} ({})", Vec::from_iter(counts).join(", "));
-            Repeats { extent, reason: progress.reason_left() }
+            let only_waiting = (waiting > 0 && waiting == open).then_some("That is expected while handlers fail");
+            Repeats { extent, reason: progress.reason_left().or(only_waiting) }
         })
     }
 

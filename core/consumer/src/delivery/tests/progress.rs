@@ -102,7 +102,7 @@ fn a_revocation_waits_for_each_ack_or_nack() {
     ack(&delivery, &batch.select([0, 1, 3])).unwrap();
     let mut drained = Box::pin(delivery.assignment.drained(&revoked));
     assert!((&mut drained).now_or_never().is_none());
-    let repeats = "t-0 will be redelivered from offset 2 (in progress: 7, finished: at most 1)";
+    let repeats = "t-0 will be redelivered from offset 2 (in progress: 7, already finished: at most 1)";
     assert_eq!(
         delivery.assignment.repeats(&revoked),
         [crate::health::Repeats { extent: repeats.to_owned(), reason: None }]
