@@ -2,12 +2,13 @@
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from typing import Any, ParamSpec, TypeVar
 
 from cursus_consumer._handlers import current_job
-from cursus_consumer._handlers.executors import Start, run_threads, wait_despite_cancellation
+from cursus_consumer._handlers.executors import Start, run_threads
 from cursus_consumer._native import Job
 
 _P = ParamSpec("_P")
@@ -19,8 +20,7 @@ async def to_thread(function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.
 
     `asyncio.to_thread` leaves the function running after a rebalance or timeout has cancelled the handler, so its
     writes can land after those of later records. A function that has not started is skipped. One that has can check
-    `handler_context().cancelled` to return early. A handler call that fails also waits for its other functions, which
-    `asyncio.gather` would leave running.
+    `handler_context().cancelled` to return early.
 
     Each handler call gets a thread. The loop's default executor is used instead if the program has set one, under other
     event loops such as uvloop, and for a call's concurrent functions beyond four. Time in which a call only waits for
@@ -33,7 +33,9 @@ async def to_thread(function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.
             await asyncio.wait([running])
         except asyncio.CancelledError:
             if not start.cancel():
-                await wait_despite_cancellation([running])
+                while not running.done():
+                    with suppress(asyncio.CancelledError):
+                        await asyncio.wait([running])
             # This also keeps the event loop from logging the function's error as never retrieved.
             running.cancel()
             raise

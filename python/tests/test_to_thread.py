@@ -154,54 +154,6 @@ def test_a_running_function_times_out_while_its_sibling_is_queued(cluster: Embed
     run(main())
 
 
-@pytest.mark.parametrize("cause", ["error", "timeout"])
-def test_a_retry_does_not_overtake_a_gathered_function(cluster: EmbeddedCluster, run: Run, cause: str) -> None:
-    has_started, overtaken, writes = Event(), Event(), []
-
-    def end_first() -> None:
-        assert has_started.wait(TIMEOUT)
-        if cause == "error":
-            raise ValueError
-        handler_context().wait_cancelled(TIMEOUT)
-
-    def write_slowly() -> None:
-        has_started.set()
-        if cause == "timeout":
-            handler_context().wait_cancelled(TIMEOUT)
-        overtaken.wait(0.3)
-        writes.append("first attempt")
-
-    async def handle(record: Record) -> None:
-        if handler_context().attempt == 1:
-            await asyncio.gather(to_thread(end_first), to_thread(write_slowly))
-        writes.append("retry")
-        overtaken.set()
-
-    run(job_of(cluster, 1).run(handle, max_retries=1, retry_backoff=0, handler_timeout=SHORT_TIMEOUT))
-    assert writes == ["first attempt", "retry"]
-
-
-def test_a_failed_call_does_not_wait_for_the_background_function_of_an_earlier_one(
-    cluster: EmbeddedCluster, run: Run
-) -> None:
-    is_retried, background = Event(), []
-
-    async def handle(record: Record) -> None:
-        if record.offset == 0:
-            background.append(asyncio.create_task(to_thread(is_retried.wait, TIMEOUT)))
-        elif handler_context().attempt == 1:
-            await asyncio.sleep(0)
-            raise ValueError
-        else:
-            is_retried.set()
-
-    async def main() -> None:
-        await job_of(cluster, 2).run(handle, max_retries=1, retry_backoff=0)
-        assert await background[0]
-
-    run(main())
-
-
 def test_a_record_waits_if_no_thread_can_start(cluster: EmbeddedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     calls: list[int] = []
 

@@ -3,9 +3,8 @@
 import asyncio
 import logging
 import sys
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import suppress
 from contextvars import ContextVar
 from threading import RLock
 from typing import Any
@@ -21,9 +20,6 @@ THREADS_PER_CALL = 4
 
 Start = Future[None]
 """Either a function's thread starts this future or its task cancels it, whichever is first."""
-
-call_functions: "ContextVar[set[asyncio.Future[Any]]]" = ContextVar("cursus_consumer_functions")
-"""The unfinished functions that this handler call has passed to `to_thread`."""
 
 
 class RunThreads:
@@ -64,9 +60,6 @@ class RunThreads:
             if executor is None:
                 raise
             raise UnavailableError("to_thread cannot start a thread: lower concurrency") from error
-        functions = call_functions.get(set())
-        functions.add(running)
-        running.add_done_callback(functions.discard)
         if executor is None and not self._has_warned:
             timer = loop.call_later(LONG_WAIT, self._warn_if_queued, start)
             running.add_done_callback(lambda _: timer.cancel())
@@ -99,13 +92,6 @@ class RunThreads:
 
 
 run_threads: ContextVar[RunThreads] = ContextVar("cursus_consumer_threads")
-
-
-async def wait_despite_cancellation(functions: "Collection[asyncio.Future[Any]]") -> None:
-    """Wait until the functions have ended, even if the task is cancelled, because a thread cannot be interrupted."""
-    while not all(function.done() for function in functions):
-        with suppress(asyncio.CancelledError):
-            await asyncio.wait(functions)
 
 
 def _may_have_chosen_executor(loop: asyncio.AbstractEventLoop) -> bool:

@@ -9,7 +9,7 @@ from typing import Any
 
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallScope
 from cursus_consumer._handlers.coroutines import NEW_CONTEXT, WithContexts, Work, waiting_place
-from cursus_consumer._handlers.executors import RunThreads, call_functions, run_threads, wait_despite_cancellation
+from cursus_consumer._handlers.executors import RunThreads, run_threads
 from cursus_consumer._handlers.failures import CallNotes
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._handlers.turns import Turns
@@ -94,12 +94,11 @@ class TaskRun(BaseRun):
 
     @coroutine
     def _work(self, job: Job, turns: Turns) -> Work:
-        handler, set_functions = self.handler, call_functions.set
+        handler = self.handler
         while True:
             try:
                 for item in job:
                     yield NEW_CONTEXT
-                    set_functions(set())
                     result = handler(item)
                     # Await a coroutine directly, which is the usual case, to avoid the cost of calling `_complete`.
                     if type(result) is CoroutineType:
@@ -115,7 +114,6 @@ class TaskRun(BaseRun):
                         job.take_whole_slice()
                 case "report":
                     yield NEW_CONTEXT
-                    set_functions(set())
                     yield from self._report(job, self.take_errors(job).cause)
                 case "fail":
                     self.fail(job)
@@ -143,11 +141,7 @@ async def _complete(result: object, width: int) -> None:
 
 
 async def _as_failure(job: Job, error: Exception | asyncio.CancelledError) -> Exception:
-    """Wait for a failed call's `to_thread` functions, which later calls must not overtake, and return its error.
-
-    A cancellation that the run did not cause, such as that of an awaited future, becomes an ordinary error.
-    """
-    await wait_despite_cancellation(list(call_functions.get(())))
+    """Convert a cancellation that the run did not cause, such as that of an awaited future, to an ordinary error."""
     if isinstance(error, Exception):
         return error
     # At event loop shutdown, all tasks are cancelled together. Yield once, so that the task in `run` can cancel the
