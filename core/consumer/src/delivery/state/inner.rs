@@ -204,14 +204,13 @@ impl Inner {
             let waiting = progress.waiting_count();
             let counts = [
                 ("in progress:", open - waiting),
-                ("waiting for a retry:", waiting),
+                ("waiting after a failure:", waiting),
                 ("already finished: at most", finished),
             ];
             let counts = counts.iter().filter(|(_, count)| *count > 0).map(|(label, count)| format!("{label} {count}"));
             let extent =
                 format!("{partition} will be redelivered from offset {first} ({})", Vec::from_iter(counts).join(", "));
-            let only_waiting = (waiting > 0 && waiting == open).then_some("That is expected while handlers fail");
-            Repeats { extent, reason: progress.reason_left().or(only_waiting) }
+            Repeats { extent, reason: progress.reason_left() }
         })
     }
 

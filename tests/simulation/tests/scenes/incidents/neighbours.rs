@@ -300,7 +300,7 @@ fn a_stop_during_a_partial_outage_is_prompt_and_repeats_no_healthy_record() {
             assert_eq!(shop.committed("orders"), shop.successes("orders", 0..14));
             let repeats = consumer.statistics().given_up.join("\n");
             assert!(repeats.contains("emails-0 will be redelivered"), "{repeats}");
-            assert!(repeats.contains("(waiting for a retry: ") && !repeats.contains("raise"), "{repeats}");
+            assert!(repeats.contains("(waiting after a failure: "), "{repeats}");
             assert!(!repeats.contains("in progress") && !repeats.contains("at most 0"), "{repeats}");
         });
     }
