@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from threading import Barrier, Event, current_thread
 
@@ -99,6 +100,18 @@ def test_each_call_gets_a_thread_until_the_run_ends(cluster: EmbeddedCluster, ha
     asyncio.run(main())
     assert cluster.committed("children", "orders")[0] == 64
     until(lambda: not own_threads(), "the threads end")
+
+
+def test_a_steady_run_has_no_more_threads_than_calls(cluster):
+    threads = set()
+
+    def write(offset):
+        threads.add(current_thread())
+        time.sleep(offset % 4 / 1000)
+
+    job = job_of(cluster, 400)
+    asyncio.run(job.run(lambda record: to_thread(write, record.offset), ordering="none", concurrency=4))
+    assert 1 <= len(threads) <= 4
 
 
 def test_one_call_with_many_functions_gets_four_threads(cluster: EmbeddedCluster) -> None:

@@ -2,13 +2,13 @@
 
 import asyncio
 import logging
-import sys
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import ContextVar
 from threading import RLock
 from typing import Any
 
+from cursus_consumer._handlers.thread_pool import ThreadPool
 from cursus_consumer._native import Job
 from cursus_consumer.errors import UnavailableError
 
@@ -30,7 +30,7 @@ class RunThreads:
     """
 
     def __init__(self) -> None:
-        self._executor: ThreadPoolExecutor | None = ThreadPoolExecutor(sys.maxsize, "cursus-to-thread")
+        self._pool = ThreadPool("cursus-to-thread")
         self._lock = RLock()
         self._functions: dict[Job, tuple[int, int]] = {}
         """How many functions of each job are queued, and how many are running."""
@@ -40,7 +40,7 @@ class RunThreads:
         """Run `call` on a thread, unless the caller cancels `start` first."""
         loop = asyncio.get_running_loop()
         is_at_limit = sum(self._functions.get(job, ())) >= THREADS_PER_CALL
-        executor = None if is_at_limit or _may_have_chosen_executor(loop) else self._executor
+        may_queue = is_at_limit or self._pool.is_closed or _may_have_chosen_executor(loop)
 
         def run() -> Any:
             if not start.set_running_or_notify_cancel():
@@ -55,21 +55,19 @@ class RunThreads:
         # Only a cancellation completes `start`.
         start.add_done_callback(lambda _: self._count(job, queued=-1))
         try:
-            running = loop.run_in_executor(executor, run)
+            running = loop.run_in_executor(None, run) if may_queue else asyncio.wrap_future(self._pool.submit(run))
         except RuntimeError as error:
-            if executor is None:
+            if may_queue:
                 raise
             raise UnavailableError("to_thread cannot start a thread: lower concurrency") from error
-        if executor is None and not self._has_warned:
+        if may_queue and not self._has_warned:
             timer = loop.call_later(LONG_WAIT, self._warn_if_queued, start)
             running.add_done_callback(lambda _: timer.cancel())
         return running
 
     def close(self) -> None:
         """Let the threads end. Tasks that outlive the run use the default executor."""
-        executor, self._executor = self._executor, None
-        if executor is not None:
-            executor.shutdown(wait=False)
+        self._pool.close()
 
     def _count(self, job: Job, queued: int = 0, running: int = 0) -> None:
         with self._lock:
