@@ -367,6 +367,8 @@ class UnavailableError(Exception):
 
     A `delay` holds every call of its topic. It is seconds, a `timedelta` or the text of a `Retry-After` header. Any
     unusable value, such as a negative one, selects the backoff.
+
+    It also counts as the cause of an otherwise unclassified error, at any depth, if each was raised with `from`.
     """
 
     delay: float | None = None

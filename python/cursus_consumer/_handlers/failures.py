@@ -3,6 +3,7 @@
 import builtins
 from collections import OrderedDict
 from collections.abc import Iterator
+from contextlib import suppress
 from enum import IntEnum
 from threading import Lock
 from typing import Any, Generic, NamedTuple, TypeVar
@@ -56,11 +57,41 @@ class Classifier:
 
     def failure(self, error: Exception) -> Failure:
         """Classify and describe the error of a handler or `on_failure`."""
-        classified = ((self._kind(path), _delay(path[-1]), path) for path in _paths(error))
+        classified = ((*self._classify(path), path) for path in _paths(error))
         kind, delay, path = max(classified, key=lambda found: (found[0], found[1] or 0))
         frames = [frame for part in path for frame in frames_of(part)]
         location, traceback = format_location(frames), format_traceback(frames, path[-1])
         return Failure(_describe(error), kind.name.lower(), delay, location, traceback)
+
+    def _classify(self, path: tuple[Exception, ...]) -> tuple[_Kind, float | None]:
+        """Return an error's kind and delay. Its causes count only if the error itself is unclassified."""
+        kind = self._kind(path)
+        if kind == _Kind.RETRYABLE and (outages := self._outages_behind(path)):
+            return _Kind.UNAVAILABLE, max(map(_delay, outages), key=lambda delay: delay or 0)
+        return kind, _delay(path[-1])
+
+    def _outages_behind(self, path: tuple[Exception, ...]) -> list[UnavailableError]:
+        """Return the outages that were reported among an error's explicit causes."""
+        outages: list[UnavailableError] = []
+        wrappers = list(path)
+        seen: set[int] = set()
+        while wrappers:
+            cause = wrappers.pop().__cause__
+            if not isinstance(cause, Exception) or id(cause) in seen:
+                continue
+            seen.add(id(cause))
+            for inner in _paths(cause):
+                if isinstance(inner[-1], UnavailableError):
+                    outages.append(inner[-1])
+                elif any(error.__cause__ is not None for error in inner) and not self._blames_record(inner):
+                    wrappers.extend(inner)
+        return outages
+
+    def _blames_record(self, cause: tuple[Exception, ...]) -> bool:
+        # A predicate need not expect the errors that the handler wraps, so its failure must not end the run.
+        with suppress(TypeError):
+            return self._kind(cause) in (_Kind.PERMANENT, _Kind.RETRY_AFTER)
+        return False
 
     def _kind(self, path: tuple[Exception, ...]) -> _Kind:
         def matches(types: type | tuple[type, ...]) -> bool:

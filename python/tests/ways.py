@@ -1,0 +1,73 @@
+"""Each way to consume as a whole program, for the tables of test_promises.py.
+
+A program passes lists of records to a blocking `sink`, until the consumer is closed. In the asyncio forms, the sink
+blocks the event loop.
+"""
+
+import asyncio
+from contextlib import suppress
+
+from cursus_consumer import AsyncConsumer, ClosedError, Consumer, to_thread
+
+
+def poll(consumer, sink):
+    with suppress(ClosedError):
+        while True:
+            batch = consumer.poll()
+            try:
+                sink(batch)
+            except Exception:
+                consumer.nack(batch)
+                raise
+
+
+def record_loop(consumer, sink):
+    for record in consumer:
+        sink([record])
+
+
+def batch_loop(consumer, sink):
+    for batch in consumer.batches():
+        sink(batch)
+
+
+def record_handler(consumer, sink, **options):
+    consumer.run(lambda record: sink([record]), **options)
+
+
+def batch_handler(consumer, sink, **options):
+    consumer.run_batches(sink, **options)
+
+
+async def async_poll(consumer, sink):
+    with suppress(ClosedError):
+        while True:
+            batch = await consumer.poll()
+            try:
+                sink(batch)
+            except Exception:
+                consumer.nack(batch)
+                raise
+
+
+async def async_record_loop(consumer, sink):
+    async for record in consumer:
+        sink([record])
+
+
+async def async_batch_loop(consumer, sink):
+    async for batch in consumer.batches():
+        sink(batch)
+
+
+async def async_record_handler(consumer, sink, **options):
+    await consumer.run(lambda record: to_thread(sink, [record]), **options)
+
+
+async def async_batch_handler(consumer, sink, **options):
+    await consumer.run_batches(lambda batch: to_thread(sink, batch), **options)
+
+
+LOOPS = [poll, record_loop, batch_loop, async_poll, async_record_loop, async_batch_loop]
+HANDLERS = [record_handler, batch_handler, async_record_handler, async_batch_handler]
+WAYS = LOOPS + HANDLERS
