@@ -1,7 +1,5 @@
 """How handlers' exceptions are classified and reported. The shared cases cover the policy."""
 
-import builtins
-import json
 import pickle
 from datetime import timedelta
 from threading import Event
@@ -9,25 +7,21 @@ from typing import Any
 
 import pytest
 from blocking_adapter import BlockingAdapter
-from conftest import MakeConsumer
 from cursus_consumer import (
     Consumer,
     HandlerFailedError,
     InvalidArgumentError,
-    PermanentError,
     Record,
     RetryAfterError,
     handler_context,
 )
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT, Background, poll_records
-
-VALUE = "café\n4111"
+from support import TIMEOUT, Background
 
 
 @pytest.fixture(params=[Consumer, BlockingAdapter])
 def consumer(request: pytest.FixtureRequest, cluster: EmbeddedCluster, group: str) -> Any:
-    cluster.produce("orders", [VALUE], partition=0)
+    cluster.produce("orders", ["order"], partition=0)
     cluster.create_topic("dead", 1)
     consumer = request.param(brokers=cluster.brokers, topic="orders", group_id=group)
     yield consumer
@@ -39,52 +33,6 @@ def raising(error: Exception) -> Any:
         raise error
 
     return function
-
-
-def chained(error: Exception, cause: Exception) -> Exception:
-    error.__cause__ = cause
-    return error
-
-
-class Malformed(PermanentError):
-    pass
-
-
-class Unprintable(Exception):
-    def __str__(self) -> str:
-        raise RuntimeError
-
-
-CAUSES = [
-    (ValueError("no amount"), 2, "ValueError: no amount"),
-    (Malformed("no amount"), 1, "Malformed: no amount"),
-    (chained(PermanentError(), KeyError("id")), 1, "PermanentError: KeyError: 'id'"),
-    (chained(Malformed("bad"), KeyError("id")), 1, "Malformed: bad; caused by KeyError: 'id'"),
-    (Unprintable(), 2, "Unprintable"),
-    (ValueError("a\udc80"), 2, "ValueError: a\ufffd"),
-    (ValueError(f"{VALUE} {VALUE!r} {VALUE.encode()!r}"), 2, "ValueError: <value> '<value>' b'<value>'"),
-]
-if hasattr(builtins, "ExceptionGroup"):
-    CAUSES.append((builtins.ExceptionGroup("tasks", [Malformed("no amount")]), 1, "Malformed: no amount"))
-    CAUSES.append(
-        (
-            builtins.ExceptionGroup("tasks", [KeyError(1), OSError()]),
-            2,
-            "ExceptionGroup: tasks (2 sub-exceptions) [KeyError: 1; OSError]",
-        )
-    )
-
-
-@pytest.mark.parametrize(("error", "attempts", "cause"), CAUSES, ids=range(len(CAUSES)))
-def test_dead_letter_has_the_cause(
-    consumer: Consumer, make_consumer: MakeConsumer, error: Exception, attempts: int, cause: str
-) -> None:
-    options: Any = {"max_retries": 1, "retry_backoff": 0.001, "dead_letter_topic": "dead"}
-    consumer.run(raising(error), on_failure=lambda *_: consumer.stop(), **options)
-    [letter] = poll_records(make_consumer(topic="dead", group_id="audit"), 1)
-    metadata = json.loads(letter.details().metadata)
-    assert (letter.value.decode(), metadata["attempts"]) == (VALUE, attempts)
-    assert metadata["cause"].startswith(cause) and cause in consumer.stats().last_error
 
 
 @pytest.mark.parametrize("delay", [0, 0.001, timedelta(milliseconds=1)])

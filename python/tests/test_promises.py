@@ -2,10 +2,11 @@
 
 import asyncio
 import builtins
+import json
 import time
 from contextlib import suppress
 from inspect import iscoroutinefunction
-from itertools import islice
+from itertools import islice, pairwise
 from threading import Event
 
 import pytest
@@ -20,7 +21,7 @@ from cursus_consumer import (
     UnavailableError,
     handler_context,
 )
-from support import SETTINGS, SHORT_TIMEOUT, SHORT_TIMEOUT_MS, TIMEOUT, Background, until
+from support import SETTINGS, SHORT_TIMEOUT, SHORT_TIMEOUT_MS, TIMEOUT, Background, poll_records, until
 from ways import HANDLERS, LOOPS, WAYS
 
 # Python 3.10 has no exception groups.
@@ -76,7 +77,7 @@ def offsets(records):
 
 def chain(*errors):
     """Return the first error, as if each was raised from the next."""
-    for error, cause in zip(errors, errors[1:], strict=False):
+    for error, cause in pairwise(errors):
         error.__cause__ = cause
     return errors[0]
 
@@ -423,3 +424,60 @@ def test_only_seen_records_are_committed(cluster, make_program, way):
     program.close()
     assert seen == set(range(len(seen)))
     assert 0 < program.committed() <= len(seen)
+
+
+# A dead letter says why, without the record's value.
+
+VALUE = "café\n\"4111\" '\x01'"
+
+
+class Unprintable(Exception):
+    def __str__(self):
+        raise RuntimeError
+
+
+def errors_and_causes():
+    statement = "INSERT " + "x" * 5000
+    rows = [
+        (ValueError("no amount"), "ValueError: no amount"),
+        (Unprintable(), "Unprintable"),
+        (ValueError("a\udc80"), "ValueError: a\ufffd"),
+        (chain(PermanentError(), KeyError("id")), "PermanentError: KeyError: 'id'"),
+        (chain(PermanentError("bad"), KeyError("id")), "PermanentError: bad; caused by KeyError: 'id'"),
+        (chain(OSError("a"), TypeError("b"), KeyError("id")), "OSError: a; caused by TypeError: b; caused by KeyError"),
+        (chain(*(OSError() for _ in range(2000)), KeyError("id")), "OSError: OSError: KeyError"),
+        (cycle(OSError("a"), KeyError("id")), "OSError: a; caused by KeyError: 'id'"),
+        (chain(OSError(statement), KeyError("id")), "KeyError: 'id'; wrapped in OSError: INSERT xxx"),
+        (chain(OSError("a"), ValueError(statement)), "OSError: a; caused by ValueError: INSERT xxx"),
+        (ValueError(f"{VALUE} {VALUE!r} {VALUE.encode()!r}"), "ValueError: <value> '<value>' b'<value>'"),
+        (chain(OSError(VALUE * 500), KeyError(VALUE)), "KeyError: '<value>'; wrapped in OSError: <value>"),
+    ]
+    if Group:
+        rows += [
+            (Group("tasks", [PermanentError("no amount")]), "PermanentError: no amount"),
+            (
+                Group("tasks", [KeyError(1), OSError()]),
+                "ExceptionGroup: tasks (2 sub-exceptions) [KeyError: 1; OSError]",
+            ),
+            (chain(OSError("a"), Group("tasks", [KeyError("id")])), "OSError: a; caused by KeyError: 'id'"),
+        ]
+    return rows
+
+
+@pytest.mark.parametrize("way", HANDLERS)
+def test_a_dead_letter_has_the_cause_without_the_value(cluster, make_program, make_consumer, way):
+    rows = errors_and_causes()
+    cluster.create_topic("dead", 1)
+    cluster.produce("orders", [VALUE] * len(rows), partition=0)
+
+    def sink(records):
+        raise rows[records[0].offset][0]
+
+    program = make_program(way, stop_at_end=True, max_poll_records=1)
+    program.consume(sink, dead_letter_topic="dead", max_consecutive_failures=0)
+    letters = poll_records(make_consumer(topic="dead"), len(rows))
+    causes = [json.loads(letter.details().metadata)["cause"] for letter in letters]
+    expected = [start for _, start in rows]
+    assert [cause[: len(start)] for cause, start in zip(causes, expected, strict=True)] == expected
+    assert "4111" not in str(causes)
+    assert expected[-1] in program.consumer.stats().last_error

@@ -4,10 +4,9 @@ A program passes lists of records to a blocking `sink`, until the consumer is cl
 blocks the event loop.
 """
 
-import asyncio
 from contextlib import suppress
 
-from cursus_consumer import AsyncConsumer, ClosedError, Consumer, to_thread
+from cursus_consumer import ClosedError, to_thread
 
 
 def poll(consumer, sink):

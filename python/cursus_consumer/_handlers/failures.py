@@ -2,9 +2,10 @@
 
 import builtins
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from enum import IntEnum
+from itertools import pairwise
 from threading import Lock
 from typing import Any, Generic, NamedTuple, TypeVar
 
@@ -20,6 +21,8 @@ _T = TypeVar("_T")
 _GROUP: Any = getattr(builtins, "ExceptionGroup", ())
 _MAX_DESCRIBED = 5
 _MAX_NOTES = 10_000
+# Half of what the engine keeps of a description. The cause of longer wrappers comes first.
+_MAX_WRAPPER_BYTES = 500
 
 
 class _Kind(IntEnum):
@@ -127,15 +130,39 @@ def _delay(error: Exception) -> float | None:
     return delay_seconds(getattr(error, "delay", None)) if has_delay else None
 
 
-def _describe(error: Any) -> str:
-    text = _headline(error)
+def _describe(error: Exception) -> str:
+    """Describe an error, its explicit cause and the last of that one's causes."""
     if isinstance(error, _GROUP):
-        inner = "; ".join(map(_describe, error.exceptions[:_MAX_DESCRIBED]))
-        # An `asyncio.TaskGroup` wraps even a single error.
-        return inner if len(error.exceptions) == 1 else f"{text} [{inner}]"
-    if error.__cause__ is not None:
-        text += (": " if text == type(error).__name__ else "; caused by ") + _headline(error.__cause__)
+        return _describe_members(error, _describe)
+    chain = _explicit_chain(error)
+    del chain[2:-1]
+    links = [_summarize(link) for link in chain]
+    # Shortening a wrapper's message here could cut a record's value, which the engine would then fail to mask.
+    if len("".join(links[:-1]).encode(errors="replace")) > _MAX_WRAPPER_BYTES:
+        return "; wrapped in ".join(reversed(links))
+    text = links[0]
+    for wrapper, cause in pairwise(links):
+        has_message = not wrapper.isidentifier()
+        text += f"; caused by {cause}" if has_message else f": {cause}"
     return text
+
+
+def _explicit_chain(error: BaseException) -> list[BaseException]:
+    chain = {id(error): error}
+    while error.__cause__ is not None and id(error.__cause__) not in chain:
+        error = error.__cause__
+        chain[id(error)] = error
+    return list(chain.values())
+
+
+def _summarize(error: BaseException) -> str:
+    return _describe_members(error, _summarize) if isinstance(error, _GROUP) else _headline(error)
+
+
+def _describe_members(group: Any, describe: Callable[[Exception], str]) -> str:
+    members = "; ".join(map(describe, group.exceptions[:_MAX_DESCRIBED]))
+    # An `asyncio.TaskGroup` wraps even a single error.
+    return members if len(group.exceptions) == 1 else f"{_headline(group)} [{members}]"
 
 
 def _headline(error: BaseException) -> str:
