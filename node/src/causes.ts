@@ -63,16 +63,17 @@ function tracebackOf(error: unknown, depth: number, seen: Set<unknown>): string[
   if (seen.has(error)) return []
   seen.add(error)
   const lines = orElse(() => framesOf(error), [])
-  for (const cause of depth === 0 ? [] : orElse(() => causesOf(error), [])) {
+  for (const cause of depth === 0 ? [] : orElse(() => causesOf(error, MAX_INNER_ERRORS), [])) {
     const inner = tracebackOf(cause, depth - 1, seen)
     if (inner.length > 0) lines.push('caused by:', ...inner)
   }
   return lines
 }
 
-function causesOf(error: unknown): unknown[] {
+/** Returns the members of an `AggregateError`, and an error's `cause`. */
+export function causesOf(error: unknown, maxMembers = Infinity): unknown[] {
   const { cause, errors } = Object(error) as { cause?: unknown; errors?: unknown[] }
-  return [...(Array.isArray(errors) ? errors.slice(0, MAX_INNER_ERRORS) : []), cause]
+  return [...(Array.isArray(errors) ? errors.slice(0, maxMembers) : []), cause]
 }
 
 /** Keeps as many lines as the engine logs. */

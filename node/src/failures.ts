@@ -7,7 +7,7 @@
 import { types } from 'node:util'
 
 import { CursusError, type CursusErrorOptions, type Traits } from './base-errors.js'
-import { describeError, orElse } from './causes.js'
+import { causesOf, describeError, orElse } from './causes.js'
 import { type native, registerError } from './engine.js'
 import { warnOfUnknownFields, warnOnce } from './options.js'
 import { typeName } from './partition.js'
@@ -16,6 +16,9 @@ import type { Batch, Record } from './records.js'
 /** The method by which an error classifies itself. Every copy of this package uses the same symbol. */
 const RETRY = Symbol.for('cursus-consumer.retry')
 type Retry = Pick<native.FailureArg, 'permanent' | 'unavailable' | 'retryAfterMs'>
+
+/** Bounds the search for an outage, because a getter can make a chain of causes endless. */
+const MAX_SEARCHED_ERRORS = 10_000
 
 /**
  * Returns a delay if it is usable. It often comes from a `Retry-After` header, which may be missing or in the past.
@@ -59,6 +62,8 @@ export class RetryAfterError extends Error {
 /**
  * Throw this from a handler or `onFailure` if a dependency is down and the record is fine. The record waits, and is
  * retried with backoff. It spends no attempt and is not given up. If many records wait, their partitions back off.
+ *
+ * It also counts as the `cause` of an otherwise unclassified error, or as a member of an `AggregateError`, at any depth.
  */
 export class UnavailableError extends Error {
   override name = this.constructor.name
@@ -116,8 +121,36 @@ function classify(error: unknown, predicates: ErrorPredicates): Retry {
     if (types.isPromise(result)) throw new TypeError(`${name} must return a boolean, not a promise`, { cause: error })
     return Boolean(result)
   }
-  const own = orElse(() => (Object(error) as { [RETRY]?: () => Retry })[RETRY]?.(), undefined)
-  return own ?? (matches('unavailableOn') ? { unavailable: true } : { permanent: matches('permanentOn') })
+  const own = ownRetry(error)
+  if (own !== undefined) return own
+  if (matches('unavailableOn')) return { unavailable: true }
+  if (matches('permanentOn')) return { permanent: true }
+  return wrappedOutage(error) ?? {}
+}
+
+function ownRetry(error: unknown): Retry | undefined {
+  return orElse(() => (Object(error) as { [RETRY]?: () => Retry })[RETRY]?.(), undefined)
+}
+
+/**
+ * Returns the outage with the longest delay among an error's causes. An error that classifies itself hides its own
+ * causes, so that a handler can give up on an outage.
+ */
+function wrappedOutage(error: unknown): Retry | undefined {
+  const errors = new Set([error])
+  let outage: Retry | undefined
+  let searched = 0
+  // This loop also visits the errors that it adds.
+  for (const next of errors) {
+    const retry = ownRetry(next)
+    if (retry?.unavailable === true) {
+      if (outage === undefined || (retry.retryAfterMs ?? 0) > (outage.retryAfterMs ?? 0)) outage = retry
+    } else if (retry === undefined && searched < MAX_SEARCHED_ERRORS) {
+      searched += 1
+      for (const cause of orElse(() => causesOf(next), [])) errors.add(cause)
+    }
+  }
+  return outage
 }
 
 /** The constructor options of {@link HandlerFailedError}. */

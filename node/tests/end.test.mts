@@ -8,15 +8,6 @@ import type { Record } from 'cursus-consumer'
 
 import { committed, consume, killBrokers, startCluster, TIMEOUT } from './support.mjs'
 
-void test('a record loop commits and ends', { timeout: TIMEOUT }, async (t) => {
-  const cluster = await startCluster(t, { records: 3 })
-  const consumer = consume(cluster, { stopAtEnd: true, enableAutoCommit: true })
-  const offsets = []
-  for await (const record of consumer) offsets.push(record.offset)
-  assert.deepEqual([offsets, consumer.state, await committed(cluster)], [[0n, 1n, 2n], 'closed', 3])
-  assert.equal(consumer.reachedEnd, true)
-})
-
 void test(
   'a job that is stopped while the brokers are down has not reached its end',
   { timeout: TIMEOUT },

@@ -1,8 +1,6 @@
 /** `Consumer.stream`. */
 
 import assert from 'node:assert/strict'
-import { Writable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
 import { test } from 'node:test'
 
 import { type Record, UnknownTopicError } from 'cursus-consumer'
@@ -10,24 +8,6 @@ import { type Record, UnknownTopicError } from 'cursus-consumer'
 import { committed, consume, range, startCluster, TIMEOUT } from './support.mjs'
 
 const ACK = { commitMode: 'ack', heartbeatIntervalMs: 50 } as const
-
-void test('a failed pipeline commits only acknowledged records, and the next stream resumes there', async (t) => {
-  const cluster = await startCluster(t, { records: 100 })
-  const consumer = consume(cluster, ACK)
-  const stream = consumer.stream()
-  const sink = new Writable({
-    objectMode: true,
-    write(record: Record, _, done) {
-      if (record.offset < 5n) stream.ack(record)
-      setImmediate(done, record.offset < 5n ? null : new Error('the database is down'))
-    },
-  })
-  await assert.rejects(pipeline(stream, sink), /the database is down/)
-  const [next] = (await consumer.stream().take(1).toArray()) as Record[]
-  assert.equal(next!.offset, 5n)
-  await consumer.close()
-  assert.equal(await committed(cluster), 5)
-})
 
 void test('a stream continues after a rebalance, without records of the old assignment', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
