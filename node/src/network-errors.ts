@@ -48,6 +48,11 @@ const CODES = new Set<unknown>([
   '57P02',
   '57P03',
   '57P05',
+  // postgres.js. A slow query has QUERY_TIMEOUT, whose cause is CANCEL_UNANSWERED only if the server is silent.
+  'CANCEL_UNANSWERED',
+  'CONNECTION_CLOSED',
+  'CONNECT_TIMEOUT',
+  'QUEUE_TIMEOUT',
   // MySQL has no free connection, is stopping, or has reached a limit of this user.
   'ER_CON_COUNT_ERROR',
   'ER_SERVER_SHUTDOWN',
@@ -75,18 +80,25 @@ const NAMES = new Set<unknown>([
   'SequelizeConnectionTimedOutError',
 ])
 
+/** The errors without a code with which pg fails a query. */
+const PG_QUERY_MESSAGES = [
+  'Client has encountered a connection error and is not queryable',
+  'Connection terminated unexpectedly',
+  'Query read timeout',
+]
+
 /**
  * Errors that have no code of their own. Only a whole message matches, because others may quote a record. `Nms` stands
  * for any number of milliseconds.
  */
 const MESSAGES = new Set<unknown>([
   // pg.
-  'Client has encountered a connection error and is not queryable',
+  ...PG_QUERY_MESSAGES,
   'Connection terminated due to connection timeout',
-  'Connection terminated unexpectedly',
-  'Query read timeout',
   'timeout exceeded when trying to connect',
   'timeout expired',
+  // knex. The name KnexTimeoutError also covers slow queries.
+  'Knex: Timeout acquiring a connection. The pool is probably full. Are you missing a .transacting(trx) call?',
   // axios.
   'stream has been aborted',
   // Redis, through ioredis or node-redis.
@@ -119,6 +131,10 @@ const DENO_FETCH_FAILURES = [
   'tls handshake eof',
 ]
 
+/** How a statement begins: with a comment, a parenthesis or a command. */
+const SQL_START =
+  /^\s*(--|\/\*|\(|(alter|begin|call|commit|copy|create|delete|do|drop|insert|lock|merge|notify|refresh|release|rollback|savepoint|select|set|truncate|update|values|with)[\s;(])/i
+
 const GRPC_UNAVAILABLE = 14
 
 /** MariaDB's ER_CONNECTION_KILLED, for which mysql2 has no name. */
@@ -130,7 +146,7 @@ const MYSQL_PACKET_TOO_LARGE = 1153
 /** ShutdownInProgress and InterruptedAtShutdown. */
 const MONGO_SHUTDOWN_CODES = new Set<unknown>([91, 11600])
 
-const RULES = [matches, isBrokenConnection, isDenoFetchFailure, isKilledConnection, isRedisLoading]
+const RULES = [matches, isBrokenConnection, isDenoFetchFailure, isKilledConnection, isKnexQueryFailure, isRedisLoading]
 
 /** Bounds the search, because a getter can make a chain of causes endless. */
 const MAX_ERRORS = 1_000
@@ -160,8 +176,8 @@ interface ErrorFields {
  *
  *     await consumer.run(handler, { unavailableOn: isNetworkError })
  *
- * It knows the errors of Node's sockets, `fetch`, axios, gRPC, pg, mysql2, Sequelize, ioredis, node-redis and MongoDB.
- * It is false for an HTTP status, a malformed URL, an SQL error and a cancelled handler call.
+ * It knows the errors of Node's sockets, `fetch`, axios, gRPC, pg, postgres.js, knex, mysql2, Sequelize, ioredis,
+ * node-redis and MongoDB. It is false for an HTTP status, a malformed URL, an SQL error and a cancelled handler call.
  */
 export function isNetworkError(error: unknown): boolean {
   const errors = new Set([error])
@@ -208,6 +224,15 @@ function isPacketTooLarge({ errno, sqlState }: ErrorFields): boolean {
 
 function isKilledConnection({ errno, sqlState }: ErrorFields): boolean {
   return errno === MARIADB_CONNECTION_KILLED && sqlState !== undefined
+}
+
+/**
+ * knex puts the statement before pg's message. A server's error and a wrapper may end by quoting a record, but they have
+ * a code or a cause.
+ */
+function isKnexQueryFailure({ message, code, cause }: ErrorFields): boolean {
+  if (typeof message !== 'string' || code !== undefined || cause !== undefined) return false
+  return SQL_START.test(message) && PG_QUERY_MESSAGES.some((reason) => message.endsWith(` - ${reason}`))
 }
 
 /** A reply's first word is its code. The rest differs between Redis and the servers that are compatible with it. */

@@ -179,6 +179,52 @@ void test('the errors of clients that are not installed here are recognised by t
   assert.deepEqual([...outages, ...others].filter(isNetworkError), outages)
 })
 
+void test('the errors of postgres.js count only if they concern the connection, also inside those of drizzle', () => {
+  const outages = [
+    { code: 'CONNECTION_CLOSED' },
+    { code: 'CONNECT_TIMEOUT' },
+    { code: 'QUEUE_TIMEOUT' },
+    { code: 'QUERY_TIMEOUT', cause: { code: 'CANCEL_UNANSWERED' } },
+  ]
+  const others = [
+    { code: 'QUERY_TIMEOUT', cause: { code: '57014' } },
+    { code: 'CONNECTION_ENDED' },
+    { code: 'UNDEFINED_VALUE' },
+    { code: '23505' },
+  ]
+  const all = [...outages, ...others]
+  const message = 'Failed query: insert into t values ($1)\nparams: a - Connection terminated unexpectedly'
+  assert.deepEqual(all.filter(isNetworkError), outages)
+  assert.deepEqual(
+    all.filter((cause) => isNetworkError(new Error(message, { cause }))),
+    outages,
+  )
+})
+
+void test("knex's errors count only if they concern the connection, whatever the statement quotes", () => {
+  const lost = 'Connection terminated unexpectedly'
+  const outages = [
+    { message: `insert into "t" ("v") values ($1) - ${lost}` },
+    { message: `/* orders */ select 2 - 1 - ${lost}` },
+    { message: '\n  UPDATE t\n  SET v = $1 - Query read timeout' },
+    { message: 'COMMIT; - Client has encountered a connection error and is not queryable' },
+    {
+      name: 'KnexTimeoutError',
+      message:
+        'Knex: Timeout acquiring a connection. The pool is probably full. Are you missing a .transacting(trx) call?',
+    },
+  ]
+  const others = [
+    { name: 'KnexTimeoutError', message: 'Defined query timeout of 50ms exceeded when running query.' },
+    { code: '23505', message: `insert into u values ('a - ${lost}') - duplicate key value violates unique constraint` },
+    { code: 'P0001', message: `select reject($1) - bad status - ${lost}` },
+    { message: `select 'a - ${lost}' - Query values must be an array` },
+    { message: `unknown status: a - ${lost}` },
+    { message: `insert failed: a - ${lost}`, cause: { code: '23505' } },
+  ]
+  assert.deepEqual([...outages, ...others].filter(isNetworkError), outages)
+})
+
 void test("MySQL's errors count only if they concern the connection or the user's limits", () => {
   const outages = [
     { code: 'ER_TOO_MANY_USER_CONNECTIONS', errno: 1203, sqlState: '42000' },
