@@ -16,16 +16,21 @@ import {
 } from './partition.js'
 import { Batch, Record } from './records.js'
 
-/** Converts a batch or another iterable of records. Returns `undefined` for anything else. */
-export function asBatch(input: unknown): Batch<unknown, unknown> | undefined {
+/**
+ * Converts a batch or another iterable of records. Returns `undefined` for an input that is not iterable. `remedy` ends
+ * the error for an item that is not a record.
+ */
+export function asBatch(input: unknown, remedy: string): Batch<unknown, unknown> | undefined {
   if (input instanceof Batch) return input
   if (typeof input !== 'object' || input === null || !(Symbol.iterator in input)) return undefined
   const items = [...(input as Iterable<unknown>)]
-  return items.every((item) => item instanceof Record) ? Batch.from(items) : undefined
+  if (items.every((item) => item instanceof Record)) return Batch.from(items)
+  const index = items.findIndex((item) => !(item instanceof Record))
+  throw new TypeError(`expected only records, but item ${index} is ${typeName(items[index])}: ${remedy}`)
 }
 
 export function spansOf(records: unknown): native.Span[] {
-  const batch = asBatch(records)
+  const batch = asBatch(records, 'pass the records that the consumer returned, in one flat array')
   if (batch === undefined)
     throw new TypeError(`expected a Record, a Batch or an array of records, not ${typeName(records)}`)
   return batch._parts().map(({ chunk, from, to }) => ({ index: chunk.index, from, to }))

@@ -304,7 +304,7 @@ export class Consumer<K = Buffer, V = Buffer>
     if (what instanceof Record) return this.#native.commitRecords([what._ref()], timeoutMs)
     const input = offsets(what)
     if (input !== undefined) return this.#native.commitOffsets(input, timeoutMs)
-    const batch = asBatch(what)
+    const batch = asBatch(what, COMMIT_REMEDY)
     if (batch !== undefined) return this.#native.commitRecords(batch._last(), timeoutMs)
     const hint = what === null ? '. To commit all polled records, omit the argument' : ''
     throw new TypeError(
@@ -799,6 +799,10 @@ export class Consumer<K = Buffer, V = Buffer>
     return `<Consumer of ${topics} ${group ? `in group ${group}` : 'without a group'}, ${this.state}>`
   }
 }
+
+const COMMIT_REMEDY =
+  'pass the records that the consumer returned, in one flat array. ' +
+  'To commit an array of { topic, partition, offset }, pass new Map(offsets.map((it) => [it, it.offset]))'
 
 const SUBSCRIBE_REMEDY = 'pass several topics as an array, and settings such as autoOffsetReset to the constructor'
 

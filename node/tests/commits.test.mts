@@ -31,7 +31,7 @@ void test('a commit takes a batch, a record, offsets in any shape, or all', asyn
   for (const [wrong, expected] of [
     [null, /omit the argument/],
     ['t', /not a string/],
-    [[1], /not an instance of Array/],
+    [[1], /item 0 is a number/],
     [{ a: 1 }, /invalid offsets key "a"/],
     [{ 0: 'x' }, /an offset must be a bigint, a number/],
   ] as [Offsets, RegExp][]) {
@@ -108,4 +108,21 @@ void test('partitions are named in full or by their number, one or several', asy
   assert.throws(() => {
     consumer.pause(0.5)
   }, /0.5 is not accepted/)
+})
+
+void test('an array of anything but records is refused with a remedy that works', async (t) => {
+  const cluster = await startCluster(t, { records: 3 })
+  const consumer = consume(cluster, { commitMode: 'manual' })
+  const batch = await consumer.poll()
+  const offsets = [{ topic: 't', partition: 0, offset: 1n }]
+  const remedy = 'new Map(offsets.map((it) => [it, it.offset]))'
+  const hasRemedy = (error: unknown) => error instanceof TypeError && error.message.endsWith(remedy)
+  await assert.rejects(consumer.commit(offsets as never), hasRemedy)
+  assert.throws(() => consumer.commitAsync(offsets as never), hasRemedy)
+  await consumer.commit(new Map(offsets.map((it) => [it, it.offset])))
+  assert.equal(await consumer.committed(0), 1n)
+  for (const method of ['ack', 'nack'] as const) {
+    const wrong = [batch.at(0), batch] as never
+    assert.throws(() => consumer[method](wrong), /^TypeError: .*item 1 is an instance of Batch: pass the records/)
+  }
 })
