@@ -1,15 +1,16 @@
 """Runs the recipes of docs/failures.md against failing dependencies."""
 
-import sys
+import json
 import time
 from importlib import import_module
 from types import SimpleNamespace
+from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 from cursus_consumer import PermanentError
 from cursus_consumer.testing import HandlerCall
 from servers import http_reply, running_postgresql, scripted_server
-from support import Background, until
+from support import Background, run_python, until
 from test_documentation import REPOSITORY, python_blocks, run_example
 
 pytestmark = pytest.mark.xdist_group("client libraries")
@@ -75,18 +76,43 @@ def test_database_recipe_replaces_read_only_connections(job, library):
         assert admin.execute("SELECT value FROM orders").fetchall() == [(b"good",), (b"last",)]
 
 
-def test_django_recipe_replaces_a_dead_connection(job, monkeypatch):
-    broken = []
-    monkeypatch.setitem(sys.modules, "django.db", SimpleNamespace(close_old_connections=broken.clear))
+DJANGO_JOB = """
+import django, json, logging, warnings
+from django.conf import settings
+from django.db import connection
 
-    def save_order(_):
-        assert not broken
-        if job.stats().handler_failures == 0:
-            broken.append("connection")
-            raise ConnectionResetError
+# Django leaves the persistent connection of a thread that ends to the garbage collector.
+warnings.simplefilter("ignore", ResourceWarning)
+recipe, brokers, database, concurrency = sys.argv[1:]
+settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", **json.loads(database)}})
+django.setup()
+exec(recipe)
 
-    assert given_up(job, recipe("django", save_order=save_order)["process"]) == []
-    assert job.stats().handler_failures == 1
+def save_order(record):
+    with connection.cursor() as cursor:
+        if record.offset == 0 and not handler_context().waited:
+            cursor.execute("SELECT pg_terminate_backend(pg_backend_pid())")
+        cursor.execute("SELECT pg_sleep(0.01)")
+
+logging.disable()
+with Consumer(brokers=brokers, stop_at_end=True, **SETTINGS) as job:
+    job.run(process, ordering="none", concurrency=int(concurrency), unavailable_on=is_network_error)
+print(job.reached_end, job.stats().handler_failures)
+"""
+
+
+def test_django_recipe_replaces_a_dead_connection_and_returns_pooled_ones(cluster):
+    pytest.importorskip("psycopg")
+    [block] = [block for block in python_blocks(REPOSITORY / "docs/failures.md") if "django" in block]
+    with running_postgresql() as url:
+        server = dict(parse_qsl(urlsplit(url).query))
+        # With one thread, the retry gets the connection that has died.
+        persistent = {"CONN_MAX_AGE": None, "OPTIONS": server}, "1"
+        pooled = {"OPTIONS": {**server, "pool": {"min_size": 2, "timeout": 10}}}, "8"
+        for partition, (database, concurrency) in enumerate([persistent, pooled]):
+            cluster.produce("orders", ["order"] * 20, partition=partition)
+            arguments = block, cluster.brokers[0], json.dumps({"NAME": "postgres", **database}), concurrency
+            assert run_python(DJANGO_JOB, *arguments) == "True 1"
 
 
 @pytest.mark.parametrize(("waited", "error"), [(599, ConnectionError), (601, PermanentError)])
