@@ -411,7 +411,7 @@ private:
 
 /**
  * A single-pass range over records or batches that ends when the consumer is closed. Leaving the loop does not mark the
- * current record or batch as processed.
+ * current record or batch as processed. Another loop over the same range continues after the last item that was read.
  */
 template <class Item>
 class iteration {
@@ -428,8 +428,8 @@ public:
 
     explicit iterator(iteration *source) : source_(source) {}
 
-    reference operator*() const { return *source_->item_; }
-    pointer operator->() const { return &*source_->item_; }
+    reference operator*() const { return source_->read(); }
+    pointer operator->() const { return &source_->read(); }
     iterator &operator++() { return source_->next(), *this; }
     void operator++(int) { source_->next(); }
     friend bool operator==(const iterator &it, end_of_iteration) { return it.at_end(); }
@@ -443,6 +443,7 @@ public:
 
   /** The current record, as a batch that can be kept, acknowledged or committed. */
   batch last() const {
+    is_unread_ = false;
     return batch::from_output([&](auto out) { return cursus_iteration_last(iteration_.get(), out); });
   }
 
@@ -451,7 +452,11 @@ public:
   /** The origin and the failure of the current record, if it is a dead letter. */
   std::optional<cursus::dead_letter> dead_letter() const { return last().dead_letter(0); }
 
-  iterator begin() { return next(), iterator(this); }
+  iterator begin() {
+    // `std::views::take` increments its iterator once more than it reads. Advancing again would commit that item.
+    if (!is_unread_) next();
+    return iterator(this);
+  }
   end_of_iteration end() const { return {}; }
 
 private:
@@ -464,8 +469,14 @@ private:
           return cursus_iteration_new_batches(source, max_records, max_wait.milliseconds(), out);
         })) {}
 
+  const Item &read() const {
+    is_unread_ = false;
+    return *item_;
+  }
+
   void next() {
     item_.reset();
+    is_unread_ = false;
     if constexpr (std::is_same_v<Item, record>) {
       const cursus_record_t *found = nullptr;
       consumer::check_with_callbacks(cursus_iteration_next_record(iteration_.get(), CURSUS_WAIT_FOREVER, &found));
@@ -475,11 +486,14 @@ private:
       consumer::check_with_callbacks(cursus_iteration_next_batch(iteration_.get(), CURSUS_WAIT_FOREVER, &found));
       if (found) item_.emplace(found);
     }
+    is_unread_ = item_.has_value();
   }
 
   using handle = unique<cursus_iteration_t, cursus_iteration_free>;
   handle iteration_;
   std::optional<Item> item_;
+  /** The program has not looked at `item_` yet. */
+  mutable bool is_unread_ = false;
 };
 
 /** Returns the consumers' metrics in the Prometheus text format: `cursus::metrics_text({orders, refunds})`. */
