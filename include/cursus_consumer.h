@@ -1876,7 +1876,9 @@ size_t cursus_run_concurrency(cursus_run_t *run);
  * record again.
  *
  * A handler that ignores its cancellation blocks only its own thread. The other threads keep
- * working, and return from this function without waiting for that handler.
+ * working, and return from this function without waiting for that handler. If every thread is
+ * blocked for "max_poll_interval_ms", the consumer is not live and stays out of its group until one
+ * is free.
  */
 cursus_error_t *cursus_run_work(cursus_run_t *run);
 
@@ -2048,9 +2050,10 @@ void cursus_test_call_free(cursus_call_t *call);
  * usable for 10 seconds, an unacknowledged record blocks commits, a handler is stuck, or a shutdown
  * left work unfinished.
  *
- * The callback runs only on application threads, inside poll, dispatch or any blocking function. Up
- * to 1,000 messages are queued between such calls, and further ones are dropped. The previous
- * callback may still be running on another thread when this returns, so keep its `user_data` valid.
+ * The callback runs only on application threads, inside poll, dispatch or any blocking function,
+ * and inside `cursus_consumer_health` if a run has no thread left. Up to 1,000 messages are queued
+ * between such calls, and further ones are dropped. The previous callback may still be running on
+ * another thread when this returns, so keep its `user_data` valid.
  */
 cursus_error_t *cursus_log(const char *level,
                            cursus_log_callback_t callback,
@@ -2487,6 +2490,9 @@ bool cursus_histogram_bucket(const cursus_histogram_t *histogram,
 /**
  * Check the consumer's health. Sends no request, and also works after close. The caller must free
  * the result.
+ *
+ * While every thread of a run is in an abandoned call, this also delivers the queued messages to
+ * the log callback.
  */
 cursus_error_t *cursus_consumer_health(cursus_consumer_t *consumer,
                                        cursus_health_t **health);

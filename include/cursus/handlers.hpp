@@ -3,6 +3,7 @@
 #pragma once
 
 #include <chrono>
+#include <condition_variable>
 #include <cstddef>
 #include <cstdint>
 #include <exception>
@@ -293,6 +294,7 @@ private:
   friend class consumer;
 
   void start(cursus_consumer_t *source, const run_options &options) {
+    source_ = source;
     options_ = options;
     run_ = detail::take_output<decltype(run_)>([&](auto out) {
       const auto on_failure = on_failure_ ? report : nullptr;
@@ -307,13 +309,35 @@ private:
 
   /** Calls `work` on `concurrency()` new threads and on this one, so that one is always free for callbacks. */
   void work_on_threads() {
+    std::thread watcher;
     std::vector<std::thread> threads;
     keep_exception([&] {
+      watcher = std::thread([this] { watch(); });
       while (threads.size() < concurrency()) threads.emplace_back([this] { keep_exception([this] { work(); }); });
       work();
     });
     for (auto &thread : threads) thread.join();
+    stop_watching();
+    if (watcher.joinable()) watcher.join();
     if (exception_) std::rethrow_exception(exception_);
+  }
+
+  /** Checks the health every second, which runs the log callback if all other threads are in abandoned calls. */
+  void watch() noexcept {
+    std::unique_lock lock(mutex_);
+    while (!finished_.wait_for(lock, std::chrono::seconds(1), [this] { return is_finished_; })) {
+      lock.unlock();
+      cursus_health_t *health = nullptr;
+      cursus_error_free(cursus_consumer_health(source_, &health));
+      cursus_health_free(health);
+      lock.lock();
+    }
+  }
+
+  void stop_watching() {
+    const std::lock_guard lock(mutex_);
+    is_finished_ = true;
+    finished_.notify_one();
   }
 
   template <class Body>
@@ -362,10 +386,13 @@ private:
     return self->invoke(context, [&] { self->on_failure_(wrap(records), detail::exception_of(cause), call(context)); });
   }
 
+  cursus_consumer_t *source_ = nullptr;
   run_options options_;
   handler<Item> handle_;
   failure_callback<Item> on_failure_;
   std::mutex mutex_;
+  std::condition_variable finished_;
+  bool is_finished_ = false;
   /** The exception from any of the threads, which `work_on_threads` rethrows after joining them. */
   std::exception_ptr exception_;
   unique<cursus_run_t, cursus_run_free> run_;

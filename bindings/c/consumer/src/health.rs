@@ -6,6 +6,7 @@ use cursus_c_pointers::{Out, Required as _, Text, text};
 
 use crate::consumer::cursus_consumer_t;
 use crate::errors::{cursus_error_t, ffi_result};
+use crate::logging;
 
 /// A snapshot of a consumer's liveness and readiness. The caller must free it.
 pub struct cursus_health_t {
@@ -15,6 +16,8 @@ pub struct cursus_health_t {
 }
 
 /// Check the consumer's health. Sends no request, and also works after close. The caller must free the result.
+///
+/// While every thread of a run is in an abandoned call, this also delivers the queued messages to the log callback.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_health(
     consumer: Option<&cursus_consumer_t>,
@@ -22,7 +25,13 @@ pub extern "C" fn cursus_consumer_health(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let health = health.cleared("health")?;
-        let report = consumer.required("consumer")?.client().consumer()?.health();
+        let consumer = consumer.required("consumer")?.client().consumer()?;
+        let report = consumer.health();
+        if consumer.driver().is_out_of_threads()
+            && let Some(log) = logging::current()
+        {
+            log.flush();
+        }
         let reason = report.reason.as_deref().map(text);
         health.put(Some(Box::new(cursus_health_t { live: report.live, ready: report.ready, reason })));
         Ok(())

@@ -163,9 +163,10 @@ pub(crate) fn register_event(event: &Arc<OnceLock<EventFd>>) {
 /// these warnings are logged, to stderr: no broker has been usable for 10 seconds, an unacknowledged record blocks
 /// commits, a handler is stuck, or a shutdown left work unfinished.
 ///
-/// The callback runs only on application threads, inside poll, dispatch or any blocking function. Up to 1,000 messages
-/// are queued between such calls, and further ones are dropped. The previous callback may still be running on another
-/// thread when this returns, so keep its `user_data` valid.
+/// The callback runs only on application threads, inside poll, dispatch or any blocking function, and inside
+/// `cursus_consumer_health` if a run has no thread left. Up to 1,000 messages are queued between such calls, and further
+/// ones are dropped. The previous callback may still be running on another thread when this returns, so keep its
+/// `user_data` valid.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_log(
     level: Text<'_>,

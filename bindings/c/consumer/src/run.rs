@@ -261,7 +261,8 @@ pub extern "C" fn cursus_run_concurrency(run: Option<&cursus_run_t>) -> usize {
 /// then stays open, and the next run or poll delivers that record again.
 ///
 /// A handler that ignores its cancellation blocks only its own thread. The other threads keep working, and return from
-/// this function without waiting for that handler.
+/// this function without waiting for that handler. If every thread is blocked for "max_poll_interval_ms", the consumer
+/// is not live and stays out of its group until one is free.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_work(run: Option<&cursus_run_t>) -> Option<Box<cursus_error_t>> {
     let error = guard(|| run.required("run")?.work()).err()?;

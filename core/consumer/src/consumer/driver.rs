@@ -211,6 +211,12 @@ impl Driver {
         Run::start(self.0.shared(), policy, move |message| drop(consumer.send(message)))
     }
 
+    /// Returns true while every thread of a run is in an abandoned call, so that none is left to run callbacks.
+    #[doc(hidden)]
+    pub fn is_out_of_threads(&self) -> bool {
+        self.0.shared().delivery.statistics.is_out_of_threads()
+    }
+
     /// Returns true after [`Consumer::stop`]. Handlers or an iteration started after a stop end normally instead of
     /// failing, because a shutdown signal can arrive before the application's loop begins.
     pub fn was_stopped(&self) -> bool {

@@ -51,7 +51,13 @@ impl Consumer {
             (State::New | State::Closing, _) => None,
             _ => self.shared().delivery.statistics.is_stuck(settings.max_poll_interval()).then(|| {
                 let (name, limit) = (settings.spelled("max_poll_interval_ms"), settings.max_poll_interval_ms());
-                format!("the application has neither polled nor finished a handler call within {name}={limit}")
+                let mut reason =
+                    format!("the application has neither polled nor finished a handler call within {name}={limit}");
+                if self.driver().is_out_of_threads() {
+                    reason +=
+                        ", because every thread is in an abandoned call: make the handler return when it is cancelled";
+                }
+                reason
             }),
         }
     }

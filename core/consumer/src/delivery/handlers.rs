@@ -146,30 +146,41 @@ impl HandlerView<'_> {
     }
 
     /// Discards the rebalancing and poll-timeout errors, because no poll runs to return them while handlers consume.
-    /// After a poll timeout, it also asks the engine to rejoin the group.
+    /// Returns true after a poll timeout, which leaves the consumer outside its group until [`rejoin`](Self::rejoin).
     #[inline]
-    pub(crate) fn skip_poll_errors(&mut self) {
-        if self.inner.events.has_timeout() || !self.inner.events.stale().is_empty() {
+    pub(crate) fn skip_poll_errors(&mut self) -> bool {
+        let has_timeout = self.inner.events.has_timeout();
+        if has_timeout || !self.inner.events.stale().is_empty() {
             self.discard_poll_errors();
         }
+        has_timeout
+    }
+
+    pub(crate) fn rejoin(&mut self) {
+        self.requests.rejoin = true;
     }
 
     #[cold]
     fn discard_poll_errors(&mut self) {
         if self.inner.events.take_timeout().is_some() {
-            self.requests.rejoin = true;
+            self.notify();
             // Restart the poll-interval timer, or a handler that ignores its cancellation would exceed the interval
             // again right after the rejoin.
             self.inner.polls.restart_timer();
             self.inner.activity.have_handlers_stalled = true;
             let setting = self.config.spelling.spell("max_poll_interval_ms");
+            let remedy = if self.inner.activity.has_handler_timeout {
+                "make the handler and the failure callback return when they are cancelled"
+            } else {
+                "set a handler timeout"
+            };
             tracing::warn!(
                 target: "cursus_consumer::stalled",
                 "no handler returned within {setting}, so the running handlers were cancelled and the consumer \
-                 rejoins its group: set a handler timeout, or raise that setting"
+                 rejoins its group as soon as it can start a call: {remedy}, or raise that setting"
             );
         }
-        self.notifies |= !self.inner.events.take_stale().is_empty() || self.requests.rejoin;
+        self.notifies |= !self.inner.events.take_stale().is_empty();
     }
 
     /// Gives newly assigned partitions to the handlers once the assignment callback has returned. Returns all

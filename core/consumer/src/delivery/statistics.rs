@@ -103,8 +103,14 @@ impl Statistics {
         let (setting, limit) = (self.0.config.spelling.spell("max_poll_interval_ms"), limit.as_millis());
         let inner = self.0.lock();
         let (condition, remedy) = match inner.run {
+            Some(_) if inner.activity.is_out_of_threads => {
+                ("waiting for a thread", "make the handler return when it is cancelled")
+            }
             Some(_) if inner.activity.backoff.is_some() => {
                 ("in its handler or waiting", "repair what it waits for, or let the handler give up on it")
+            }
+            Some(_) if inner.activity.has_handler_timeout => {
+                ("in its handler or its retries", "make the handler faster, or allow fewer retries")
             }
             Some(_) => ("in its handler or its retries", "set a handler timeout, or allow fewer retries"),
             None => ("unacknowledged", "ack or nack every record"),
@@ -118,6 +124,10 @@ impl Statistics {
     /// Why the last run failed, unless the application has consumed since.
     pub(crate) fn failed_run(&self) -> Option<String> {
         self.0.lock_keeping_leases().polls.failed_run.clone()
+    }
+
+    pub(crate) fn is_out_of_threads(&self) -> bool {
+        self.0.lock_keeping_leases().activity.is_out_of_threads
     }
 
     pub(crate) fn activity(&self) -> Activity {

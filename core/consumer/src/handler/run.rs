@@ -152,6 +152,8 @@ impl Run {
             scheduler: Mutex::new(Scheduler::new(shared.clone(), policy)),
             send: Box::new(send),
         });
+        let has_handler_timeout = state.policy.options.handler_timeout.is_some();
+        delivery.handlers.access(|view| view.activity().has_handler_timeout = has_handler_timeout);
         state.request(EngineRequests { refetch, ..EngineRequests::default() });
         shared.environment.runtime.spawn(state.clone().supervise(delivery.polls.begin_wait()));
         Ok(Self(state))

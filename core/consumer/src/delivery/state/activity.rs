@@ -18,6 +18,9 @@ pub(crate) struct Activity {
     pub(crate) is_failing: bool,
     /// The handlers exceeded `max_poll_interval_ms`, and no call has finished since.
     pub(crate) have_handlers_stalled: bool,
+    /// Every thread of the run is in an abandoned call.
+    pub(crate) is_out_of_threads: bool,
+    pub(crate) has_handler_timeout: bool,
     pub(crate) rebalance_seconds: Histogram,
     /// The first assignment is complete.
     pub(crate) has_run: bool,

@@ -95,6 +95,8 @@ pub(super) struct Scheduler {
     queue_timers: QueueTimers,
     /// A call of `next_event` found nothing, so its caller must be woken when there is an event.
     is_awaited: bool,
+    /// The consumer has left its group after a poll timeout.
+    must_rejoin: bool,
     /// The result of the run. Once it is set, no further record is started, and the run ends when the last job has
     /// exited.
     result: Option<Result<()>>,
@@ -137,6 +139,7 @@ impl Scheduler {
             timers: TimerTable::default(),
             queue_timers: QueueTimers::default(),
             is_awaited: false,
+            must_rejoin: false,
             result: None,
             failure: None,
             is_detached: false,
@@ -164,7 +167,8 @@ impl Scheduler {
             self.review_waiting(view);
         }
         self.reconcile(view);
-        view.set_running(self.slots.len(), false, self.now);
+        view.set_running(self.busy_calls(), false, self.now);
+        view.activity().is_out_of_threads = self.slots.len() == 0 && self.busy_calls() > 0;
         view.activity().handlers_in_flight = self.slots.len() as u64;
         if self.result.is_some()
             && self.slots.len() == 0
@@ -180,7 +184,19 @@ impl Scheduler {
             self.is_awaited = false;
             view.notify();
         }
+        // Without a free thread, the consumer would take partitions from the members that can handle them.
+        if self.must_rejoin && (self.is_awaited || self.is_detached) {
+            self.must_rejoin = false;
+            view.rejoin();
+        }
         result
+    }
+
+    /// The calls that keep the poll-interval timer running. Abandoned ones count while the run needs a thread and has none.
+    #[inline]
+    fn busy_calls(&self) -> usize {
+        let abandoned = if self.is_awaited || self.result.is_some() { 0 } else { self.slots.abandoned_count() };
+        self.slots.len() + abandoned
     }
 
     /// Whether a new job may find a call to make. If it is too early for that, sets the timer.
@@ -248,7 +264,7 @@ impl Scheduler {
         if let Err(error) = view.check_open() {
             return self.on_closing(error, view);
         }
-        view.skip_poll_errors();
+        self.must_rejoin |= view.skip_poll_errors();
         if self.version != Some(view.version()) {
             self.update_queues(view);
         }
@@ -498,7 +514,7 @@ impl Scheduler {
             }
             let calls = self.end_lease(&mut slot, view) + 1;
             slot.record_calls(Turn { calls, took: now - slot.since }, view.activity());
-            view.set_running(self.slots.len(), true, now);
+            view.set_running(self.busy_calls(), true, now);
             let outcome = Outcome::Cancelled(slot.cancellation.reason().expect("only cancelled calls are abandoned"));
             self.settle(slot.item, outcome, now - slot.since, view);
             self.advance(epoch, view);
@@ -660,7 +676,13 @@ impl Scheduler {
 
     /// Records the outcome of a job's call, and returns its next record or batch. `None` ends the job.
     pub(super) fn finish(&mut self, work: &Work, outcome: Outcome, view: &mut HandlerView<'_>) -> Option<Work> {
-        let mut slot = self.slots.remove(work.slot)?;
+        let Some(mut slot) = self.slots.remove(work.slot) else {
+            // An abandoned call has returned, which is progress. After the run's end, the timer belongs to polls.
+            if !self.is_detached {
+                view.set_running(self.busy_calls(), true, self.now);
+            }
+            return None;
+        };
         let (epoch, was_called) = (slot.item.epoch(), !matches!(outcome, Outcome::NotStarted));
         if slot.is_suspended {
             self.gate.on_resumed(was_called, self.now);
