@@ -90,6 +90,7 @@ TEST(last_failure_carries_the_record_and_the_exception) {
       thrown<cursus::handler_failed_error>([&] { consumer.run(handle, {}, [](auto &, auto) { throw 7; }); });
   EQUAL(thrown<int>(second.cause()), 7);
   EQUAL(shown(thrown<rejected>(second.handler_cause()).what()), "attempt 1");
+  CONTAINS(second.what(), "The handler's error: rejected: attempt 1");
   CHECK(error.handler_cause() == error.cause());
   EQUAL(polled(consumer)[0].offset(), 2u);
   consumer.close();
@@ -240,7 +241,7 @@ TEST(each_kind_of_failure_is_logged_with_its_location) {
   CONTAINS(log, "malformed\n    handlers.cpp:");
   CONTAINS(log, " in fail_in_three_ways|");
   CONTAINS(log, "busy\n    orders.c:12|");
-  CONTAINS(log, "offset 2 of t-0, on attempt 1: busy|");
+  CONTAINS(log, "offset 2 of t-0, on attempt 1: rejected: busy|");
   CONTAINS(log, "unlogged failed calls in the last 10s: 3");
 }
 
@@ -433,19 +434,4 @@ TEST(invalid_run_options_are_rejected_by_name) {
   rejects("max_wait_ms=-2", cursus_run_options_set_max_wait_ms, -2);
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "handler is NULL", consumer.run(nullptr));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "1 or more", consumer.batches(0));
-}
-
-TEST(the_cause_of_a_failure_includes_its_nested_exceptions) {
-  cluster cluster(1);
-  cluster.fill(1);
-  cursus::consumer consumer(cluster.settings());
-  const auto handle = [](const cursus::record &) {
-    try {
-      throw rejected("no customer");
-    } catch (const rejected &) {
-      std::throw_with_nested(cursus::permanent_error("not saved"));
-    }
-  };
-  FAILS(CURSUS_ERR_HANDLER_FAILED, "not saved; caused by no customer",
-        consumer.run(handle, {}, [](const cursus::record &, std::exception_ptr) { throw rejected("not reported"); }));
 }

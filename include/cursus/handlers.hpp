@@ -19,6 +19,7 @@
 #include <utility>
 #include <vector>
 
+#include "causes.hpp"
 #include "records.hpp"
 #include "run_options.hpp"
 
@@ -164,34 +165,14 @@ struct with_optional_call : std::function<void(Arguments..., const call &)> {
   }
 };
 
-/** Describes the causes that `std::throw_with_nested` has attached to an exception. */
-inline std::string nested_causes(std::exception_ptr outer) {
-  std::exception_ptr cause;
-  try {
-    if (outer) std::rethrow_exception(outer);
-  } catch (const std::nested_exception &wrapper) {
-    cause = wrapper.nested_ptr();
-  } catch (...) {
-    // It wraps nothing.
-  }
-  if (!cause) return {};
-  try {
-    std::rethrow_exception(cause);
-  } catch (const std::exception &exception) {
-    return "; caused by " + (exception.what() + nested_causes(cause));
-  } catch (...) {
-    return "; caused by an exception that is not a std::exception";
-  }
-}
-
 /**
  * Runs a handler. If it throws, fails the call and attaches the exception with `cursus_call_fail_with`. Throws only if
  * a predicate of `options` does.
  */
 template <class Body>
 bool fail_on_exception(cursus_call_t *context, const run_options &options, Body body) {
-  const auto fail = [&](const char *message) {
-    const std::string cause = (message ? message : "") + nested_causes(std::current_exception());
+  const auto fail = [&] {
+    const std::string cause = describe(std::current_exception());
     return cursus_call_fail_with(context, cause.c_str(),
                                  new (std::nothrow) std::exception_ptr(std::current_exception()),
                                  [](void *payload) { delete static_cast<std::exception_ptr *>(payload); });
@@ -201,24 +182,24 @@ bool fail_on_exception(cursus_call_t *context, const run_options &options, Body 
   } catch (const unavailable_error &exception) {
     call(context).set_location(exception.where());
     cursus_call_fail_unavailable(context, exception.delay() ? exception.delay()->milliseconds() : -1, exception.what());
-    return fail(exception.what());
+    return fail();
   } catch (const permanent_error &exception) {
     call(context).set_location(exception.where());
     cursus_call_fail_permanently(context, exception.what());
-    return fail(exception.what());
+    return fail();
   } catch (const retry_after_error &exception) {
     call(context).set_location(exception.where());
     cursus_call_retry_after(context, exception.delay().milliseconds(), exception.what());
-    return fail(exception.what());
+    return fail();
   } catch (const std::exception &exception) {
     if (options.unavailable_on && options.unavailable_on(exception)) {
       cursus_call_fail_unavailable(context, -1, exception.what());
     } else if (options.permanent_on && options.permanent_on(exception)) {
       cursus_call_fail_permanently(context, exception.what());
     }
-    return fail(exception.what());
+    return fail();
   } catch (...) {
-    return fail("the handler or failure callback threw an exception that is not a std::exception");
+    return fail();
   }
 }
 
