@@ -76,7 +76,8 @@ private:
 
 /**
  * A handler or failure callback throws this if a dependency is down and the record is fine. The record waits, and is
- * retried with backoff. It spends no attempt and is not given up.
+ * retried with backoff. It spends no attempt and is not given up. The same applies if `std::throw_with_nested` wraps
+ * it in exceptions that are not classified themselves.
  */
 class unavailable_error : public detail::located_error {
 public:
@@ -166,6 +167,31 @@ struct with_optional_call : std::function<void(Arguments..., const call &)> {
 };
 
 /**
+ * Fails the call as unavailable if a nested cause of the current exception is an outage. The outermost classified cause
+ * decides, so a permanent error hides the outage that it wraps.
+ */
+inline void report_nested_outage(cursus_call_t *context, const run_options &options) {
+  for (const auto &cause : cause_chain(nested_cause(std::current_exception()))) {
+    try {
+      std::rethrow_exception(cause);
+    } catch (const unavailable_error &outage) {
+      cursus_call_fail_unavailable(context, outage.delay() ? outage.delay()->milliseconds() : -1, outage.what());
+      return;
+    } catch (const located_error &) {
+      return;
+    } catch (const std::exception &exception) {
+      if (options.unavailable_on && options.unavailable_on(exception)) {
+        cursus_call_fail_unavailable(context, -1, exception.what());
+        return;
+      }
+      if (options.permanent_on && options.permanent_on(exception)) return;
+    } catch (...) {
+      // The predicates cannot see this cause, but it may wrap another.
+    }
+  }
+}
+
+/**
  * Runs a handler. If it throws, fails the call and attaches the exception with `cursus_call_fail_with`. Throws only if
  * a predicate of `options` does.
  */
@@ -196,9 +222,12 @@ bool fail_on_exception(cursus_call_t *context, const run_options &options, Body 
       cursus_call_fail_unavailable(context, -1, exception.what());
     } else if (options.permanent_on && options.permanent_on(exception)) {
       cursus_call_fail_permanently(context, exception.what());
+    } else {
+      report_nested_outage(context, options);
     }
     return fail();
   } catch (...) {
+    report_nested_outage(context, options);
     return fail();
   }
 }
