@@ -435,3 +435,21 @@ TEST(invalid_run_options_are_rejected_by_name) {
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "handler is NULL", consumer.run(nullptr));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "1 or more", consumer.batches(0));
 }
+
+TEST(move_only_callables_are_accepted) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings());
+  cursus::run_options options;
+  options.unavailable_on = [calls = std::make_unique<int>()](const std::exception &) { return ++*calls == 1; };
+  options.permanent_on = std::function<bool(const std::exception &)>();
+  CHECK(!options.permanent_on);
+  options.permanent_on = [answer = std::make_unique<bool>(true)](auto &) { return *answer; };
+  consumer.run(
+      [calls = std::make_unique<int>()](const cursus::record &) mutable { throw rejected(shown(++*calls)); }, options,
+      [&, expected = std::make_unique<std::string>("2")](auto &, std::exception_ptr cause, const cursus::call &) {
+        EQUAL(thrown<rejected>(cause).what(), *expected);
+        consumer.stop();
+      });
+  EQUAL(cluster.committed(), 1u);
+}

@@ -144,7 +144,7 @@ private:
 
 namespace detail {
 
-/** A `std::function` that also accepts a target without the trailing `const call &` parameter. */
+/** A `std::function` that also accepts a move-only target, and one without the trailing `const call &` parameter. */
 template <class... Arguments>
 struct with_optional_call : std::function<void(Arguments..., const call &)> {
   using base = std::function<void(Arguments..., const call &)>;
@@ -155,11 +155,11 @@ struct with_optional_call : std::function<void(Arguments..., const call &)> {
     if constexpr (std::is_invocable_v<Target &, Arguments..., const call &>) {
       static_assert(std::is_void_v<std::invoke_result_t<Target &, Arguments..., const call &>>,
                     "a handler or failure callback must return void: throw an exception to report a failure");
-      base::operator=(std::move(target));
+      base::operator=(copyable(std::move(target)));
     } else {
       static_assert(std::is_void_v<std::invoke_result_t<Target &, Arguments...>>,
                     "a handler or failure callback must return void: throw an exception to report a failure");
-      if (std::function<void(Arguments...)> inner = std::move(target)) {
+      if (std::function<void(Arguments...)> inner = copyable(std::move(target))) {
         base::operator=([inner = std::move(inner)](Arguments... arguments, const call &) { inner(arguments...); });
       }
     }

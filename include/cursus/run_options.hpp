@@ -95,9 +95,9 @@ struct run_options {
    * `permanent_error` or a `retry_after_error`. If it throws, the run is aborted and that exception is rethrown.
    * If an exception is not classified, this also sees its nested causes, up to the first one that is.
    */
-  std::function<bool(const std::exception &)> unavailable_on{};
+  detail::predicate unavailable_on{};
   /** Like `unavailable_on`, which is asked first, for exceptions to treat like `permanent_error`. */
-  std::function<bool(const std::exception &)> permanent_on{};
+  detail::predicate permanent_on{};
   /**
    * How many records the run may give up for each one that it handles, such as 0.02. The run and each topic save up to
    * 1,000 times the ratio. Giving up a record needs the savings of both, or else counts towards

@@ -5,6 +5,8 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
+#include <exception>
+#include <functional>
 #include <initializer_list>
 #include <iterator>
 #include <limits>
@@ -30,6 +32,31 @@ struct freed {
 };
 template <class T, void (*Free)(T *)>
 using unique = std::unique_ptr<T, freed<T, Free>>;
+
+namespace detail {
+
+/** Returns a callable that `std::function` accepts. If `target` cannot be copied, the copies of the result share it. */
+template <class Target>
+auto copyable(Target target) {
+  if constexpr (std::is_copy_constructible_v<Target>) {
+    return target;
+  } else {
+    return [shared = std::make_shared<Target>(std::move(target))](auto &&...arguments) -> decltype(auto) {
+      return (*shared)(std::forward<decltype(arguments)>(arguments)...);
+    };
+  }
+}
+
+/** A `std::function` that classifies an exception, and also accepts a move-only target. */
+struct predicate : std::function<bool(const std::exception &)> {
+  using base = std::function<bool(const std::exception &)>;
+
+  predicate(std::nullptr_t = nullptr) {}
+  template <class Target, class = std::enable_if_t<std::is_invocable_r_v<bool, Target &, const std::exception &>>>
+  predicate(Target target) : base(copyable(std::move(target))) {}
+};
+
+}  // namespace detail
 
 /** A snapshot of statistics. Read it with C accessors such as `cursus_stats_records(stats.get())`. */
 using statistics = unique<cursus_stats_t, cursus_stats_free>;

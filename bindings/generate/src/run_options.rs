@@ -143,9 +143,9 @@ const CPP_PREDICATES: &str = "  /**
    * `permanent_error` or a `retry_after_error`. If it throws, the run is aborted and that exception is rethrown.
    * If an exception is not classified, this also sees its nested causes, up to the first one that is.
    */
-  std::function<bool(const std::exception &)> unavailable_on{};
+  detail::predicate unavailable_on{};
   /** Like `unavailable_on`, which is asked first, for exceptions to treat like `permanent_error`. */
-  std::function<bool(const std::exception &)> permanent_on{};
+  detail::predicate permanent_on{};
 ";
 
 pub(crate) fn cpp() -> String {
