@@ -50,9 +50,9 @@ include_directories(${CMAKE_CURRENT_BINARY_DIR})
 
 # Each test runs in its own process.
 set(sources arguments.cpp embedded.cpp environment.cpp events.cpp handlers.cpp handover.cpp lifecycle.cpp monitoring.cpp
-  polling.cpp processes.cpp protocols.cpp security.cpp stop.cpp testing.cpp threads.cpp versions.cpp)
+  polling.cpp processes.cpp promises.cpp protocols.cpp security.cpp stop.cpp testing.cpp threads.cpp versions.cpp)
 if(WIN32)
-  set(sources arguments.cpp events.cpp handlers.cpp polling.cpp security.cpp)
+  set(sources arguments.cpp events.cpp handlers.cpp polling.cpp promises.cpp security.cpp)
 endif()
 add_executable(tests main.cpp ${sources})
 # Compiling the sources together parses the headers and instantiates their templates only once.
@@ -108,6 +108,9 @@ endforeach()
 add_library(cxx20 OBJECT EXCLUDE_FROM_ALL polling.cpp)
 add_dependencies(variants cxx20)
 set_target_properties(cxx20 PROPERTIES CXX_STANDARD 20 CXX_EXTENSIONS OFF)
+add_library(no_rtti OBJECT EXCLUDE_FROM_ALL ../examples/service.cpp)
+add_dependencies(variants no_rtti)
+target_compile_options(no_rtti PRIVATE -fno-rtti)
 
 # Complete programs in the documentation.
 set(shown ${CMAKE_CURRENT_BINARY_DIR}/readme)

@@ -26,7 +26,11 @@ inline std::map<std::string, void (*)()> &tests() {
   static const bool name##_is_known = (tests()[#name] = name, true); \
   static void name()
 
+/** The row of a table test that this thread checks, if any. */
+inline thread_local const char *current_row = nullptr;
+
 [[noreturn]] inline void fail(const char *file, int line, const std::string &what) {
+  if (current_row) std::fprintf(stderr, "in the row for %s:\n", current_row);
   std::fprintf(stderr, "%s:%d: %s\n", file, line, what.c_str());
   std::exit(1);
 }
