@@ -5,6 +5,11 @@
 
 #pragma once
 
+// MSVC reports its standard in `_MSVC_LANG`, and by default not in `__cplusplus`.
+#if __cplusplus < 201703L && !(defined(_MSVC_LANG) && _MSVC_LANG >= 201703L)
+#error "cursus_consumer.hpp needs C++17 or later: compile with -std=c++17 or /std:c++17, or include cursus_consumer.h"
+#else
+
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -519,3 +524,5 @@ runner<Item>::runner(consumer &source, handler<Item> handle, const run_options &
 }
 
 }  // namespace cursus
+
+#endif

@@ -94,6 +94,16 @@ if(WIN32)
   return()
 endif()
 
+# An old standard gets one diagnostic from the C++ header, and none from the C header.
+add_test(NAME an_old_standard_gets_one_error COMMAND sh -ec "
+  echo '#include <cursus_consumer.h>' >old_standard.cpp
+  \"$@\" old_standard.cpp
+  echo '#include <cursus_consumer.hpp>' >>old_standard.cpp
+  \"$@\" old_standard.cpp 2>&1 | grep 'error:' >old_standard.log
+  grep -e -std=c++17 old_standard.log
+  test $(wc -l <old_standard.log) -eq 1"
+  sh ${CMAKE_CXX_COMPILER} -std=c++11 -fsyntax-only -I${PROJECT_SOURCE_DIR}/../../include)
+
 # The programs that only `make test-variants` builds. It runs the tests that have the label `variant`.
 add_custom_target(variants)
 
