@@ -13,6 +13,10 @@ from cursus_consumer._native import Job
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
+_NO_FREE_THREAD = (
+    "the event loop's default executor had none free within handler_timeout, or was shut down. "
+    "Give its functions timeouts, or give it more threads"
+)
 
 
 async def to_thread(function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
@@ -24,30 +28,42 @@ async def to_thread(function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.
 
     Each handler call gets a thread. The loop's default executor is used instead if the program has set one, under other
     event loops such as uvloop, and for a call's concurrent functions beyond four. Time in which a call only waits for
-    a thread does not count towards `handler_timeout`.
+    a thread does not count towards `handler_timeout`. If the executor makes no progress for that long, this raises
+    `UnavailableError`, and the call fails with that error even if it catches it.
     """
+    call = partial(copy_context().run, function, *args, **kwargs)
+    threads = run_threads.get(None)
+    job = current_job.get(None)
     start = Start()
     try:
-        running: asyncio.Future[_T] = _submit(start, partial(copy_context().run, function, *args, **kwargs))
-        try:
-            await asyncio.wait([running])
-        except asyncio.CancelledError:
-            if not start.cancel():
-                while not running.done():
-                    with suppress(asyncio.CancelledError):
-                        await asyncio.wait([running])
-            # This also keeps the event loop from logging the function's error as never retrieved.
-            running.cancel()
-            raise
+        running: asyncio.Future[_T]
+        if threads is None or not isinstance(job, Job):
+            running = _submit_outside_run(start, call)
+            await _wait(start, running)
+        else:
+            running = threads.submit(job, start, call)
+            await _wait(start, running)
+            if running.cancelled():
+                raise threads.refuse(job, _NO_FREE_THREAD)
         return running.result()
     finally:
         # The executor may have refused or dropped the function.
         start.cancel()
 
 
-def _submit(start: Start, call: Callable[[], Any]) -> "asyncio.Future[Any]":
-    threads, job = run_threads.get(None), current_job.get(None)
-    if threads is not None and isinstance(job, Job):
-        return threads.submit(job, start, call)
+def _submit_outside_run(start: Start, call: Callable[[], Any]) -> "asyncio.Future[Any]":
     loop = asyncio.get_running_loop()
     return loop.run_in_executor(None, lambda: call() if start.set_running_or_notify_cancel() else None)
+
+
+async def _wait(start: Start, running: "asyncio.Future[Any]") -> None:
+    try:
+        await asyncio.wait([running])
+    except asyncio.CancelledError:
+        if not start.cancel():
+            while not running.done():
+                with suppress(asyncio.CancelledError):
+                    await asyncio.wait([running])
+        # This also keeps the event loop from logging the function's error as never retrieved.
+        running.cancel()
+        raise

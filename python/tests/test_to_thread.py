@@ -4,11 +4,20 @@ import asyncio
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from threading import Barrier, Event, current_thread
 
 import pytest
 from conftest import Run
-from cursus_consumer import AsyncConsumer, HandlerFailedError, Record, TimedOutError, handler_context, to_thread
+from cursus_consumer import (
+    AsyncConsumer,
+    HandlerFailedError,
+    PermanentError,
+    Record,
+    TimedOutError,
+    handler_context,
+    to_thread,
+)
 from cursus_consumer._handlers import executors
 from cursus_consumer.testing import EmbeddedCluster
 from support import SETTINGS, SHORT_TIMEOUT, TIMEOUT, until
@@ -79,9 +88,9 @@ def test_cancellation_waits_for_a_started_call_and_skips_a_queued_one(run: Run) 
     run(main())
 
 
-def job_of(cluster: EmbeddedCluster, records: int) -> AsyncConsumer:
+def job_of(cluster: EmbeddedCluster, records: int, **settings) -> AsyncConsumer:
     cluster.produce("orders", ["x"] * records, partition=0)
-    return AsyncConsumer(brokers=cluster.brokers, stop_at_end=True, **SETTINGS)
+    return AsyncConsumer(brokers=cluster.brokers, stop_at_end=True, **SETTINGS, **settings)
 
 
 def own_threads() -> list[threading.Thread]:
@@ -151,6 +160,124 @@ def test_a_call_does_not_time_out_in_the_queue_of_the_programs_executor(
     run(main())
     assert threads == ["program_0"] * 3
     assert caplog.text.count("loop.set_default_executor") == 1
+
+
+async def eventually(condition):
+    while not condition():
+        await asyncio.sleep(0.01)
+
+
+@contextmanager
+def hung_executor():
+    """Give the running loop a default executor whose only thread is busy until the yielded event is set."""
+    is_free = Event()
+    with ThreadPoolExecutor(1) as executor:
+        asyncio.get_running_loop().set_default_executor(executor)
+        executor.submit(is_free.wait, 2 * TIMEOUT)
+        try:
+            yield is_free
+        finally:
+            is_free.set()
+
+
+def test_a_hung_executor_ends_readiness_and_then_liveness(cluster):
+    job = job_of(cluster, 3, handler_timeout_ms="500", max_poll_interval_ms=3000)
+    attempts, reasons = [], []
+
+    async def main():
+        with hung_executor() as is_free:
+            running = asyncio.create_task(job.run(lambda _: to_thread(attempts.append, handler_context().attempt)))
+            await eventually(lambda: reasons.append(job.health().reason or "") or not job.health().live)
+            assert any("to_thread got no thread" in reason for reason in reasons)
+            is_free.set()
+            await running
+
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT))
+    assert (set(attempts), job.reached_end) == ({1}, True)
+
+
+@pytest.mark.parametrize("caller", ["handler", "on_failure"])
+@pytest.mark.parametrize("reaction", ["ignore", "blame the record"])
+def test_a_function_that_got_no_thread_costs_no_record(cluster, caller, reaction):
+    job, written = job_of(cluster, 1), []
+
+    async def main():
+        async def write(record, *_):
+            try:
+                await to_thread(written.append, record.offset)
+            except Exception:
+                is_free.set()
+                if reaction == "blame the record":
+                    raise PermanentError from None
+
+        with hung_executor() as is_free:
+            if caller == "handler":
+                await job.run(write, handler_timeout=0.2, max_retries=0)
+            else:
+                await job.run(lambda _: 1 / 0, on_failure=write, handler_timeout=0.2)
+
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT))
+    assert (written, job.reached_end) == ([0], True)
+
+
+def test_a_long_queue_that_moves_fails_no_call(cluster):
+    job = job_of(cluster, 30)
+
+    async def handle(_):
+        await asyncio.gather(*(to_thread(time.sleep, SHORT_TIMEOUT / 50) for _ in range(2)))
+
+    async def main():
+        with ThreadPoolExecutor(1) as executor:
+            asyncio.get_running_loop().set_default_executor(executor)
+            await job.run(handle, ordering="none", concurrency=30, handler_timeout=SHORT_TIMEOUT)
+
+    asyncio.run(main())
+    assert (job.reached_end, job.stats().handler_failures) == (True, 0)
+
+
+@pytest.mark.parametrize("moment", ["before", "while queued"])
+def test_an_executor_that_is_shut_down_costs_no_record(cluster, run, moment):
+    job, attempts = job_of(cluster, 1), []
+
+    async def main():
+        loop = asyncio.get_running_loop()
+        is_free, closed = Event(), ThreadPoolExecutor(1)
+        closed.submit(is_free.wait, TIMEOUT)
+
+        async def handle(_):
+            if handler_context().waited:
+                loop.set_default_executor(replacement)
+            elif moment == "before":
+                closed.shutdown(wait=False)
+            else:
+                loop.call_soon(lambda: closed.shutdown(wait=False, cancel_futures=True))
+            await to_thread(attempts.append, handler_context().attempt)
+
+        with closed, ThreadPoolExecutor(1) as replacement:
+            loop.set_default_executor(closed)
+            try:
+                await job.run(handle, retry_backoff=0.01)
+            finally:
+                is_free.set()
+                await job.close()
+
+    run(main())
+    assert attempts == [1]
+
+
+def test_a_stop_ends_a_run_whose_executor_is_hung(cluster, run):
+    job, given_up = job_of(cluster, 3), []
+
+    async def handle(_):
+        job.stop(2 * TIMEOUT)
+        await to_thread(int)
+
+    async def main():
+        with hung_executor():
+            await job.run(handle, handler_timeout=0.2, on_failure=lambda *call: given_up.append(call))
+
+    run(main())
+    assert (given_up, job.reached_end, any(cluster.committed("children", "orders").values())) == ([], False, False)
 
 
 def test_a_running_function_times_out_while_its_sibling_is_queued(cluster: EmbeddedCluster, run: Run) -> None:

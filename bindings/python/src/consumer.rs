@@ -24,7 +24,7 @@ use crate::logging;
 use crate::partition::{AssignmentArg, PartitionArg, PartitionsArg, TopicPartition, TopicsArg};
 use crate::runner::Runner;
 use crate::runtime::{enter, is_finalizing};
-use crate::settings::{secret, settings};
+use crate::settings::{handler_timeout, secret, settings};
 use crate::shared::Shared;
 use crate::{monitoring, statistics};
 
@@ -113,8 +113,10 @@ impl BaseConsumer {
         // Import this now, because the process may have no descriptor left when a callback returns.
         py.import("cursus_consumer._callbacks")?;
         let client = Arc::new(Client::new(self::settings(py, settings)?).or_raise(py)?);
+        let handler_timeout = handler_timeout(settings)?;
         let (on_assigned, on_revoked, on_lost, time_slice) = Default::default();
-        let shared = Arc::new(Shared { client, on_assigned, on_revoked, on_lost, deserializers, time_slice });
+        let shared =
+            Arc::new(Shared { client, on_assigned, on_revoked, on_lost, deserializers, time_slice, handler_timeout });
         Ok(Self { shared, entered: AtomicBool::new(false) })
     }
 

@@ -1,6 +1,7 @@
 //! The state that a consumer shares with its iterators and pollers, and the blocking poll loop.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cursus_bindings_common::callbacks::RebalanceEvent;
 use cursus_bindings_common::poll::source::PollSource;
@@ -29,6 +30,8 @@ pub(crate) struct Shared {
     pub(crate) on_lost: Callback,
     pub(crate) deserializers: DeserializersRef,
     pub(crate) time_slice: TimeSlice,
+    /// The timeout of each run that does not pass one.
+    pub(crate) handler_timeout: Option<Duration>,
 }
 
 impl Shared {

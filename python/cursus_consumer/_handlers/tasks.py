@@ -14,6 +14,7 @@ from cursus_consumer._handlers.failures import CallNotes
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._handlers.turns import Turns
 from cursus_consumer._native import Job
+from cursus_consumer.errors import UnavailableError
 
 # Keeps handler tasks from being garbage collected. The event loop holds only weak references, and a task that ignores
 # its cancellation outlives the `run` call that started it.
@@ -35,7 +36,8 @@ class TaskRun(BaseRun):
         """
         uncancelled: dict[int, asyncio.Task[None]] = {}
         working: dict[int, tuple[Job, Work]] = {}
-        turns, threads = Turns(), RunThreads()
+        turns = Turns()
+        threads = RunThreads(self.runner.handler_timeout)
         self._variables.run(run_threads.set, threads)
         self.runner.watch_event_loop()
 
@@ -43,13 +45,14 @@ class TaskRun(BaseRun):
             _all_tasks.discard(task)
             uncancelled.pop(job.id, None)
             del working[job.id]
+            threads.refusals.pop(job, None)
             job.release()
 
         try:
             with self:
                 while (event := await next_event()) is not None:
                     if isinstance(event, Job):
-                        work: Any = self._work(event, turns)
+                        work: Any = self._work(event, turns, threads.refusals)
                         working[event.id] = event, work
                         task = asyncio.create_task(self._work_or_interrupt(event, work), name="cursus-handler")
                         uncancelled[event.id] = task
@@ -93,7 +96,7 @@ class TaskRun(BaseRun):
             self.interrupt(job, error)
 
     @coroutine
-    def _work(self, job: Job, turns: Turns) -> Work:
+    def _work(self, job: Job, turns: Turns, refusals: dict[Job, UnavailableError]) -> Work:
         handler = self.handler
         while True:
             try:
@@ -105,8 +108,10 @@ class TaskRun(BaseRun):
                         result = yield from result  # type: ignore[misc]
                     if result is not None:
                         yield from _complete(result, self.search_width)
+                    if refusals and job in refusals:
+                        raise refusals[job]
             except (Exception, asyncio.CancelledError) as error:
-                self.call_failed(job, (yield from _as_failure(job, error)))
+                self.call_failed(job, (yield from _as_failure(job, error, refusals)))
                 continue
             match job.action:
                 case "yield":
@@ -114,18 +119,20 @@ class TaskRun(BaseRun):
                         job.take_whole_slice()
                 case "report":
                     yield NEW_CONTEXT
-                    yield from self._report(job, self.take_errors(job).cause)
+                    yield from self._report(job, self.take_errors(job).cause, refusals)
                 case "fail":
                     self.fail(job)
                 case _:
                     return
 
-    async def _report(self, job: Job, cause: Exception) -> None:
+    async def _report(self, job: Job, cause: Exception, refusals: dict[Job, UnavailableError]) -> None:
         assert self.on_failure is not None
         try:
             await _complete(self.on_failure(job.item, cause), self.search_width)
+            if job in refusals:
+                raise refusals[job]
         except (Exception, asyncio.CancelledError) as error:
-            self.call_failed(job, await _as_failure(job, error), cause)
+            self.call_failed(job, await _as_failure(job, error, refusals), cause)
         else:
             job.finish()
 
@@ -140,10 +147,15 @@ async def _complete(result: object, width: int) -> None:
     reject_deferred(result, width)
 
 
-async def _as_failure(job: Job, error: Exception | asyncio.CancelledError) -> Exception:
-    """Convert a cancellation that the run did not cause, such as that of an awaited future, to an ordinary error."""
+async def _as_failure(
+    job: Job, error: Exception | asyncio.CancelledError, refusals: dict[Job, UnavailableError]
+) -> Exception:
+    """Return the error to report for a failed call.
+
+    A cancellation that the run did not cause, such as that of an awaited future, becomes an ordinary error.
+    """
     if isinstance(error, Exception):
-        return error
+        return refusals.pop(job, error)
     # At event loop shutdown, all tasks are cancelled together. Yield once, so that the task in `run` can cancel the
     # jobs first. Otherwise this cancellation would count as a failure and `on_failure` would be called.
     await asyncio.sleep(0)
@@ -153,4 +165,4 @@ async def _as_failure(job: Job, error: Exception | asyncio.CancelledError) -> Ex
         "the handler or on_failure raised CancelledError, although the consumer had not cancelled it"
     )
     failure.__cause__ = error
-    return failure
+    return refusals.pop(job, failure)
