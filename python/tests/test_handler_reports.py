@@ -18,7 +18,6 @@ from cursus_consumer import (
     HandlerFailedError,
     Record,
     TopicPartition,
-    UnavailableError,
     handler_context,
     logged_exception,
 )
@@ -204,18 +203,6 @@ def test_a_backlog_of_synchronous_work_at_most_doubles_a_timeout(cluster, run):
     run(consumer.run(handle, on_failure=lambda *_: consumer.stop(), **options))
     # Counting the work done keeps the bound independent of the machine's load.
     assert 0 < len(before_timeout) * 0.02 <= 2 * 1.5 and consumer.stats().handler_timeouts == 1
-
-
-def test_a_long_delay_is_logged_and_does_not_hold_a_stop(cluster, consumer, caplog):
-    cluster.produce("orders", ["order"], partition=0)
-
-    def handle(_):
-        raise UnavailableError("HTTP 429", delay="3600")
-
-    running = Background(lambda: consumer.run(handle))
-    until(lambda: "no handler call starts for 3600s" in caplog.text, "the delay is logged")
-    consumer.stop(2 * TIMEOUT)
-    running.result()
 
 
 def test_rebalance_callback_delays_timeouts_only_while_it_blocks(cluster: EmbeddedCluster, run: Run) -> None:

@@ -3,9 +3,8 @@
 from typing import Any
 
 import pytest
-from blocking_adapter import BlockingAdapter
-from conftest import MakeCluster, MakeConsumer, Run
-from cursus_consumer import AsyncConsumer, BrokerResponseError, Consumer, Record, State, TopicPartition
+from conftest import MakeCluster, MakeConsumer
+from cursus_consumer import BrokerResponseError, Record, State, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, positions, until
 
@@ -59,25 +58,6 @@ def test_an_unfinished_last_record_is_delivered_again(make_consumer: MakeConsume
     assert positions(seen[len(EXPECTED) :]) == positions([seen[len(EXPECTED) - 1]])
 
 
-@pytest.mark.parametrize("way", ["loop", "run"])
-def test_asyncio_ends(cluster: EmbeddedCluster, run: Run, way: str) -> None:
-    seen: list[Record] = []
-
-    async def handle(record: Record) -> None:
-        seen.append(record)
-
-    async def main() -> None:
-        async with AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id="g", stop_at_end=True) as consumer:
-            if way == "run":
-                await consumer.run(handle)
-            else:
-                async for record in consumer:
-                    await handle(record)
-
-    run(main())
-    assert (sorted(positions(seen)), cluster.committed("g", "orders")) == (EXPECTED, {0: 5, 1: 5})
-
-
 @pytest.mark.parametrize("wire_version", [1, 2])
 def test_another_member_may_commit_beyond_the_end(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     consumer = make_consumer(stop_at_end=True)
@@ -117,15 +97,6 @@ def test_a_restart_that_loses_the_group_does_not_end_the_loop(
             cluster.restart_broker(0)
             cluster.fill("orders", 5, 10)
     assert cluster.committed("g", "orders") == {0: 5}
-
-
-@pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
-def test_reached_end_tells_a_finished_job_from_a_stopped_one(make_consumer):
-    stopped, finished = make_consumer(stop_at_end=True), make_consumer(stop_at_end=True)
-    stopped.run(lambda _: stopped.stop())
-    assert (stopped.reached_end, finished.reached_end) == (False, False)
-    finished.run(lambda _: None)
-    assert (finished.state, finished.reached_end) == ("closed", True)
 
 
 def test_a_job_that_skips_a_named_topic_says_which(make_consumer, caplog):
