@@ -74,11 +74,16 @@ class StoreLast(Action):
         setattr(namespace, self.dest, values)
 
 
+def normalize(text: str) -> str:
+    """Lower the case of a keyword or a list of numbers, and remove the spaces at its ends and around its separators."""
+    return re.sub(r"\s*([,:-])\s*", r"\1", text.strip().lower())
+
+
 def partition_ranges(text: str) -> list[range]:
     """Parse a list such as `0,2,4-7`."""
     ranges = []
-    for entry in text.split(","):
-        match = re.fullmatch(r"(\d+)(?:-(\d+))?", entry.strip())
+    for entry in normalize(text).split(","):
+        match = re.fullmatch(r"(\d+)(?:-(\d+))?", entry)
         if not match or not (numbers := range(int(match[1]), int(match[2] or match[1]) + 1)):
             raise ArgumentTypeError(f"{text!r} is invalid: use numbers and ascending ranges, such as 0,2,4-7")
         ranges.append(numbers)
@@ -87,7 +92,7 @@ def partition_ranges(text: str) -> list[range]:
 
 def record_position(text: str) -> tuple[int, int]:
     """Parse `PARTITION:OFFSET`."""
-    if not (match := re.fullmatch(r"(\d+):(\d+)", text)):
+    if not (match := re.fullmatch(r"(\d+):(\d+)", normalize(text))):
         raise ArgumentTypeError(f"{text!r} is invalid: use PARTITION:OFFSET, such as 2:17")
     return int(match[1]), int(match[2])
 
@@ -102,8 +107,9 @@ def seconds(text: str) -> float:
 def setting(text: str) -> tuple[str, str]:
     """Parse `NAME=VALUE`. The error message omits the text, which may contain an authentication token."""
     name, separator, value = text.partition("=")
-    if not separator or not re.fullmatch(r"[\w.-]+", name.strip()):
-        raise ArgumentTypeError("an argument of --set is malformed: use NAME=VALUE without spaces, or NAME= to unset")
+    name = name.strip()
+    if not separator or not re.fullmatch(r"[\w.-]+", name):
+        raise ArgumentTypeError("an argument of --set is malformed: use NAME=VALUE as one word, or NAME= to unset")
     return name, value
 
 
@@ -144,6 +150,7 @@ def build_parser() -> ArgumentParser:
         "--from",
         "--offset",
         action=StoreLast,
+        type=normalize,
         dest="start",
         metavar="POSITION",
         help="earliest (or beginning), latest (or end), an offset, -N for the last N records of each partition, or "
@@ -160,6 +167,7 @@ def build_parser() -> ArgumentParser:
     add(
         "-f",
         "--format",
+        type=normalize,
         choices=["text", "json", "hex"],
         default="text",
         help="text prints only values; json and hex (for binary data) add partition, offset and key (default: text)",
@@ -178,6 +186,7 @@ def build_parser() -> ArgumentParser:
     action("--check", action="store_true", help="test each step of connecting to the brokers, without joining a group")
     action(
         "--replay",
+        type=str.strip,
         metavar="NEW_GROUP",
         help="create the consumer group NEW_GROUP, with its offsets set to --from or copied from --group",
     )
@@ -247,7 +256,8 @@ def check_stray_words(args: Arguments, words: Sequence[str], unknown: list[str])
 
     Such an argument may be an authentication token, so the error messages show only the names of long options.
     """
-    if any(word.endswith("auth_token=") and not after.startswith("-") for word, after in pairwise(words)):
+    empty_token = re.compile(r"auth_token(=|\s+=\s*)$")
+    if any(empty_token.search(word) and not after.startswith("-") for word, after in pairwise(words)):
         raise ValueError(
             "auth_token= is followed by a separate value: remove the space or, if the value is the topic, put it first"
         )
@@ -279,8 +289,8 @@ def read_names(args: Arguments) -> None:
         raise ValueError("stop_at_end cannot be set: this command stops at the end unless you pass --follow")
     if unused := [name for name in args.overrides if name in RUN_SETTINGS]:
         raise ValueError(f"{unused[0]} applies only to handlers, and this command runs none: remove it from --set")
-    args.topic = args.overrides.pop("topic", args.topic)
-    args.group = args.overrides.pop("group_id", args.group)
+    args.topic = args.overrides.pop("topic", args.topic).strip()
+    args.group = args.overrides.pop("group_id", args.group).strip()
 
 
 def read_start(args: Arguments) -> None:
