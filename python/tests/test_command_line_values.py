@@ -3,6 +3,7 @@
 import shlex
 
 import pytest
+from command_line import cli, group_changes
 from cursus_consumer._cli.arguments import parse
 from cursus_consumer._cli.clients import settings
 
@@ -10,7 +11,7 @@ from cursus_consumer._cli.clients import settings
 def meaning(options):
     """Return everything that the actions read from a command line."""
     args = parse(shlex.split(options))
-    raw = ("set", "overrides", "topic_option", "brokers")
+    raw = ("set", "overrides", "topic_option", "group_option", "empty_group_option", "brokers")
     return {name: value for name, value in vars(args).items() if name not in raw}, settings(args, args.group)
 
 
@@ -32,6 +33,7 @@ def meaning(options):
         ("-X 'topic = t' -X 'group_id = g'", "t -gg"),
         ("'t ' -g ' g' --replay 'new '", "t -gg --replay new"),
         ("t -g ' '", "t"),
+        ("t -gg --from latest -X auto_offset_reset=", "t -gg --from latest"),
     ],
 )
 def test_case_and_spacing_do_not_change_the_meaning(typed, plain):
@@ -58,7 +60,15 @@ def test_the_text_of_a_setting_reaches_the_library_unchanged(form, name):
         ("t -X 'commit_mode = ack'", "commit_mode can only be manual"),
         ("-X 'auth_token =' SECRET", "remove the space"),
         ("-X 'auth_token = ' SECRET", "remove the space"),
+        ("t --from ''", "--from is empty"),
+        ("t --settings ''", "--settings is empty"),
         ("t --replay ' ' --from 0", "--replay requires a name"),
+        ("t --replay new -g ''", "--group is empty"),
+        ("t --skip 0:2 -g ''", "--group is empty"),
+        ("t --lag -X group_id=", "--set group_id is empty"),
+        ("t -b '' -gg", "--brokers is empty"),
+        ("t -b '' -gg --skip 0:2", "--brokers is empty"),
+        ("t -b '' --replay new --from 0 --dry-run", "--brokers is empty"),
     ],
 )
 def test_an_ambiguous_or_empty_value_is_refused(capsys, options, expected):
@@ -66,3 +76,32 @@ def test_an_ambiguous_or_empty_value_is_refused(capsys, options, expected):
         parse(shlex.split(options))
     errors = capsys.readouterr().err
     assert expected in errors and "SECRET" not in errors
+
+
+@pytest.mark.parametrize(
+    ("options", "name"),
+    [
+        ("--group '' --from 0:2", "--group"),
+        ("--group ' ' --from earliest -p 0 --dry-run", "--group"),
+        ("-X group_id= --from 0:2", "--set group_id"),
+    ],
+)
+def test_replay_refuses_to_copy_offsets_from_an_empty_group(cluster, options, name):
+    cluster.fill("orders", 12, 4)
+    result = cli(cluster, "orders", "--replay=new", *shlex.split(options))
+    assert (result.status, result.rows, group_changes(cluster)) == (1, [], set())
+    assert f"{name} is empty" in result.errors
+
+
+@pytest.mark.parametrize("start", ["earliest", "0:0,1:0,2:0,3:0"])
+def test_replay_of_every_partition_needs_no_group(cluster, start):
+    cluster.fill("orders", 12, 4)
+    assert cli(cluster, "orders", "--replay=new", "--group=", f"--from={start}").column("lag") == [3] * 4
+
+
+def test_reading_with_empty_values_uses_the_configured_brokers_and_no_group(cluster, monkeypatch):
+    cluster.fill("orders", 12, 4)
+    monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", cluster.brokers[0])
+    monkeypatch.setenv("CURSUS_CONSUMER_GROUP_ID", "billing")
+    assert cli(cluster, "orders", "--brokers=", "--group=", "--from=0:2").column("offset") == [2]
+    assert not group_changes(cluster)

@@ -36,6 +36,8 @@ class Arguments(Namespace):
 
     topic: str
     group: str
+    empty_group_option: str | None
+    """The option that was given an empty group name, as by an unset shell variable."""
     brokers: str | None
     settings: str | None
     overrides: dict[str, str]
@@ -132,7 +134,8 @@ def build_parser() -> ArgumentParser:
         "-G",
         "--group",
         action=StoreLast,
-        default="",
+        dest="group_option",
+        metavar="GROUP",
         help="the consumer group; when printing records, join it and commit them",
     )
     add(
@@ -275,6 +278,7 @@ def read_names(args: Arguments) -> None:
     if args.topic and args.topic_option:
         raise ValueError(f"topic is given twice: as {args.topic} and as {args.topic_option}")
     args.topic = args.topic_option or args.topic
+    args.group = args.group_option or ""
     args.overrides = dict(args.set)
     for name, explicit in (("topic", args.topic), ("brokers", args.brokers), ("group_id", args.group)):
         if explicit and name in args.overrides:
@@ -290,14 +294,17 @@ def read_names(args: Arguments) -> None:
     if unused := [name for name in args.overrides if name in RUN_SETTINGS]:
         raise ValueError(f"{unused[0]} applies only to handlers, and this command runs none: remove it from --set")
     args.topic = args.overrides.pop("topic", args.topic).strip()
+    option = "--set group_id" if "group_id" in args.overrides else "--group"
+    is_given = "group_id" in args.overrides or args.group_option is not None
     args.group = args.overrides.pop("group_id", args.group).strip()
+    args.empty_group_option = option if is_given and not args.group else None
 
 
 def read_start(args: Arguments) -> None:
     """Normalize `--from`. A `PARTITION:OFFSET,…` list also selects the partitions that it names."""
-    if args.start is not None and not re.fullmatch(
-        r"earliest|beginning|latest|end|-?\d+|\d+:\d+(,\d+:\d+)*", args.start
-    ):
+    if args.start == "":
+        raise ValueError("--from is empty: give a position, or leave the option out")
+    if args.start and not re.fullmatch(r"earliest|beginning|latest|end|-?\d+|\d+:\d+(,\d+:\d+)*", args.start):
         raise ValueError(f"--from {args.start} is invalid: use earliest, latest, a number or PARTITION:OFFSET,...")
     args.start = {"beginning": "earliest", "end": "latest"}.get(args.start, args.start or "")
     pairs = re.findall(r"(\d+):(\d+)", args.start)
@@ -315,7 +322,15 @@ def check_combination(args: Arguments) -> None:
     replays = args.replay is not None
     consumes = not (inspects or replays or args.lag or args.skip or args.dead_letters)
     joins = consumes and args.group
+    needs_group = args.lag or args.skip or (replays and not args.start)
     rules: list[tuple[object, str]] = [
+        (needs_group and args.empty_group_option, f"{args.empty_group_option} is empty: give the group's name"),
+        (
+            (joins or replays or args.skip) and args.brokers == "",
+            "--brokers is empty, and this command commits offsets: name the brokers, or leave the option out to use "
+            "the configured ones",
+        ),
+        (args.settings == "", "--settings is empty: name a file, or leave the option out"),
         (
             (consumes or replays or args.skip or args.dead_letters) and not args.topic,
             "a topic is required: pass it as an argument; --list-topics shows the existing ones",

@@ -18,9 +18,10 @@ def settings(args: Arguments, group: str) -> dict[str, Any]:
     found: dict[str, Any] = {"auto_offset_reset": "earliest", **load_settings(args.settings)}
     # Turn off automatic commits, because the command itself commits each batch after printing it.
     found |= {"enable_auto_commit": False, "commit_mode": None}
-    if args.start in ("earliest", "latest"):
-        found["auto_offset_reset"] = args.start
-    found |= {name: override(args, name) for name in args.overrides}
+    overrides = {name: override(args, name) for name in args.overrides}
+    if args.start in ("earliest", "latest") and overrides.get("auto_offset_reset") is None:
+        overrides["auto_offset_reset"] = args.start
+    found |= overrides
     # A service's settings may include run options, but this command runs no handlers.
     found = {name: value for name, value in found.items() if name not in RUN_SETTINGS}
     if not group:

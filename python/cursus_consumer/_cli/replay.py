@@ -21,6 +21,11 @@ def run(args: Arguments, name: str) -> None:
         copied = copy_offsets(args, begins) if args.group else {}
         # Look up the end offsets last. Otherwise a running source group could commit past them in the meantime.
         ends = consumer.end_offsets(begins, args.timeout)
+    if args.empty_group_option and len(chosen) < len(ends):
+        raise CommandError(
+            f"{args.empty_group_option} is empty, so group {group} would skip the records of the other partitions: "
+            "name the group whose offsets to copy, or leave the option out to start them at the end"
+        )
     wanted = ends | copied | chosen
     starts = {each: min(max(begins[each], wanted[each]), ends[each]) for each in sorted(ends)}
     for each, start in starts.items():
