@@ -87,8 +87,8 @@ list-simulations:
 explore: ## Check the state machines under every event order; takes minutes and 3 GB of memory
 	cargo test --release --locked -p cursus-consumer -p cursus-assignment --lib -- --ignored --nocapture exploration interleavings
 
-pythons: dev wheel ## Test the portable wheels under every supported Python on this machine
-	@$(BIN)/python scripts/pythons.py target/wheel
+pythons: dev wheel ## Test the portable wheels under every supported Python on this machine; VERSIONS='3.14t ...' selects some
+	@$(BIN)/python scripts/pythons.py target/wheel $(VERSIONS)
 
 faults: ## Inject known bugs into a copy of the engine and check that tests catch them; FAULTS='name ...' selects patches from tests/faults
 	@$(PYTHON) scripts/faults.py $(FAULTS)

@@ -1,7 +1,7 @@
 # The tests.
 
 .PHONY: test test-core test-rust test-simulation test-variants test-fetch-modes test-node-versions test-python test-node test-c build-rust-tests build-c-tests
-.PHONY: test-python-variants test-node-packaging test-c-variants build-simulation
+.PHONY: test-python-variants test-python-versions test-node-packaging test-c-variants build-simulation
 
 # How many Python, Rust or C tests run at a time. Most of them wait on timers, so this may exceed the number of cores.
 TEST_JOBS ?= 6
@@ -52,14 +52,17 @@ test-simulation: build-simulation ## Run a sample of the simulation, which needs
 	@$(SUITE) $@ Rust $(SIMULATION_TEST)
 
 # Hundreds of tests start an interpreter. Without a bytecode cache, each would compile its imports, because pip does not.
-PYTEST := env PYTHONDONTWRITEBYTECODE= PYTHONPYCACHEPREFIX='$(CURDIR)/target/pycache' \
-	$(BIN)/python -m pytest -c python/pyproject.toml --verbose python/tests
+BYTECODE_CACHE := env PYTHONDONTWRITEBYTECODE= PYTHONPYCACHEPREFIX='$(CURDIR)/target/pycache'
+PYTEST := $(BYTECODE_CACHE) $(BIN)/python -m pytest -c python/pyproject.toml --verbose python/tests
 
 test-python: dev $(VENV)/.test ## Run the Python tests
 	@$(DESCRIPTORS) $(SUITE) $@ Python $(PYTEST) --numprocesses $(TEST_JOBS) -m 'not variant'
 
 test-python-variants: dev $(VENV)/.test
 	@$(DESCRIPTORS) $(SUITE) $@ Python $(PYTEST) --numprocesses 2 -m variant
+
+test-python-versions: dev-python ## Run the tests of threads, asyncio, signals and exit under the other supported Pythons on this machine
+	@$(DESCRIPTORS) $(BYTECODE_CACHE) TEST_JOBS=$(TEST_JOBS) $(BIN)/python scripts/pythons.py
 
 NPM_TEST := sh -c 'cd node && npm test'
 

@@ -1,13 +1,19 @@
 #!/usr/bin/env python3
-"""Run the Python tests with a folder's wheels, under every supported interpreter on this machine.
+"""Run the Python tests under the supported interpreters on this machine.
 
-Interpreters are found on PATH and through uv and pyenv. A missing one is reported, but is not a failure.
+With a folder of wheels, every test runs with those. Otherwise the tests of threads, asyncio, signals and exit run with
+the development build, under the interpreters other than this one.
+
+Interpreters are found on PATH and through uv and pyenv. A missing one is reported, and fails only if it was asked for.
 """
 
+import math
 import os
+import shutil
 import subprocess
 import sys
-from importlib.metadata import metadata
+from concurrent.futures import ThreadPoolExecutor
+from importlib.metadata import distribution, metadata
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -15,19 +21,34 @@ FREE_THREADED = "3.14t"
 # These have no free-threaded wheels, so their tests are skipped there.
 NEED_THE_GIL = ("duckdb", "polars", "psycopg")
 CLASSIFIER = "Programming Language :: Python :: 3."
+# Some distributions package ensurepip separately, and venv needs it.
+PRINT_VERSION = "import ensurepip, sys; print('%d.%d' % sys.version_info[:2] + 't' * ('t' in sys.abiflags))"
+
+SAMPLE = ("asyncio", "handler_tasks", "handler_threads", "processes", "shutdown", "signals", "to_thread")
+"""The test files whose subjects change between Python versions."""
+SAMPLE_REQUIREMENTS = ("psutil", "pytest==", "pytest-timeout", "pytest-xdist", "uvloop")
 
 
-def main(wheels: str, *versions: str) -> int:
+def main(wheels: str | None = None, *asked_for: str) -> int:
     """Test the given versions, or all. Return 1 if any fails."""
     classifiers = metadata("cursus-consumer").get_all("Classifier", [])
     supported = [it.rpartition(" ")[2] for it in classifiers if it.startswith(CLASSIFIER)]
-    outcomes = {}
-    for version in versions or [*supported, FREE_THREADED]:
-        python = find(version)
-        outcomes[version] = test(version, python, wheels) if python else "not found"
-    for version, outcome in outcomes.items():
-        print(f"Python {version}: {outcome}")
-    return int("FAILED" in outcomes.values())
+    if wheels is None:
+        this_version = output(sys.executable, "-c", PRINT_VERSION)
+        versions = [version for version in supported if version != this_version]
+    else:
+        versions = list(asked_for or [*supported, FREE_THREADED])
+    found = {version: python for version in versions if (python := find(version))}
+    if wheels is None:
+        has_passed = test_development_build(found)
+    else:
+        has_passed = {version: test_wheels(version, python, wheels) for version, python in found.items()}
+    for version in versions:
+        if version in found:
+            print(f"Python {version}: {'passed' if has_passed[version] else 'FAILED'}")
+        else:
+            print(f"Python {version}: not found")
+    return int(not all(has_passed.get(version, not asked_for) for version in versions))
 
 
 def find(version: str) -> str | None:
@@ -35,8 +56,8 @@ def find(version: str) -> str | None:
     name = f"python{version}"
     pyenv = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv"))
     uv = output("uv", "python", "find", "--managed-python", "--no-python-downloads", version)
-    candidates = [name, *map(str, pyenv.glob(f"versions/{version}.*/bin/{name}")), uv]
-    return next((python for python in candidates if output(python, "-c", "import ensurepip; print('yes')")), None)
+    candidates = [name, *map(str, pyenv.glob(f"versions/*/bin/{name}")), uv]
+    return next((python for python in candidates if output(python, "-c", PRINT_VERSION) == version), None)
 
 
 def output(*command: str) -> str:
@@ -47,23 +68,65 @@ def output(*command: str) -> str:
         return ""
 
 
-def test(version: str, python: str, wheels: str) -> str:
+def succeeds(*command: str | Path) -> bool:
+    """Run a command in the repository."""
+    return subprocess.run(command, cwd=ROOT, check=False).returncode == 0
+
+
+def install(environment: Path, *arguments: str) -> bool:
+    """Run pip in a virtual environment."""
+    options = ["--quiet", "--no-compile", "--disable-pip-version-check"]
+    return succeeds(environment / "bin/python", "-m", "pip", "install", *options, *arguments)
+
+
+def pinned_requirements() -> list[str]:
+    """Return the requirements of the whole test suite."""
+    lines = (ROOT / "python/requirements/test.txt").read_text().splitlines()
+    return [line for line in lines if line and not line.startswith("#")]
+
+
+def test_wheels(version: str, python: str, wheels: str) -> bool:
     """Run the tests in a virtual environment for this interpreter, which later runs reuse."""
     print(f"Python {version}, {python}", flush=True)
     environment = ROOT / "target/pythons" / version
-    own = str(environment / "bin/python")
-    pip = [own, "-m", "pip", "install", "--quiet", "--no-compile", "--disable-pip-version-check"]
-    lines = (ROOT / "python/requirements/test.txt").read_text().splitlines()
     omitted = NEED_THE_GIL if version == FREE_THREADED else ()
-    requirements = [line for line in lines if line and not line.startswith(("#", *omitted))]
+    requirements = [line for line in pinned_requirements() if not line.startswith(omitted)]
     links = [f"--find-links={wheel.parent}" for wheel in Path(wheels).resolve().rglob("*.whl")]
-    steps = [
-        [python, "-m", "venv", str(environment)],
-        [*pip, "-r", "python/requirements/demo.txt", *requirements],
-        [*pip, "--force-reinstall", "--no-deps", "--no-index", *links, "cursus-consumer"],
-        [own, "-m", "pytest", "--quiet", "-c", "python/pyproject.toml", "python/tests"],
-    ]
-    return "passed" if all(subprocess.run(step, cwd=ROOT, check=False).returncode == 0 for step in steps) else "FAILED"
+    return (
+        succeeds(python, "-m", "venv", environment)
+        and install(environment, "-r", "python/requirements/demo.txt", *requirements)
+        and install(environment, "--force-reinstall", "--no-deps", "--no-index", *links, "cursus-consumer")
+        and succeeds(
+            environment / "bin/python", "-m", "pytest", "--quiet", "-c", "python/pyproject.toml", "python/tests"
+        )
+    )
+
+
+def test_development_build(pythons: dict[str, str]) -> dict[str, bool]:
+    """Test the versions at the same time, with a share of `TEST_JOBS` each. Return whether each has passed."""
+    jobs = int(os.environ.get("TEST_JOBS", "6"))
+    with ThreadPoolExecutor() as executor:
+        runs = {
+            version: executor.submit(test_sample, version, python, math.ceil(jobs / len(pythons)))
+            for version, python in pythons.items()
+        }
+    return {version: run.result() for version, run in runs.items()}
+
+
+def test_sample(version: str, python: str, jobs: int) -> bool:
+    """Run the sample with a copy of the installed package, whose extension is abi3. Report it like `make test`."""
+    environment = ROOT / "target/pythons" / f"{version}-sample"
+    requirements = [line for line in pinned_requirements() if line.startswith(SAMPLE_REQUIREMENTS)]
+    if not (succeeds(python, "-m", "venv", environment) and install(environment, *requirements)):
+        return False
+    copy = environment / f"lib/python{version}/site-packages/cursus_consumer"
+    shutil.rmtree(copy, ignore_errors=True)
+    shutil.copytree(str(distribution("cursus-consumer").locate_file("cursus_consumer")), copy)
+
+    suite = [sys.executable, "scripts/run_suite.py", f"test-python-on-{version}", "Python"]
+    options = ["-c", "python/pyproject.toml", "--verbose", f"--numprocesses={jobs}", "-m", "not variant and not costly"]
+    files = [f"python/tests/test_{name}.py" for name in SAMPLE]
+    return succeeds(*suite, environment / "bin/python", "-m", "pytest", *options, *files)
 
 
 if __name__ == "__main__":

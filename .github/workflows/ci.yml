@@ -28,6 +28,33 @@ jobs:
       - run: make test-variants
       - run: make test-simulation
 
+  python:
+    strategy:
+      fail-fast: false
+      matrix:
+        version: ["3.10", "3.11", "3.12", "3.13", "3.14", "3.15"]
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with: { persist-credentials: false }
+      - uses: ./.github/actions/setup
+        with:
+          python-version: ${{ matrix.version }}
+      - run: make test-python
+
+  # It needs its own wheel, and some of the test tools do not support it.
+  free-threaded-python:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+        with: { persist-credentials: false }
+      - uses: actions/setup-python@v6
+        with: { python-version: 3.14t }
+      - uses: ./.github/actions/setup
+      - run: make pythons VERSIONS=3.14t
+
   windows:
     runs-on: windows-latest
     timeout-minutes: 60

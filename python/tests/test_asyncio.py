@@ -69,6 +69,7 @@ def test_docstring_example(cluster: EmbeddedCluster, run: Run, group: str) -> No
     assert cluster.committed(group, "orders") == {0: 1}, "the second record was still being processed at close"
 
 
+@pytest.mark.costly
 def test_cancelled_polls_lose_nothing(cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer) -> None:
     async def main() -> None:
         records: list[Record] = []
@@ -152,6 +153,7 @@ def test_cancelled_loop_redelivers_its_current_record(cluster: EmbeddedCluster, 
     run(main())
 
 
+@pytest.mark.costly
 def test_concurrent_queries_answer_beside_waiting_polls(run: Run, consumer: AsyncConsumer) -> None:
     async def main() -> None:
         async with consumer:
@@ -167,6 +169,7 @@ def test_concurrent_queries_answer_beside_waiting_polls(run: Run, consumer: Asyn
 
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no descriptors to count")
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+@pytest.mark.costly
 def test_waits_use_no_threads_and_leak_no_descriptors(cluster: EmbeddedCluster, loop: str) -> None:
     # Use a subprocess, so that the cluster's threads and sockets are not counted.
     program = f"""
@@ -196,6 +199,7 @@ def test_waits_use_no_threads_and_leak_no_descriptors(cluster: EmbeddedCluster, 
     assert run_python(program, cluster.brokers[0]) == "0 threads, 0 descriptors"
 
 
+@pytest.mark.costly
 def test_busy_loop_yields_to_other_tasks(cluster: EmbeddedCluster, run: Run, consumer: AsyncConsumer) -> None:
     cluster.produce("orders", ["a"] * 200, partition=0)
 

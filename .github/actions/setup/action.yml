@@ -1,10 +1,15 @@
 name: Set up
 description: Selects Python and Node. The runners have Rust, CMake and a C++ compiler, and make installs the other tools.
+inputs:
+  python-version:
+    description: The Python that make uses.
+    default: "3.11"
 runs:
   using: composite
   steps:
     - uses: actions/setup-python@v6
-      with: { python-version: "3.11" }
+      with:
+        python-version: ${{ inputs.python-version }}
     # Trusted publishing needs npm 11.5.1 or later, which comes with Node 24.
     - uses: actions/setup-node@v6
       with: { node-version: 24, package-manager-cache: false }
