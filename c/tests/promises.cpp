@@ -326,3 +326,23 @@ TEST(a_dead_letter_says_why_without_the_value) {
     EQUAL(causes[0], "no <value>");
   });
 }
+
+TEST(a_job_is_complete_only_if_its_last_record_succeeded) {
+  for_each_way({loops, cpp_handlers, c_handlers}, [](const way &row) {
+    cluster cluster(1);
+    cluster.fill(5);
+    cursus::consumer failing(cluster.settings().set("stop_at_end", true));
+    try {
+      row.consume(failing, {[](const cursus::record &record) {
+                    if (record.offset() == 4) throw shop::disconnected();
+                  }});
+    } catch (const std::runtime_error &error) {
+      CONTAINS(error.what(), "no connection");
+    }
+    failing.close();
+    CHECK(!failing.reached_end() && cluster.committed() < 5);
+    cursus::consumer repaired(cluster.settings().set("stop_at_end", true));
+    row.consume(repaired, {[](const cursus::record &) {}});
+    CHECK(repaired.reached_end() && cluster.committed() == 5);
+  });
+}
