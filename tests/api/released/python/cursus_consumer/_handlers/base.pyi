@@ -1,6 +1,6 @@
 ...
-from collections.abc import Callable, Generator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from contextvars import Context, copy_context
 from functools import partial
 from inspect import isasyncgenfunction, isgeneratorfunction
@@ -52,6 +52,7 @@ class BaseRun:
         ...
     def interrupt(self, job: Job, error: BaseException) -> None:
         ...
-    @contextmanager
-    def worker_errors(self) -> Generator[None]:
+    def __enter__(self) -> None:
+        ...
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         ...

@@ -6,7 +6,8 @@ from inspect import isawaitable
 from types import CoroutineType, coroutine
 from typing import Any
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, CallScope
-from cursus_consumer._handlers.coroutines import NEW_CONTEXT, Work, waiting_place, with_contexts
+from cursus_consumer._handlers.coroutines import NEW_CONTEXT, WithContexts, Work, waiting_place
+from cursus_consumer._handlers.executors import RunThreads, run_threads
 from cursus_consumer._handlers.failures import CallNotes
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._handlers.turns import Turns
