@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::setup::{Background, Incident, ONSET, Setup, Workload};
 
 /// The columns. The first is the plain background, and the last has the two that leave few successes between failures.
-pub const BACKGROUNDS: [&[Background]; 8] = [
+pub const BACKGROUNDS: [&[Background]; 9] = [
     &[],
     &[Background::BadRecords],
     &[Background::Resets],
@@ -13,11 +13,12 @@ pub const BACKGROUNDS: [&[Background]; 8] = [
     &[Background::RateLimit],
     &[Background::LiveTraffic],
     &[Background::ManyPartitions],
+    &[Background::SmallTopics, Background::BadRecords],
     &[Background::LiveTraffic, Background::BadRecords],
 ];
 
 /// The rows. `MostlyIgnoredOutage` is the cell of `Outage` and `IgnoredRecords`.
-pub const COMBINED_INCIDENTS: [Incident; 19] = [
+pub const COMBINED_INCIDENTS: [Incident; 20] = [
     Incident::Resets(10),
     Incident::BadRecords,
     Incident::RecordDown,
@@ -34,6 +35,7 @@ pub const COMBINED_INCIDENTS: [Incident; 19] = [
     Incident::TopicTimingOut,
     Incident::TopicBroken,
     Incident::TopicThrottled,
+    Incident::SharedApi,
     Incident::PartitionsDown(5),
     Incident::PartitionsSlow(1),
     Incident::PartitionsTimingOut(5),
@@ -42,7 +44,7 @@ pub const COMBINED_INCIDENTS: [Incident; 19] = [
 /// The service of one cell, or `None` if the cell means nothing.
 ///
 /// It has 16 slots and calls of 20 ms, and reads two topics of 6 partitions, or one of 20 if the incident concerns
-/// partitions. The repair comes 25 s after the onset, or 3 s after that of `BriefOutage`.
+/// partitions, or three for `SharedApi`. The repair comes 25 s after the onset, or 3 s after that of `BriefOutage`.
 pub fn combine(incident: Incident, backgrounds: &'static [Background]) -> Option<Setup> {
     let mut workload = Workload { time_per_record: Duration::from_millis(20), ..Workload::TWO_TOPICS };
     let mut duration = Duration::from_secs(25);
@@ -52,6 +54,7 @@ pub fn combine(incident: Incident, backgrounds: &'static [Background]) -> Option
         // The handler ignores the one record that would fail.
         Incident::RecordDown if backgrounds.contains(&Background::IgnoredRecords) => return None,
         Incident::BriefOutage => duration = Duration::from_secs(3),
+        Incident::SharedApi => workload.topics = 3,
         Incident::PartitionsDown(_) | Incident::PartitionsSlow(_) | Incident::PartitionsTimingOut(_) => {
             workload = Workload { topics: 1, partitions: 20, ..workload };
         }

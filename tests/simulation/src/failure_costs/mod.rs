@@ -15,7 +15,7 @@ use tokio::time::sleep;
 pub use self::combinations::{BACKGROUNDS, COMBINED_INCIDENTS, combine};
 pub use self::ledger::Costs;
 use self::service::Service;
-use self::setup::TOPICS;
+use self::setup::topic_name;
 pub use self::setup::{Background, Incident, Setup, Workload, partition_incidents};
 use crate::scene::{Scene, play};
 
@@ -26,8 +26,8 @@ const LIVE_INTERVAL: Duration = Duration::from_millis(10);
 fn produce(cluster: &Cluster, workload: Workload, partition: u64, offsets: impl Iterator<Item = u64>) {
     let numbers = offsets.map(|offset| partition + offset * workload.all_partitions());
     let records = numbers.map(|record| (workload.key_of(record).to_string(), "v"));
-    let topic = TOPICS[(partition / workload.partitions) as usize];
-    cluster.produce(topic, (partition % workload.partitions) as u32, records).expect("the topic exists");
+    let topic = topic_name((partition / workload.partitions) as usize);
+    cluster.produce(&topic, (partition % workload.partitions) as u32, records).expect("the topic exists");
 }
 
 async fn produce_live(cluster: Cluster, workload: Workload) {
@@ -41,8 +41,8 @@ async fn produce_live(cluster: Cluster, workload: Workload) {
 
 fn fill(scene: &Scene, setup: Setup) {
     let workload = setup.workload;
-    for topic in &TOPICS[..workload.topics] {
-        scene.cluster.create_topic(topic, workload.partitions as u32).expect("the topic is new");
+    for topic in (0..workload.topics).map(topic_name) {
+        scene.cluster.create_topic(&topic, workload.partitions as u32).expect("the topic is new");
     }
     if setup.has(Background::LiveTraffic) {
         tokio::spawn(produce_live(scene.cluster.clone(), workload));

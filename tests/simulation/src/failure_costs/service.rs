@@ -8,11 +8,14 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::ledger::{Ending, Ledger};
-use super::setup::{Background, Incident, ONSET, Setup, TOPICS};
+use super::setup::{Background, Incident, ONSET, Setup, topic_name};
 use crate::draw::Draw;
 use crate::scene::Scene;
 
 const SECOND: Duration = Duration::from_secs(1);
+
+/// The delay that the API of `Incident::SharedApi` asks for.
+const API_BLOCK: Duration = Duration::from_secs(3);
 
 pub(super) struct Service {
     incident: Incident,
@@ -20,11 +23,20 @@ pub(super) struct Service {
     began: Instant,
     draw: Draw,
     ledger: Mutex<Ledger>,
+    /// When the shared API accepts calls again, once it has refused one.
+    blocked_until: Mutex<Option<Instant>>,
 }
 
 impl Service {
     pub(super) fn new(incident: Incident, setup: Setup) -> Self {
-        Self { incident, setup, began: Instant::now(), draw: Draw::seeded(1), ledger: Mutex::new(Ledger::new(setup)) }
+        Self {
+            incident,
+            setup,
+            began: Instant::now(),
+            draw: Draw::seeded(1),
+            ledger: Mutex::new(Ledger::new(setup)),
+            blocked_until: Mutex::new(None),
+        }
     }
 
     pub(super) fn ledger(&self) -> MutexGuard<'_, Ledger> {
@@ -84,8 +96,20 @@ impl Service {
             Incident::TopicThrottled => {
                 return is_first_topic.then(|| Failure::unavailable_for(5 * SECOND, "too many requests"));
             }
+            Incident::SharedApi if has_begun => return self.call_shared_api(),
+            Incident::SharedApi => false,
         };
         is_unavailable.then(|| Failure::unavailable("no connection"))
+    }
+
+    fn call_shared_api(&self) -> Option<Failure> {
+        let mut blocked_until = self.blocked_until.lock().expect("the handler does not panic");
+        let now = Instant::now();
+        if blocked_until.is_some_and(|end| end <= now) {
+            return None;
+        }
+        *blocked_until = Some(now + API_BLOCK);
+        Some(Failure::unavailable_for(API_BLOCK, "too many requests"))
     }
 
     fn is_reset(&self) -> bool {
@@ -131,7 +155,7 @@ impl Service {
         let consumer =
             scene.consumer(&[("group_protocol", "cooperative".into()), ("group_template", "{group}.{topic}".into())]);
         let topics = if self.setup.is_alone { 1 } else { self.setup.workload.topics };
-        consumer.subscribe(TOPICS.into_iter().take(topics)).expect("the names are valid");
+        consumer.subscribe((0..topics).map(topic_name)).expect("the names are valid");
         let (service, own) = (self.clone(), consumer.clone());
         let task = tokio::spawn(async move {
             let result = if let Some(size) = service.setup.batch_size {

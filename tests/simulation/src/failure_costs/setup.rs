@@ -7,7 +7,6 @@ use cursus_consumer::Ordering;
 use crate::draw::Draw;
 
 const KEYS: u64 = 2_000;
-pub(super) const TOPICS: [&str; 2] = ["t", "u"];
 
 /// When an outage, a bad deploy or the trouble of a topic or partition begins. The other incidents last from the start.
 pub(super) const ONSET: Duration = Duration::from_secs(2);
@@ -47,6 +46,8 @@ pub enum Incident {
     TopicBroken,
     /// Its calls fail as unavailable, and ask for a delay of 5 s.
     TopicThrottled,
+    /// Three or more topics call one API. It asks for a delay of 3 s once, and renews its block whenever a call comes early.
+    SharedApi,
     /// The records of this many partitions fail as unavailable.
     PartitionsDown(u64),
     /// Their calls succeed after 5 s.
@@ -70,12 +71,18 @@ pub enum Background {
     LiveTraffic,
     /// The topics have 100 partitions together.
     ManyPartitions,
+    /// The service reads 60 topics of one partition.
+    SmallTopics,
+}
+
+pub(super) fn topic_name(index: usize) -> String {
+    format!("t{index:02}")
 }
 
 /// The service's input, and its speed when healthy.
 #[derive(Debug, Clone, Copy)]
 pub struct Workload {
-    /// One or two.
+    /// How many it reads.
     pub topics: usize,
     /// Of each topic.
     pub partitions: u64,
@@ -100,8 +107,8 @@ impl Workload {
 
     /// Numbers the records across all partitions. The remainder is the partition, counted through the topics.
     pub(super) fn number_of(self, topic: &str, partition: u32, offset: u64) -> u64 {
-        let topic = TOPICS.iter().position(|name| *name == topic).expect("a subscribed topic");
-        offset * self.all_partitions() + topic as u64 * self.partitions + u64::from(partition)
+        let topic: u64 = topic[1..].parse().expect("a name from `topic_name`");
+        offset * self.all_partitions() + topic * self.partitions + u64::from(partition)
     }
 
     /// Spreads the records of a partition over its keys, in no regular order.
@@ -152,6 +159,10 @@ impl Setup {
         self.backgrounds = backgrounds;
         if self.has(Background::ManyPartitions) {
             self.workload.partitions = 100 / self.workload.topics as u64;
+        }
+        if self.has(Background::SmallTopics) {
+            self.workload.topics = 60;
+            self.workload.partitions = 1;
         }
         self
     }
