@@ -16,6 +16,10 @@ pub(super) const MINUTE: Duration = Duration::from_secs(60);
 /// The most handled records that `max_failure_ratio` saves up.
 const MAX_SAVINGS: f64 = 1_000.0;
 
+/// The dead letters that a topic's savings cover at first. A partition earns nothing behind a bad record, so a small topic
+/// would otherwise be stuck at an early one.
+const INITIAL_TOPIC_LETTERS: f64 = 3.0;
+
 /// `max_calls_per_second`. It spaces the calls evenly, so that no second has more, even after an idle time.
 pub(super) struct RateLimit {
     pub(super) interval: Duration,
@@ -76,7 +80,7 @@ impl FailureBudget {
         if let Some(savings) = self.topic_savings.get_mut(topic) {
             *savings = add(*savings);
         } else {
-            self.topic_savings.insert(topic.clone(), add(0.0));
+            self.topic_savings.insert(topic.clone(), add(INITIAL_TOPIC_LETTERS * self.price));
         }
     }
 
@@ -180,13 +184,15 @@ mod tests {
     fn a_letter_needs_the_savings_of_its_topic_and_of_the_run() {
         let (mut budget, now) = (FailureBudget::new(0, 0.02), Instant::now());
         let [orders, emails] = ["orders", "emails"].map(|name| Topic::new(name).unwrap());
-        budget.earn(&orders, 5_000);
+        budget.earn(&emails, 0);
         assert!(!budget.spend(&emails, 1, now));
+        budget.earn(&orders, 5_000);
+        assert!(!budget.spend(&emails, 4, now) && budget.spend(&emails, 3, now));
         budget.earn(&emails, 100);
         assert!(!budget.spend(&emails, 3, now) && budget.spend(&emails, 2, now));
-        assert!(!budget.spend(&orders, 19, now) && budget.spend(&orders, 18, now));
+        assert!(!budget.spend(&orders, 18, now) && budget.spend(&orders, 17, now));
         budget.earn(&emails, 1_000);
-        assert!(!budget.spend(&orders, 3, now) && budget.spend(&orders, 2, now));
+        assert!(!budget.spend(&orders, 4, now) && budget.spend(&orders, 3, now));
         budget.retain_topics(|topic| *topic == orders);
         assert!(!budget.spend(&emails, 1, now));
     }
