@@ -14,6 +14,7 @@ mod event_loop;
 mod failure;
 mod fair_share;
 mod history;
+mod holds;
 mod item;
 mod kept_errors;
 mod lanes;

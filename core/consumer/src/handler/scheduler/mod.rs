@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
 
-use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 
 use super::admission::{Admission, Gate, Turn};
 use super::fair_share::FairShare;
 use super::history::{FailureHistory, RETENTION};
+use super::holds::Holds;
 use super::item::{Action, Failed, Item};
 use super::letters::Write;
 use super::limits::FailureBudget;
@@ -89,8 +89,7 @@ pub(super) struct Scheduler {
     slots: Slots,
     gate: Gate,
     pacer: Pacer,
-    /// The topics whose dependency has asked for a delay, each with the end of that delay.
-    holds: BTreeMap<Topic, Instant>,
+    holds: Holds,
     timers: TimerTable,
     queue_timers: QueueTimers,
     /// A call of `next_event` found nothing, so its caller must be woken when there is an event.
@@ -124,7 +123,7 @@ impl Scheduler {
             shared,
             pacer: Pacer::new(policy.options.concurrency, gate.call_interval()),
             gate,
-            holds: BTreeMap::new(),
+            holds: Holds::default(),
             budget: policy.options.max_failures_per_minute.map(|limit| FailureBudget::new(limit, ratio)),
             waiting: WaitingRecords::default(),
             outage: OutageEvidence::new(policy.options.max_failure_ratio.is_some()),
@@ -322,7 +321,7 @@ impl Scheduler {
             let drain_until = self.drain_deadline(*epoch, partition, view);
             let Some(queue) = self.queues.get_mut(epoch) else { continue };
             queue.configure(partition, &self.policy, blocked.contains(epoch));
-            queue.is_held = self.holds.contains_key(&partition.name.topic);
+            queue.is_held = self.holds.contains(&partition.name.topic);
             if let Some(until) = drain_until {
                 queue.drain(until, self.now);
             }
@@ -378,7 +377,7 @@ impl Scheduler {
         let close = view.stop_deadline().map(|deadline| stop_work_at(deadline, self.now));
         let end = release.into_iter().chain(close).min()?;
         let is_paced = self.standing(epoch).is_some_and(|standing| self.pacer.paces(standing));
-        if is_paced || self.holds.get(&partition.name.topic).is_some_and(|end| *end > self.now + BRIEF) {
+        if is_paced || self.holds.lasts_beyond(&partition.name.topic, self.now + BRIEF) {
             return Some(self.now);
         }
         Some(self.now + end.duration_since(self.now).mul_f64(DRAIN_SHARE))

@@ -59,8 +59,7 @@ impl Scheduler {
         }
         let (due, message) = (self.now + delay, messages::failure_message(&item));
         if let Retry::WhenAvailable(Some(_)) = item.retry() {
-            let end = self.holds.entry(queue.name.topic.clone()).or_insert(due);
-            *end = due.max(*end);
+            self.holds.add(&queue.name.topic, delay, self.now);
             self.log.held(&queue.name.topic, delay, &message, self.now);
             self.update_claims();
             view.revoke_leases(None);
@@ -140,11 +139,10 @@ impl Scheduler {
     fn end_holds(&mut self, view: &mut HandlerView<'_>) {
         let waiting = self.queues.values().filter(|queue| queue.waiting().is_some());
         let topics: BTreeSet<_> = waiting.map(|queue| &queue.name.topic).collect();
-        let count = self.holds.len();
         // During a rebalance, the partitions may return with their waiting items.
-        self.holds.retain(|topic, end| self.now < *end && (topics.contains(topic) || !view.is_settled()));
-        self.set_timer(TimerKind::Waiting, self.holds.values().min().copied(), view);
-        if self.holds.len() < count {
+        let has_released = self.holds.release(self.now, |topic| topics.contains(topic) || !view.is_settled());
+        self.set_timer(TimerKind::Waiting, self.holds.next_end(), view);
+        if has_released {
             self.update_claims();
         }
     }
@@ -152,7 +150,7 @@ impl Scheduler {
     /// Updates every queue's claim to a slot, after the start or end of a backoff or an explicit delay.
     fn update_claims(&mut self) {
         for queue in self.queues.values_mut() {
-            queue.is_held = self.holds.contains_key(&queue.name.topic);
+            queue.is_held = self.holds.contains(&queue.name.topic);
             self.shares.update(queue.share, queue.claim(&self.pacer));
         }
     }

@@ -44,6 +44,7 @@ fn broken_rules(incident: Incident, setup: Setup, costs: &Costs, plain: &Costs) 
         Incident::TopicDown | Incident::TopicBroken | Incident::TopicThrottled if has(Background::LiveTraffic) => 0.45,
         Incident::PartitionsDown(_) if has(Background::LiveTraffic) => 0.7,
         Incident::TopicDown | Incident::TopicBroken | Incident::TopicThrottled | Incident::PartitionsDown(_) => 0.8,
+        Incident::SharedApi => 0.75,
         Incident::KeysDown(100) if has(Background::ManyPartitions) => 0.4,
         _ => 0.0,
     };
@@ -111,6 +112,11 @@ fn every_incident_ends_with_live_traffic() {
 #[test]
 fn every_incident_ends_with_many_partitions() {
     assert_cells(&[Background::ManyPartitions]);
+}
+
+#[test]
+fn every_incident_ends_with_bad_records_in_many_small_topics() {
+    assert_cells(&[Background::SmallTopics, Background::BadRecords]);
 }
 
 #[test]

@@ -159,7 +159,7 @@ fn one_topics_successes_do_not_pay_for_the_letters_of_another() {
             (CALL, (topic == "emails" && time < 25 * SECOND).then(|| Failure::new("bug")))
         });
         shop.wait_until(50).await;
-        assert_eq!((shop.letters(), shop.committed("emails")), (10, 3_000));
+        assert_eq!((shop.letters(), shop.committed("emails")), (13, 3_000));
     });
 }
 
@@ -170,6 +170,29 @@ fn a_bad_deploy_on_many_topics_spends_only_the_runs_savings() {
         shop.start(recommended(), |_, offset, _| (CALL, (offset >= 200).then(|| Failure::new("bug"))));
         shop.wait_until(50).await;
         assert!((30..=32).contains(&shop.letters()), "{}", shop.letters());
+    });
+}
+
+#[test]
+fn many_small_topics_get_past_their_first_bad_records() {
+    with_records(1, 0, async |scene| {
+        let topics: Vec<_> = (0..60).map(|number| format!("tenant-{number}")).collect();
+        for (number, topic) in topics.iter().enumerate() {
+            scene.cluster.create_topic(topic, 1).unwrap();
+            let values = (0..300).map(|offset| if offset % 100 == number { "bad" } else { "good" });
+            scene.cluster.produce(topic, 0, values.map(|value| ("key", value))).unwrap();
+        }
+        let consumer = scene.consumer(&[("group_template", "{group}.{topic}".into())]);
+        consumer.subscribe(&topics).unwrap();
+        let handler = Handler::records(|record: Record| async move {
+            sleep(CALL).await;
+            if record.value() == b"bad" { Err(Failure::new("bad order")) } else { Ok(()) }
+        });
+        tokio::spawn(async move { consumer.run_with(recommended(), handler).await });
+        sleep(50 * SECOND).await;
+        let is_stuck = |topic: &&String| scene.cluster.committed(&format!("g.{topic}"), topic).get(&0) != Some(&300);
+        assert_eq!(topics.iter().filter(is_stuck).count(), 0);
+        assert_eq!(scene.cluster.end_offsets("dead")[&0], 180);
     });
 }
 
@@ -271,6 +294,54 @@ fn an_explicit_delay_holds_only_its_own_topic() {
         assert!(consumer.statistics().rebalances > 0);
         assert_eq!((shop.calls("emails", 4..123).len(), shop.committed("emails")), (0, 61));
     });
+}
+
+#[test]
+fn topics_that_share_an_api_end_their_delays_together() {
+    static BLOCKED_UNTIL: Mutex<Option<Duration>> = Mutex::new(None);
+    with_topics(&["orders", "a", "b", "c"], async |shop| {
+        shop.start(recommended(), |topic, _, time| {
+            let mut blocked_until = BLOCKED_UNTIL.lock().unwrap();
+            if topic == "orders" || time < 5 * SECOND || blocked_until.is_some_and(|end| end <= time) {
+                return (CALL, None);
+            }
+            *blocked_until = Some(time + 3 * SECOND);
+            (CALL, Some(Failure::unavailable_for(3 * SECOND, "HTTP 429")))
+        });
+        for number in 0..30 {
+            for topic in shop.topics {
+                shop.scene.cluster.produce(topic, 0, [(number.to_string(), "v")]).unwrap();
+                sleep(SECOND / 8).await;
+            }
+        }
+        for topic in ["a", "b", "c"] {
+            assert!(shop.successes(topic, 8..10) >= 6, "{:?}", shop.calls(topic, 5..15));
+        }
+        assert_eq!(shop.successes("orders", 6..8), 4);
+    });
+}
+
+#[test]
+fn a_topic_that_stays_throttled_does_not_prolong_the_delay_of_another_indefinitely() {
+    for script in [(|topic, _, time| throttled_beside_emails(topic, time, SECOND)) as Script, |topic, _, time| {
+        throttled_beside_emails(topic, time, 120 * SECOND)
+    }] {
+        with_topics(&["orders", "emails"], async |shop| {
+            shop.start(recommended(), script);
+            shop.wait_until(4).await;
+            shop.fill("orders", 10);
+            shop.wait_until(6).await;
+            shop.fill("emails", 10);
+            shop.wait_until(11).await;
+            assert_eq!(shop.successes("orders", 7..10), 60);
+        });
+    }
+}
+
+/// Orders are asked once to wait for 3 s, and emails always for `delay`.
+fn throttled_beside_emails(topic: &str, time: Duration, delay: Duration) -> (Duration, Option<Failure>) {
+    let delay = if topic == "emails" { Some(delay) } else { (time < 6 * SECOND).then_some(3 * SECOND) };
+    (CALL, delay.map(|delay| Failure::unavailable_for(delay, "HTTP 429")))
 }
 
 #[test]
