@@ -61,11 +61,16 @@ impl TimeSlice {
 }
 
 /// Spaces out the checks of a fast loop, for which reading the clock would be a large part of each record's cost.
+///
+/// A loop that collects records pauses to write them. Its checks follow those pauses, because a yield between two of them
+/// makes a combinator such as `ready_chunks` pass on an incomplete chunk.
 #[derive(Debug, Default)]
 pub(super) struct Stride {
     length: u32,
     to_skip: u32,
     last_reading: Option<Instant>,
+    /// Until this time, only a record that directly follows a pause gets a check.
+    awaits_pause_until: Option<Instant>,
 }
 
 impl Stride {
@@ -77,10 +82,29 @@ impl Stride {
             return None;
         }
         let now = Instant::now();
-        let is_fast = self.last_reading.replace(now).is_some_and(|last| now < last + FAST);
-        self.length = if is_fast { (self.length * 2).min(MAX_STRIDE) } else { 1 };
+        self.read_clock(now).then_some(now)
+    }
+
+    /// Chooses the next reading of the clock. Returns true if this one is a check.
+    fn read_clock(&mut self, now: Instant) -> bool {
+        let elapsed = self.last_reading.replace(now).map(|last| now - last);
+        let Some(elapsed) = elapsed else {
+            self.length = 1;
+            return true;
+        };
+        if elapsed >= FAST {
+            let follows_pause = self.length == 1;
+            self.length = 1;
+            // The limit keeps the cost of these readings in proportion to the pause.
+            self.awaits_pause_until = self.awaits_pause_until.max(Some(now + elapsed.min(LENGTH)));
+            return follows_pause;
+        }
+        if self.awaits_pause_until > Some(now) {
+            return false;
+        }
+        self.length = (self.length * 2).min(MAX_STRIDE);
         self.to_skip = self.length - 1;
-        Some(now)
+        true
     }
 }
 
@@ -112,5 +136,20 @@ mod tests {
             tokio::time::advance(FAST).await;
             assert!(stride.step().is_some() || record < MAX_STRIDE);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_loop_that_writes_chunks_is_checked_between_them_until_it_turns_fast() {
+        let mut stride = Stride::default();
+        let mut checks_in_chunk = || (0..500).filter(|_| stride.step().is_some()).collect::<Vec<_>>();
+        for chunk in 0..5 {
+            let checks = checks_in_chunk();
+            assert!(chunk < 2 || checks == [0], "{checks:?}");
+            tokio::time::advance(2 * LENGTH).await;
+        }
+        checks_in_chunk();
+        let later = Instant::now() + LENGTH;
+        stride.last_reading = Some(later);
+        assert!(stride.read_clock(later));
     }
 }
