@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use cursus_net::{Network, Randomness, SystemRandomness, Tcp};
 use tokio::time::{Instant, Timeout};
@@ -65,6 +65,17 @@ impl Environment {
     pub(crate) fn timeout_at<F: Future>(&self, deadline: Instant, future: F) -> Timeout<F> {
         let _entered = tokio::runtime::Handle::try_current().is_err().then(|| self.runtime.enter());
         tokio::time::timeout_at(deadline, future)
+    }
+
+    /// Like tokio's `yield_now`, which resumes only once the current task has returned to its scheduler. That never happens
+    /// under a nested executor, so the next tick of this runtime's timer ends the wait too.
+    pub(crate) async fn yield_now(&self) {
+        let yielded = {
+            let _entered = self.runtime.enter();
+            tokio::time::timeout(Duration::from_micros(1), tokio::task::yield_now())
+        };
+        // A nested executor does not renew tokio's budget either.
+        let _ = tokio::task::unconstrained(yielded).await;
     }
 }
 

@@ -7,6 +7,7 @@ use futures_util::{FutureExt, TryFutureExt};
 
 use super::time_slice::{Stride, TimeSlice};
 use crate::batch::{Batch, Batching, Record};
+use crate::environment::Environment;
 use crate::error::Error;
 use crate::handler::{Action, AnyError, Classifier, Failure, Job, KeptErrors};
 
@@ -221,7 +222,12 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
 
     /// Calls the handler and the failure callback as `job` directs, until the job ends. Returns an error if a record or
     /// batch has failed permanently, which ends the run.
-    pub(super) async fn perform(&self, job: &mut Job, errors: &KeptErrors<E>) -> Result<(), HandlerError<E>>
+    pub(super) async fn perform(
+        &self,
+        job: &mut Job,
+        errors: &KeptErrors<E>,
+        environment: &Environment,
+    ) -> Result<(), HandlerError<E>>
     where
         E: 'static,
     {
@@ -263,11 +269,11 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
             calls += 1;
             if stride.step().is_some_and(|now| slice.is_over(now)) {
                 job.suspend();
-                slice.yield_now().await;
+                slice.yield_now(environment).await;
                 action = job.begin();
             } else if calls % CALLS_PER_YIELD == 0 {
                 job.suspend();
-                tokio::task::yield_now().await;
+                environment.yield_now().await;
                 action = job.begin();
             }
         }

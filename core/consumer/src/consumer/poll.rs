@@ -66,7 +66,7 @@ impl Consumer {
         let poll = driver.begin_poll(max_records)?;
         let slice = &self.0.time_slice;
         if slice.is_over(Instant::now()) {
-            slice.yield_now().await;
+            slice.yield_now(&self.shared().environment).await;
         }
         // Fast path: a busy consumer usually has records buffered.
         if let Some(batch) = poll.try_next()? {
@@ -244,7 +244,7 @@ impl Batches {
 /// because the engine may commit or rebalance meanwhile.
 async fn yield_between_steps(consumer: &Consumer, iteration: &IteratorState) {
     consumer.driver().advance(iteration);
-    consumer.0.time_slice.yield_now().await;
+    consumer.0.time_slice.yield_now(&consumer.shared().environment).await;
 }
 
 async fn next<T>(consumer: &Consumer, step: impl Fn(&Driver) -> Result<Iteration<T>>) -> Result<Option<T>> {

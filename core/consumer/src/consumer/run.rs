@@ -284,12 +284,14 @@ where
             Ok(Some(RunEvent::Start(mut job))) => {
                 let (source, handler, report) = (job.record().slice, handler.clone(), report.clone());
                 let errors = errors.clone();
+                let shared = Arc::clone(consumer.shared());
                 let task = async move {
                     let cancellation = job.cancellation();
+                    let calls = handler.perform(&mut job, &errors, &shared.environment);
                     let result = tokio::select! {
                         biased;
                         () = cancellation.cancelled() => return,
-                        result = AssertUnwindSafe(handler.perform(&mut job, &errors)).catch_unwind() => result,
+                        result = AssertUnwindSafe(calls).catch_unwind() => result,
                     };
                     // Send the failure or panic before `job` is dropped, because dropping it may end the run.
                     match result {

@@ -9,6 +9,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{Duration, Instant};
 
+use crate::environment::Environment;
+
 /// How long a task may consume before it yields.
 const LENGTH: Duration = Duration::from_millis(10);
 
@@ -31,11 +33,11 @@ impl TimeSlice {
         start.take_if(|start| now >= *start + LENGTH).is_some()
     }
 
-    pub(super) async fn yield_now(&self) {
+    pub(super) async fn yield_now(&self, environment: &Environment) {
         // The first yield lets tokio poll its sockets and timers, and the second lets it run the tasks that they woke.
         let yields = async {
-            tokio::task::yield_now().await;
-            tokio::task::yield_now().await;
+            environment.yield_now().await;
+            environment.yield_now().await;
         };
         // A combinator such as `buffer_unordered` polls again without returning to the executor. This collection ignores
         // such polls until the executor has woken it.
@@ -120,10 +122,10 @@ mod tests {
         let checks = [0, 9, 10, 100, 200].map(|time| slice.is_over(start + Duration::from_millis(time)));
         assert_eq!(checks, [false, false, true, false, true]);
 
-        slice.yield_now().await;
+        slice.yield_now(&Environment::current()).await;
         slice.watch(pin!(async {})).await;
         assert!(slice.is_over(Instant::now() + LENGTH));
-        slice.yield_now().await;
+        slice.yield_now(&Environment::current()).await;
         slice.watch(pin!(tokio::time::sleep(LENGTH))).await;
         assert!(!slice.is_over(Instant::now()));
     }

@@ -158,6 +158,58 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "it stands for work that outlasts a time slice")]
+fn loops_and_polls_return_when_they_block_a_tokio_task() {
+    let runtime = runtime_in_the_background();
+    let cluster = runtime.block_on(cluster_with(1, 1, 12));
+    let consumer = Consumer::new(settings(&cluster, &[]), Environment::on(runtime.handle().clone()));
+    runtime.block_on(fetched(&cluster, &consumer));
+    let (done, is_done) = tokio::sync::oneshot::channel();
+    let read = async move {
+        // A long task has used up tokio's budget.
+        while tokio::task::coop::consume_budget().now_or_never().is_some() {}
+        let work = || thread::sleep(Duration::from_millis(15));
+        let mut records = consumer.records();
+        let mut batches = consumer.batches_of(Batching::new(1, Duration::ZERO).unwrap());
+        for _ in 0..4 {
+            block_on(records.next()).unwrap();
+            work();
+        }
+        for _ in 0..4 {
+            block_on(batches.next()).unwrap();
+            work();
+        }
+        for _ in 0..4 {
+            block_on(consumer.poll_at_most(1, None)).unwrap();
+            work();
+        }
+        done.send(consumer.position(&tp(0))).unwrap();
+    };
+    // A test that joined this thread would hang instead of failing.
+    thread::spawn(|| Builder::new_current_thread().build().unwrap().block_on(read));
+    assert_eq!(runtime.block_on(within_timeout("the records", is_done)).unwrap(), Some(12));
+}
+
+#[tokio::test]
+async fn yields_do_not_split_the_chunks_of_an_awaited_sink() {
+    let cluster = cluster_with(1, 1, 1_000).await;
+    let consumer = consumer(&cluster);
+    fetched(&cluster, &consumer).await;
+    // Only the inserts take time.
+    tokio::time::pause();
+    let records = futures_util::stream::unfold(consumer.records(), async |mut records| {
+        Some((records.next().await.unwrap()?, records))
+    });
+    let mut chunks = pin!(records.ready_chunks(100));
+    let mut sizes = Vec::new();
+    for _ in 0..10 {
+        sizes.push(chunks.next().await.unwrap().len());
+        tokio::time::advance(Duration::from_millis(20)).await;
+    }
+    assert_eq!(sizes, [100; 10]);
+}
+
+#[test]
 fn timeouts_work_on_another_executor() {
     let runtime = runtime_in_the_background();
     let cluster = runtime.block_on(cluster_with(1, 1, 3));
