@@ -123,6 +123,22 @@ mod tests {
     }
 
     #[test]
+    fn a_failure_is_the_root_cause_in_every_wrapper() {
+        let failure = || Failure::unavailable("down");
+        let wrapped = [
+            anyhow!(failure()),
+            anyhow!(failure()).context("cannot save"),
+            anyhow!(BoxedError::from(failure())),
+            anyhow!(Wrapper::Source(failure().into())),
+            anyhow!(Wrapper::Transparent(failure())),
+            anyhow!(io::Error::other(failure())),
+        ];
+        for error in wrapped {
+            assert_eq!(error.root_cause().downcast_ref(), Some(&failure()), "{error:?}");
+        }
+    }
+
+    #[test]
     fn errors_of_common_types_keep_their_message_and_classification() {
         assert_eq!(classify(&BoxedError::from(Failure::permanent("bad"))), Failure::permanent("bad"));
         assert_eq!(classify(&anyhow!(Failure::permanent("bad")).context("order")), Failure::permanent("order: bad"));

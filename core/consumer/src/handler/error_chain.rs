@@ -3,8 +3,6 @@
 use std::error::Error;
 use std::{io, iter};
 
-use super::failure::Marker;
-
 /// Returns the error and its causes, outermost first.
 pub(super) fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     iter::successors(Some(error), |&error| {
@@ -19,7 +17,7 @@ pub(super) fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item 
 /// Joins the messages of an error and its causes. Many errors quote their cause, which is then not repeated.
 pub(super) fn message(error: &(dyn Error + 'static)) -> String {
     let mut message = error.to_string();
-    for cause in chain(error).skip(1).filter(|cause| !cause.is::<Marker>()).map(ToString::to_string) {
+    for cause in chain(error).skip(1).map(ToString::to_string) {
         if !message.contains(&cause) {
             message.extend([": ", &cause]);
         }

@@ -45,22 +45,15 @@ impl Retry {
 ///     Ok(())
 /// }
 /// ```
-#[derive(Clone, Eq)]
+#[derive(Eq)]
 pub struct Failure {
     pub(super) cause: String,
     pub(super) retry: Retry,
     pub(super) location: String,
     pub(super) traceback: Option<Arc<str>>,
-    marker: Box<Marker>,
-}
-
-/// The `source` of a [`Failure`], with a copy of all but its cause. `#[error(transparent)]` and the boxed errors of anyhow
-/// and eyre hide the error that they wrap from `downcast_ref`, but pass on its source.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Marker {
-    retry: Retry,
-    location: String,
-    traceback: Option<Arc<str>>,
+    /// The `source`: a copy that has none itself, and is therefore the root cause. `#[error(transparent)]` and the boxed
+    /// errors of anyhow and eyre hide the error that they wrap from `downcast_ref`, but pass on its source.
+    root: Option<Box<Self>>,
 }
 
 impl Failure {
@@ -113,14 +106,14 @@ impl Failure {
     /// An empty text means that the place is unknown.
     #[must_use]
     pub fn with_location(self, location: impl Into<String>) -> Self {
-        Self::marked(self.cause, Marker { location: location.into(), ..*self.marker })
+        Self { location: location.into(), ..self }.with_root()
     }
 
     /// Adds a stack trace, whose first 4,000 bytes are logged with the first failure of each kind.
     #[must_use]
     pub fn with_traceback(self, traceback: &str) -> Self {
         let traceback = (!traceback.is_empty()).then(|| traceback.into());
-        Self::marked(self.cause, Marker { traceback, ..*self.marker })
+        Self { traceback, ..self }.with_root()
     }
 
     /// Does nothing. It remains for programs that were written for 0.6.0.
@@ -131,23 +124,35 @@ impl Failure {
     }
 
     pub(super) fn with_retry(self, retry: Retry) -> Self {
-        Self::marked(self.cause, Marker { retry, ..*self.marker })
+        Self { retry, ..self }.with_root()
     }
 
     pub(super) fn unlocated(cause: impl fmt::Display) -> Self {
-        Self::marked(cause.to_string(), Marker { retry: Retry::WithBackoff, location: String::new(), traceback: None })
+        let cause = cause.to_string();
+        Self { cause, retry: Retry::WithBackoff, location: String::new(), traceback: None, root: None }.with_root()
     }
 
-    /// The only constructor, so that the fields always agree with the marker.
-    fn marked(cause: String, marker: Marker) -> Self {
-        let Marker { retry, location, traceback } = marker.clone();
-        Self { cause, retry, location, traceback, marker: Box::new(marker) }
+    /// Makes the root agree with the other fields. Call it after changing one.
+    fn with_root(mut self) -> Self {
+        self.root = Some(Box::new(self.copy_with_cause(self.cause.clone())));
+        self
+    }
+
+    /// Returns a copy without a root.
+    fn copy_with_cause(&self, cause: String) -> Self {
+        Self {
+            cause,
+            retry: self.retry,
+            location: self.location.clone(),
+            traceback: self.traceback.clone(),
+            root: None,
+        }
     }
 
     /// Describes an error by its message and causes. A `Failure` among them gives the classification and the location.
     pub(super) fn of_chain(error: &(dyn Error + 'static)) -> Self {
-        match chain(error).find_map(|cause| cause.downcast_ref::<Marker>()) {
-            Some(marker) => Self::marked(message(error), marker.clone()),
+        match chain(error).find_map(|cause| cause.downcast_ref::<Self>()) {
+            Some(failure) => failure.copy_with_cause(message(error)).with_root(),
             None => Self::unlocated(message(error)),
         }
     }
@@ -155,9 +160,16 @@ impl Failure {
     /// Like [`of_chain`](Self::of_chain). It also finds a `Failure` that was attached as context, which is no source.
     pub(super) fn of_anyhow(error: &anyhow::Error) -> Self {
         match error.downcast_ref::<Self>() {
-            Some(failure) => Self::marked(message(error.as_ref()), (*failure.marker).clone()),
+            Some(failure) => failure.copy_with_cause(message(error.as_ref())).with_root(),
             None => Self::of_chain(error.as_ref()),
         }
+    }
+}
+
+/// The clone of a root gets a root too, because the application may wrap it again.
+impl Clone for Failure {
+    fn clone(&self) -> Self {
+        self.copy_with_cause(self.cause.clone()).with_root()
     }
 }
 
@@ -175,7 +187,7 @@ impl fmt::Display for Failure {
 
 impl fmt::Debug for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cause, retry, location, traceback, marker: _ } = self;
+        let Self { cause, retry, location, traceback, root: _ } = self;
         let mut f = f.debug_struct("Failure");
         f.field("cause", cause).field("retry", retry).field("location", location).field("traceback", traceback).finish()
     }
@@ -183,23 +195,9 @@ impl fmt::Debug for Failure {
 
 impl Error for Failure {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
-        Some(&*self.marker)
+        self.root.as_deref().map(|root| root as _)
     }
 }
-
-/// Applications that print an error's sources show this text.
-impl fmt::Display for Marker {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.retry {
-            Retry::WithBackoff => "reported as a failed call",
-            Retry::After(_) => "reported as too early",
-            Retry::Never => "reported as permanent",
-            Retry::WhenAvailable(_) => "reported as an unavailable dependency",
-        })
-    }
-}
-
-impl Error for Marker {}
 
 #[cfg(test)]
 mod tests {
