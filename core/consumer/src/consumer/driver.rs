@@ -79,7 +79,8 @@ impl Driver {
     }
 
     /// Starts a poll for at most `max_records` records, capped at `max_poll_records`. The `max_poll_interval_ms` timer
-    /// is suspended until the [`Poll`] is dropped.
+    /// is suspended until the [`Poll`] is dropped, provided that each [change](Self::changed) is followed by a
+    /// [`try_next`](Poll::try_next).
     ///
     /// # Errors
     ///

@@ -249,12 +249,12 @@ async fn yield_between_steps(consumer: &Consumer, iteration: &IteratorState) {
 
 async fn next<T>(consumer: &Consumer, step: impl Fn(&Driver) -> Result<Iteration<T>>) -> Result<Option<T>> {
     let driver = consumer.driver();
-    // Try once before `begin_wait`. A revocation or stop takes `begin_wait` to mean that the previous record or batch
+    // Try once before the wait begins. A revocation or stop takes a wait to mean that the previous record or batch
     // has been marked as processed, and `step` is what marks it.
     if let Iteration::Item(item) = step(&driver)? {
         return Ok(Some(item));
     }
-    let _wait_guard = driver.begin_wait();
+    let _wait_guard = consumer.shared().delivery.polls.begin_iterator_wait();
     loop {
         let changed = driver.changed();
         match step(&driver)? {

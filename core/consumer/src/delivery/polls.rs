@@ -35,8 +35,8 @@ impl Polls {
         if inner.rule() == FinishRule::Commit {
             inner.polls.overlap.report(self.0.config.spelling);
         }
-        self.0.notify_if(inner.polls.begin_wait(), inner);
-        Ok(PollGuard { monitor: self.0.clone(), is_poll: true })
+        self.0.notify_if(inner.polls.begin_responsive_wait(), inner);
+        Ok(PollGuard { monitor: self.0.clone(), waiter: Waiter::Poll })
     }
 
     pub(crate) fn timer(&self) -> PollTimer {
@@ -47,7 +47,21 @@ impl Polls {
     pub(crate) fn begin_wait(&self) -> PollGuard {
         let mut inner = self.0.lock();
         self.0.notify_if(inner.polls.begin_wait(), inner);
-        PollGuard { monitor: self.0.clone(), is_poll: false }
+        PollGuard { monitor: self.0.clone(), waiter: Waiter::Other }
+    }
+
+    /// Like [`begin_wait`](Self::begin_wait), for an iterator that takes a step after every change.
+    pub(crate) fn begin_iterator_wait(&self) -> PollGuard {
+        let mut inner = self.0.lock();
+        self.0.notify_if(inner.polls.begin_responsive_wait(), inner);
+        PollGuard { monitor: self.0.clone(), waiter: Waiter::Iterator }
+    }
+
+    /// Wakes the waiting polls and iterators, and runs the poll-interval timer until one responds. A stuck application may
+    /// have left one waiting, behind a combinator that reads ahead or on a blocked event loop.
+    pub(crate) fn check_waiters(&self) {
+        let mut inner = self.0.lock_keeping_leases();
+        self.0.notify_if(inner.polls.expect_response(), inner);
     }
 
     /// The time since the last poll. `None` while the application waits for records or has no assignment.
@@ -68,6 +82,7 @@ impl Polls {
         if inner.awaits_verdict() {
             return Ok(None);
         }
+        inner.polls.on_response();
         inner.check_open()?;
         let batch = match may_deliver(&mut inner) {
             Ok(true) => self.dequeue(&mut inner, max),
@@ -290,16 +305,27 @@ fn take_poll_error(inner: &mut Inner) -> Error {
 /// Suspends the `max_poll_interval_ms` timer until this guard is dropped.
 pub(crate) struct PollGuard {
     monitor: Arc<Monitor>,
-    is_poll: bool,
+    waiter: Waiter,
+}
+
+enum Waiter {
+    Poll,
+    Iterator,
+    /// It need not respond to [`Polls::check_waiters`].
+    Other,
 }
 
 impl Drop for PollGuard {
     fn drop(&mut self) {
         let polls = &mut self.monitor.lock().polls;
-        if self.is_poll {
-            polls.is_exclusive = false;
-            polls.overlap.on_poll_ended();
+        match self.waiter {
+            Waiter::Poll => {
+                polls.is_exclusive = false;
+                polls.overlap.on_poll_ended();
+                polls.end_responsive_wait();
+            }
+            Waiter::Iterator => polls.end_responsive_wait(),
+            Waiter::Other => polls.end_wait(),
         }
-        polls.end_wait();
     }
 }

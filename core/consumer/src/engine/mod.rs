@@ -330,6 +330,7 @@ impl Engine {
         }
         if due.heartbeat || due.poll_check {
             self.cx.delivery.statistics.warn_of_stalls(limit);
+            self.cx.delivery.polls.check_waiters();
         }
         if due.poll_check {
             let idle = self.cx.delivery.polls.idle_time().unwrap_or_default();

@@ -18,6 +18,10 @@ pub(crate) struct PollState {
     polled: Vec<TopicPartition>,
     /// The number of polls, iterators and armed wake-ups that wait for records. They suspend the poll-interval timer.
     waiting: u32,
+    /// How many of those try to dequeue again whenever they are woken.
+    responsive: u32,
+    /// The waiting polls and iterators were woken as a check, and none has responded. The timer then runs.
+    awaits_response: bool,
     /// The number of running handlers. While it is above 0, the poll-interval timer runs regardless of `waiting`.
     handling: usize,
     /// No record has been delivered since the last poll began, so a revocation need not wait for the next poll.
@@ -42,6 +46,8 @@ impl PollState {
             overlap: Overlap::default(),
             polled: Vec::new(),
             waiting: 0,
+            responsive: 0,
+            awaits_response: false,
             handling: 0,
             is_idle: false,
             found_nothing: false,
@@ -76,7 +82,23 @@ impl PollState {
     /// The time since the last poll, or `None` while the timer is suspended.
     pub(crate) fn elapsed(&self) -> Option<Duration> {
         let until = self.pauses.map_or_else(Instant::now, |(_, since)| since);
-        (self.waiting == 0 || self.handling > 0).then(|| until.duration_since(self.last_activity))
+        let is_running = self.waiting == 0 || self.handling > 0 || self.awaits_response;
+        is_running.then(|| until.duration_since(self.last_activity))
+    }
+
+    /// Starts the timer if only responsive waits suspend it. Returns true if the caller must then wake them.
+    pub(crate) fn expect_response(&mut self) -> bool {
+        let is_due = self.responsive > 0 && self.responsive == self.waiting && !self.awaits_response;
+        if is_due {
+            self.awaits_response = true;
+            self.restart_timer();
+        }
+        is_due
+    }
+
+    /// Records an attempt to dequeue.
+    pub(crate) fn on_response(&mut self) {
+        self.awaits_response = false;
     }
 
     pub(crate) fn pause_timer(&mut self) {
@@ -93,6 +115,7 @@ impl PollState {
 
     /// Records the start of a poll. Returns true if a revocation was waiting for it.
     pub(crate) fn on_poll(&mut self) -> bool {
+        self.on_response();
         self.is_idle = true;
         self.failed_run = None;
         !std::mem::take(&mut self.awaited).is_empty()
@@ -109,8 +132,19 @@ impl PollState {
         self.on_poll()
     }
 
+    pub(crate) fn begin_responsive_wait(&mut self) -> bool {
+        self.responsive += 1;
+        self.begin_wait()
+    }
+
+    pub(crate) fn end_responsive_wait(&mut self) {
+        self.responsive -= 1;
+        self.end_wait();
+    }
+
     pub(crate) fn end_wait(&mut self) {
         self.waiting -= 1;
+        self.on_response();
         if self.handling == 0 {
             self.restart_timer();
         }
