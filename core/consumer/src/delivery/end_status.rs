@@ -101,7 +101,9 @@ impl End {
     }
 
     pub(crate) fn is_reached(&self) -> bool {
-        self.0.lock_keeping_leases().ends.outcome.as_ref().is_some_and(EndOutcome::reached_end)
+        let mut inner = self.0.lock_keeping_leases();
+        inner.report_rewinds();
+        inner.ends.outcome.as_ref().is_some_and(EndOutcome::reached_end)
     }
 
     pub(crate) fn status(&self) -> EndStatus {
@@ -123,6 +125,11 @@ impl End {
                 inner.stop_deadline = Some(deadline);
                 for reason in inner.topics.missing().into_iter().map(Reason::MissingTopic).chain(skipped) {
                     inner.ends.report(Event::Skipped(reason));
+                }
+                for (_, state) in inner.buffer.iter_mut(None) {
+                    if let Some(end) = &mut state.end {
+                        end.final_position = Some(state.progress.position());
+                    }
                 }
                 inner.ends.report(Event::EndReached);
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::flow::Refetch;
 use super::state::{Inner, IteratorState, Monitor, Span};
-use crate::{batch::Slice, error::Result, settings::CommitMode};
+use crate::{batch::Slice, end_outcome, error::Result, settings::CommitMode};
 
 pub(crate) struct Redelivery(pub(super) Arc<Monitor>);
 
@@ -12,6 +12,9 @@ impl Redelivery {
     /// Moves the positions back, so that these records and all that follow them in their batches are delivered again.
     pub(crate) fn nack(&self, slices: &[Slice]) -> Result<Refetch> {
         let mut inner = self.0.lock();
+        if inner.is_closing() && !slices.is_empty() {
+            inner.ends.report(end_outcome::Event::Rewound);
+        }
         inner.check_pollable()?;
         let spans = inner.batches.with_successors(slices, &inner.buffer);
         let rewound = rewind(&mut inner, spans);

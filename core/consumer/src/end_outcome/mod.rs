@@ -1,7 +1,7 @@
 //! The phases of a consumer with `stop_at_end`, and its verdict. Other components only report [`Event`]s.
 //!
 //! The verdict is reached once. Afterwards only the application can withdraw a success, by showing that it still had
-//! records to write: with a commit after its loop, or with a callback that fails after it has closed the consumer.
+//! records to write: with a commit or `nack` after its loop, or with a callback that fails after it has closed the consumer.
 
 mod reason;
 #[cfg(test)]
@@ -34,6 +34,8 @@ pub(crate) enum Event {
     Flushed,
     FlushTimedOut,
     CallbackFailed,
+    /// The application has asked for records again, which is too late once the end is reached.
+    Rewound,
     /// A rebalance has taken a partition away.
     Revoked(Remainder),
     /// The group is known to have committed this offset.
@@ -108,6 +110,7 @@ impl EndOutcome {
             (Flushing, Event::Flushed) => self.phase = Committing,
             (Flushing, Event::FlushTimedOut) => self.add(Reason::FlushTimedOut),
             (Flushing | Committing | Done, Event::CallbackFailed) => self.add(Reason::FlushFailed),
+            (Flushing | Committing | Done, Event::Rewound) if self.reasons.is_empty() => self.add(Reason::Rewound),
             (Flushing | Committing, Event::Revoked(remainder)) => self.give_up(remainder, Reason::FlushRebalanced),
             (Flushing | Committing, Event::Committed(partition, offset)) => self.on_committed(&partition, offset),
             (Flushing | Committing, Event::Closing(remainders)) => self.on_closing(remainders),

@@ -31,6 +31,7 @@ pub(crate) enum Reason {
     FlushTimedOut,
     FlushRebalanced,
     FlushClosed,
+    Rewound,
     CommitFailed(Vec<TopicPartition>),
     LateCommit,
 }
@@ -108,6 +109,10 @@ impl Reason {
             ),
             Self::FlushClosed => incomplete(
                 "it was closed during the flush of its last records. Acknowledge or commit them before you close it",
+            ),
+            Self::Rewound => incomplete(
+                "records were put back, as by a nack or a seek, after it had delivered its last one. Run it again to \
+                 receive them",
             ),
             Self::CommitFailed(partitions) => incomplete(&format!(
                 "its last commit of {} was not confirmed. Check the brokers, and run it again",

@@ -46,11 +46,13 @@ pub(crate) struct PartitionEnd {
     pub(crate) is_verified: bool,
     /// The brokers have denied the partition for too long, so it can be neither fetched nor checked.
     pub(crate) is_abandoned: bool,
+    /// The position at which the job began its stop. Nothing is delivered after that, so it must not go back.
+    pub(crate) final_position: Option<u64>,
 }
 
 impl PartitionEnd {
     pub(crate) fn new(offset: u64) -> Self {
-        Self { offset, exhausted_at: None, is_verified: false, is_abandoned: false }
+        Self { offset, exhausted_at: None, is_verified: false, is_abandoned: false, final_position: None }
     }
 
     /// Returns those of a batch's `records`, fetched from position `fetched`, that are below the end. Any other one shows

@@ -250,6 +250,7 @@ impl Inner {
 
     pub(crate) fn set_state(&mut self, state: State) {
         if matches!(state, State::Closing | State::Closed) && !self.is_closing() {
+            self.report_rewinds();
             let remainders = self.buffer.iter().filter_map(|(name, state)| self.remainder(name, state)).collect();
             self.ends.report(end_outcome::Event::Closing(remainders));
         }
@@ -333,6 +334,7 @@ impl Inner {
         &mut self,
         which: impl Fn(&TopicPartition, &PartitionState) -> bool,
     ) -> BTreeMap<TopicPartition, PartitionState> {
+        self.report_rewinds();
         let removed = self.buffer.remove(which);
         self.polls.forget(|partition| removed.contains_key(partition));
         let lost: Vec<_> =
@@ -364,6 +366,15 @@ impl Inner {
             has_open_records: is_open && (requested.is_none() || requested < progress.returned()),
             is_flushing: self.is_flushing(state),
         })
+    }
+
+    /// Tells a job that is finishing if a `nack`, a seek or an abandoned loop has put records back.
+    pub(crate) fn report_rewinds(&mut self) {
+        let is_rewound =
+            |state: &PartitionState| state.end.and_then(|end| end.final_position) > Some(state.progress.position());
+        if self.ends.is_finishing() && self.buffer.values().any(is_rewound) {
+            self.ends.report(end_outcome::Event::Rewound);
+        }
     }
 
     /// Whether a job's verdict depends on the commits of the close in progress. Polls report that close only afterwards.
