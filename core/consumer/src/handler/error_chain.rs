@@ -3,6 +3,11 @@
 use std::error::Error;
 use std::{io, iter};
 
+use super::redaction::LINK_SEPARATOR;
+
+/// After a longer message, a cause follows as a link of its own, so that shortening the message does not remove it.
+const MAX_PLAIN_PREFIX: usize = 200;
+
 /// Returns the error and its causes, outermost first.
 pub(super) fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     iter::successors(Some(error), |&error| {
@@ -19,7 +24,8 @@ pub(super) fn message(error: &(dyn Error + 'static)) -> String {
     let mut message = error.to_string();
     for cause in chain(error).skip(1).map(ToString::to_string) {
         if !message.contains(&cause) {
-            message.extend([": ", &cause]);
+            let separator = if message.len() > MAX_PLAIN_PREFIX { LINK_SEPARATOR } else { ": " };
+            message.extend([separator, &cause]);
         }
     }
     message

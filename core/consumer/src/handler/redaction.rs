@@ -10,9 +10,58 @@ const MAX_SEARCHED: usize = 4_000;
 /// Shorter values are not removed, because they would match parts of words.
 const MIN_HIDDEN: usize = 4;
 
-/// Returns a cause as one line of bounded length, without the values.
+/// The bindings put this between an error and its cause. Each part of such a chain is a link.
+pub(super) const LINK_SEPARATOR: &str = "; caused by ";
+
+/// The most links that are shortened separately. The last one includes any others.
+const MAX_LINKS: usize = 8;
+
+/// Stands for the middle of a link that is too long.
+const ELLIPSIS: &str = " ... ";
+
+/// Returns a cause as one line of bounded length, without the values. A long link does not displace the later ones.
 pub(super) fn cause<'a>(text: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
-    one_line(&redact(text, values))
+    if text.len() <= MAX_CAUSE {
+        return one_line(&redact(text, values));
+    }
+    let values: Vec<_> = values.collect();
+    let links: Vec<_> = links(text, &values).map(|link| redact(link, values.iter().copied())).collect();
+    let max_len = max_link_len(&links);
+    let links: Vec<_> = links.iter().map(|link| shorten(link, max_len)).collect();
+    one_line(&links.join(LINK_SEPARATOR))
+}
+
+/// Splits a text into its links, unless that might divide a quoted value, whose parts would not be recognised.
+fn links<'a>(text: &'a str, values: &[&[u8]]) -> impl Iterator<Item = &'a str> + use<'a> {
+    let has_separator = |value: &&[u8]| String::from_utf8_lossy(value).contains(LINK_SEPARATOR.trim_end());
+    let can_split = text.contains(LINK_SEPARATOR) && !values.iter().any(has_separator);
+    text.splitn(if can_split { MAX_LINKS } else { 1 }, LINK_SEPARATOR)
+}
+
+/// Returns the bytes that a link may have, if the long links equally share the room that the short ones leave.
+fn max_link_len(links: &[String]) -> usize {
+    let mut lengths: Vec<_> = links.iter().map(String::len).collect();
+    lengths.sort_unstable();
+    let mut room = MAX_CAUSE - (links.len() - 1) * LINK_SEPARATOR.len();
+    for (index, length) in lengths.into_iter().enumerate() {
+        let share = room / (links.len() - index);
+        if length > share {
+            return share;
+        }
+        room -= length;
+    }
+    MAX_CAUSE
+}
+
+/// Keeps both ends of a link, because some libraries give the reason after the statement that failed.
+fn shorten(link: &str, max_len: usize) -> String {
+    if link.len() <= max_len {
+        return link.to_owned();
+    }
+    let end_len = max_len / 4;
+    let start = &link[..link.floor_char_boundary(max_len - end_len - ELLIPSIS.len())];
+    let end = &link[link.ceil_char_boundary(link.len() - end_len)..];
+    [start, ELLIPSIS, end].concat()
 }
 
 pub(super) fn one_line(text: &str) -> String {
@@ -108,7 +157,28 @@ mod tests {
     fn a_cause_is_one_bounded_line_without_the_value() {
         assert_eq!(without("card 4111\n", "not a number:\n'card 4111'"), "not a number: '<value>'");
         assert_eq!(without("n", "not a number"), "not a number");
-        assert_eq!(without("", &"ž".repeat(MAX_SEARCHED)).len(), MAX_CAUSE);
+        assert!((MAX_CAUSE - 2..=MAX_CAUSE).contains(&without("", &"ž".repeat(MAX_SEARCHED)).len()));
+    }
+
+    #[test]
+    fn a_long_link_does_not_displace_its_cause_or_expose_a_value() {
+        for length in (0..2 * MAX_SEARCHED).step_by(7) {
+            let wrapper = format!("failed {} card 4111 {}", "x".repeat(length), "y".repeat(MAX_CAUSE));
+            let redacted = without("card 4111", &format!("{wrapper}; caused by {wrapper}; caused by no card 4111"));
+            assert!(redacted.ends_with("; caused by no <value>"), "{redacted}");
+            assert!(redacted.len() <= MAX_CAUSE && !redacted.contains(" car") && !redacted.contains('1'), "{redacted}");
+        }
+    }
+
+    #[test]
+    fn a_long_link_keeps_its_end() {
+        assert!(without("", &format!("insert {} - duplicate key", "(?), ".repeat(400))).ends_with(" - duplicate key"));
+    }
+
+    #[test]
+    fn a_value_that_looks_like_a_chain_is_removed() {
+        let value = "secret; caused by secret ".repeat(100);
+        assert_eq!(without(&value, &format!("rejected {value}")), "rejected <value> ");
     }
 
     #[test]
