@@ -1,6 +1,8 @@
 //! Shortens the text of an application's error, and removes record values from it. Error messages often quote the input
 //! that they reject. This takes time for a large batch, so it must not run under the delivery lock.
 
+use bytes::Bytes;
+
 /// The most bytes of a cause that are kept.
 const MAX_CAUSE: usize = 1_000;
 
@@ -76,6 +78,7 @@ pub(super) fn traceback<'a>(text: &str, values: impl Iterator<Item = &'a [u8]>) 
 fn redact<'a>(whole: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
     let text = &whole[..whole.floor_char_boundary(MAX_SEARCHED)];
     let (is_cut, has_escapes) = (text.len() < whole.len(), text.contains('\\'));
+    let has_list = text.contains('[');
     let mut hidden = vec![false; text.len()];
     for value in values.filter(|value| value.len() >= MIN_HIDDEN) {
         let start = value.trim_ascii();
@@ -83,6 +86,11 @@ fn redact<'a>(whole: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
         mark(text, is_cut, String::from_utf8_lossy(start).trim(), &mut hidden);
         if has_escapes {
             escaped_forms(start).iter().for_each(|form| mark(text, is_cut, form, &mut hidden));
+        }
+        if has_list && start.len() >= MIN_HIDDEN {
+            for form in list_forms(start) {
+                mark(text, is_cut, &form, &mut hidden);
+            }
         }
     }
     let mut redacted = String::with_capacity(text.len());
@@ -117,15 +125,25 @@ fn escaped_forms(value: &[u8]) -> Vec<String> {
     let text = String::from_utf8_lossy(value);
     let json = serde_json::Value::from(&*text).to_string();
     let rust = text.escape_debug().to_string();
-    let mut forms = vec![json[1..json.len() - 1].to_owned()];
+    let debug = format!("{text:?}");
+    let bytes = format!("{:?}", Bytes::copy_from_slice(value));
+    let literals = [&json, &debug, &bytes[1..]];
+    let mut forms = Vec::from(literals.map(|literal| literal[1..literal.len() - 1].to_owned()));
     for escaped in [with_python_escapes(&rust), rust, value.escape_ascii().to_string()] {
         // A literal escapes only the kind of quote that delimits it.
         forms.push(escaped.replace("\\'", "'"));
         forms.push(escaped.replace("\\\"", "\""));
+        forms.push(escaped);
     }
     forms.sort_unstable();
     forms.dedup();
     forms
+}
+
+/// Returns a value as a list of numbers without its brackets, as Rust's `{:?}` and JSON spell a slice of bytes.
+fn list_forms(value: &[u8]) -> [String; 2] {
+    let numbers: Vec<_> = value.iter().map(u8::to_string).collect();
+    [numbers.join(", "), numbers.join(",")]
 }
 
 /// Respells Rust's escapes for unprintable characters, `\0` and `\u{..}`.
