@@ -159,9 +159,12 @@ impl Failure {
 
     /// Like [`of_chain`](Self::of_chain). It also finds a `Failure` that was attached as context, which is no source.
     pub(super) fn of_anyhow(error: &anyhow::Error) -> Self {
+        let from_sources = Self::of_chain(error.as_ref());
+        let is_outage = matches!(from_sources.retry, Retry::WhenAvailable(_));
         match error.downcast_ref::<Self>() {
-            Some(failure) => failure.copy_with_cause(message(error.as_ref())).with_root(),
-            None => Self::of_chain(error.as_ref()),
+            Some(context) if context.retry == Retry::WithBackoff && is_outage => from_sources,
+            Some(failure) => failure.copy_with_cause(from_sources.cause).with_root(),
+            None => from_sources,
         }
     }
 }

@@ -18,8 +18,8 @@ async fn process(record: Record) -> anyhow::Result<()> {
         bail!(Failure::permanent("the order is empty"));
     }
     // Standard output stands in for a database. The run waits for it, and gives up on no record.
-    writeln!(io::stdout(), "processed {}@{}", record.partition(), record.offset())
-        .context(Failure::unavailable("cannot write to standard output"))
+    writeln!(io::stdout(), "processed {}@{}", record.partition(), record.offset()).map_err(Failure::unavailable)?;
+    Ok(())
 }
 
 fn probe(passes: bool, reason: Option<String>) -> (StatusCode, String) {

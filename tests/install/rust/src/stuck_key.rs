@@ -8,7 +8,7 @@ pub async fn deliver(record: Record) -> anyhow::Result<()> {
     let waited = HandlerContext::current().unwrap_or_default().waited;
     match work(&record).await {
         Err(error) if is_network_error(error.as_ref()) && waited.as_secs() > 600 => {
-            Err(error.context(Failure::permanent("the endpoint has been down for ten minutes")))
+            Err(Failure::permanent(format!("the endpoint has been down for ten minutes: {error:#}")).into())
         }
         result => result,
     }
