@@ -23,6 +23,7 @@ mod mapped_ports;
 mod membership;
 mod offset_reset;
 mod poll;
+mod promises;
 mod queries;
 mod reachability;
 mod readme;
