@@ -175,7 +175,8 @@ impl Shared {
 
     /// Whether `auto_offset_reset=error` must wait for an assignment callback, which may seek.
     pub(crate) fn defers_offset_reset(&self) -> bool {
-        self.settings.reset() == Reset::Error && self.delivery.notifications.is_listening()
+        let may_seek_first = self.settings.group_id().is_none() || self.delivery.notifications.is_listening();
+        self.settings.reset() == Reset::Error && may_seek_first
     }
 
     pub(crate) fn backoff(&self) -> crate::backoff::Backoff {

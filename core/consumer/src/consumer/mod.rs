@@ -68,6 +68,8 @@ struct Handle {
     time_slice: time_slice::TimeSlice,
     /// How many `RecordStream`s exist. A new one may be created before the old one is dropped.
     streams: Mutex<usize>,
+    /// Makes the engine and the delivery state see concurrent calls of `assign` in the same order.
+    assigning: Mutex<()>,
 }
 
 impl Consumer {
@@ -96,6 +98,7 @@ impl Consumer {
             expired_stop: OnceLock::new(),
             time_slice: time_slice::TimeSlice::default(),
             streams: Mutex::new(0),
+            assigning: Mutex::new(()),
         }))
     }
 
@@ -184,7 +187,8 @@ impl Consumer {
     }
 
     /// Assigns partitions manually, for a consumer without a group. Each partition starts at the given offset, or
-    /// according to `auto_offset_reset`. Returns without waiting.
+    /// according to `auto_offset_reset`. Returns without waiting. [`seek`](Self::seek), [`pause`](Self::pause) and
+    /// [`resume`](Self::resume) accept the partitions at once.
     ///
     /// Each call replaces the previous assignment, and polls do not report that as a rebalance. If a partition does not
     /// exist, the consumer waits for it and reports that in its statistics.
@@ -218,7 +222,9 @@ impl Consumer {
         self.0.has_source.store(true, Ordering::Relaxed);
         self.start_nowait()?;
         // Stop delivering the previous assignment now, before the engine handles the message.
-        self.0.shared.settings.topic().into_iter().for_each(|topic| self.0.shared.delivery.assignment.clear(topic));
+        let Some(topic) = self.0.shared.settings.topic() else { return Ok(()) };
+        let _order = self.0.assigning.lock().unwrap_or_else(PoisonError::into_inner);
+        self.0.shared.delivery.assignment.begin_manual(topic, partitions.keys());
         self.send(Message::Assign(partitions))
     }
 

@@ -70,7 +70,7 @@ impl Consumer {
     /// Returns the next offset that poll will return from a partition, or `None` if the partition is not assigned. During
     /// a run, it is the first offset that no handler has received.
     pub fn position(&self, partition: &TopicPartition) -> Option<u64> {
-        self.0.shared.delivery.assignment.get(partition).filter(|owned| !owned.revoking).map(|owned| owned.position)
+        self.0.shared.delivery.assignment.position(partition)
     }
 
     /// Fetches the group's committed offset for a partition from the coordinator. Returns `None` if there is none. With

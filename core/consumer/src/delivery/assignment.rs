@@ -8,6 +8,7 @@ use std::sync::Arc;
 use cursus_wire::Topic;
 use tokio::time::Instant;
 
+use super::flow::apply_early_requests;
 use super::state::{Inner, Monitor, PartitionSnapshot, PartitionState, Start};
 use crate::batch::MemberInfo;
 use crate::end_outcome;
@@ -32,7 +33,8 @@ impl Assignment {
         for (partition, start) in starts {
             inner.ends.report(end_outcome::Event::Committed(partition.clone(), start.committed.unwrap_or(0)));
         }
-        if inner.is_closing() || !inner.topics.install(topic, member) {
+        let is_replaced = inner.pending_assignment.unreceived > 0;
+        if inner.is_closing() || is_replaced || !inner.topics.install(topic, member) {
             return;
         }
         if inner.topics.local_generation() == 1 || is_incremental && !inner.topics.has_had_partitions {
@@ -45,6 +47,7 @@ impl Assignment {
             let end = inner.ends.offsets.get(partition).copied();
             inner.buffer.insert(partition, *start, end);
         }
+        apply_early_requests(&mut inner);
         if inner.stop_deadline.is_some() {
             // The consumer is stopping and will deliver no records of these partitions, so skip both their assignment
             // callback and their revocation callback.
@@ -68,6 +71,20 @@ impl Assignment {
     /// Removes a topic's partitions without a rebalancing error.
     pub(crate) fn clear(&self, topic: &Topic) {
         self.remove(Some(topic), |_, _| ());
+    }
+
+    /// Removes a topic's partitions for a manual assignment. Its `partitions` can be moved and paused from now on.
+    pub(crate) fn begin_manual<'a>(&self, topic: &Topic, partitions: impl Iterator<Item = &'a TopicPartition>) {
+        self.remove(Some(topic), |inner, _| {
+            inner.pending_assignment.partitions = partitions.map(|name| (name.clone(), Default::default())).collect();
+            inner.pending_assignment.unreceived += 1;
+            inner.polls.on_manual_assignment();
+        });
+    }
+
+    /// Notes that the engine has received the assignment of a [`begin_manual`](Self::begin_manual).
+    pub(crate) fn on_manual_received(&self) {
+        self.0.lock_keeping_leases().pending_assignment.unreceived -= 1;
     }
 
     /// Like [`lose`](Self::lose), but the next poll returns the given poll-timeout error.
@@ -142,6 +159,15 @@ impl Assignment {
 
     pub(crate) fn get(&self, partition: &TopicPartition) -> Option<PartitionSnapshot> {
         self.0.lock().buffer.get(partition).map(PartitionState::snapshot)
+    }
+
+    /// The position of an installed partition, or the target of a seek that has followed `assign`.
+    pub(crate) fn position(&self, partition: &TopicPartition) -> Option<u64> {
+        let inner = self.0.lock();
+        match inner.buffer.get(partition) {
+            Some(state) => (!state.revoking).then(|| state.progress.position()),
+            None => inner.pending_assignment.partitions.get(partition)?.seek,
+        }
     }
 
     /// A topic's partitions, including those being revoked.

@@ -21,10 +21,11 @@ impl Flow {
             if assigned(inner, std::slice::from_ref(partition), "seek")?.is_empty() {
                 return Ok(Refetch::new());
             }
-            inner.seek(partition, offset);
-            if let Some(state) = inner.buffer.get_mut(partition) {
-                state.sought = Some(state.fetched);
+            if let Some(requests) = inner.pending_assignment.partitions.get_mut(partition) {
+                requests.seek = Some(offset);
+                return Ok(Refetch::new());
             }
+            seek(inner, partition, offset);
             Ok(vec![(partition.clone(), inner.buffer[partition].epoch)])
         })
     }
@@ -38,7 +39,7 @@ impl Flow {
     pub(crate) fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
         let mut inner = self.0.lock();
         for partition in assigned(&mut inner, partitions, "pause")? {
-            inner.buffer.set_flag(&partition, |state| state.paused = true);
+            set_paused(&mut inner, &partition, true);
         }
         inner.buffer.grant();
         Ok(())
@@ -50,7 +51,7 @@ impl Flow {
         self.0.update(|inner| {
             let mut evicted = Refetch::new();
             for partition in assigned(inner, partitions, "resume")? {
-                if let Some(epoch) = inner.buffer.set_flag(&partition, |state| state.paused = false) {
+                if let Some(epoch) = set_paused(inner, &partition, false) {
                     evicted.push((partition, epoch));
                 }
             }
@@ -59,8 +60,10 @@ impl Flow {
     }
 
     pub(crate) fn paused(&self) -> Vec<TopicPartition> {
-        let buffer = &self.0.lock().buffer;
-        buffer.iter().filter(|(_, state)| state.paused && !state.revoking).map(|(name, _)| name.clone()).collect()
+        let inner = self.0.lock();
+        let installed = inner.buffer.iter().filter(|(_, state)| state.paused && !state.revoking).map(|(name, _)| name);
+        let pending = inner.pending_assignment.partitions.iter().filter(|(_, it)| it.is_paused).map(|(name, _)| name);
+        installed.chain(pending).cloned().collect()
     }
 
     /// Stops or resumes a topic's partitions because of the member's session, independently of `pause`. Returns those
@@ -144,13 +147,42 @@ impl Flow {
     }
 }
 
+/// Applies the seeks and pauses that followed `assign`, once its partitions are installed.
+pub(super) fn apply_early_requests(inner: &mut Inner) {
+    for (partition, requests) in std::mem::take(&mut inner.pending_assignment.partitions) {
+        if let Some(offset) = requests.seek {
+            seek(inner, &partition, offset);
+        }
+        set_paused(inner, &partition, requests.is_paused);
+    }
+}
+
+fn seek(inner: &mut Inner, partition: &TopicPartition, offset: u64) {
+    inner.seek(partition, offset);
+    if let Some(state) = inner.buffer.get_mut(partition) {
+        state.sought = Some(state.fetched);
+    }
+}
+
+/// Returns the partition's assignment epoch if evicted records must now be fetched again.
+fn set_paused(inner: &mut Inner, partition: &TopicPartition, is_paused: bool) -> Option<AssignmentEpoch> {
+    if let Some(requests) = inner.pending_assignment.partitions.get_mut(partition) {
+        requests.is_paused = is_paused;
+    }
+    inner.buffer.set_flag(partition, |state| state.paused = is_paused)
+}
+
 /// Returns the partitions that an `action` applies to, or fails if one is not assigned. An assignment callback may name
 /// its own partitions even if a rebalance has taken them away meanwhile, which it cannot know. They are left out: no
 /// record of theirs is delivered before another callback for them.
 fn assigned(inner: &mut Inner, partitions: &[TopicPartition], action: &str) -> Result<Vec<TopicPartition>> {
     inner.check_open()?;
-    let is_assigned = |name: &TopicPartition| inner.buffer.get(name).is_some_and(|state| !state.revoking);
-    let current = partitions.iter().filter(|name| !inner.events.is_callback_outdated(name));
+    let pending = &inner.pending_assignment.partitions;
+    let is_assigned = |name: &TopicPartition| {
+        pending.contains_key(name) || inner.buffer.get(name).is_some_and(|state| !state.revoking)
+    };
+    let current =
+        partitions.iter().filter(|name| pending.contains_key(name) || !inner.events.is_callback_outdated(name));
     let (owned, missing): (Vec<_>, Vec<_>) = current.cloned().partition(is_assigned);
     if missing.is_empty() {
         return Ok(owned);
@@ -168,7 +200,7 @@ fn assigned(inner: &mut Inner, partitions: &[TopicPartition], action: &str) -> R
         let message = format!("{problem}: a rebalance ended the assignment. Poll to continue");
         return Err(Error::rebalancing(message, missing, owned));
     }
-    let owned = listed(inner.buffer.keys().filter(|name| is_assigned(name)));
+    let owned = listed(inner.buffer.keys().chain(pending.keys()).filter(|name| is_assigned(name)));
     let message = format!(
         "{problem}: not assigned to this consumer now, which owns {owned}. Use an assigned partition; to wait for the first assignment, call start()"
     );

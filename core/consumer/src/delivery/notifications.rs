@@ -56,10 +56,15 @@ impl Notifications {
         self.0.lock().events.are_enabled()
     }
 
-    /// Waits until no rebalance callback is queued or running. Never completes once the consumer is stopping, because
-    /// assignment callbacks are then skipped.
-    pub(crate) async fn callbacks_returned(&self) {
-        self.0.until(|inner| !inner.events.has_callback() && inner.stop_deadline.is_none()).await;
+    /// Waits until the application has had its chance to choose start offsets: no rebalance callback is queued or
+    /// running, and it has polled since `assign`. Never completes once the consumer is stopping, because assignment
+    /// callbacks are then skipped.
+    pub(crate) async fn positions_chosen(&self) {
+        self.0
+            .until(|inner| {
+                !inner.events.has_callback() && !inner.polls.is_positioning() && inner.stop_deadline.is_none()
+            })
+            .await;
     }
 
     pub(crate) fn wake_up(&self, callback: impl Fn() + Send + Sync + 'static) -> WakeUp {

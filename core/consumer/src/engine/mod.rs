@@ -256,6 +256,7 @@ impl Engine {
                 self.pattern.refresh();
             }
             Message::Assign(partitions) => {
+                self.cx.delivery.assignment.on_manual_received();
                 self.with_group(|group, members| group.protocol.assign(&partitions, members));
             }
             Message::Moved(partition, epoch) => self.each_session(|session| session.fetches.restart(&partition, epoch)),

@@ -257,7 +257,7 @@ impl FetchManager {
             } else if !std::mem::replace(&mut entry.is_resolving, true) {
                 let (resolver, cx) = (resolver(), self.cx.clone());
                 self.spawner.spawn(async move {
-                    if is_sought_by_callback(&cx, &partition, fetch_epoch).await {
+                    if is_sought_by_application(&cx, &partition, fetch_epoch).await {
                         return Response(partition, epoch, Step::RetryDue);
                     }
                     let step = resolver.resolve(number).await.map(|start| Step::Resolved { fetch_epoch, start });
@@ -366,13 +366,13 @@ impl FetchManager {
                 }));
             }
             Retry::Rewind { fetch_epoch, truncation } => self.spawner.spawn(async move {
-                let is_sought = is_sought_by_callback(&cx, &partition, fetch_epoch).await;
+                let is_sought = is_sought_by_application(&cx, &partition, fetch_epoch).await;
                 let step = if is_sought { Step::RetryDue } else { Step::Truncated { fetch_epoch, truncation } };
                 Response(partition, epoch, step)
             }),
             Retry::Reset(delay) => self.spawner.spawn(async move {
                 sleep(delay).await;
-                if is_sought_by_callback(&cx, &partition, fetch_epoch).await {
+                if is_sought_by_application(&cx, &partition, fetch_epoch).await {
                     return Response(partition, epoch, Step::RetryDue);
                 }
                 let step =
@@ -383,13 +383,13 @@ impl FetchManager {
     }
 }
 
-/// With `auto_offset_reset=error`, waits for the rebalance callbacks, because the error is only for a partition that
-/// they give no position. Returns true if the partition has been moved or revoked since `fetch_epoch`.
-async fn is_sought_by_callback(cx: &Context, partition: &TopicPartition, fetch_epoch: u64) -> bool {
+/// With `auto_offset_reset=error`, waits for the application's seeks, because the error is only for a partition that
+/// it gives no position. Returns true if the partition has been moved or revoked since `fetch_epoch`.
+async fn is_sought_by_application(cx: &Context, partition: &TopicPartition, fetch_epoch: u64) -> bool {
     if !cx.defers_offset_reset() {
         return false;
     }
-    cx.delivery.notifications.callbacks_returned().await;
+    cx.delivery.notifications.positions_chosen().await;
     cx.delivery.assignment.get(partition).is_none_or(|state| state.fetch_epoch != fetch_epoch)
 }
 

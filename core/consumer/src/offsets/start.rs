@@ -20,7 +20,7 @@ pub(crate) struct StartLookup {
     pub(super) known: BTreeMap<TopicPartition, u64>,
     /// The offsets given with a manual assignment.
     pub(super) chosen: BTreeMap<u32, u64>,
-    /// Partitions without an offset are resolved later, because an assignment callback may give them one.
+    /// Partitions without an offset are resolved later, because the application may give them one.
     pub(super) defers_reset: bool,
 }
 

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::leases::{self, Grant, Holder};
 use super::{activity::Activity, finish_rule::FinishRule, partition::PartitionState};
-use super::{batch_history, buffer, cut_offs, end_offsets, events, loops, poll_state, topics, wakers};
+use super::{batch_history, buffer, cut_offs, end_offsets, events, loops, manual, poll_state, topics, wakers};
 use crate::batch::Slice;
 use crate::end_outcome::{self, Remainder};
 use crate::error::{Error, ErrorKind, Result};
@@ -31,6 +31,7 @@ pub(crate) struct Inner {
     pub(crate) leases: Vec<Grant>,
     ack_lease: Option<leases::AckLease>,
     pub(crate) topics: topics::Topics,
+    pub(crate) pending_assignment: manual::PendingAssignment,
     pub(crate) buffer: buffer::Buffer,
     pub(crate) polls: poll_state::PollState,
     /// The commit mode's rule, which applies outside a run.
@@ -62,6 +63,7 @@ impl Inner {
             leases: Vec::new(),
             ack_lease: None,
             topics: topics::Topics::new(topic),
+            pending_assignment: Default::default(),
             buffer: buffer::Buffer::new(max_buffered, max_poll_records),
             polls: poll_state::PollState::new(),
             mode_rule: FinishRule::of(commit_mode),

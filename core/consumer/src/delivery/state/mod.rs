@@ -15,6 +15,7 @@ mod inner;
 mod leases;
 mod log_end;
 mod loops;
+mod manual;
 mod monitor;
 mod overlap;
 mod partition;

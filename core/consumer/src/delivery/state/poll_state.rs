@@ -31,6 +31,8 @@ pub(crate) struct PollState {
     /// The partitions whose revocation waits for the next poll, because the application may still be processing their
     /// records.
     awaited: BTreeSet<TopicPartition>,
+    /// No poll, loop or run has begun since `assign`, so the application may still choose its start offsets.
+    is_positioning: bool,
     last_activity: Instant,
     /// The number of the application's calls that wait for a broker, and since when there has been one.
     pauses: Option<(u32, Instant)>,
@@ -52,6 +54,7 @@ impl PollState {
             is_idle: false,
             found_nothing: false,
             awaited,
+            is_positioning: false,
             last_activity,
             pauses: None,
             failed_run: None,
@@ -113,12 +116,21 @@ impl PollState {
         }
     }
 
-    /// Records the start of a poll. Returns true if a revocation was waiting for it.
+    /// Records the start of a poll. Returns true if a revocation or a start offset was waiting for it.
     pub(crate) fn on_poll(&mut self) -> bool {
         self.on_response();
         self.is_idle = true;
         self.failed_run = None;
-        !std::mem::take(&mut self.awaited).is_empty()
+        let was_positioning = std::mem::take(&mut self.is_positioning);
+        !std::mem::take(&mut self.awaited).is_empty() || was_positioning
+    }
+
+    pub(crate) fn on_manual_assignment(&mut self) {
+        self.is_positioning = self.waiting == 0;
+    }
+
+    pub(crate) fn is_positioning(&self) -> bool {
+        self.is_positioning
     }
 
     pub(crate) fn on_records(&mut self) {
