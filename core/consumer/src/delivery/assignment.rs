@@ -165,7 +165,7 @@ impl Assignment {
     pub(crate) fn position(&self, partition: &TopicPartition) -> Option<u64> {
         let inner = self.0.lock();
         match inner.buffer.get(partition) {
-            Some(state) => (!state.revoking).then(|| state.progress.position()),
+            Some(state) => Some(state.progress.position()),
             None => inner.pending_assignment.partitions.get(partition)?.seek,
         }
     }
