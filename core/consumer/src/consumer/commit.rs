@@ -1,6 +1,6 @@
 //! Offset commits, acknowledgements and negative acknowledgements.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use crate::batch::{BY_HAND, Batch, FencedOffsets, FramePart, Record, Slice};
 use crate::end_outcome;
 use crate::engine::{CommitRequest, Message};
 use crate::error::{Error, ErrorKind, Result};
+use crate::offsets::MayLag;
 use crate::types::{State, TopicPartition};
 
 /// Selects the offsets to commit.
@@ -66,7 +67,8 @@ impl Consumer {
     /// # Errors
     ///
     /// - [`ErrorKind::Rebalancing`] if a partition was revoked after its records were read. Nothing is sent.
-    /// - [`ErrorKind::OffsetRegression`] if an offset is below the committed offset.
+    /// - [`ErrorKind::OffsetRegression`] if an offset is below the committed offset. Records that a seek back has
+    ///   replayed are no error, and leave that offset alone.
     /// - [`ErrorKind::InvalidArgument`] for another consumer's records, or an offset past the position.
     /// - [`ErrorKind::TimedOut`] if the commit could not be sent in time. It is not sent later.
     /// - [`ErrorKind::CommitOutcomeUnknown`] if it was sent but not confirmed in time.
@@ -101,8 +103,8 @@ impl Consumer {
         what: Commit<'_>,
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
-        let all = matches!(what, Commit::All);
-        self.queue_commit(self.fenced_offsets(what)?, all, timeout)
+        let (offsets, may_lag) = self.fenced_offsets(what)?;
+        self.queue_commit(offsets, may_lag, timeout)
     }
 
     /// Commits all returned records except `undelivered`, which have not reached the application yet.
@@ -112,13 +114,13 @@ impl Consumer {
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         self.check_can_commit()?;
-        self.queue_commit(self.0.shared.delivery.offsets.of_all(undelivered)?, true, timeout)
+        self.queue_commit(self.0.shared.delivery.offsets.of_all(undelivered)?, MayLag::All, timeout)
     }
 
     pub(super) fn queue_commit(
         &self,
         fenced_offsets: FencedOffsets,
-        all: bool,
+        may_lag: MayLag,
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         let (responder, receiver) = oneshot::channel();
@@ -135,7 +137,7 @@ impl Consumer {
                 .or_else(|stale| self.check_can_commit().and(Err(stale)))?;
             let message = Message::Commit(CommitRequest {
                 offsets: fenced_offsets,
-                is_all: all,
+                may_lag,
                 deadline: deadline(timeout),
                 responder,
             });
@@ -163,17 +165,20 @@ impl Consumer {
         Err(late_commit_error(self))
     }
 
-    fn fenced_offsets(&self, what: Commit<'_>) -> Result<FencedOffsets> {
-        let delivery = &self.0.shared.delivery;
+    fn fenced_offsets(&self, what: Commit<'_>) -> Result<(FencedOffsets, MayLag)> {
+        let offsets = &self.0.shared.delivery.offsets;
+        let of_records = |slices: &[Slice]| Ok((offsets.of_records(slices)?, MayLag::Only(offsets.replayed(slices))));
         self.check_can_commit()?;
         match what {
-            Commit::All => delivery.offsets.of_all(&[]),
-            Commit::Offsets(offsets) => delivery.offsets.of_explicit(offsets),
+            Commit::All => Ok((offsets.of_all(&[])?, MayLag::All)),
+            Commit::Offsets(explicit) => Ok((offsets.of_explicit(explicit)?, MayLag::Only(BTreeSet::new()))),
             Commit::Batch(batch) => {
-                self.check_own_batch(batch).and_then(|()| delivery.offsets.of_records(batch.slices()))
+                self.check_own_batch(batch)?;
+                of_records(batch.slices())
             }
             Commit::Record(record) => {
-                self.check_own(record.consumer).and_then(|()| delivery.offsets.of_records(&[record.to_slice()]))
+                self.check_own(record.consumer)?;
+                of_records(&[record.to_slice()])
             }
             Commit::Records(records) => self.fenced_offsets(Commit::Batch(&Batch::from_records(records)?)),
         }

@@ -3,6 +3,7 @@
 use tokio::time::{Duration, sleep};
 
 use super::Consumer;
+use crate::offsets::MayLag;
 use crate::{engine::Query, error::Result};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -23,7 +24,7 @@ pub(super) async fn commit_finished(consumer: &Consumer, timeout: Option<Duratio
     }
     // Unlike the application's commits, this one must not count as a late commit if a close overtakes it.
     let offsets = consumer.shared().delivery.offsets.of_explicit(&offsets)?;
-    consumer.queue_commit(offsets, true, timeout)?.await
+    consumer.queue_commit(offsets, MayLag::All, timeout)?.await
 }
 
 pub(super) async fn has_pending_commits(consumer: &Consumer) -> Result<bool> {

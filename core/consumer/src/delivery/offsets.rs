@@ -1,5 +1,6 @@
 //! Decides which offsets a commit may contain, and records acknowledgements and completed commits.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cursus_wire::Topic;
@@ -90,6 +91,15 @@ impl Offsets {
             }
         }
         Ok(fenced)
+    }
+
+    /// The partitions in which these records may lie below the committed offset because a seek or `nack` has replayed them.
+    pub(crate) fn replayed(&self, slices: &[Slice]) -> BTreeSet<TopicPartition> {
+        let inner = self.0.lock_keeping_leases();
+        let is_replayed = |slice: &&Slice| {
+            slice.seek_epoch > 0 && inner.buffer.get(&slice.partition).is_some_and(|it| it.commits.is_replaying())
+        };
+        slices.iter().filter(is_replayed).map(|slice| slice.partition.clone()).collect()
     }
 
     /// The offsets for a commit without arguments. They cover all polled records or, with acks or handlers, those

@@ -11,7 +11,7 @@ use super::session::Session;
 use crate::batch::{AssignmentEpoch, FencedOffsets};
 use crate::dead_letters::{DeadLetterWriter, Letters};
 use crate::error::{Error, ErrorKind, Result};
-use crate::offsets::{Exhausted, Peers, Position, QueryClient};
+use crate::offsets::{Exhausted, MayLag, Peers, Position, QueryClient};
 use crate::types::{GroupDescription, LogBounds, OffsetMap, TopicPartition, take_topic};
 use crate::{address::Address, context::Context, group::member::Identity, health::Operation};
 
@@ -46,8 +46,7 @@ pub(crate) enum Message {
 
 pub(crate) struct CommitRequest {
     pub(crate) offsets: FencedOffsets,
-    /// The application called commit without offsets or records, to commit everything it has consumed.
-    pub(crate) is_all: bool,
+    pub(crate) may_lag: MayLag,
     pub(crate) deadline: Option<Instant>,
     pub(crate) responder: Responder<()>,
 }
@@ -80,13 +79,13 @@ impl CommitRequest {
         for session in sessions.values_mut() {
             let offsets = take_topic(&mut self.offsets, &session.member.topic);
             if self.offsets.is_empty() && results.is_empty() {
-                session.committer.commit(offsets, self.is_all, self.deadline, self.responder);
+                session.committer.commit(offsets, self.may_lag, self.deadline, self.responder);
                 session.route();
                 return None;
             }
             if !offsets.is_empty() {
                 let (responder, result) = oneshot::channel();
-                session.committer.commit(offsets, self.is_all, self.deadline, responder);
+                session.committer.commit(offsets, self.may_lag.clone(), self.deadline, responder);
                 session.route();
                 results.push(result);
             }

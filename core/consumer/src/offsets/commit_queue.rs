@@ -9,6 +9,24 @@ use crate::batch::{AssignmentEpoch, FencedOffsets};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{TopicPartition, listed};
 
+/// The partitions of a commit in which an offset below the committed one is no regression, but counts as committed.
+#[derive(Debug, Clone)]
+pub(crate) enum MayLag {
+    /// The commit named no offsets or records.
+    All,
+    /// Those whose records were replayed.
+    Only(BTreeSet<TopicPartition>),
+}
+
+impl MayLag {
+    pub(super) fn includes(&self, partition: &TopicPartition) -> bool {
+        match self {
+            Self::All => true,
+            Self::Only(partitions) => partitions.contains(partition),
+        }
+    }
+}
+
 /// A commit that has not completed.
 pub(crate) struct Pending {
     offsets: Vec<(TopicPartition, AssignmentEpoch, u64)>,
@@ -16,6 +34,7 @@ pub(crate) struct Pending {
     /// Sends the result to the application. `None` for automatic commits, and after a timeout has been reported.
     responder: Option<oneshot::Sender<Result<()>>>,
     automatic: bool,
+    may_lag: MayLag,
     /// The broker may have stored some of this commit's offsets, so the commit must not be reported as having had no
     /// effect.
     unknown: bool,
@@ -33,7 +52,11 @@ impl Pending {
     ) -> Self {
         let offsets = offsets.into_iter().map(|(partition, (epoch, offset))| (partition, epoch, offset)).collect();
         let automatic = responder.is_none();
-        Self { offsets, deadline, responder, automatic, unknown: false }
+        Self { offsets, deadline, responder, automatic, may_lag: MayLag::All, unknown: false }
+    }
+
+    pub(super) fn with_may_lag(self, may_lag: MayLag) -> Self {
+        Self { may_lag, ..self }
     }
 
     pub(super) fn offsets(&self) -> FencedOffsets {
@@ -317,8 +340,8 @@ impl CommitQueue {
     }
 
     /// Handles an offset regression error: the group has already committed `offset`. The request's lower offsets for
-    /// this partition count as committed. With `reject`, the application's commits that contain such an offset are
-    /// removed and returned instead.
+    /// this partition count as committed. With `reject`, the commits that contain such an offset are removed and
+    /// returned instead, unless it [may lag](MayLag).
     pub(super) fn supersede(
         &mut self,
         sent: &Sent,
@@ -333,7 +356,7 @@ impl CommitQueue {
                 continue;
             }
             let Some(mut pending) = self.remove(*id) else { continue };
-            if reject && !pending.automatic {
+            if reject && !pending.may_lag.includes(partition) {
                 rejected.push(pending);
                 continue;
             }

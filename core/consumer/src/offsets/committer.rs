@@ -8,7 +8,7 @@ use cursus_wire::{BrokerError, Meaning, Member, Topic, reply::BatchCommitted};
 use futures_util::future::join_all;
 use tokio::{sync::oneshot, time::Instant};
 
-use super::commit_queue::{CommitQueue, Pending, Sent};
+use super::commit_queue::{CommitQueue, MayLag, Pending, Sent};
 use super::{client::GroupOffsets, handover::Handover};
 use crate::batch::{AssignmentEpoch, FencedOffsets};
 use crate::context::{Context, Spawner};
@@ -81,16 +81,18 @@ impl Committer {
         }
     }
 
-    /// Queues a commit that the application requested. `is_all` means that the call named no offsets or records.
+    /// Queues a commit that the application requested.
     pub(crate) fn commit(
         &mut self,
         offsets: FencedOffsets,
-        is_all: bool,
+        may_lag: MayLag,
         deadline: Option<Instant>,
         responder: oneshot::Sender<Result<()>>,
     ) {
-        match self.validate(offsets, is_all) {
-            Ok(offsets) if !offsets.is_empty() => self.queue.add(Pending::new(offsets, deadline, Some(responder))),
+        match self.validate(offsets, &may_lag) {
+            Ok(offsets) if !offsets.is_empty() => {
+                self.queue.add(Pending::new(offsets, deadline, Some(responder)).with_may_lag(may_lag));
+            }
             result => drop(responder.send(result.map(drop))),
         }
     }
@@ -116,9 +118,9 @@ impl Committer {
         delivery.lifecycle.state() == State::Closing || delivery.assignment.get(partition).is_some_and(|it| it.revoking)
     }
 
-    /// Rejects stale offsets and regressions, and drops offsets that are already committed. A commit without explicit
-    /// offsets (`is_all`) never fails as a regression: its offset is raised to the committed or pending one instead.
-    fn validate(&self, mut offsets: FencedOffsets, is_all: bool) -> Result<FencedOffsets> {
+    /// Rejects stale offsets and regressions, and drops offsets that are already committed. An offset that may lag
+    /// never fails as a regression: it is raised to the committed or pending one instead.
+    fn validate(&self, mut offsets: FencedOffsets, may_lag: &MayLag) -> Result<FencedOffsets> {
         let assignment = &self.cx.delivery.assignment;
         let lost = self.cx.delivery.offsets.withhold_lost(&offsets);
         offsets.retain(|name, (epoch, offset)| {
@@ -129,7 +131,7 @@ impl Committer {
             let floor = assignment.get(partition).and_then(|state| state.commit_floor);
             let floor = floor.max(self.queue.floor(partition, *epoch));
             let Some(floor) = floor.filter(|floor| *offset < *floor) else { continue };
-            if !is_all {
+            if !may_lag.includes(partition) {
                 let message = format!(
                     "{partition} is committed up to {floor}: cannot commit the lower offset {offset}, because brokers cannot rewind a group. Nothing was changed"
                 );
@@ -303,8 +305,8 @@ impl Committer {
     }
 
     /// Handles a request that stored nothing because one of its offsets is below the group's committed offset. The
-    /// lower offset counts as committed, except that after a seek the application's commits that contain it fail. The
-    /// request's other offsets are retried.
+    /// lower offset counts as committed, except that after a seek the commits that contain it fail unless it may lag.
+    /// The request's other offsets are retried.
     fn on_regression(&mut self, sent: &Sent, error: &BrokerError, handover: &mut Handover) -> Event {
         let cause = error.regression().and_then(|(number, current)| {
             let (partition, (epoch, offset)) = sent.offsets.iter().find(|(name, _)| name.partition == number)?;
@@ -318,9 +320,10 @@ impl Committer {
         let state = self.cx.delivery.assignment.get(partition);
         let has_seeked = state.is_some_and(|state| state.has_seeked && current > state.lost_commit);
         let event = self.learn([(partition.clone(), (epoch, current))].into(), handover);
-        self.cx.health.status().overtaken_commits += u64::from(!has_seeked);
-        self.cx.health.status().commit_failures += u64::from(has_seeked);
-        for pending in self.queue.supersede(sent, partition, current, has_seeked) {
+        let rejected = self.queue.supersede(sent, partition, current, has_seeked);
+        self.cx.health.status().overtaken_commits += u64::from(rejected.is_empty());
+        self.cx.health.status().commit_failures += u64::from(!rejected.is_empty());
+        for pending in rejected {
             let message = format!(
                 "{partition} is committed up to {current}: cannot commit a lower offset, because brokers cannot rewind a group. {error}"
             );

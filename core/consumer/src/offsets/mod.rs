@@ -11,6 +11,7 @@ mod reset;
 mod start;
 
 pub(crate) use client::{GroupOffsets, is_fencing, observe_commits};
+pub(crate) use commit_queue::MayLag;
 pub(crate) use end_lookup::{Exhausted, is_denial};
 pub(crate) use handover::Handover;
 pub(crate) use peers::{Holder, Peers};

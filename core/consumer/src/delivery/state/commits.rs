@@ -61,6 +61,11 @@ impl CommitHistory {
         offset > self.submitted_at_seek
     }
 
+    /// Whether the position was moved, and no commit has passed those from before that yet.
+    pub(crate) fn is_replaying(&self) -> bool {
+        self.has_seeked && !self.is_since_seek(self.submitted)
+    }
+
     pub(super) fn withheld(&self) -> Option<u64> {
         self.withheld
     }
