@@ -51,7 +51,20 @@ async fn send(
     let offsets = commits.0.into_iter().map(|(partition, offset)| PartitionOffset { partition, offset }).collect();
     let topic_offsets = Json([(topic.to_string(), offsets)].into());
     let request = MultiTopicCommit { group, member, generation, registration_epoch, topic_offsets };
-    coordinator.call_if(&request, precondition).await
+    match coordinator.call_if(&request, precondition).await {
+        Err(RequestError::Broker(error)) if is_bare_append_failure(&error) => {
+            let reason = format!("consumer offset append failed: {error}");
+            Err(RequestError::Broker(BrokerError::new("coordinator_error").with("reason", reason)))
+        }
+        result => result,
+    }
+}
+
+/// Whether a multi-topic commit has failed in its append, as when the coordinator moves. The broker then omits the
+/// `coordinator_error` that makes this failure retryable for other commits.
+fn is_bare_append_failure(error: &BrokerError) -> bool {
+    let has_bare_code = matches!(error.code.as_str(), "PARTITION_LEADER_FENCED" | "broker_error");
+    has_bare_code && error.meaning() == Meaning::Permanent
 }
 
 /// Whether a commit that failed with this error may have been stored anyway. The broker appends a commit to a
