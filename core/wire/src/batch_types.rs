@@ -31,6 +31,9 @@ pub struct CorruptBatch {
     pub problem: String,
 }
 
+/// The start of [`CorruptBatch::problem`] for every version, flag or field that this client does not know.
+pub(crate) const UNKNOWN: &str = "unknown ";
+
 /// The start of [`CorruptBatch::problem`] for an unknown record version. The version number follows.
 pub(crate) const UNKNOWN_VERSION: &str = "unknown record version ";
 
@@ -39,5 +42,11 @@ impl CorruptBatch {
     /// Fetching the batch again cannot help in that case.
     pub fn unknown_version(&self) -> Option<u16> {
         self.problem.strip_prefix(UNKNOWN_VERSION)?.parse().ok()
+    }
+
+    /// Whether the batch has a newer format than this client reads: another version, or a flag or field that it lacks.
+    #[doc(hidden)]
+    pub fn has_unknown_format(&self) -> bool {
+        self.problem.starts_with(UNKNOWN)
     }
 }

@@ -58,13 +58,14 @@ impl TransportContext {
         RequestError::Broker(self.handshake.without_token(error))
     }
 
-    /// Converts a malformed response into an error. An unknown record version is also reported as fatal.
+    /// Converts a malformed response into an error. A batch in a newer format is also reported as fatal.
     pub(super) fn corrupt(&self, address: &Address, invalid: ReplyError) -> RequestError {
         if let ReplyError::Corrupt(batch) = &invalid
-            && let Some(version) = batch.unknown_version()
+            && batch.has_unknown_format()
         {
             let message = format!(
-                "the broker sent record version {version}, but this client reads only versions 2 and 3: upgrade cursus-consumer"
+                "the broker sent records in a format that this client cannot read ({}): upgrade cursus-consumer",
+                batch.problem
             );
             self.handshake.on_failure(address, &HandshakeError::Fatal(Error::new(ErrorKind::Unsupported, message)));
         }

@@ -13,7 +13,7 @@ use super::frame::MAX_PAYLOAD;
 use super::primitives::{Reader, ensure, put_str};
 use super::record::{self, Entry, Indexed, RecordVersion};
 use super::{CodecError, VERSION};
-use crate::batch_types::{CorruptBatch, Head, UNKNOWN_VERSION};
+use crate::batch_types::{CorruptBatch, Head, UNKNOWN, UNKNOWN_VERSION};
 use crate::record::RecordDetails;
 
 /// The first four bytes of a batch.
@@ -80,8 +80,8 @@ fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result
     let position = |reader: &Reader<'_>| frame.len() - reader.0.len();
     let mut reader = Reader(&frame[MAGIC.len()..]);
     let (version, flags) = (reader.u16()?, reader.u16()?);
-    ensure!(version == VERSION, "the batch has version {version}, expected {VERSION}");
-    ensure!(flags <= 1, "the batch has unknown flags {flags:#x}");
+    ensure!(version == VERSION, "{UNKNOWN}batch version {version}");
+    ensure!(flags <= 1, "{UNKNOWN}batch flags {flags:#x}");
     let topic_start = position(&reader);
     ensure!(std::str::from_utf8(reader.str()?).is_ok(), "the topic is not UTF-8");
     let topic = topic_start + 4..position(&reader);
@@ -110,7 +110,7 @@ fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result
             return Err(CodecError(format!("{UNKNOWN_VERSION}{number}")));
         };
         let bits = fields.u64()?;
-        ensure!(bits <= version.known_bits(), "the record has unknown fields {:#x}", bits & !version.known_bits());
+        ensure!(bits <= version.known_bits(), "{UNKNOWN}record fields {:#x}", bits & !version.known_bits());
         let repeated = fields.bytes(topic_and_partition.len())?;
         ensure!(repeated == topic_and_partition, "the record has another topic or partition than its batch");
         let offset = record::skip(bits, &mut fields)?;
