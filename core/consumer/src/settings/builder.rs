@@ -55,6 +55,13 @@ impl SettingsBuilder {
         }
         let spell = |row: Setting| self.spelling.spell(row.name);
         let Some(row) = SETTINGS.iter().copied().find(|row| spell(*row) == name) else {
+            if let Some(option) = RUN_OPTIONS.iter().find(|row| self.spelling.spell(row.setting_name) == name) {
+                let message = format!(
+                    "{name} is a run option: set it with RunOptions::{}, or call with_run_options on the settings builder first",
+                    option.name
+                );
+                return Err(Error::new(ErrorKind::InvalidSetting, message));
+            }
             let near =
                 nearest(name, self.run_options).map(|near| format!("did you mean {}? ", self.spelling.spell(near)));
             let hint = usage_hint(name, self.spelling);

@@ -476,7 +476,7 @@ impl Field for f64 {
     fn from_value(context: Context, value: Value) -> Result<Self> {
         match &value {
             Value::Number(number) => Ok(*number),
-            _ => context.reject(&value, "it must be a number, such as 20 or 0.5"),
+            _ => context.reject(&value, "it must be a number without a unit, such as 0.5. Write 2% as 0.02"),
         }
     }
 

@@ -78,6 +78,7 @@ fn an_invalid_setting_is_named_with_its_value_and_the_remedy() {
         ("concurrency", "0", "from 1 to"),
         ("max_pending", "4000001", "from 1 to 4000000"),
         ("handler_timeout_ms", "30s", "Give milliseconds, without a unit"),
+        ("max_failure_ratio", "2%", "such as 0.5. Write 2% as 0.02"),
         ("ordering", "keys", "one of partition, key, none"),
         ("dead_letter_topic", "dead.*", "without wildcards"),
     ] {
@@ -104,7 +105,8 @@ fn a_misspelled_or_unitless_name_gets_a_suggestion() {
 #[test]
 fn a_builder_accepts_run_options_only_on_request() {
     let error = Settings::builder().set("concurrency", "4").unwrap_err();
-    assert!(error.message().starts_with("there is no setting \"concurrency\""), "{error}");
+    assert!(error.message().contains("RunOptions::concurrency, or call with_run_options"), "{error}");
+    Settings::builder().with_run_options().set("concurrency", "4").unwrap();
 }
 
 #[test]
