@@ -92,7 +92,7 @@ impl Reason {
             )),
             Self::Unassigned(partitions) => format!(
                 "the job ends without {}, because its group assigns only the partitions that existed when it was \
-                 created. Use another group to consume them",
+                 created. To consume them, move to a new group with `cursus-consumer --replay`",
                 listed(partitions)
             ),
             Self::FlushFailed => incomplete(

@@ -8,6 +8,7 @@ use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
 use crate::context::{Context, Spawner};
+use crate::replay_command::replay_command;
 use crate::types::{OffsetMap, TopicPartition};
 use crate::{address::Address, batch::AssignmentEpoch, delivery::Refetch, health::Operation, transport::Coordinator};
 
@@ -210,9 +211,10 @@ impl LogMonitor {
         if assigned == 0 || assigned >= count {
             return self.cx.health.recovered(&operation);
         }
+        let command = replay_command(&self.cx.settings, topic);
         let reason = format!(
             "topic {topic} has {count} partitions, but group {group} assigns only the {assigned} that existed when it was created. \
-             Use another group to consume the others"
+             To consume the others, stop all members, and move to a new group with `{command}`"
         );
         let is_known = self.cx.health.status().failures.contains(&operation);
         // A job names the unread partitions when it ends.
