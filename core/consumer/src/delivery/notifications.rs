@@ -49,6 +49,9 @@ impl Notifications {
             return None;
         }
         let (rebalance, is_lost) = inner.events.begin_callback()?;
+        if inner.run.is_some() {
+            inner.polls.begin_run_callback();
+        }
         Some(RebalanceEvent { monitor: self.0.clone(), rebalance: Some(rebalance), is_lost })
     }
 
@@ -112,7 +115,10 @@ impl RebalanceEvent {
 
 impl Drop for RebalanceEvent {
     fn drop(&mut self) {
-        self.monitor.update(|inner| inner.events.end_callback(self.rebalance.take()));
+        self.monitor.update(|inner| {
+            inner.events.end_callback(self.rebalance.take());
+            inner.polls.end_run_callback();
+        });
     }
 }
 

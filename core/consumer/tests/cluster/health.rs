@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use cursus_consumer::driver::RebalanceEvent;
 use tokio_util::sync::CancellationToken;
 
 use crate::common::*;
@@ -29,6 +30,28 @@ async fn stuck_handlers_end_liveness_across_a_rejoin_until_a_call_returns() {
         assert!(!health.live && health.reason.unwrap().contains(&format!("max_poll_interval_ms={SHORT_TIMEOUT_MS}")));
         release.cancel();
         wait_until("readiness", &consumer, |consumer| consumer.health().ready).await;
+        closed(&consumer).await;
+    };
+    tokio::join!(run, check).0.unwrap();
+}
+
+#[tokio::test]
+async fn a_stuck_rebalance_callback_ends_the_liveness_of_a_run_until_it_returns() {
+    let cluster = cluster_with(1, 1, 1).await;
+    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())]);
+    consumer.driver().listen();
+    let run = consumer.run(|_| async { Ok::<_, Infallible>(()) });
+    let check = async {
+        let assigned = next_event(&consumer).await;
+        assert!(consumer.health().live);
+        skip_time(SHORT_TIMEOUT).await;
+        wait_until("liveness to end", &consumer, |consumer| !consumer.health().live).await;
+        assigned.done();
+        let has_recovered = |consumer: &cursus_consumer::Consumer| {
+            consumer.driver().next_rebalance().map(RebalanceEvent::done);
+            consumer.health().live && consumer.position(&tp(0)) == Some(1)
+        };
+        wait_until("the record to be handled", &consumer, has_recovered).await;
         closed(&consumer).await;
     };
     tokio::join!(run, check).0.unwrap();

@@ -24,6 +24,8 @@ pub(crate) struct PollState {
     awaits_response: bool,
     /// The number of running handlers. While it is above 0, the poll-interval timer runs regardless of `waiting`.
     handling: usize,
+    /// A rebalance callback of a run is in progress, which counts like a running handler.
+    is_in_run_callback: bool,
     /// No record has been delivered since the last poll began, so a revocation need not wait for the next poll.
     is_idle: bool,
     /// The last attempt of a poll or loop to dequeue records returned none.
@@ -51,6 +53,7 @@ impl PollState {
             responsive: 0,
             awaits_response: false,
             handling: 0,
+            is_in_run_callback: false,
             is_idle: false,
             found_nothing: false,
             awaited,
@@ -85,7 +88,7 @@ impl PollState {
     /// The time since the last poll, or `None` while the timer is suspended.
     pub(crate) fn elapsed(&self) -> Option<Duration> {
         let until = self.pauses.map_or_else(Instant::now, |(_, since)| since);
-        let is_running = self.waiting == 0 || self.handling > 0 || self.awaits_response;
+        let is_running = self.waiting == 0 || self.is_handling() || self.awaits_response;
         is_running.then(|| until.duration_since(self.last_activity))
     }
 
@@ -157,7 +160,7 @@ impl PollState {
     pub(crate) fn end_wait(&mut self) {
         self.waiting -= 1;
         self.on_response();
-        if self.handling == 0 {
+        if !self.is_handling() {
             self.restart_timer();
         }
     }
@@ -165,9 +168,25 @@ impl PollState {
     /// Records the number of running handlers. The poll-interval timer restarts when the first starts, and whenever one
     /// returns.
     pub(crate) fn set_running(&mut self, count: usize, has_returned: bool, now: Instant) {
-        if std::mem::replace(&mut self.handling, count) == 0 || has_returned {
+        if !self.is_handling() || has_returned {
             self.last_activity = now;
         }
+        self.handling = count;
+    }
+
+    pub(crate) fn begin_run_callback(&mut self) {
+        if !self.is_handling() {
+            self.restart_timer();
+        }
+        self.is_in_run_callback = true;
+    }
+
+    pub(crate) fn end_run_callback(&mut self) {
+        self.is_in_run_callback = false;
+    }
+
+    fn is_handling(&self) -> bool {
+        self.handling > 0 || self.is_in_run_callback
     }
 
     pub(crate) fn is_awaited(&self) -> bool {
