@@ -127,9 +127,12 @@ fn escaped_forms(value: &[u8]) -> Vec<String> {
     let rust = text.escape_debug().to_string();
     let debug = format!("{text:?}");
     let bytes = format!("{:?}", Bytes::copy_from_slice(value));
-    let literals = [&json, &debug, &bytes[1..]];
+    let literals = [&json, &with_ascii_only(&json), &debug, &bytes[1..]];
     let mut forms = Vec::from(literals.map(|literal| literal[1..literal.len() - 1].to_owned()));
-    for escaped in [with_python_escapes(&rust), rust, value.escape_ascii().to_string()] {
+    let ascii = text.escape_default().to_string();
+    let python = with_python_escapes(&rust);
+    let python_ascii = with_python_escapes(&ascii);
+    for escaped in [python, python_ascii, rust, ascii, value.escape_ascii().to_string()] {
         // A literal escapes only the kind of quote that delimits it.
         forms.push(escaped.replace("\\'", "'"));
         forms.push(escaped.replace("\\\"", "\""));
@@ -144,6 +147,15 @@ fn escaped_forms(value: &[u8]) -> Vec<String> {
 fn list_forms(value: &[u8]) -> [String; 2] {
     let numbers: Vec<_> = value.iter().map(u8::to_string).collect();
     [numbers.join(", "), numbers.join(",")]
+}
+
+/// Respells JSON as Python's `json.dumps` writes it by default.
+fn with_ascii_only(json: &str) -> String {
+    let spell = |unit: u16| match u8::try_from(unit) {
+        Ok(byte @ ..0x7f) => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    json.encode_utf16().map(spell).collect()
 }
 
 /// Respells Rust's escapes for unprintable characters, `\0` and `\u{..}`.
@@ -204,6 +216,8 @@ mod tests {
         for quoted in [
             r#"{\"card\":\n\"é\u0000\u00014111\"}"#,
             r#"{\"card\":\n\"é\0\u{1}4111\"}"#,
+            r#"{\"card\":\n\"\u00e9\u0000\u00014111\"}"#,
+            r#"{"card":\n"\xe9\x00\x014111"}"#,
             r#"{"card":\n"é\x00\x014111"}"#,
             r#"{"card":\n"\xc3\xa9\x00\x014111"}"#,
         ] {
