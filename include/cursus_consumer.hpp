@@ -435,13 +435,19 @@ public:
 
     reference operator*() const { return source_->read(); }
     pointer operator->() const { return &source_->read(); }
-    iterator &operator++() { return source_->next(), *this; }
-    void operator++(int) { source_->next(); }
+    iterator &operator++() {
+      source_->increment();
+      return *this;
+    }
+    void operator++(int) { source_->increment(); }
     friend bool operator==(const iterator &it, end_of_iteration) { return it.at_end(); }
     friend bool operator!=(const iterator &it, end_of_iteration) { return !it.at_end(); }
 
   private:
-    bool at_end() const { return !source_->item_; }
+    bool at_end() const {
+      source_->catch_up();
+      return !source_->item_;
+    }
 
     iteration *source_;
   };
@@ -459,7 +465,7 @@ public:
 
   iterator begin() {
     // `std::views::take` increments its iterator once more than it reads. Advancing again would commit that item.
-    if (!is_unread_) next();
+    if (is_behind_ || !is_unread_) next();
     return iterator(this);
   }
   end_of_iteration end() const { return {}; }
@@ -474,13 +480,26 @@ private:
           return cursus_iteration_new_batches(source, max_records, max_wait.milliseconds(), out);
         })) {}
 
-  const Item &read() const {
+  /** With manual commits, a commit covers every dequeued record, so dequeue one only when the program asks for it. */
+  void increment() {
+    if (!is_manual_) return next();
+    catch_up();
+    is_behind_ = true;
+  }
+
+  void catch_up() {
+    if (is_behind_) next();
+  }
+
+  const Item &read() {
+    catch_up();
     is_unread_ = false;
     return *item_;
   }
 
   void next() {
     item_.reset();
+    is_behind_ = false;
     is_unread_ = false;
     if constexpr (std::is_same_v<Item, record>) {
       const cursus_record_t *found = nullptr;
@@ -496,6 +515,9 @@ private:
 
   using handle = unique<cursus_iteration_t, cursus_iteration_free>;
   handle iteration_;
+  bool is_manual_ = cursus_iteration_commits_manually(iteration_.get());
+  /** The iterator was incremented, but `item_` is still the previous item. */
+  bool is_behind_ = false;
   std::optional<Item> item_;
   /** The program has not looked at `item_` yet. */
   mutable bool is_unread_ = false;
