@@ -21,8 +21,6 @@ _T = TypeVar("_T")
 _GROUP: Any = getattr(builtins, "ExceptionGroup", ())
 _MAX_DESCRIBED = 5
 _MAX_NOTES = 10_000
-# Half of what the engine keeps of a description. The cause of longer wrappers comes first.
-_MAX_WRAPPER_BYTES = 500
 
 
 class _Kind(IntEnum):
@@ -137,9 +135,6 @@ def _describe(error: Exception) -> str:
     chain = _explicit_chain(error)
     del chain[2:-1]
     links = [_summarize(link) for link in chain]
-    # Shortening a wrapper's message here could cut a record's value, which the engine would then fail to mask.
-    if len("".join(links[:-1]).encode(errors="replace")) > _MAX_WRAPPER_BYTES:
-        return "; wrapped in ".join(reversed(links))
     text = links[0]
     for wrapper, cause in pairwise(links):
         has_message = not wrapper.isidentifier()
