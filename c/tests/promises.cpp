@@ -363,3 +363,28 @@ TEST(a_job_is_complete_only_if_its_last_record_succeeded) {
     CHECK(repaired.reached_end() && cluster.committed() == 5);
   });
 }
+
+TEST(a_job_is_not_complete_if_its_final_flush_nacks) {
+  for_each_way({loops}, [](const way &row) {
+    cluster cluster(1);
+    cluster.fill(5);
+    cursus::batch unwritten;
+    cursus::consumer consumer(cluster.settings().set("stop_at_end", true).set("commit_mode", "manual"));
+    consumer.on_revoked([&](auto &) { consumer.nack_batch(unwritten); });
+    program app{[](const cursus::record &) {}};
+    app.latest = &unwritten;
+    row.consume(consumer, app);
+    CHECK(!consumer.reached_end());
+  });
+}
+
+TEST(a_long_wrapper_does_not_cut_off_its_cause) {
+  for_each_way({cpp_handlers}, [](const way &row) {
+    std::string statement;
+    while (statement.size() < 10'000) statement += "insert card 4111 ";
+    const auto reason = std::make_exception_ptr(shop::disconnected());
+    const auto causes = causes_of(row, "card 4111", {wrapped(std::runtime_error(statement), reason)});
+    CONTAINS(causes[0], "; caused by shop::disconnected: no connection");
+    CHECK(causes[0].find("car") == std::string::npos);
+  });
+}

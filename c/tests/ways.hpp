@@ -17,9 +17,12 @@ struct program {
   std::function<void(const cursus::record &)> process;
   cursus::run_options options{};
   std::function<void(std::exception_ptr)> on_failure{};
+  /** Loops store their latest records here, unless it is null. */
+  cursus::batch *latest = nullptr;
 
   void operator()(const cursus::record &record) const { process(record); }
   void operator()(const cursus::batch &batch) const {
+    if (latest && !batch.empty()) *latest = batch;
     for (const auto &record : batch) process(record);
   }
 
@@ -66,7 +69,11 @@ inline void by_event(cursus::consumer &consumer, const program &app) {
 
 inline void by_records(cursus::consumer &consumer, const program &app) {
   until_closed(consumer, [&] {
-    for (const auto &record : consumer.records()) app(record);
+    auto records = consumer.records();
+    for (const auto &record : records) {
+      if (app.latest) *app.latest = records.last();
+      app(record);
+    }
   });
 }
 

@@ -5,7 +5,7 @@ import { Readable } from 'node:stream'
 import { test, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-import { type Consumer, PermanentError, type Record, RetryAfterError, UnavailableError } from 'cursus-consumer'
+import { type Consumer, PermanentError, type Record, type RecordStream, RetryAfterError, UnavailableError } from 'cursus-consumer'
 
 import {
   committed,
@@ -223,4 +223,69 @@ table('reading again after a break commits no record that was never seen', RESUM
   const offset = await committed(cluster)
   assert.ok(offset > 0 && offset <= seen.size, `${offset} records are committed`)
   assert.deepEqual([...seen], range(0, seen.size))
+})
+
+table("a dead letter says why, without the record's value", HANDLERS, async (t, way) => {
+  const value = 'card 4111'.padEnd(900, '#')
+  const reason = new Error(`duplicate key ${value}`)
+  // Wherever a message is cut, one of these has the value there.
+  const wrappers = range(0, 10).map((i) => wrap(reason, `${'x'.repeat(i * 500)} ${value} ${'y'.repeat(1000)}`))
+  const errors = [reason, ...wrappers, wrap(wrappers[9], 'z'.repeat(10_000)), new AggregateError(wrappers)]
+  const cluster = await startCluster(t, { brokers: 1 })
+  await cluster.createTopic('dead', 1)
+  await cluster.produce('t', Array<string>(errors.length).fill(value))
+  const consumer = consume(cluster, { ...way.settings, stopAtEnd: true, maxPollRecords: 1 })
+  const sink = ({ offset }: Record) => Promise.reject(errors[Number(offset)]!)
+  await way.consume(consumer, sink, { deadLetterTopic: 'dead', maxConsecutiveFailures: errors.length })
+  const causes = []
+  for await (const record of consume(cluster, { topic: 'dead', groupId: 'reader', stopAtEnd: true })) {
+    causes.push(record.deadLetter()!.cause)
+  }
+  assert.equal(causes.length, errors.length)
+  for (const cause of causes) {
+    assert.match(cause, /Error: duplicate key <value>/)
+    assert.doesNotMatch(cause, /card|#/)
+  }
+})
+
+type Collect = (stream: RecordStream) => Promise<Record[]>
+
+const COLLECTORS: { [name: string]: Collect } = {
+  'Node stream': (stream) => stream.toArray() as Promise<Record[]>,
+  async 'web stream'(stream) {
+    const records: Record[] = []
+    for await (const record of Readable.toWeb(stream)) records.push(record as Record)
+    return records
+  },
+}
+
+table('a job is complete only if its last chunk is acknowledged', COLLECTORS, async (t, collect) => {
+  const cluster = await startCluster(t, { brokers: 1, records: 5 })
+  for (const outcome of ['nack', 'drop', 'ack'] as const) {
+    const consumer = consume(cluster, { commitMode: 'ack', stopAtEnd: true })
+    const records = await collect(consumer.stream())
+    if (outcome !== 'drop') consumer[outcome](records)
+    await consumer.close({ timeoutMs: outcome === 'drop' ? 200 : TIMEOUT })
+    const expected = outcome === 'ack' ? [true, 5] : [false, 0]
+    assert.deepEqual([consumer.reachedEnd, await committed(cluster)], expected, outcome)
+  }
+})
+
+const WAITS: { [name: string]: (consumer: Consumer) => Promise<unknown> } = {
+  poll: (consumer) => consumer.poll(),
+  'record loop': (consumer) => consumer.records().next(),
+}
+
+table('a pending wait does not keep a blocked event loop live', WAITS, async (t, wait) => {
+  const cluster = await startCluster(t)
+  const consumer = consume(cluster, { maxPollIntervalMs: 200, heartbeatIntervalMs: 50 })
+  await consumer.start()
+  const waiting = wait(consumer).catch(() => undefined)
+  await sleep(10)
+  const deadline = performance.now() + TIMEOUT / 2
+  const cell = new Int32Array(new SharedArrayBuffer(4))
+  while (consumer.health().live && performance.now() < deadline) Atomics.wait(cell, 0, 0, 20)
+  assert.equal(consumer.health().live, false)
+  await consumer.close()
+  await waiting
 })

@@ -13,6 +13,7 @@ import pytest
 import tenacity
 from cursus_consumer import (
     AsyncConsumer,
+    ClosedError,
     Consumer,
     HandlerFailedError,
     PermanentError,
@@ -265,6 +266,15 @@ async def beside_a_pending_step(consumer, sink):
     prefetching.cancel()
 
 
+async def beside_a_pending_poll(consumer, sink):
+    """The same with polls."""
+    batch = await consumer.poll()
+    prefetching = asyncio.create_task(consumer.poll())
+    await asyncio.sleep(0.01)
+    sink(batch)
+    prefetching.cancel()
+
+
 def run_together(programs, sink):
     """Start a table's rows side by side, so that they wait for the poll interval together."""
 
@@ -281,7 +291,7 @@ def live_ways(programs):
 
 def test_a_hung_program_stops_being_live(cluster, make_program):
     cluster.produce("orders", ["order"], partition=0)
-    ways = [*WAYS, behind_a_queue, after_a_timed_out_step, beside_a_pending_step]
+    ways = [*WAYS, behind_a_queue, after_a_timed_out_step, beside_a_pending_step, beside_a_pending_poll]
     programs = [make_program(way, max_poll_interval_ms=SHORT_TIMEOUT_MS) for way in ways]
     hung, may_return = [], Event()
 
@@ -342,6 +352,24 @@ def test_a_job_is_complete_only_with_its_last_record(cluster, make_program, way,
     program.close()
     assert (program.consumer.reached_end, len(written) == 5) == (ending == "finished",) * 2
     assert program.committed() <= len(written)
+
+
+@pytest.mark.parametrize("way", LOOPS)
+@pytest.mark.parametrize("moment", ["in on_revoked", "after the loop"])
+def test_a_job_whose_last_chunk_is_put_back_is_not_complete(cluster, make_program, way, moment):
+    cluster.produce("orders", ["order"] * 5, partition=0)
+    program, chunk = make_program(way, stop_at_end=True, commit_mode="manual"), []
+
+    def fail_to_write(*_):
+        with suppress(ClosedError):
+            program.consumer.nack(chunk)
+
+    if moment == "in on_revoked":
+        program.consumer.on_revoked(fail_to_write)
+    program.consume(chunk.extend)
+    if moment == "after the loop":
+        fail_to_write()
+    assert (len(chunk), program.committed(), program.consumer.reached_end) == (5, 0, False)
 
 
 # No record is committed that the program never saw.
@@ -447,10 +475,10 @@ def errors_and_causes():
         (chain(OSError("a"), TypeError("b"), KeyError("id")), "OSError: a; caused by TypeError: b; caused by KeyError"),
         (chain(*(OSError() for _ in range(2000)), KeyError("id")), "OSError: OSError: KeyError"),
         (cycle(OSError("a"), KeyError("id")), "OSError: a; caused by KeyError: 'id'"),
-        (chain(OSError(statement), KeyError("id")), "KeyError: 'id'; wrapped in OSError: INSERT xxx"),
+        (chain(OSError(statement), KeyError("id")), "xxx; caused by KeyError: 'id'"),
         (chain(OSError("a"), ValueError(statement)), "OSError: a; caused by ValueError: INSERT xxx"),
         (ValueError(f"{VALUE} {VALUE!r} {VALUE.encode()!r}"), "ValueError: <value> '<value>' b'<value>'"),
-        (chain(OSError(VALUE * 500), KeyError(VALUE)), "KeyError: '<value>'; wrapped in OSError: <value>"),
+        (chain(OSError(VALUE * 500), KeyError(VALUE)), "<value>; caused by KeyError: '<value>'"),
     ]
     if Group:
         rows += [
@@ -477,7 +505,7 @@ def test_a_dead_letter_has_the_cause_without_the_value(cluster, make_program, ma
     program.consume(sink, dead_letter_topic="dead", max_consecutive_failures=0)
     letters = poll_records(make_consumer(topic="dead"), len(rows))
     causes = [json.loads(letter.details().metadata)["cause"] for letter in letters]
-    expected = [start for _, start in rows]
-    assert [cause[: len(start)] for cause, start in zip(causes, expected, strict=True)] == expected
+    expected = [text for _, text in rows]
+    assert [(text, cause) for text, cause in zip(expected, causes, strict=True) if text not in cause] == []
     assert "4111" not in str(causes)
     assert expected[-1] in program.consumer.stats().last_error
