@@ -110,7 +110,7 @@ errors! {
     /// name, or the two sides share no TLS version. The message gives the cause.
     21 Tls "ERR_TLS" "TlsError" retryable=false fatal=true;
     /// The brokers lack a feature or compression that the settings require, reject the fetch limits, or send a
-    /// record version that this client cannot read. Also used if the group needs another group protocol.
+    /// record format that this client cannot read. Also used if the group needs another group protocol.
     22 Unsupported "ERR_UNSUPPORTED" "UnsupportedError" retryable=false fatal=true;
     /// A handler failed on its last attempt, or the failure callback failed. The record was not committed, and the consumer
     /// is still open.
