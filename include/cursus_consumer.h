@@ -116,7 +116,7 @@ typedef enum {
   CURSUS_ERR_TLS = 21,
   /**
    * The brokers lack a feature or compression that the settings require, reject the fetch limits,
-   * or send a record version that this client cannot read. Also used if the group needs another
+   * or send a record format that this client cannot read. Also used if the group needs another
    * group protocol.
    */
   CURSUS_ERR_UNSUPPORTED = 22,
@@ -1686,6 +1686,13 @@ cursus_error_t *cursus_iteration_last(cursus_iteration_t *iteration,
 cursus_error_t *cursus_iteration_next_batch(cursus_iteration_t *iteration,
                                             int64_t timeout_ms,
                                             cursus_batch_t **batch);
+
+/**
+ * Whether a commit without arguments can cover every record that was dequeued, as with manual
+ * commits. An adapter that reads ahead must then wait until the application asks for the next
+ * record. False for NULL.
+ */
+bool cursus_iteration_commits_manually(cursus_iteration_t *iteration);
 
 /** End an iteration and free it. NULL is allowed. */
 void cursus_iteration_free(cursus_iteration_t *iteration);

@@ -61,7 +61,7 @@ pub enum cursus_code_t {
     /// name, or the two sides share no TLS version. The message gives the cause.
     CURSUS_ERR_TLS = 21,
     /// The brokers lack a feature or compression that the settings require, reject the fetch limits, or send a
-    /// record version that this client cannot read. Also used if the group needs another group protocol.
+    /// record format that this client cannot read. Also used if the group needs another group protocol.
     CURSUS_ERR_UNSUPPORTED = 22,
     /// A handler failed on its last attempt, or the failure callback failed. The record was not committed, and the consumer
     /// is still open.
