@@ -331,12 +331,13 @@ impl Client {
 
     /// Marks a record as failed, so that it and all later records of its batch are delivered again.
     pub fn nack(&self, record: &Record) -> Result<()> {
-        guard(|| self.open()?.nack(record))
+        // The consumer must see a late call too, because it shows that a job is incomplete.
+        guard(|| self.consumer()?.nack(record).or_else(|error| self.open().and(Err(error))))
     }
 
     /// Marks every record of a batch as failed, so that the whole batch is delivered again.
     pub fn nack_batch(&self, batch: &Batch) -> Result<()> {
-        guard(|| self.open()?.nack_batch(batch))
+        guard(|| self.consumer()?.nack_batch(batch).or_else(|error| self.open().and(Err(error))))
     }
 
     /// Returns the records of a batch that can still be committed, because their partitions have not been revoked.
