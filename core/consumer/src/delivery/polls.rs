@@ -61,7 +61,9 @@ impl Polls {
     /// have left one waiting, behind a combinator that reads ahead or on a blocked event loop.
     pub(crate) fn check_waiters(&self) {
         let mut inner = self.0.lock_keeping_leases();
-        self.0.notify_if(inner.polls.expect_response(), inner);
+        inner.polls.expect_response();
+        // The wait of a binding's iterator ends when it is woken, which starts the timer too.
+        self.0.notify_if(inner.run.is_none() && inner.polls.is_waiting(), inner);
     }
 
     /// The time since the last poll. `None` while the application waits for records or has no assignment.

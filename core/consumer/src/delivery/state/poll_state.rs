@@ -92,14 +92,16 @@ impl PollState {
         is_running.then(|| until.duration_since(self.last_activity))
     }
 
-    /// Starts the timer if only responsive waits suspend it. Returns true if the caller must then wake them.
-    pub(crate) fn expect_response(&mut self) -> bool {
-        let is_due = self.responsive > 0 && self.responsive == self.waiting && !self.awaits_response;
-        if is_due {
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.waiting > 0
+    }
+
+    /// Starts the timer if only responsive waits suspend it. The caller must then wake them.
+    pub(crate) fn expect_response(&mut self) {
+        if self.responsive > 0 && self.responsive == self.waiting && !self.awaits_response {
             self.awaits_response = true;
             self.restart_timer();
         }
-        is_due
     }
 
     /// Records an attempt to dequeue.
