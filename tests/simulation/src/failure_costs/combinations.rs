@@ -61,6 +61,9 @@ pub fn combine(incident: Incident, backgrounds: &'static [Background]) -> Option
         _ => {}
     }
     let repair = ONSET + duration;
-    let seconds = repair.as_secs() as u32 + 15;
+    // One of 60 topics gets few calls, so it takes longer to reach the last record that has failed.
+    let is_one_topic = matches!(incident, Incident::TopicDown | Incident::TopicBroken);
+    let recovery = if is_one_topic && backgrounds.contains(&Background::SmallTopics) { 30 } else { 15 };
+    let seconds = repair.as_secs() as u32 + recovery;
     Some(Setup { workload, seconds, repair: Some(repair), ..Setup::BY_KEY }.on(backgrounds))
 }

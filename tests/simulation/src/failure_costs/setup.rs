@@ -76,7 +76,11 @@ pub enum Background {
 }
 
 pub(super) fn topic_name(index: usize) -> String {
-    format!("t{index:02}")
+    match index {
+        0 => "t".to_owned(),
+        1 => "u".to_owned(),
+        _ => format!("v{index:02}"),
+    }
 }
 
 /// The service's input, and its speed when healthy.
@@ -107,7 +111,11 @@ impl Workload {
 
     /// Numbers the records across all partitions. The remainder is the partition, counted through the topics.
     pub(super) fn number_of(self, topic: &str, partition: u32, offset: u64) -> u64 {
-        let topic: u64 = topic[1..].parse().expect("a name from `topic_name`");
+        let topic: u64 = match topic {
+            "t" => 0,
+            "u" => 1,
+            _ => topic[1..].parse().expect("a name from `topic_name`"),
+        };
         offset * self.all_partitions() + topic * self.partitions + u64::from(partition)
     }
 

@@ -25,10 +25,16 @@ fn causes_backoff(incident: Incident) -> bool {
 /// The rules that a cell breaks.
 fn broken_rules(incident: Incident, setup: Setup, costs: &Costs, plain: &Costs) -> Vec<&'static str> {
     let has = |background| setup.backgrounds.contains(&background);
+    // Such a topic has too few keys for a backoff, and works through them with a sixtieth of the slots.
+    let is_one_small_topic =
+        has(Background::SmallTopics) && matches!(incident, Incident::TopicDown | Incident::TopicBroken);
     let (silence, resumption, rate) =
-        if causes_backoff(incident) { (SECOND, SECOND, 12.0) } else { (RETRY, RETRY, 20.0) };
+        if causes_backoff(incident) && !is_one_small_topic { (SECOND, SECOND, 12.0) } else { (RETRY, RETRY, 20.0) };
+    let recovery = plain.recovery.unwrap() + SECOND + if is_one_small_topic { 2 * RETRY } else { RETRY };
     // Partitions take turns, so with slow failures or a delay, a round of 100 outlasts the incident.
     let pause = match incident {
+        // The retries of bad records take turns too.
+        Incident::KeysDown(100 | 200) | Incident::KeysTimingOut(_) if has(Background::SmallTopics) => 24 * SECOND,
         _ if !has(Background::ManyPartitions) => RETRY,
         Incident::KeysTimingOut(_) | Incident::TopicThrottled => Duration::MAX,
         _ => 2 * RETRY,
@@ -57,7 +63,7 @@ fn broken_rules(incident: Incident, setup: Setup, costs: &Costs, plain: &Costs) 
         ("the dependency is retried throughout", costs.longest_silence <= silence),
         ("each partition is retried throughout", costs.longest_pause <= pause),
         ("it resumes soon", costs.resumption <= Some(resumption)),
-        ("it recovers", costs.recovery.is_some_and(|time| time <= plain.recovery.unwrap() + RETRY + SECOND)),
+        ("it recovers", costs.recovery.is_some_and(|time| time <= recovery)),
         ("few calls fail", costs.late_failed_calls_per_second <= rate),
         ("few good records are given up", costs.good_letters <= good_letters),
         ("the others continue", costs.handled_after_onset as f64 >= throughput * calls_per_second * 25.0),
