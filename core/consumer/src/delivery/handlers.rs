@@ -169,7 +169,11 @@ impl HandlerView<'_> {
             self.inner.polls.restart_timer();
             self.inner.activity.have_handlers_stalled = true;
             let setting = self.config.spelling.spell("max_poll_interval_ms");
-            let remedy = if self.inner.activity.has_handler_timeout {
+            let remedy = if self.inner.events.is_in_callback() {
+                "make the rebalance callback return sooner"
+            } else if self.inner.activity.handlers_in_flight == 0 && !self.inner.activity.is_out_of_threads {
+                "keep the run's event loop or threads free to call the handler"
+            } else if self.inner.activity.has_handler_timeout {
                 "make the handler and the failure callback return when they are cancelled"
             } else {
                 "set a handler timeout"

@@ -58,6 +58,30 @@ async fn a_stuck_rebalance_callback_ends_the_liveness_of_a_run_until_it_returns(
 }
 
 #[tokio::test]
+async fn a_run_that_cannot_start_its_next_call_is_not_live() {
+    let cluster = cluster_with(1, 1, 0).await;
+    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())]);
+    let mut run = std::pin::pin!(consumer.run(|_| async { Ok::<_, Infallible>(()) }));
+    let idle = async {
+        started(&consumer).await;
+        skip_time(2 * SHORT_TIMEOUT).await;
+        assert!(consumer.health().live);
+    };
+    tokio::select! {
+        result = &mut run => panic!("{result:?}"),
+        () = idle => {}
+    }
+    // Nothing polls the run now, as on a blocked event loop.
+    cluster.fill("t", 1, 10).unwrap();
+    wait_until("liveness to end", &consumer, |consumer| !consumer.health().live).await;
+    let recover = async {
+        wait_until("the record", &consumer, |it| it.health().live && it.position(&tp(0)) == Some(1)).await;
+        closed(&consumer).await;
+    };
+    tokio::join!(run, recover).0.unwrap();
+}
+
+#[tokio::test]
 async fn handler_time_includes_a_slow_call_among_fast_ones() {
     const DELAY: Duration = Duration::from_millis(50);
     let cluster = cluster_with(1, 1, 1000).await;

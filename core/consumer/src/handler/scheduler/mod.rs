@@ -166,8 +166,13 @@ impl Scheduler {
             self.review_waiting(view);
         }
         self.reconcile(view);
+        if self.is_awaited && (self.slots.has_cancellation() || self.can_start_job(view)) {
+            self.is_awaited = false;
+            view.notify();
+        }
         view.set_running(self.busy_calls(), false, self.now);
-        view.activity().is_out_of_threads = self.slots.len() == 0 && self.busy_calls() > 0;
+        view.activity().is_out_of_threads =
+            self.slots.len() == 0 && self.is_unattended() && self.slots.abandoned_count() > 0;
         view.activity().handlers_in_flight = self.slots.len() as u64;
         if self.result.is_some()
             && self.slots.len() == 0
@@ -179,10 +184,6 @@ impl Scheduler {
             self.log.summarise(&self.policy.options, &self.shared.settings);
             view.detach(self.failure.take());
         }
-        if self.is_awaited && (self.slots.has_cancellation() || self.can_start_job(view)) {
-            self.is_awaited = false;
-            view.notify();
-        }
         // Without a free thread, the consumer would take partitions from the members that can handle them.
         if self.must_rejoin && (self.is_awaited || self.is_detached) {
             self.must_rejoin = false;
@@ -191,11 +192,16 @@ impl Scheduler {
         result
     }
 
-    /// The calls that keep the poll-interval timer running. Abandoned ones count while the run needs a thread and has none.
+    /// Whether the application has yet to ask for the next event. Its event loop may be blocked, or all its threads stuck.
+    #[inline]
+    fn is_unattended(&self) -> bool {
+        !self.is_awaited && self.result.is_none()
+    }
+
+    /// The calls that keep the poll-interval timer running. The one that an unattended run cannot start counts too.
     #[inline]
     fn busy_calls(&self) -> usize {
-        let abandoned = if self.is_awaited || self.result.is_some() { 0 } else { self.slots.abandoned_count() };
-        self.slots.len() + abandoned
+        self.slots.len() + usize::from(self.is_unattended())
     }
 
     /// Whether a new job may find a call to make. If it is too early for that, sets the timer.
