@@ -444,7 +444,7 @@ TEST(move_only_callables_are_accepted) {
   options.unavailable_on = [calls = std::make_unique<int>()](const std::exception &) { return ++*calls == 1; };
   options.permanent_on = std::function<bool(const std::exception &)>();
   CHECK(!options.permanent_on);
-  options.permanent_on = [answer = std::make_unique<bool>(true)](auto &) { return *answer; };
+  options.permanent_on = [answers = std::vector<std::unique_ptr<bool>>(1)](auto &) { return !answers.empty(); };
   consumer.run(
       [calls = std::make_unique<int>()](const cursus::record &) mutable { throw rejected(shown(++*calls)); }, options,
       [&, expected = std::make_unique<std::string>("2")](auto &, std::exception_ptr cause, const cursus::call &) {

@@ -35,10 +35,13 @@ using unique = std::unique_ptr<T, freed<T, Free>>;
 
 namespace detail {
 
-/** Returns a callable that `std::function` accepts. If `target` cannot be copied, the copies of the result share it. */
+/**
+ * Returns a callable that `std::function` accepts. Its copies share `target`, which may be move-only even if it claims
+ * otherwise, as with a captured vector of `unique_ptr`s. A target that can be null is copied, so that it stays null.
+ */
 template <class Target>
 auto copyable(Target target) {
-  if constexpr (std::is_copy_constructible_v<Target>) {
+  if constexpr (std::is_constructible_v<bool, Target> && std::is_copy_constructible_v<Target>) {
     return target;
   } else {
     return [shared = std::make_shared<Target>(std::move(target))](auto &&...arguments) -> decltype(auto) {
