@@ -1688,11 +1688,10 @@ cursus_error_t *cursus_iteration_next_batch(cursus_iteration_t *iteration,
                                             cursus_batch_t **batch);
 
 /**
- * Whether a commit without arguments can cover every record that was dequeued, as with manual
- * commits. An adapter that reads ahead must then wait until the application asks for the next
- * record. False for NULL.
+ * With "enable_auto_commit", mark the current record or batch as processed without dequeuing the
+ * next. Does nothing in the other commit modes, or for NULL. It does not block.
  */
-bool cursus_iteration_commits_manually(cursus_iteration_t *iteration);
+void cursus_iteration_advance(cursus_iteration_t *iteration);
 
 /** End an iteration and free it. NULL is allowed. */
 void cursus_iteration_free(cursus_iteration_t *iteration);

@@ -464,7 +464,7 @@ public:
   std::optional<cursus::dead_letter> dead_letter() const { return last().dead_letter(0); }
 
   iterator begin() {
-    // `std::views::take` increments its iterator once more than it reads. Advancing again would commit that item.
+    // A comparison with `end` may have dequeued an item. Advancing again would commit it unseen.
     if (is_behind_ || !is_unread_) next();
     return iterator(this);
   }
@@ -480,10 +480,13 @@ private:
           return cursus_iteration_new_batches(source, max_records, max_wait.milliseconds(), out);
         })) {}
 
-  /** With manual commits, a commit covers every dequeued record, so dequeue one only when the program asks for it. */
+  /**
+   * `std::views::take` increments once more than it reads, and a commit can cover every dequeued record. The next item is
+   * therefore dequeued only when the program asks for it.
+   */
   void increment() {
-    if (!is_manual_) return next();
     catch_up();
+    cursus_iteration_advance(iteration_.get());
     is_behind_ = true;
   }
 
@@ -515,7 +518,6 @@ private:
 
   using handle = unique<cursus_iteration_t, cursus_iteration_free>;
   handle iteration_;
-  bool is_manual_ = cursus_iteration_commits_manually(iteration_.get());
   /** The iterator was incremented, but `item_` is still the previous item. */
   bool is_behind_ = false;
   std::optional<Item> item_;

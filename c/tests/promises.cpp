@@ -280,19 +280,22 @@ TEST(no_unseen_record_is_committed) {
   });
 }
 
-TEST(a_manual_commit_after_take_covers_no_unseen_record) {
-  for (const bool keeps_range : {true, false}) {
-    cluster cluster(1);
-    cluster.fill(20);
-    cursus::consumer consumer(cluster.settings().set("commit_mode", "manual"));
-    std::uint64_t seen = 0;
-    const program app{[&](const cursus::record &record) { EQUAL(record.offset(), seen++); }};
-    auto kept = consumer.records();
-    for (int round = 0; round < 3; round++) {
-      auto fresh = consumer.records();
-      take_three(keeps_range ? kept : fresh, app);
-      consumer.commit_all();
-      EQUAL(cluster.committed(), seen);
+TEST(a_commit_after_take_covers_no_unseen_record) {
+  for (const char *mode : {"auto", "manual"}) {
+    for (const bool keeps_range : {true, false}) {
+      cluster cluster(1);
+      cluster.fill(20);
+      cursus::consumer consumer(cluster.settings().set("commit_mode", mode));
+      std::uint64_t seen = 0;
+      const program app{[&](const cursus::record &record) { EQUAL(record.offset(), seen++); }};
+      auto kept = consumer.records();
+      for (int round = 0; round < 3; round++) {
+        auto fresh = consumer.records();
+        take_three(keeps_range ? kept : fresh, app);
+        if (round == 0) continue;
+        consumer.commit_all();
+        EQUAL(cluster.committed(), seen);
+      }
     }
   }
 }

@@ -145,15 +145,17 @@ pub extern "C" fn cursus_iteration_next_batch(
     })
 }
 
-/// Whether a commit without arguments can cover every record that was dequeued, as with manual commits. An adapter that
-/// reads ahead must then wait until the application asks for the next record. False for NULL.
+/// With "enable_auto_commit", mark the current record or batch as processed without dequeuing the next. Does nothing in
+/// the other commit modes, or for NULL. It does not block.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_iteration_commits_manually(iteration: Option<&cursus_iteration_t>) -> bool {
-    or_on_panic(false, || {
-        let Some(Ok(consumer)) = iteration.map(|iteration| iteration.shared.client.consumer()) else { return false };
-        let settings = consumer.settings();
-        !settings.enable_auto_commit() && settings.commit_mode() != Some("ack")
-    })
+pub extern "C" fn cursus_iteration_advance(iteration: Option<&cursus_iteration_t>) {
+    or_on_panic((), || {
+        if let Some(iteration) = iteration
+            && let Ok(driver) = iteration.shared.client.driver()
+        {
+            driver.advance(&iteration.state);
+        }
+    });
 }
 
 /// End an iteration and free it. NULL is allowed.
