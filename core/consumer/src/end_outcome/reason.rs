@@ -112,7 +112,7 @@ impl Reason {
             ),
             Self::Rewound => incomplete(
                 "records were put back, as by a nack or a seek, after it had delivered its last one. Run it again to \
-                 receive them",
+                 receive those that were not committed",
             ),
             Self::CommitFailed(partitions) => incomplete(&format!(
                 "its last commit of {} was not confirmed. Check the brokers, and run it again",

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::types::TopicPartition;
 
-/// What the application has asked of a partition that is not installed yet.
+/// The seek and the pause of a partition that is not installed yet.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct EarlyRequests {
     pub(crate) seek: Option<u64>,
