@@ -331,6 +331,8 @@ impl Engine {
         }
         if due.heartbeat || due.poll_check {
             self.cx.delivery.statistics.warn_of_stalls(limit);
+        }
+        if due.waiter_check {
             self.cx.delivery.polls.check_waiters();
         }
         if due.poll_check {

@@ -24,6 +24,9 @@ const MIN_PERIOD_PER_MEMBER: Duration = Duration::from_millis(10);
 /// The delay of a commit that is brought forward. It limits their rate while a run gives up on many records.
 const EARLY_COMMIT_DELAY: Duration = Duration::from_millis(100);
 
+/// How often a waiting poll is woken within `max_poll_interval_ms`, to check that the application still resumes it.
+const WAITER_CHECKS_PER_INTERVAL: u64 = 10;
+
 struct Timer {
     interval: Duration,
     speedup: u32,
@@ -58,6 +61,8 @@ pub(super) struct Timers {
     heartbeats: Timer,
     commits: Timer,
     refreshes: Timer,
+    /// It does not wake the engine, but waits for one of the others.
+    waiter_checks: Timer,
     /// Until when the timers run faster after a rebalance, and the estimated number of group members.
     boost: Option<(Instant, u32)>,
     /// The earliest time at which `max_poll_interval_ms` can be exceeded.
@@ -69,6 +74,7 @@ pub(super) struct Due {
     pub(super) heartbeat: bool,
     pub(super) commit: bool,
     pub(super) refresh: bool,
+    pub(super) waiter_check: bool,
     pub(super) poll_check: bool,
 }
 
@@ -78,6 +84,7 @@ impl Timers {
             heartbeats: Timer::new(settings.heartbeat_interval_ms(), HEARTBEAT_SPEEDUP),
             commits: Timer::new(settings.auto_commit_interval_ms(), COMMIT_SPEEDUP),
             refreshes: Timer::new(settings.metadata_refresh_ms(), 1),
+            waiter_checks: Timer::new(settings.max_poll_interval_ms() / WAITER_CHECKS_PER_INTERVAL, 1),
             boost: None,
             poll_check: Instant::now(),
         }
@@ -108,6 +115,7 @@ impl Timers {
             heartbeat: self.heartbeats.tick(now, boost),
             commit: self.commits.tick(now, boost),
             refresh: self.refreshes.tick(now, boost),
+            waiter_check: self.waiter_checks.tick(now, boost),
             poll_check: self.poll_check <= now,
         }
     }
