@@ -5,7 +5,14 @@ import { Readable } from 'node:stream'
 import { test, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-import { type Consumer, PermanentError, type Record, type RecordStream, RetryAfterError, UnavailableError } from 'cursus-consumer'
+import {
+  type Consumer,
+  PermanentError,
+  type Record,
+  type RecordStream,
+  RetryAfterError,
+  UnavailableError,
+} from 'cursus-consumer'
 
 import {
   committed,

@@ -59,11 +59,11 @@ where
 }
 
 fn single(record: Record) -> Batch {
-    Batch::from_records([&record]).unwrap()
+    joined([record])
 }
 
-fn joined(records: Vec<Record>) -> Batch {
-    Batch::from_records(&records).unwrap()
+fn joined(records: impl AsRef<[Record]>) -> Batch {
+    Batch::from_records(records.as_ref()).unwrap()
 }
 
 fn polls(consumer: &Consumer) -> BoxStream<'static, Batch> {
@@ -157,8 +157,9 @@ enum Wrapper {
 
 #[tokio::test]
 async fn a_reported_outage_costs_no_record_even_if_it_is_wrapped() {
+    type Wrap = fn(Failure) -> anyhow::Error;
     // Each row has the number of records that are given up.
-    let table: [(fn(Failure) -> anyhow::Error, u64); 7] = [
+    let table: [(Wrap, u64); 7] = [
         (|outage| anyhow!(outage), 0),
         (|outage| anyhow!(outage).context("cannot save"), 0),
         (|outage| anyhow!("refused").context(outage), 0),
@@ -299,7 +300,8 @@ async fn no_record_is_committed_that_the_program_never_saw() {
 
 #[tokio::test]
 async fn a_dead_letter_says_why_without_the_records_value() {
-    let table: [(fn(&[u8]) -> anyhow::Error, &str); 7] = [
+    type Reject = fn(&[u8]) -> anyhow::Error;
+    let table: [(Reject, &str); 7] = [
         (|value| anyhow!("no {}", String::from_utf8_lossy(value)), "no <value>"),
         (|value| anyhow!("no {:?}", String::from_utf8_lossy(value)), "no \"<value>\""),
         (|value| anyhow!("no {}", value.escape_ascii()), "no <value>"),
