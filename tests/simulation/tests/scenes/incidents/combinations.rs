@@ -30,11 +30,13 @@ fn broken_rules(incident: Incident, setup: Setup, costs: &Costs, plain: &Costs) 
         has(Background::SmallTopics) && matches!(incident, Incident::TopicDown | Incident::TopicBroken);
     let (silence, resumption, rate) =
         if causes_backoff(incident) && !is_one_small_topic { (SECOND, SECOND, 12.0) } else { (RETRY, RETRY, 20.0) };
+    // The bad records of many troubled topics can leave the pace's debt of 2 s.
+    let silence = if has(Background::SmallTopics) { silence.max(2 * SECOND) } else { silence };
     let recovery = plain.recovery.unwrap() + SECOND + if is_one_small_topic { 2 * RETRY } else { RETRY };
     // Partitions take turns, so with slow failures or a delay, a round of 100 outlasts the incident.
     let pause = match incident {
-        // The retries of bad records take turns too.
-        Incident::KeysDown(100 | 200) | Incident::KeysTimingOut(_) if has(Background::SmallTopics) => 24 * SECOND,
+        // So does a round of 60 in which bad records wait too.
+        Incident::KeysDown(100 | 200) | Incident::KeysTimingOut(_) if has(Background::SmallTopics) => Duration::MAX,
         _ if !has(Background::ManyPartitions) => RETRY,
         Incident::KeysTimingOut(_) | Incident::TopicThrottled => Duration::MAX,
         _ => 2 * RETRY,
