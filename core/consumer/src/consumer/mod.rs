@@ -21,17 +21,14 @@ use crate::{environment::Environment, shared::Shared};
 pub(crate) mod aliases;
 mod commit;
 pub mod driver;
-mod end_probe;
-mod end_watch;
 mod handler;
 mod health_report;
-mod last_commits;
-mod peer_wait;
 mod poll;
 mod query;
 mod run;
 mod seek;
 mod stop;
+mod stop_at_end;
 mod stream;
 mod subscription;
 mod time_slice;
@@ -180,7 +177,7 @@ impl Consumer {
                 engine.run().await;
             };
             if settings.stop_at_end() {
-                self.0.shared.environment.runtime.spawn(end_watch::stop_at_end(self).instrument(span.clone()));
+                self.0.shared.environment.runtime.spawn(stop_at_end::stop_at_end(self).instrument(span.clone()));
             }
             self.0.shared.environment.runtime.spawn(running.instrument(span));
         }

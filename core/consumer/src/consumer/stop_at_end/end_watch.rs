@@ -9,7 +9,7 @@ use tokio::time::{Duration, Instant, sleep};
 use super::end_probe::{EndProbe, denial_timeout};
 use super::last_commits::{commit_finished, has_pending_commits};
 use super::peer_wait::{PeerWait, log_unfinished, unassigned};
-use super::{CLOSE_TIMEOUT, Consumer, close_deadline, stop::close_when_settled};
+use crate::consumer::{CLOSE_TIMEOUT, Consumer, close_deadline, stop::close_when_settled};
 use crate::delivery::EndStatus;
 use crate::engine::{Message, Query};
 use crate::error::{Error, ErrorKind, Result};
@@ -34,7 +34,7 @@ impl Consumer {
 }
 
 /// Returns the task. Between checks it does not keep a dropped consumer alive.
-pub(super) fn stop_at_end(consumer: &Consumer) -> impl Future<Output = ()> + use<> {
+pub(in crate::consumer) fn stop_at_end(consumer: &Consumer) -> impl Future<Output = ()> + use<> {
     let (shared, weak) = (Arc::clone(consumer.shared()), consumer.downgrade());
     shared.delivery.end.begin(shared.settings.group_id().is_some());
     let mut watch = EndWatch::new(consumer);

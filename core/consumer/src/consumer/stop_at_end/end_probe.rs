@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use tokio::time::{Duration, Instant};
 
-use super::Consumer;
 use crate::absence::Absence;
+use crate::consumer::Consumer;
 use crate::end_outcome::{Event, Obstacle, Reason};
 use crate::engine::{Message, Query};
 use crate::sightings::{REPLAY_TIME, Subject};
