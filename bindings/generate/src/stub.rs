@@ -50,11 +50,15 @@ fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()))
 }
 
-/// Collects the doc comment lines of the types, methods (as `Type.method`), functions and modules in a directory.
+/// Collects the doc comment lines of the types, methods (as `Type.method`), functions and modules under a directory.
 fn documentation(folder: &Path) -> BTreeMap<String, Vec<String>> {
     let mut all = BTreeMap::new();
     for file in fs::read_dir(folder).expect("the binding's source directory exists") {
         let path = file.expect("a readable directory entry").path();
+        if path.is_dir() {
+            all.extend(documentation(&path));
+            continue;
+        }
         let code = syn::parse_file(&read(&path)).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         for item in code.items {
             match item {

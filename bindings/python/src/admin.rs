@@ -8,8 +8,8 @@ use cursus_consumer::{Result, admin};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
-use crate::errors::OrRaise;
-use crate::runtime::{enter, wait_forever};
+use crate::interop::errors::OrRaise;
+use crate::interop::runtime::{enter, wait_forever};
 
 type PartitionRow = (Option<String>, Option<u64>, Option<u64>);
 type GroupRow = (String, Vec<String>, Option<usize>);
@@ -28,7 +28,7 @@ fn wait<T: Send>(py: Python<'_>, operation: impl Future<Output = Result<T>> + Se
 impl Admin {
     #[new]
     fn new(py: Python<'_>, settings: &Bound<'_, PyDict>, timeout_ms: u64) -> PyResult<Self> {
-        let settings = crate::settings::settings(py, Some(settings))?;
+        let settings = crate::convert::settings::settings(py, Some(settings))?;
         enter(py, || Ok(Self(admin::Admin::new(settings, environment()?, Duration::from_millis(timeout_ms)))))
     }
 
@@ -70,7 +70,7 @@ impl Admin {
 
     /// Return an existing group's members, and its lag in one topic.
     fn describe_group<'py>(&self, py: Python<'py>, group: &str, topic: &str) -> PyResult<Bound<'py, PyAny>> {
-        crate::group::description(py, &wait(py, self.0.describe_group(group, topic))?)
+        crate::convert::group::description(py, &wait(py, self.0.describe_group(group, topic))?)
     }
 
     /// Return an existing group's committed offsets in partition order.

@@ -1,0 +1,412 @@
+//! `BaseConsumer`: the non-blocking methods that `Consumer` and `AsyncConsumer` share.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use cursus_bindings_common::Client;
+use cursus_consumer::{Consumer, Error, ErrorKind, State};
+use pyo3::PyTraverseError;
+use pyo3::exceptions::{PyResourceWarning, PyTypeError};
+use pyo3::gc::PyVisit;
+use pyo3::prelude::*;
+use pyo3::types::{PyDict, PyString, PyTuple};
+
+use super::asyncio::AsyncCalls;
+use super::commits::{CommitArg, PendingCommit, RecordsArg};
+use crate::convert::arguments::{CLOSE, MaxRecords, Seconds, Unsigned};
+use crate::convert::partition::{AssignmentArg, PartitionArg, PartitionsArg, TopicPartition, TopicsArg};
+use crate::convert::settings::{handler_timeout, secret, settings};
+use crate::convert::{group, monitoring, statistics};
+use crate::handlers::Runner;
+use crate::interop::errors::{OrRaise, exception};
+use crate::interop::interpreter::{call_python, type_name};
+use crate::interop::logging;
+use crate::interop::runtime::{enter, is_finalizing};
+use crate::records::{Batch, DeserializersRef};
+use crate::state::{Callback, Shared};
+
+/// The non-blocking methods of `Consumer` and `AsyncConsumer`. Instantiate one of those instead.
+#[pyclass(frozen, weakref, subclass, generic, module = "cursus_consumer")]
+pub(crate) struct BaseConsumer {
+    pub(crate) shared: Arc<Shared>,
+    entered: AtomicBool,
+}
+
+impl BaseConsumer {
+    pub(crate) fn client(&self) -> &Client {
+        &self.shared.client
+    }
+
+    fn describe(&self, class: &str) -> String {
+        let client = self.client();
+        let state = client.consumer().map_or("of another process", |consumer| consumer.state().name());
+        match client.group() {
+            Some(group) => format!("<{class} of {} in group {group}, {state}>", client.topics()),
+            None => format!("<{class} of {} without a group, {state}>", client.topics()),
+        }
+    }
+
+    fn set_callback<'py>(&self, slot: &Callback, callback: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        let py = callback.py();
+        self.client().open().or_raise(py)?;
+        slot.set(&callback)?;
+        self.client().listen().or_raise(py)?;
+        Ok(callback)
+    }
+}
+
+impl Drop for BaseConsumer {
+    fn drop(&mut self) {
+        let started = |consumer: &Consumer| !matches!(consumer.state(), State::New | State::Closing | State::Closed);
+        if self.client().consumer().is_ok_and(started) {
+            Python::attach(|py| {
+                // An exception may be propagating, and any call into Python would destroy it.
+                let raised = PyErr::take(py);
+                warn_unclosed(py, &self.describe("consumer"));
+                if let Some(raised) = raised {
+                    raised.restore(py);
+                }
+            });
+        }
+    }
+}
+
+/// Emits a `ResourceWarning` for an unclosed consumer, as files and sockets do, except during interpreter shutdown.
+fn warn_unclosed(py: Python<'_>, consumer: &str) {
+    if is_finalizing(py) {
+        return;
+    }
+    let warned = call_python(|| {
+        let consumer = consumer.trim_matches(['<', '>']);
+        let message = format!("unclosed {consumer}: call close() or use `with`, or the final commit is skipped");
+        let category = py.get_type::<PyResourceWarning>();
+        py.import("warnings")?.call_method1("warn", (message, category)).map(drop)
+    });
+    if let Err(error) = warned {
+        error.write_unraisable(py, None);
+    }
+}
+
+#[pymethods]
+impl BaseConsumer {
+    #[new]
+    #[pyo3(signature = (*positional, key_deserializer=None, value_deserializer=None, **settings))]
+    #[pyo3(text_signature = "(*, key_deserializer=None, value_deserializer=None, **settings)")]
+    pub(crate) fn new(
+        py: Python<'_>,
+        positional: &Bound<'_, PyTuple>,
+        key_deserializer: Option<Bound<'_, PyAny>>,
+        value_deserializer: Option<Bound<'_, PyAny>>,
+        settings: Option<&Bound<'_, PyDict>>,
+    ) -> PyResult<Self> {
+        if !positional.is_empty() {
+            return Err(PyTypeError::new_err(
+                "a consumer takes its settings as keyword arguments, such as brokers=[...] and topic=\"orders\". \
+                 Pass a dict as **settings",
+            ));
+        }
+        let deserializers = DeserializersRef::new(key_deserializer, value_deserializer)?;
+        logging::start(py)?;
+        // Import this now, because the process may have no descriptor left when a callback returns.
+        py.import("cursus_consumer._callbacks")?;
+        let client = Arc::new(Client::new(self::settings(py, settings)?).or_raise(py)?);
+        let handler_timeout = handler_timeout(settings)?;
+        let (on_assigned, on_revoked, on_lost, time_slice) = Default::default();
+        let shared =
+            Arc::new(Shared { client, on_assigned, on_revoked, on_lost, deserializers, time_slice, handler_timeout });
+        Ok(Self { shared, entered: AtomicBool::new(false) })
+    }
+
+    /// The lifecycle state. Also available after close.
+    #[getter]
+    fn state<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        statistics::state(py, self.client().consumer().or_raise(py)?.state())
+    }
+
+    /// True if `stop_at_end` stopped the consumer, rather than `stop`, `close` or an error. Valid after close.
+    #[getter]
+    fn reached_end(&self, py: Python<'_>) -> PyResult<bool> {
+        enter(py, || Ok(self.client().consumer()?.reached_end()))
+    }
+
+    /// The fatal error that closed the consumer, or None.
+    #[getter]
+    fn fatal_error<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        let error = self.client().consumer().or_raise(py)?.fatal_error();
+        Ok(error.map(|error| exception(py, &error).into_value(py).into_bound(py).into_any()))
+    }
+
+    /// Start a commit without waiting for it. Takes the same arguments as `commit`.
+    ///
+    /// Errors that are detected locally are raised immediately: a revoked partition, records of another consumer, or an
+    /// offset that was not read. Commits started while another is in flight are merged into the next request. A commit
+    /// that cannot be sent before the timeout is cancelled. The commit proceeds even if you discard the result, and
+    /// `close` waits for it. A failure that is never retrieved is logged as a warning.
+    #[pyo3(
+        signature = (what=CommitArg::All, timeout=Seconds::NEVER),
+        text_signature = "($self, what=..., timeout=None)"
+    )]
+    fn commit_async(&self, py: Python<'_>, what: CommitArg<'_>, timeout: Seconds) -> PyResult<PendingCommit> {
+        enter(py, || what.begin(self.client(), timeout))
+    }
+
+    /// Start a graceful shutdown and return immediately. Safe in signal handlers, record handlers and other threads.
+    ///
+    /// The consumer delivers no more records, and waits for running handlers, the current loop body or outstanding
+    /// acknowledgements. It then calls `on_revoked`, commits, leaves the group and closes, all within `timeout`.
+    /// Loops and `run` end normally, and `poll` raises `ClosedError`. Unfinished records are not committed.
+    ///
+    /// Handler calls can still start after `stop`, so close what they use only once `run` has returned.
+    #[pyo3(signature = (timeout=CLOSE), text_signature = "($self, timeout=10.0)")]
+    fn stop(&self, py: Python<'_>, timeout: Seconds) -> PyResult<()> {
+        enter(py, || self.client().stop(timeout.0))
+    }
+
+    /// Mark a record, a batch or a list of records as processed, in any order. Does not block.
+    ///
+    /// Each partition is committed up to its first unacknowledged record, every `auto_commit_interval_ms` and on close,
+    /// so several workers can share a batch. Use it with `commit_mode="ack"`.
+    ///
+    /// During a run it has no effect. After `HandlerFailedError`, it skips the failed record or batch, in any mode.
+    ///
+    /// Raises `RebalancingError` if the partition was revoked after the record was read; `InvalidStateError` in the
+    /// commit modes `auto` and `manual`, and without a group; `InvalidArgumentError` for a record of another consumer.
+    fn ack(&self, py: Python<'_>, record: RecordsArg<'_>) -> PyResult<()> {
+        match record {
+            RecordsArg::One(record) => self.client().ack(&record.get().record()).or_raise(py),
+            RecordsArg::Many(batch) => self.client().ack_batch(&batch).or_raise(py),
+        }
+    }
+
+    /// Redeliver a failed record and all later records of its batch, in every partition. Does not block.
+    ///
+    /// Stop processing the batch after this call, because its remaining records are delivered again. Given a batch or a
+    /// list, this does the same for each of the records in it. This works in every commit mode. It has no effect on a
+    /// revoked partition, and cannot undo a commit.
+    fn nack(&self, py: Python<'_>, record: RecordsArg<'_>) -> PyResult<()> {
+        match record {
+            RecordsArg::One(record) => self.client().nack(&record.get().record()).or_raise(py),
+            RecordsArg::Many(batch) => self.client().nack_batch(&batch).or_raise(py),
+        }
+    }
+
+    /// Set a partition's position. The next record delivered is the first with this offset or a higher one.
+    ///
+    /// Prefetched records are discarded. A committed offset never moves backwards: after a seek below it, automatic
+    /// commits of the partition stop until the position passes it again. A rebalance resets the position.
+    ///
+    /// Raises `InvalidStateError` if the partition is not assigned, and `RebalancingError` if it was just revoked.
+    fn seek(&self, py: Python<'_>, partition: PartitionArg, offset: Unsigned<u64>) -> PyResult<()> {
+        self.client().seek(partition.0, offset.0).or_raise(py)
+    }
+
+    /// Stop fetching and delivering records from the partitions until they are resumed.
+    ///
+    /// Keep polling to stay in the group. A pause ends when its partition is revoked. Raises the same errors as
+    /// `seek`, in which case no partition is paused.
+    fn pause(&self, py: Python<'_>, partitions: PartitionsArg) -> PyResult<()> {
+        self.client().pause(partitions.0).or_raise(py)
+    }
+
+    /// Resume paused partitions, ignoring those that are not paused.
+    ///
+    /// Raises the same errors as `seek`, in which case no partition is resumed.
+    fn resume(&self, py: Python<'_>, partitions: PartitionsArg) -> PyResult<()> {
+        self.client().resume(partitions.0).or_raise(py)
+    }
+
+    /// Return the paused partitions. Also available after close.
+    fn paused(&self, py: Python<'_>) -> PyResult<Vec<TopicPartition>> {
+        Ok(self.client().consumer().or_raise(py)?.paused().into_iter().map(TopicPartition).collect())
+    }
+
+    /// Assign partitions manually, without a group. Offsets are not committed. Does not block.
+    ///
+    /// Pass a mapping to set start offsets. A partition without an offset, or with None, starts according to
+    /// `auto_offset_reset`. Each call replaces the previous assignment, without a `RebalancingError`, and an empty
+    /// assignment stops reading. `start` waits until the assignment takes effect. If a partition does not exist, the
+    /// consumer waits for it and reports this in `stats`.
+    ///
+    /// Raises `InvalidStateError` if `group_id` is set.
+    fn assign(&self, py: Python<'_>, partitions: AssignmentArg) -> PyResult<()> {
+        self.client().assign(partitions.0).or_raise(py)
+    }
+
+    /// Replace the authentication token for new connections.
+    ///
+    /// Existing connections are not affected. If brokers reject a previously valid token, the consumer retries for 30
+    /// seconds before it fails with `AuthenticationError`, which leaves time to rotate the token on both sides. Raises
+    /// `InvalidStateError` without `principal`, or with `auth_token_file`, which is reloaded automatically.
+    fn set_auth_token(&self, py: Python<'_>, token: &Bound<'_, PyString>) -> PyResult<()> {
+        let token = secret(token)?;
+        enter(py, || self.client().consumer()?.set_auth_token(&token))
+    }
+
+    /// Replace the subscription with the given topics. Requires a group. Does not block.
+    ///
+    /// After this returns, no records of removed topics are delivered. Topics that stay subscribed are not interrupted.
+    /// Records of a removed topic can be committed until the `on_revoked` callback returns, for at most
+    /// `revocation_timeout_ms`. If a topic does not exist, the consumer waits for it and reports this in `stats`. In a
+    /// single-topic group, a missing topic is a fatal `UnknownTopicError` instead.
+    ///
+    /// A multi-topic group accepts only its registered topics. A classic or cooperative group is limited to one topic.
+    /// To read several topics with such groups, set `group_template`, which names one group per topic. Without that
+    /// setting, several topics make the first poll raise `GroupTopicMismatchError`, or make this method raise
+    /// `InvalidStateError` if the consumer already knows that its group is limited to one topic.
+    fn subscribe(&self, py: Python<'_>, topics: TopicsArg) -> PyResult<()> {
+        self.client().subscribe(topics.0).or_raise(py)
+    }
+
+    /// Subscribe to all topics whose full name matches a pattern, including topics created later.
+    ///
+    /// The pattern is a regular expression without lookaround or backreferences. It never matches names that start with
+    /// `__`. Otherwise this behaves like `subscribe`, and each replaces the other's subscription. Raises
+    /// `InvalidArgumentError` for an invalid pattern.
+    fn subscribe_pattern(&self, py: Python<'_>, pattern: &str) -> PyResult<()> {
+        self.client().subscribe_pattern(pattern).or_raise(py)
+    }
+
+    /// Return the subscribed topics. Also available after close.
+    fn subscription(&self, py: Python<'_>) -> PyResult<Vec<String>> {
+        Ok(self.client().consumer().or_raise(py)?.subscription())
+    }
+
+    /// Return the current group membership, for a transactional offset commit.
+    ///
+    /// Prefer `Batch.group_metadata`, which identifies the generation in which the records were read.
+    ///
+    /// Raises `RebalancingError` during a rebalance, and `InvalidStateError` before the first assignment or without a
+    /// group.
+    fn group_metadata<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        let (metadata, ownership) = self.client().group_metadata_with_ownership().or_raise(py)?;
+        group::metadata(py, &metadata, ownership.as_deref())
+    }
+
+    /// Register `callback(consumer, partitions)` for new assignments, which may be empty. Returns the callback.
+    ///
+    /// It runs inside `poll` or iteration, on the calling thread, after the `on_revoked` callback and before any record
+    /// of the new assignment is delivered. Use it to seek or pause. It is not called if the consumer closes before a
+    /// poll has reported the assignment.
+    ///
+    /// The callback may call any method, including `close`, except that polling and iterating raise
+    /// `InvalidStateError`. Its run time counts against `max_poll_interval_ms`. If another rebalance has started,
+    /// operations on the partitions raise `RebalancingError`. An exception from the callback propagates from the poll,
+    /// and the next poll delivers any remaining events.
+    ///
+    /// `Consumer` runs an `async def` callback on a temporary event loop. If the thread already runs a loop, `Consumer`
+    /// skips the callback and emits a `RuntimeWarning`: use `AsyncConsumer` there.
+    ///
+    /// The first callback also receives the current assignment, if no record has been delivered yet. A new callback
+    /// replaces the previous one and receives only later events.
+    fn on_assigned<'py>(&self, callback: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        let callback = self.set_callback(&self.shared.on_assigned, callback)?;
+        self.client().listen_for_assignments().or_raise(callback.py())?;
+        Ok(callback)
+    }
+
+    /// Register `callback(consumer, partitions)` for revoked partitions, also on close. Returns the callback.
+    ///
+    /// The callback runs like the `on_assigned` callback, before the poll raises `RebalancingError` or
+    /// `MaxPollIntervalError`, and inside `close`. It can still commit the partitions' offsets in a cooperative
+    /// group, in a subscription group (embedded cluster only), or if `subscribe` removed their topic. Otherwise
+    /// another member may already own the partitions, and a commit fails.
+    fn on_revoked<'py>(&self, callback: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        self.set_callback(&self.shared.on_revoked, callback)
+    }
+
+    /// Register `callback(consumer, partitions)` for lost partitions. Returns the callback.
+    ///
+    /// Partitions are lost if they are taken away without a chance to commit: in every rebalance of a classic or
+    /// multi-topic group, and in other groups after an expired session or a timeout. This callback then runs instead of
+    /// the `on_revoked` callback. If no `on_lost` callback is registered, `on_revoked` receives lost partitions too.
+    fn on_lost<'py>(&self, callback: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        self.set_callback(&self.shared.on_lost, callback)
+    }
+
+    /// Return the next offset to be polled from a partition, or None if the partition is not assigned.
+    fn position(&self, py: Python<'_>, partition: PartitionArg) -> PyResult<Option<u64>> {
+        self.client().position(partition.0).or_raise(py)
+    }
+
+    /// Return the currently assigned partitions. Also available after close.
+    fn assignment(&self, py: Python<'_>) -> PyResult<Vec<TopicPartition>> {
+        Ok(self.client().consumer().or_raise(py)?.assignment().into_iter().map(TopicPartition).collect())
+    }
+
+    /// Return the records of a batch that may still be committed: see `Batch.owned`.
+    fn owned(&self, py: Python<'_>, batch: &Bound<'_, Batch>) -> PyResult<Batch> {
+        batch.get().owned_by(py, &self.shared.client)
+    }
+
+    /// Return a snapshot of the consumer's statistics. Also available after close.
+    fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        let consumer = self.client().consumer().or_raise(py)?;
+        statistics::statistics(py, &enter(py, || Ok(consumer.statistics()))?)
+    }
+
+    /// Return the consumer's liveness and readiness. Sends no request, and is also available after close.
+    fn health<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        let consumer = self.client().consumer().or_raise(py)?;
+        monitoring::health(py, enter(py, || Ok(consumer.health()))?)
+    }
+
+    /// Return the statistics and health as labelled metrics, for exporters. Also available after close.
+    fn metrics<'py>(&self, py: Python<'py>) -> PyResult<Vec<Bound<'py, PyAny>>> {
+        let consumer = self.client().consumer().or_raise(py)?;
+        monitoring::metrics(py, enter(py, || Ok(consumer.metrics()))?)
+    }
+
+    /// Enter a `with` block, and start joining the group if there is a subscription.
+    #[pyo3(name = "_enter")]
+    pub(crate) fn enter(&self, py: Python<'_>) -> PyResult<()> {
+        let consumer = self.client().open().or_raise(py)?;
+        enter(py, || {
+            if self.entered.swap(true, Ordering::Relaxed) {
+                return Err(Error::new(
+                    ErrorKind::InvalidState,
+                    "the consumer is already in a `with` block: use only one, because leaving it closes the consumer",
+                ));
+            }
+            // Start only if there is both a group and a subscription. Otherwise the application may still call
+            // `subscribe` or `assign` inside the block.
+            let is_subscribed = self.client().group().is_some() && !consumer.subscription().is_empty();
+            if is_subscribed { consumer.start_nowait() } else { Ok(()) }
+        })
+    }
+
+    /// Start scheduling the handler calls of `run` or `run_batches`.
+    ///
+    /// `batching` is `(max_records, max_wait)` for `run_batches`, and None for `run`.
+    #[pyo3(name = "_start_run")]
+    fn start_run(
+        &self,
+        options: &Bound<'_, PyDict>,
+        batching: Option<(Option<MaxRecords>, Seconds)>,
+        has_failure_callback: bool,
+    ) -> PyResult<Runner> {
+        Runner::new(Arc::clone(&self.shared), options, batching, has_failure_callback)
+    }
+
+    /// The non-blocking forms of the methods that wait, on which `AsyncConsumer` is built.
+    #[getter(_async_calls)]
+    fn async_calls(&self) -> AsyncCalls {
+        AsyncCalls(Arc::clone(&self.shared))
+    }
+
+    fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
+        self.shared.on_assigned.traverse(&visit)?;
+        self.shared.on_revoked.traverse(&visit)?;
+        self.shared.on_lost.traverse(&visit)?;
+        self.shared.deserializers.traverse(&visit)
+    }
+
+    fn __clear__(&self) {
+        self.shared.on_assigned.clear();
+        self.shared.on_revoked.clear();
+        self.shared.on_lost.clear();
+    }
+
+    fn __repr__(slf: &Bound<'_, Self>) -> String {
+        slf.get().describe(&type_name(slf.as_any()))
+    }
+}

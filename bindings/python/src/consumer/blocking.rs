@@ -1,0 +1,364 @@
+//! `Consumer`: the methods that block the calling thread.
+
+use std::sync::Arc;
+
+use cursus_bindings_common::{Caller, Client, PollState, Timeout};
+use cursus_consumer::Result;
+use cursus_consumer::driver::IteratorState;
+use pyo3::exceptions::PyException;
+use pyo3::prelude::*;
+use pyo3::types::{PyDict, PyList, PyTuple};
+
+use super::base::BaseConsumer;
+use super::commits::CommitArg;
+use super::iterators::{Batches, Records};
+use crate::convert::arguments::{CLOSE, MaxRecords, Seconds};
+use crate::convert::group;
+use crate::convert::partition::{PartitionArg, PartitionsArg, TopicPartition, offset_dict};
+use crate::interop::errors::OrRaise;
+use crate::interop::gil_lock::GilLock;
+use crate::interop::interpreter::call_python;
+use crate::interop::runtime::{enter, wait_forever};
+use crate::records::{Batch, RecordPool};
+use crate::state::Shared;
+
+/// A blocking consumer, either a member of a consumer group or with manually assigned partitions.
+///
+/// Settings are keyword arguments, listed in `ConsumerSettings`. Only `brokers` is required. With a `group_id`, the
+/// group assigns the partitions of `topic`, or of the topics passed to `subscribe`. Without one, call `assign`.
+///
+/// Iterating yields records until the consumer is closed, and continues across rebalances. With `enable_auto_commit`,
+/// requesting the next record marks the previous one as processed.
+///
+/// All methods are thread-safe. With `enable_auto_commit`, poll or iterate from one thread only, because each call
+/// marks all earlier records as processed. The consumer connects on the first `start`, `poll`, `assign`, iteration,
+/// `with` or broker query.
+///
+/// Leaving `with` closes the consumer. If it is garbage collected while open, it emits a `ResourceWarning` and makes no
+/// final commit.
+///
+/// Timeouts are in seconds. None blocks indefinitely and 0 returns immediately. Ctrl-C interrupts any wait without
+/// losing records. After `close`, methods raise `ClosedError`; after a fatal error they raise that error. In a forked
+/// child they raise `ForkedError`.
+#[pyclass(frozen, extends = BaseConsumer, generic, module = "cursus_consumer")]
+pub(crate) struct Consumer;
+
+fn shared<'a>(consumer: &'a Bound<'_, Consumer>) -> &'a Arc<Shared> {
+    &consumer.as_super().get().shared
+}
+
+fn client<'a>(consumer: &'a Bound<'_, Consumer>) -> &'a Client {
+    &shared(consumer).client
+}
+
+/// Blocks until an engine call completes. The engine enforces the timeout, so that its error can name the cause.
+fn block_on<T: Send>(py: Python<'_>, call: impl Future<Output = Result<T>> + Send) -> PyResult<T> {
+    wait_forever(py, call)?.or_raise(py)
+}
+
+/// Implements `run` and `run_batches` with the Python package's `ThreadRun`, which calls the handler on its
+/// threads. Blocks until the run ends.
+fn run_on_threads<'py>(
+    consumer: &Bound<'py, Consumer>,
+    handler: &Bound<'py, PyAny>,
+    on_failure: Option<&Bound<'py, PyAny>>,
+    [unavailable_on, permanent_on]: [Option<&Bound<'py, PyAny>>; 2],
+    batching: Option<(Option<usize>, Option<f64>)>,
+    options: Option<Bound<'py, PyDict>>,
+) -> PyResult<()> {
+    let py = consumer.py();
+    let options = options.unwrap_or_else(|| PyDict::new(py));
+    let arguments =
+        (consumer, handler, on_failure, unavailable_on, permanent_on, batching, options).into_pyobject(py)?;
+    let run = call_python(|| {
+        py.import("cursus_consumer._handlers.threads")?.getattr("ThreadRun")?.call1(&arguments)?.getattr("run")
+    })?;
+    call_python(|| run.call0()).map(drop)
+}
+
+#[pymethods]
+impl Consumer {
+    #[new]
+    #[pyo3(signature = (*positional, key_deserializer=None, value_deserializer=None, **settings))]
+    #[pyo3(text_signature = "(*, key_deserializer=None, value_deserializer=None, **settings)")]
+    fn new(
+        py: Python<'_>,
+        positional: &Bound<'_, PyTuple>,
+        key_deserializer: Option<Bound<'_, PyAny>>,
+        value_deserializer: Option<Bound<'_, PyAny>>,
+        settings: Option<&Bound<'_, PyDict>>,
+    ) -> PyResult<PyClassInitializer<Self>> {
+        let base = BaseConsumer::new(py, positional, key_deserializer, value_deserializer, settings)?;
+        Ok(PyClassInitializer::from(base).add_subclass(Self))
+    }
+
+    /// Join the group and wait for the first assignment, which may be empty.
+    ///
+    /// Raises `UnreachableError` if no broker or coordinator is reached before the timeout. The consumer keeps retrying
+    /// in the background, and you can call `start` again.
+    #[pyo3(signature = (timeout=Seconds::NEVER), text_signature = "($self, timeout=None)")]
+    fn start(slf: &Bound<'_, Self>, timeout: Seconds) -> PyResult<()> {
+        block_on(slf.py(), client(slf).start(timeout.0).or_raise(slf.py())?)
+    }
+
+    /// Wait for records from the assigned partitions and return them as a batch.
+    ///
+    /// The batch has at most `max_records` records, and never more than `max_poll_records`. It is empty on timeout.
+    /// With `enable_auto_commit`, this call marks the previous batch as processed, even if your code failed on it. In
+    /// that case call `nack` first, or use iteration, which redelivers after an exception.
+    ///
+    /// Raises `RebalancingError` once after each rebalance, and `MaxPollIntervalError` once if polls were more than
+    /// `max_poll_interval_ms` apart. Poll again to continue. Unreachable brokers raise nothing: the batch is empty, and
+    /// `stats` reports the cause and duration. Raises `InvalidStateError` for concurrent polls with
+    /// `enable_auto_commit`, and if there is neither a group nor a manual assignment.
+    #[pyo3(
+        signature = (timeout=Seconds::NEVER, *, max_records=None),
+        text_signature = "($self, timeout=None, *, max_records=None)"
+    )]
+    fn poll(slf: &Bound<'_, Self>, timeout: Seconds, max_records: Option<MaxRecords>) -> PyResult<Batch> {
+        let shared = shared(slf);
+        let poll = PollState::poll(Caller::this_thread(), max_records.map(|limit| limit.0), timeout.0);
+        Ok(shared.batch(slf.py(), shared.poll(slf, poll)?))
+    }
+
+    /// Commit a batch, a list of records, a record and its predecessors, offsets, or all polled records.
+    ///
+    /// Blocks until the coordinator acknowledges the commit. Offsets are the next ones to read. With a single topic, a
+    /// partition can be given by its number.
+    ///
+    /// A commit is atomic for up to 1,024 partitions of one topic, or 64 in a cooperative group.
+    ///
+    /// Raises `RebalancingError`, without sending anything, if a partition was revoked after it was read;
+    /// `OffsetRegressionError` for an offset below the committed one; `InvalidArgumentError` for records of another
+    /// consumer or an offset that was not read; `TimedOutError` if the commit timed out before it was sent;
+    /// `CommitOutcomeUnknownError` if it timed out after it was sent.
+    #[pyo3(
+        signature = (what=CommitArg::All, timeout=Seconds::NEVER),
+        text_signature = "($self, what=..., timeout=None)"
+    )]
+    fn commit(slf: &Bound<'_, Self>, what: CommitArg<'_>, timeout: Seconds) -> PyResult<()> {
+        enter(slf.py(), || what.begin(client(slf), timeout))?.result(slf.py(), Seconds::NEVER)
+    }
+
+    /// Fetch the earliest retained offset of the given partitions, or of all assigned ones.
+    ///
+    /// Partitions that do not exist are omitted.
+    #[pyo3(
+        signature = (partitions=None, timeout=Seconds::NEVER),
+        text_signature = "($self, partitions=None, timeout=None)"
+    )]
+    fn begin_offsets<'py>(
+        slf: &Bound<'py, Self>,
+        partitions: Option<PartitionsArg>,
+        timeout: Seconds,
+    ) -> PyResult<Bound<'py, PyDict>> {
+        let partitions = partitions.map(|partitions| partitions.0);
+        offset_dict(slf.py(), block_on(slf.py(), client(slf).begin_offsets(partitions, timeout.0).or_raise(slf.py())?)?)
+    }
+
+    /// Fetch the end offset (the last offset plus one) of the given partitions, or of all assigned ones.
+    ///
+    /// With `read_committed`, this is the last stable offset. If the log ends in a transaction control record,
+    /// the consumer's position never reaches the end offset. Partitions that do not exist are omitted.
+    #[pyo3(
+        signature = (partitions=None, timeout=Seconds::NEVER),
+        text_signature = "($self, partitions=None, timeout=None)"
+    )]
+    fn end_offsets<'py>(
+        slf: &Bound<'py, Self>,
+        partitions: Option<PartitionsArg>,
+        timeout: Seconds,
+    ) -> PyResult<Bound<'py, PyDict>> {
+        let partitions = partitions.map(|partitions| partitions.0);
+        offset_dict(slf.py(), block_on(slf.py(), client(slf).end_offsets(partitions, timeout.0).or_raise(slf.py())?)?)
+    }
+
+    /// Seek the given partitions, or all assigned ones, to their earliest retained record.
+    ///
+    /// Waits for the first assignment if necessary, then fetches the offsets from the leaders.
+    #[pyo3(
+        signature = (partitions=None, timeout=Seconds::NEVER),
+        text_signature = "($self, partitions=None, timeout=None)"
+    )]
+    fn seek_to_beginning(slf: &Bound<'_, Self>, partitions: Option<PartitionsArg>, timeout: Seconds) -> PyResult<()> {
+        let partitions = partitions.map(|partitions| partitions.0);
+        block_on(slf.py(), client(slf).seek_to_beginning(partitions, timeout.0).or_raise(slf.py())?)
+    }
+
+    /// Seek the given partitions, or all assigned ones, to their end, so that only new records are delivered.
+    ///
+    /// Waits for the first assignment if necessary, then fetches the offsets from the leaders.
+    #[pyo3(
+        signature = (partitions=None, timeout=Seconds::NEVER),
+        text_signature = "($self, partitions=None, timeout=None)"
+    )]
+    fn seek_to_end(slf: &Bound<'_, Self>, partitions: Option<PartitionsArg>, timeout: Seconds) -> PyResult<()> {
+        let partitions = partitions.map(|partitions| partitions.0);
+        block_on(slf.py(), client(slf).seek_to_end(partitions, timeout.0).or_raise(slf.py())?)
+    }
+
+    /// List the partitions of any topic. Raises `BrokerResponseError` if the topic does not exist.
+    #[pyo3(signature = (topic, timeout=Seconds::NEVER), text_signature = "($self, topic, timeout=None)")]
+    fn partitions_for<'py>(slf: &Bound<'py, Self>, topic: &str, timeout: Seconds) -> PyResult<Bound<'py, PyList>> {
+        let py = slf.py();
+        TopicPartition::list(py, &block_on(py, client(slf).partitions_for(topic, timeout.0).or_raise(py)?)?)
+    }
+
+    /// Fetch the lag of each assigned partition: the number of offsets between its position and the log end.
+    ///
+    /// If the position is past the log end, for example after a topic was recreated, the value is never 0. It is then
+    /// the number of offsets by which the log must grow before a record is delivered.
+    #[pyo3(signature = (timeout=Seconds::NEVER), text_signature = "($self, timeout=None)")]
+    fn lag<'py>(slf: &Bound<'py, Self>, timeout: Seconds) -> PyResult<Bound<'py, PyDict>> {
+        offset_dict(slf.py(), block_on(slf.py(), client(slf).lag(timeout.0).or_raise(slf.py())?)?)
+    }
+
+    /// Fetch the group's members, their assignments, and the committed offset and lag of each partition.
+    ///
+    /// Raises `InvalidStateError` without a group.
+    #[pyo3(signature = (timeout=Seconds::NEVER), text_signature = "($self, timeout=None)")]
+    fn describe_group<'py>(slf: &Bound<'py, Self>, timeout: Seconds) -> PyResult<Bound<'py, PyAny>> {
+        group::description(slf.py(), &block_on(slf.py(), client(slf).describe_group(timeout.0).or_raise(slf.py())?)?)
+    }
+
+    /// Fetch the group's committed offset for a partition, or None if there is none.
+    #[pyo3(signature = (partition, timeout=Seconds::NEVER), text_signature = "($self, partition, timeout=None)")]
+    fn committed(slf: &Bound<'_, Self>, partition: PartitionArg, timeout: Seconds) -> PyResult<Option<u64>> {
+        block_on(slf.py(), client(slf).committed(partition.0, timeout.0).or_raise(slf.py())?)
+    }
+
+    /// Flush pending commits, commit processed records, leave the group and stop all background work.
+    ///
+    /// This is idempotent and thread-safe: every call returns once the consumer is closed. Work abandoned at the
+    /// timeout is listed in `stats().given_up`. A poll in progress raises `ClosedError`, and an iteration ends.
+    /// Running handlers are cancelled, unless you call `stop` first: `close` then lets that stop finish, within the
+    /// shorter of the two timeouts. Inside a handler, or on the thread that called `run`, it closes at once.
+    ///
+    /// `close` calls the `on_revoked` callback and waits for callbacks on other threads. In a cooperative group it does
+    /// so first, and the callback can still commit. If `close` is interrupted, closing continues in the background.
+    #[pyo3(signature = (timeout=CLOSE), text_signature = "($self, timeout=10.0)")]
+    fn close(slf: &Bound<'_, Self>, timeout: Seconds) -> PyResult<()> {
+        let (py, shared) = (slf.py(), shared(slf));
+        let deadline = timeout.0.deadline();
+        let is_revoking = shared.revoke_before_close(py, timeout.0)?;
+        let revoked = if is_revoking { shared.drain_callbacks(slf, deadline) } else { Ok(()) };
+        // The engine enforces the timeout, and keeps closing after an interrupt.
+        let closed = shared.close(deadline.remaining().map_or(Timeout::NEVER, Timeout::from_duration)).or_raise(py)?;
+        if revoked.as_ref().is_err_and(|error| !error.is_instance_of::<PyException>(py)) {
+            return revoked;
+        }
+        block_on(py, closed)?;
+        revoked.and(shared.drain_callbacks(slf, deadline))
+    }
+
+    /// Call `handler(record)` for each record on a pool of threads, until the consumer is stopped or closed.
+    ///
+    /// A record is processed once its handler returns, and each partition is committed up to its first unprocessed
+    /// record. `RunOptions` lists the options for concurrency, ordering, retries and timeouts. A handler gets its
+    /// attempt number and cancellation from `handler_context()`. Rebalance callbacks run on the calling thread.
+    ///
+    /// After a record's last attempt has failed, `on_failure(record, cause)` is called, the record is written to
+    /// `dead_letter_topic`, and then it is processed. With neither, or if `on_failure` raises, `run` raises
+    /// `HandlerFailedError`. A handler can raise `PermanentError` to skip retries, or `RetryAfterError` to time one.
+    ///
+    /// If a dependency is down, raise `UnavailableError`: the record then waits, and the run gives up on none.
+    /// `unavailable_on` and `permanent_on` each take an exception type or several, to be treated like
+    /// `UnavailableError` and `PermanentError`. If both match, the failure counts as unavailable.
+    ///
+    /// Each call starts with its own copy of the context variables of the caller of `run`.
+    ///
+    /// Ctrl-C cancels the running calls and waits up to a second for them. So does a handler that raises `SystemExit`,
+    /// or that returns a coroutine, an unfinished future or a generator, which is a `TypeError`. The consumer then
+    /// stays open, and delivers the unfinished records again.
+    #[pyo3(signature = (handler, *, on_failure=None, unavailable_on=None, permanent_on=None, **options))]
+    fn run<'py>(
+        slf: &Bound<'py, Self>,
+        handler: &Bound<'py, PyAny>,
+        on_failure: Option<&Bound<'py, PyAny>>,
+        unavailable_on: Option<&Bound<'py, PyAny>>,
+        permanent_on: Option<&Bound<'py, PyAny>>,
+        options: Option<Bound<'py, PyDict>>,
+    ) -> PyResult<()> {
+        run_on_threads(slf, handler, on_failure, [unavailable_on, permanent_on], None, options)
+    }
+
+    /// Like `run`, but call `handler(batch)` and `on_failure(batch, cause)`. A batch succeeds or fails as a whole.
+    ///
+    /// `max_records` and `max_wait` are as for `batches`. Each batch has records of one partition.
+    #[pyo3(
+        signature = (handler, *, max_records=None, max_wait=Seconds::ZERO, on_failure=None, unavailable_on=None, permanent_on=None, **options),
+        text_signature = "($self, handler, *, max_records=None, max_wait=0.0, on_failure=None, unavailable_on=None, permanent_on=None, **options)"
+    )]
+    #[expect(clippy::too_many_arguments, reason = "they are Python's keyword arguments")]
+    fn run_batches<'py>(
+        slf: &Bound<'py, Self>,
+        handler: &Bound<'py, PyAny>,
+        max_records: Option<MaxRecords>,
+        max_wait: Seconds,
+        on_failure: Option<&Bound<'py, PyAny>>,
+        unavailable_on: Option<&Bound<'py, PyAny>>,
+        permanent_on: Option<&Bound<'py, PyAny>>,
+        options: Option<Bound<'py, PyDict>>,
+    ) -> PyResult<()> {
+        let batching = (max_records.map(|limit| limit.0), max_wait.0.limit().map(|wait| wait.as_secs_f64()));
+        run_on_threads(slf, handler, on_failure, [unavailable_on, permanent_on], Some(batching), options)
+    }
+
+    /// Iterate over batches until the consumer is closed, continuing across rebalances.
+    ///
+    /// A batch is returned once it has `max_records` records (by default `max_poll_records`), or with fewer after
+    /// `max_wait` seconds. It is never empty.
+    ///
+    /// With `enable_auto_commit`, requesting the next batch marks the previous one as processed. After an exception or
+    /// `break`, the next loop or poll redelivers the current batch. Only one loop can be active in this mode, and a
+    /// superseded loop raises `InvalidStateError`. With `commit_mode="ack"`, the next loop starts with the
+    /// unacknowledged records. Otherwise it continues after the last record returned, unless you call `nack`.
+    ///
+    /// If the loop body exceeds `max_poll_interval_ms`, the iterator raises `MaxPollIntervalError` once. Iterating
+    /// again rejoins the group.
+    #[pyo3(
+        signature = (max_records=None, max_wait=Seconds::ZERO),
+        text_signature = "($self, max_records=None, max_wait=0.0)"
+    )]
+    fn batches(slf: Bound<'_, Self>, max_records: Option<MaxRecords>, max_wait: Seconds) -> PyResult<Batches> {
+        let shared = Arc::clone(shared(&slf));
+        shared.client.check_iterable().or_raise(slf.py())?;
+        let iteration = IteratorState::batching(shared.batching(slf.py(), max_records, max_wait)?);
+        Ok(Batches { consumer: slf.into_any().unbind(), shared, iteration })
+    }
+
+    /// Iterate over records until the consumer is closed, continuing across rebalances.
+    ///
+    /// With `enable_auto_commit`, requesting the next record marks the previous one as processed. After an exception or
+    /// `break`, the next loop or poll redelivers the current record. Only one loop can be active in this mode, and a
+    /// superseded loop raises `InvalidStateError`. With `commit_mode="ack"`, the next loop starts with the
+    /// unacknowledged records. Otherwise it continues after the last record returned, unless you call `nack`.
+    ///
+    /// If the loop body exceeds `max_poll_interval_ms`, the iterator raises `MaxPollIntervalError` once. Iterating
+    /// again rejoins the group.
+    fn __iter__(slf: Bound<'_, Self>) -> PyResult<Records> {
+        let shared = Arc::clone(shared(&slf));
+        shared.client.check_iterable().or_raise(slf.py())?;
+        Ok(Records {
+            consumer: slf.into_any().unbind(),
+            shared,
+            iteration: IteratorState::default(),
+            lease: GilLock::default(),
+            pool: RecordPool::default(),
+        })
+    }
+
+    fn __enter__(slf: Bound<'_, Self>) -> PyResult<Bound<'_, Self>> {
+        slf.as_super().get().enter(slf.py())?;
+        Ok(slf)
+    }
+
+    #[pyo3(signature = (*_exception), text_signature = "($self, *exception)")]
+    fn __exit__(slf: &Bound<'_, Self>, _exception: &Bound<'_, PyTuple>) -> PyResult<()> {
+        if client(slf).consumer().is_err() {
+            // A forked child must not close the parent's consumer.
+            return Ok(());
+        }
+        Self::close(slf, CLOSE)
+    }
+}

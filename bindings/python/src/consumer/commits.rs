@@ -1,0 +1,201 @@
+//! The arguments of `commit`, `ack` and `nack`, and the `PendingCommit` that `commit_async` returns.
+
+use std::borrow::Borrow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use cursus_bindings_common::client::{CommitTarget, PartitionRef};
+use cursus_bindings_common::{Client, ForkGuard, SharedFuture};
+use cursus_consumer::driver::PollTimer;
+use cursus_consumer::{Error, ErrorKind, Result};
+use pyo3::exceptions::PyTypeError;
+use pyo3::prelude::*;
+use pyo3::types::{PyBytes, PyEllipsis, PyMapping, PyString};
+
+use crate::convert::arguments::Seconds;
+use crate::convert::partition::offsets;
+use crate::interop::async_result::AsyncResult;
+use crate::interop::errors::OrRaise;
+use crate::interop::interpreter::{call_python, type_name};
+use crate::interop::runtime::wait;
+use crate::records::{Batch, Record};
+
+/// A record, a batch, or a collection of records.
+pub(crate) enum RecordsArg<'py> {
+    One(Bound<'py, Record>),
+    Many(cursus_consumer::Batch),
+}
+
+impl<'py> RecordsArg<'py> {
+    /// Converts a `Record`, a `Batch` or a sized collection of records, and returns `None` for anything else. Iterators
+    /// are not accepted, because an iterator over a consumer never ends.
+    fn convert(value: &Bound<'py, PyAny>) -> PyResult<Option<Self>> {
+        if let Ok(record) = value.cast::<Record>() {
+            return Ok(Some(Self::One(record.clone())));
+        }
+        if let Ok(batch) = value.cast::<Batch>() {
+            return Ok(Some(Self::Many(batch.get().batch.clone())));
+        }
+        let is_text = value.is_instance_of::<PyString>() || value.is_instance_of::<PyBytes>();
+        if is_text || call_python(|| value.cast::<PyMapping>().is_ok() || value.len().is_err()) {
+            return Ok(None);
+        }
+        let items = call_python(|| value.try_iter()?.collect::<PyResult<Vec<_>>>())?;
+        let records: Option<Vec<_>> =
+            items.iter().map(|item| Some(item.cast::<Record>().ok()?.get().record())).collect();
+        records
+            .map(|records| cursus_consumer::Batch::from_records(records.iter().map(AsRef::as_ref)).map(Self::Many))
+            .transpose()
+            .or_raise(value.py())
+    }
+}
+
+impl<'py> FromPyObject<'_, 'py> for RecordsArg<'py> {
+    type Error = PyErr;
+
+    fn extract(value: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
+        Self::convert(&value)?.ok_or_else(|| {
+            PyTypeError::new_err(format!("must be a Record, a Batch or a list of records, not {}", type_name(&value)))
+        })
+    }
+}
+
+pub(crate) enum CommitArg<'py> {
+    All,
+    Records(RecordsArg<'py>),
+    Offsets(Vec<(PartitionRef, u64)>),
+}
+
+impl CommitArg<'_> {
+    /// Starts the commit.
+    pub(crate) fn begin(self, client: &Client, timeout: Seconds) -> Result<PendingCommit> {
+        let commit = match self {
+            Self::All => client.commit(CommitTarget::All, timeout.0),
+            Self::Records(RecordsArg::Many(batch)) => client.commit(CommitTarget::Batch(&batch), timeout.0),
+            Self::Records(RecordsArg::One(record)) => {
+                client.commit(CommitTarget::Record(&record.get().record()), timeout.0)
+            }
+            Self::Offsets(offsets) => client.commit(CommitTarget::Offsets(offsets), timeout.0),
+        };
+        PendingCommit::spawn(commit?, client.driver()?.poll_timer())
+    }
+}
+
+impl<'py> FromPyObject<'_, 'py> for CommitArg<'py> {
+    type Error = PyErr;
+
+    fn extract(value: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
+        if value.is(PyEllipsis::get(value.py())) {
+            return Ok(Self::All);
+        }
+        if let Some(records) = RecordsArg::convert(&value)? {
+            return Ok(Self::Records(records));
+        }
+        if let Some(offsets) = offsets(&value)? {
+            return Ok(Self::Offsets(offsets));
+        }
+        let hint = if value.is_none() { ". To commit all polled records, omit the argument" } else { "" };
+        Err(PyTypeError::new_err(format!(
+            "expected a Batch, a Record, a list of records or a mapping from partitions to offsets, not {}{hint}",
+            type_name(&value)
+        )))
+    }
+}
+
+/// A commit's result. When dropped, it logs the commit's failure unless the application has retrieved it. A
+/// failure goes unretrieved if the application discards the `PendingCommit`, or its `commit` call is
+/// cancelled or interrupted.
+struct Outcome {
+    result: ForkGuard<Result<()>>,
+    retrieved: AtomicBool,
+}
+
+impl Outcome {
+    fn retrieve(&self) -> Result<()> {
+        self.retrieved.store(true, Ordering::Relaxed);
+        self.result.get()?.clone()
+    }
+}
+
+impl Drop for Outcome {
+    fn drop(&mut self) {
+        if let (false, Ok(Err(error))) = (*self.retrieved.get_mut(), self.result.get()) {
+            tracing::warn!(target: "cursus_consumer::group", "a commit failed and its result was never retrieved: {error}");
+        }
+    }
+}
+
+/// A commit in progress. It continues even if this object is discarded.
+///
+/// A failure is raised by `result` or `await`. If you use neither, it is logged as a warning when this object is
+/// discarded. Uncommitted records are redelivered after a rebalance or a restart.
+#[pyclass(frozen, weakref, module = "cursus_consumer")]
+pub(crate) struct PendingCommit {
+    outcome: ForkGuard<SharedFuture<Arc<Outcome>>>,
+    poll_timer: PollTimer,
+}
+
+impl PendingCommit {
+    fn spawn(commit: impl Future<Output = Result<()>> + Send + 'static, poll_timer: PollTimer) -> Result<Self> {
+        let outcome = async { Ok(Arc::new(Outcome { result: ForkGuard::new(commit.await), retrieved: false.into() })) };
+        Ok(Self { outcome: ForkGuard::new(SharedFuture::spawn(outcome)?), poll_timer })
+    }
+
+    /// Waits for the outcome, with the poll-interval timer paused.
+    fn completion(&self) -> Result<impl Future<Output = Result<Arc<Outcome>>> + Send + use<>> {
+        let (done, pause) = (self.outcome.get()?.done(), ForkGuard::new(self.poll_timer.pause()));
+        Ok(async move {
+            let _pause = pause;
+            done.await
+        })
+    }
+
+    /// Calls `begin` to get a `PendingCommit`, and returns an `AsyncResult` through which asyncio awaits it.
+    pub(crate) fn awaitable<P: Borrow<Self>>(
+        py: Python<'_>,
+        begin: impl FnOnce() -> Result<P>,
+    ) -> PyResult<AsyncResult> {
+        let done = || begin()?.borrow().completion();
+        AsyncResult::spawn(py, done, |py, outcome| outcome.retrieve().map(|()| py.None()).or_raise(py))
+    }
+}
+
+#[pymethods]
+impl PendingCommit {
+    /// Return True if the commit has succeeded or failed. Does not block.
+    fn done(&self, py: Python<'_>) -> PyResult<bool> {
+        Ok(self.outcome.get().or_raise(py)?.result().is_some())
+    }
+
+    /// Wait for the commit to complete. Raises the same errors as `Consumer.commit`.
+    ///
+    /// Raises `TimedOutError` on timeout, in which case the commit continues. This method can be called repeatedly and
+    /// from several threads.
+    #[pyo3(signature = (timeout=Seconds::NEVER), text_signature = "($self, timeout=None)")]
+    pub(crate) fn result(&self, py: Python<'_>, timeout: Seconds) -> PyResult<()> {
+        match wait(py, self.completion().or_raise(py)?, timeout.0.deadline())? {
+            Some(outcome) => outcome.and_then(|outcome| outcome.retrieve()).or_raise(py),
+            None => {
+                let message = "the wait timed out, and the commit is still in progress: call result() again";
+                Err(Error::new(ErrorKind::TimedOut, message)).or_raise(py)
+            }
+        }
+    }
+
+    /// Await the commit. This is the asyncio form of `result`.
+    fn __await__<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        let awaited = Self::awaitable(py, || Ok(self))?;
+        call_python(|| py.import("cursus_consumer._asyncio")?.getattr("await_result")?.call1((awaited,)))?
+            .call_method0("__await__")
+    }
+
+    fn __repr__(&self) -> String {
+        let result = self.outcome.get().map(|pending| pending.result().map(|outcome| outcome?.result.get()?.clone()));
+        match result {
+            Err(_) => "<PendingCommit of another process>".to_owned(),
+            Ok(None) => "<PendingCommit, in progress>".to_owned(),
+            Ok(Some(Ok(()))) => "<PendingCommit, done>".to_owned(),
+            Ok(Some(Err(error))) => format!("<PendingCommit, failed with {}>", error.kind().row().name),
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! `Poller`: lets an asyncio task advance a poll, an iteration or a handler run without blocking the event loop.
+
+use std::sync::{Arc, Mutex};
+
+use cursus_bindings_common::callbacks::RebalanceEvent as CommonEvent;
+use cursus_bindings_common::{Caller, PollEvent, Poller as CommonPoller, Step, Timeout};
+use cursus_consumer::driver::RunEvent;
+use pyo3::prelude::*;
+use pyo3::types::{PyEllipsis, PyList};
+
+use super::lease::{LeasedRecords, LoopLease};
+use crate::convert::partition::TopicPartition;
+use crate::handlers::Runner;
+use crate::interop::async_result::{AsyncResult, lock, to_none};
+use crate::interop::runtime::enter;
+use crate::records::RecordPool;
+use crate::state::Shared;
+
+enum Operation {
+    Poll(Box<Mutex<CommonPoller>>),
+    Run { runner: Py<Runner>, caller: Mutex<Caller> },
+}
+
+/// Advances one operation without blocking the event loop.
+///
+/// The operation is a poll, an iteration, a handler run, or the rebalance callbacks that `close` runs.
+#[pyclass(frozen, generic, module = "cursus_consumer._native")]
+pub(crate) struct Poller {
+    shared: Arc<Shared>,
+    operation: Operation,
+}
+
+impl Poller {
+    pub(crate) fn new(shared: &Arc<Shared>, poller: CommonPoller) -> Self {
+        Self { shared: Arc::clone(shared), operation: Operation::Poll(Box::new(Mutex::new(poller))) }
+    }
+
+    pub(crate) fn for_run(shared: &Arc<Shared>, runner: Py<Runner>) -> Self {
+        let operation = Operation::Run { runner, caller: Mutex::new(Caller::new()) };
+        Self { shared: Arc::clone(shared), operation }
+    }
+}
+
+#[pymethods]
+impl Poller {
+    /// Advance the operation.
+    ///
+    /// Returns an item, a `RebalanceEvent` to handle, an `AsyncResult` to await, `...` if the task must yield to the
+    /// event loop, or None at the end. An item is a record, a batch, a job to start or the id of a job to cancel.
+    fn next<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        let shared = &self.shared;
+        if shared.time_slice.is_exhausted(1) {
+            shared.time_slice.reset();
+            return Ok(Some(PyEllipsis::get(py).to_owned().into_any()));
+        }
+        loop {
+            let found = match &self.operation {
+                Operation::Poll(poller) => enter(py, || lock(poller).step())?,
+                Operation::Run { runner, caller } => match enter(py, || runner.get().runner.step(&lock(caller)))? {
+                    Step::Done(RunEvent::Start(job)) => {
+                        return Ok(Some(Bound::new(py, runner.get().task_job(job))?.into_any()));
+                    }
+                    Step::Done(RunEvent::Cancel(job)) => return Ok(Some(job.into_pyobject(py)?.into_any())),
+                    Step::Done(RunEvent::End) => PollEvent::End,
+                    Step::Callback(event) => PollEvent::Callback(event),
+                    Step::Wait(change) => PollEvent::Wait(change, Timeout::NEVER.deadline()),
+                },
+            };
+            return Ok(Some(match found {
+                PollEvent::End => return Ok(None),
+                PollEvent::Record(record) => shared.record(py, record)?.into_any(),
+                PollEvent::Batch(batch) => Bound::new(py, shared.batch(py, batch))?.into_any(),
+                PollEvent::Wait(waiting, deadline) => {
+                    shared.time_slice.reset();
+                    let waited = async move {
+                        waiting.until(deadline).await;
+                        Ok(())
+                    };
+                    Bound::new(py, AsyncResult::spawn(py, || Ok(waited), to_none)?)?.into_any()
+                }
+                PollEvent::Callback(event) => {
+                    let Some((callback, partitions)) = shared.callback(py, &event)? else {
+                        event.done();
+                        continue;
+                    };
+                    let partitions = TopicPartition::list(py, partitions)?.unbind();
+                    Bound::new(py, RebalanceEvent { callback, partitions, event: Mutex::new(Some(event)) })?.into_any()
+                }
+            }));
+        }
+    }
+
+    /// Return a fast iterator over the buffered records after the one that `next` has just returned.
+    ///
+    /// Returns None if the next record requires a call of `next`.
+    fn lease(&self, py: Python<'_>) -> PyResult<Option<LeasedRecords>> {
+        let Operation::Poll(poller) = &self.operation else { return Ok(None) };
+        let Some(lease) = lock(poller).lease() else { return Ok(None) };
+        Ok(Some(LeasedRecords {
+            lease: LoopLease::new(py, lease)?,
+            shared: Arc::clone(&self.shared),
+            pool: RecordPool::default(),
+        }))
+    }
+
+    /// Cancel the operation.
+    fn cancel(&self) {
+        match &self.operation {
+            Operation::Poll(poller) => lock(poller).cancel(),
+            Operation::Run { runner, .. } => runner.get().runner.abort(),
+        }
+    }
+
+    /// Mark this operation as started from inside a rebalance callback that the poller `outer` is running.
+    fn nest_in(&self, outer: &Bound<'_, Self>) {
+        // Release `outer`'s lock before taking this poller's, so that two pollers nested in each other cannot deadlock.
+        let outer = match &outer.get().operation {
+            Operation::Poll(poller) => lock(poller).caller(),
+            Operation::Run { caller, .. } => lock(caller).clone(),
+        };
+        match &self.operation {
+            Operation::Poll(poller) => lock(poller).nest_in(outer),
+            Operation::Run { caller, .. } => *lock(caller) = outer.nested(),
+        }
+    }
+}
+
+/// A rebalance callback to run, and the partitions to pass to it.
+#[pyclass(frozen, module = "cursus_consumer._native")]
+pub(crate) struct RebalanceEvent {
+    #[pyo3(get)]
+    callback: Py<PyAny>,
+    #[pyo3(get)]
+    partitions: Py<PyList>,
+    event: Mutex<Option<CommonEvent>>,
+}
+
+#[pymethods]
+impl RebalanceEvent {
+    /// Put the event back after its callback was cancelled, so that a later poll runs the callback again.
+    fn requeue(&self) {
+        let event = lock(&self.event).take();
+        drop(event);
+    }
+
+    /// Note that the callback raised, so that a job whose final flush failed does not look complete.
+    fn set_failed(&self) {
+        if let Some(event) = &*lock(&self.event) {
+            event.set_failed();
+        }
+    }
+
+    /// Mark the event as delivered. Call this even if the callback failed.
+    fn done(&self) {
+        let event = lock(&self.event).take();
+        if let Some(event) = event {
+            event.done();
+        }
+    }
+}

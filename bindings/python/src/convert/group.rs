@@ -1,0 +1,44 @@
+//! Converts group metadata and descriptions to the package's dataclasses.
+
+use cursus_consumer::{GroupDescription, GroupMetadata};
+use pyo3::prelude::*;
+use pyo3::types::{PyDict, PyList};
+
+use super::partition::TopicPartition;
+use crate::interop::interpreter::call_python;
+
+const MODULE: &str = "cursus_consumer._group";
+
+pub(crate) fn metadata<'py>(
+    py: Python<'py>,
+    source: &GroupMetadata,
+    ownership: Option<&str>,
+) -> PyResult<Bound<'py, PyAny>> {
+    let GroupMetadata { group, topic, member, generation } = source;
+    call_python(|| match ownership {
+        Some(tokens) => {
+            py.import(MODULE)?.getattr("CooperativeGroupMetadata")?.call1((group, topic, member, generation, tokens))
+        }
+        None => py.import(MODULE)?.getattr("GroupMetadata")?.call1((group, topic, member, generation)),
+    })
+}
+
+pub(crate) fn description<'py>(py: Python<'py>, source: &GroupDescription) -> PyResult<Bound<'py, PyAny>> {
+    call_python(|| describe(py, source))
+}
+
+fn describe<'py>(py: Python<'py>, source: &GroupDescription) -> PyResult<Bound<'py, PyAny>> {
+    let module = py.import(MODULE)?;
+    let (member, partition) = (module.getattr("GroupMember")?, module.getattr("PartitionDescription")?);
+    let members = PyList::empty(py);
+    for found in &source.members {
+        members.append(member.call1((&found.member, TopicPartition::list(py, &found.partitions)?))?)?;
+    }
+    let partitions = PyDict::new(py);
+    for (name, found) in &source.partitions {
+        let description = partition.call1((&found.member, found.committed, found.lag))?;
+        partitions.set_item(TopicPartition(name.clone()), description)?;
+    }
+    let description = (&source.group, &source.topic, &source.state, source.generation, members, partitions);
+    module.getattr("GroupDescription")?.call1(description)
+}

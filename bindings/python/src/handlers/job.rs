@@ -1,0 +1,339 @@
+//! `Job`: the sequence of handler calls that one thread or task makes.
+//!
+//! Python code iterates over the job and calls the handler. That is cheaper than a call from Rust, and leaves no Rust
+//! frames under a handler that is still running at interpreter exit.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use cursus_bindings_common::ForkGuard;
+use cursus_consumer::driver::{self, Action, KeptErrors};
+use cursus_consumer::{Batch, Record};
+use pyo3::exceptions::PyBaseException;
+use pyo3::prelude::*;
+
+use super::failure::FailureArg;
+use crate::convert::arguments::Seconds;
+use crate::interop::async_result::lock;
+use crate::interop::errors::{OrRaise, exception};
+use crate::interop::logging;
+use crate::interop::runtime::{enter, wait};
+use crate::records::{RecordPool, SharedLease, Source};
+use crate::state::{Shared, TimeSlice};
+
+/// Makes the asyncio tasks of one run yield to the event loop regularly, even if their handlers never
+/// suspend. The tasks divide one time slice (the time that they may run without yielding) among themselves.
+#[derive(Default)]
+pub(crate) struct LoopBudget {
+    last_job: AtomicU64,
+    /// `last_job` has resumed alone, so it need not share the slice.
+    is_undivided: AtomicBool,
+    slice: TimeSlice,
+}
+
+impl LoopBudget {
+    fn must_yield(self: &Arc<Self>, job: u64) -> bool {
+        // If another job has called `must_yield` since this job last did, this job's handler must have yielded to the
+        // event loop in between, so start a new time slice.
+        if self.last_job.load(Relaxed) != job {
+            self.start_slice(job, false);
+        }
+        // Divide the time slice by the number of live jobs. That is the reference count minus one, because each job and
+        // the `Runner` hold one reference to this budget.
+        let tasks = if self.is_undivided.load(Relaxed) { 1 } else { Arc::strong_count(self) - 1 };
+        let must_yield = self.slice.is_exhausted(tasks);
+        if must_yield {
+            self.start_slice(job, false);
+        }
+        must_yield
+    }
+
+    fn start_slice(&self, job: u64, is_undivided: bool) {
+        self.last_job.store(job, Relaxed);
+        self.is_undivided.store(is_undivided, Relaxed);
+        self.slice.reset();
+    }
+}
+
+/// The exceptions of a run's failed calls. Dropping one can run Python code.
+pub(crate) type Errors = Arc<ForkGuard<KeptErrors<Py<PyAny>>>>;
+
+enum Item {
+    Record(Record),
+    Batch(Batch),
+    /// A record at an index of the lease (a range of buffered records) that `Active::lease` already holds.
+    Leased(Py<SharedLease>, usize),
+    /// A record at an index of a lease (a range of buffered records) that `Active::lease` does not hold yet. The
+    /// lease must first be wrapped in a `SharedLease` Python object.
+    NewLease(Box<driver::Lease>, usize),
+}
+
+struct Active {
+    job: driver::Job,
+    /// True if the iterator has returned an item whose outcome is not reported yet.
+    in_call: bool,
+    budget: Option<Arc<LoopBudget>>,
+    /// The lease (a range of buffered records) that contains the current record, if any.
+    lease: Option<Py<SharedLease>>,
+}
+
+impl Active {
+    #[inline]
+    fn item(&mut self, py: Python<'_>, is_batched: bool) -> Item {
+        let leased = self.job.leased().filter(|_| !is_batched);
+        if let (Some((lease, index)), Some(shared)) = (leased, &self.lease)
+            && shared.get().0.is_same(lease)
+        {
+            return Item::Leased(shared.clone_ref(py), index);
+        }
+        self.lease = None;
+        match leased {
+            Some((lease, index)) => Item::NewLease(Box::new(lease.clone()), index),
+            None if is_batched => Item::Batch(self.job.batch()),
+            None => Item::Record(self.job.record()),
+        }
+    }
+
+    fn finish(&mut self) {
+        self.in_call = false;
+        self.job.finish(true);
+    }
+
+    /// Reports the previous handler call as successful, if its outcome is unreported, and moves to the job's
+    /// next action. Returns true if the next action is a handler call and the task need not yield to the event
+    /// loop first.
+    fn advance(&mut self) -> bool {
+        if self.in_call {
+            self.finish();
+        } else {
+            self.job.begin();
+        }
+        self.in_call = self.job.action() == Action::Handle
+            && !self.budget.as_ref().is_some_and(|budget| budget.must_yield(self.job.id()));
+        if !self.in_call {
+            self.job.suspend();
+        }
+        self.in_call
+    }
+}
+
+enum State {
+    Active(Box<Active>),
+    /// The job has ended. Its attempt number, waiting time and cancellation flag are kept, because a thread or task
+    /// that the handler started may still read them through `handler_context()`.
+    Released {
+        attempt: u32,
+        waited: Duration,
+        cancelled: bool,
+    },
+}
+
+/// An iterator over the records or batches that one thread or task passes to the handler.
+///
+/// Requesting the next item reports that the last handler call succeeded. When the iteration ends, `action`
+/// says what the caller must do. Unless that is `exit`, iterating again then continues the job.
+#[pyclass(frozen, module = "cursus_consumer._native")]
+pub(crate) struct Job {
+    #[pyo3(get)]
+    id: u64,
+    state: ForkGuard<Mutex<State>>,
+    shared: Arc<Shared>,
+    is_batched: bool,
+    pool: RecordPool,
+    errors: Errors,
+}
+
+impl Job {
+    pub(crate) fn new(
+        job: driver::Job,
+        shared: Arc<Shared>,
+        is_batched: bool,
+        budget: Option<Arc<LoopBudget>>,
+        errors: Errors,
+    ) -> Self {
+        let id = job.id();
+        let active = Box::new(Active { job, in_call: false, budget, lease: None });
+        Self {
+            id,
+            state: ForkGuard::new(Mutex::new(State::Active(active))),
+            shared,
+            is_batched,
+            pool: RecordPool::default(),
+            errors,
+        }
+    }
+
+    /// Calls `access` with the running job, or returns `None` after `release`. `access` runs under a lock, so it must not
+    /// run Python code.
+    #[inline]
+    fn with_active<T>(&self, py: Python<'_>, access: impl FnOnce(&mut Active) -> Option<T>) -> PyResult<Option<T>> {
+        enter(py, || match &mut *lock(self.state.get()?) {
+            State::Active(active) => Ok(access(active)),
+            State::Released { .. } => Ok(None),
+        })
+    }
+
+    #[inline]
+    fn item_if<'py>(
+        &self,
+        py: Python<'py>,
+        condition: impl FnOnce(&mut Active) -> bool,
+    ) -> PyResult<Option<Bound<'py, PyAny>>> {
+        match self.with_active(py, |active| condition(active).then(|| active.item(py, self.is_batched)))? {
+            Some(Item::Leased(lease, index)) => {
+                Ok(Some(self.pool.wrap(py, Source::Leased(lease, index), &self.shared.deserializers)?.into_any()))
+            }
+            item => self.wrap_without_pool(py, item),
+        }
+    }
+
+    /// Creates a new Python object for the record or batch. Also empties the pool of reusable `Record` objects,
+    /// so that the pool keeps no earlier fetch response in memory.
+    #[inline(never)]
+    fn wrap_without_pool<'py>(&self, py: Python<'py>, item: Option<Item>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        self.pool.clear(py);
+        let source = match item {
+            None => return Ok(None),
+            Some(Item::Batch(batch)) => return Ok(Some(Bound::new(py, self.shared.batch(py, batch))?.into_any())),
+            Some(Item::Record(record)) => Source::Owned(record),
+            Some(Item::Leased(lease, index)) => Source::Leased(lease, index),
+            Some(Item::NewLease(lease, index)) => {
+                let lease = Py::new(py, SharedLease(*lease))?;
+                self.with_active(py, |active| active.lease.replace(lease.clone_ref(py)))?;
+                Source::Leased(lease, index)
+            }
+        };
+        Ok(Some(self.shared.record(py, source)?.into_any()))
+    }
+}
+
+#[pymethods]
+impl Job {
+    fn __iter__(slf: Py<Self>) -> Py<Self> {
+        slf
+    }
+
+    fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        self.item_if(py, Active::advance)
+    }
+
+    /// The next action for the job's thread or task, once the iteration has ended.
+    ///
+    /// One of the strings `yield` (to the event loop), `report` (the failure to `on_failure`), `fail` (the
+    /// run) and `exit` (the job).
+    #[getter]
+    fn action(&self, py: Python<'_>) -> PyResult<&'static str> {
+        Ok(match self.with_active(py, |active| Some(active.job.action()))? {
+            Some(Action::Handle) => "yield",
+            Some(Action::Report) => "report",
+            Some(Action::Fail) => "fail",
+            Some(Action::Exit) | None => "exit",
+        })
+    }
+
+    /// The current record or batch.
+    #[getter]
+    fn item<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        self.item_if(py, |active| active.job.action() != Action::Exit)
+    }
+
+    /// The error to report if the handler's last attempt timed out, otherwise None.
+    #[getter]
+    fn timeout_error(&self, py: Python<'_>) -> PyResult<Option<Py<PyBaseException>>> {
+        let error = self.with_active(py, |active| active.job.timeout_error())?;
+        Ok(error.map(|error| exception(py, &error).into_value(py)))
+    }
+
+    #[getter]
+    fn attempt(&self, py: Python<'_>) -> PyResult<u32> {
+        Ok(match &*lock(self.state.get().or_raise(py)?) {
+            State::Active(active) => active.job.attempt(),
+            State::Released { attempt, .. } => *attempt,
+        })
+    }
+
+    #[getter]
+    fn waited(&self, py: Python<'_>) -> PyResult<f64> {
+        Ok(match &*lock(self.state.get().or_raise(py)?) {
+            State::Active(active) => active.job.waited().as_secs_f64(),
+            State::Released { waited, .. } => waited.as_secs_f64(),
+        })
+    }
+
+    #[getter]
+    fn cancelled(&self) -> bool {
+        self.state.get().ok().is_none_or(|state| match &*lock(state) {
+            State::Active(active) => active.job.is_cancelled(),
+            State::Released { cancelled, .. } => *cancelled,
+        })
+    }
+
+    fn wait_cancelled(&self, py: Python<'_>, timeout: Seconds) -> PyResult<bool> {
+        if let Some(token) = self.with_active(py, |active| Some(active.job.cancellation()))? {
+            wait(py, token.cancelled_owned(), timeout.0.deadline())?;
+        }
+        Ok(self.cancelled())
+    }
+
+    /// Let the job's task run for a whole time slice, because no other task resumes with it.
+    fn take_whole_slice(&self, py: Python<'_>) -> PyResult<()> {
+        self.with_active(py, |active| active.budget.as_ref().map(|budget| budget.start_slice(self.id, true))).map(drop)
+    }
+
+    /// Pause or resume the timeout of the running handler call.
+    fn set_timeout_paused(&self, py: Python<'_>, is_paused: bool) -> PyResult<()> {
+        let set = |active: &mut Active| {
+            active.job.set_timeout_paused(is_paused);
+            Some(())
+        };
+        self.with_active(py, set).map(drop)
+    }
+
+    /// Report that the current action is done.
+    ///
+    /// If `action` is `fail`, calling this ends the run with `HandlerFailedError`.
+    fn finish(&self, py: Python<'_>) -> PyResult<()> {
+        let finish = |active: &mut Active| {
+            active.finish();
+            Some(())
+        };
+        self.with_active(py, finish).map(drop)
+    }
+
+    /// Report that the current handler or `on_failure` call failed, and keep `errors` for `take_errors`.
+    ///
+    /// Returns True if they must wait for earlier records.
+    fn fail(&self, failure: FailureArg<'_>, errors: &Bound<'_, PyAny>) -> PyResult<bool> {
+        let py = errors.py();
+        let (kept, failure) = (self.errors.get().or_raise(py)?, failure.into());
+        let fail = |active: &mut Active| {
+            active.in_call = false;
+            let unused = kept.fail(&mut active.job, &failure, errors.clone().unbind());
+            Some((unused, active.job.is_failure_waiting()))
+        };
+        let reported = logging::with_error(&errors.getattr("cause")?, || self.with_active(py, fail))?;
+        Ok(reported.is_some_and(|(_, is_waiting)| is_waiting))
+    }
+
+    /// Remove and return the errors for the action `report` or `fail`, whichever job's call raised them.
+    ///
+    /// Returns None after a timeout, or if the run has ended.
+    fn take_errors(&self, py: Python<'_>) -> PyResult<Option<Py<PyAny>>> {
+        let kept = self.errors.get().or_raise(py)?;
+        self.with_active(py, |active| kept.take(&active.job))
+    }
+
+    /// Free the job's records.
+    ///
+    /// If the job is not cancelled and its `action` is not yet `exit`, this ends the run with an error.
+    fn release(&self, py: Python<'_>) {
+        self.pool.clear(py);
+        drop(self.errors.get().map(|errors| errors.take_unused()));
+        let Ok(mut state) = self.state.get().map(lock) else { return };
+        if let State::Active(active) = &*state {
+            let cancelled = active.job.is_cancelled() || active.job.action() != Action::Exit;
+            *state = State::Released { attempt: active.job.attempt(), waited: active.job.waited(), cancelled };
+        }
+    }
+}

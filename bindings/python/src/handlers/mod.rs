@@ -1,0 +1,9 @@
+//! The native side of `run` and `run_batches`. The Python package makes the handler calls.
+
+mod failure;
+mod job;
+mod run_options;
+mod runner;
+
+pub(crate) use job::Job;
+pub(crate) use runner::Runner;

@@ -1,0 +1,55 @@
+//! Converts the keyword arguments of `run` to run options, as the core's table describes them.
+
+use std::time::Duration;
+
+use cursus_consumer::RunOptions;
+use cursus_consumer::settings::{OptionKind, OptionValue, RUN_OPTIONS, RunOption};
+use pyo3::exceptions::PyTypeError;
+use pyo3::prelude::*;
+use pyo3::types::{PyBool, PyDict};
+
+use crate::convert::arguments::{Seconds, Unsigned};
+use crate::interop::errors::{OrRaise, invalid_argument};
+
+pub(crate) fn run_options(arguments: &Bound<'_, PyDict>) -> PyResult<RunOptions> {
+    let (py, mut options) = (arguments.py(), RunOptions::default());
+    for (name, value) in arguments {
+        apply(&mut options, &name.extract::<String>()?, &value).map_err(|error| {
+            let message = format!("argument '{name}': {}", error.value(py));
+            if error.is_instance_of::<PyTypeError>(py) {
+                PyTypeError::new_err(message)
+            } else {
+                invalid_argument(py, message)
+            }
+        })?;
+    }
+    Ok(options)
+}
+
+fn apply(options: &mut RunOptions, name: &str, value: &Bound<'_, PyAny>) -> PyResult<()> {
+    let Some(row) = RUN_OPTIONS.iter().find(|row| row.name == name) else {
+        let all = Vec::from_iter(RUN_OPTIONS.iter().map(|row| row.name)).join(", ");
+        return Err(PyTypeError::new_err(format!(
+            "unknown option: use {all}, unavailable_on, permanent_on or on_failure"
+        )));
+    };
+    if value.is_none() && row.is_nullable() {
+        return Ok(());
+    }
+    options.set(name, convert(row, value)?).or_raise(value.py())
+}
+
+fn convert(row: &RunOption, value: &Bound<'_, PyAny>) -> PyResult<OptionValue> {
+    Ok(match row.kind {
+        OptionKind::Size => value.extract::<Unsigned<usize>>()?.0.into(),
+        OptionKind::Count => value.extract::<Unsigned<u32>>()?.0.into(),
+        OptionKind::Number if value.is_instance_of::<PyBool>() => {
+            return Err(PyTypeError::new_err("must be a number, not bool"));
+        }
+        OptionKind::Number => value.extract::<f64>()?.into(),
+        OptionKind::Duration => value.extract::<Seconds>()?.0.limit().unwrap_or(Duration::MAX).into(),
+        OptionKind::Boolean => value.extract::<bool>()?.into(),
+        OptionKind::Choice(_) | OptionKind::Text | OptionKind::Topic => value.extract::<String>()?.into(),
+        other => unreachable!("no Python type for {}: {other:?}", row.name),
+    })
+}

@@ -1,0 +1,16 @@
+//! `Record` and `Batch`, with their deserializers, optional fields and Arrow export.
+
+mod arrow;
+mod batch;
+mod deserializers;
+mod detail_columns;
+mod details;
+mod lazy;
+mod record;
+mod record_pool;
+
+pub(crate) use arrow::Columns;
+pub(crate) use batch::{Batch, BatchIterator, unpack_batch};
+pub(crate) use deserializers::DeserializersRef;
+pub(crate) use record::{Record, SharedLease, Source, unpack_record};
+pub(crate) use record_pool::RecordPool;

@@ -1,0 +1,9 @@
+//! The state that a consumer shares with its iterators, pollers and runs.
+
+mod callbacks;
+mod shared;
+mod time_slice;
+
+pub(crate) use callbacks::Callback;
+pub(crate) use shared::Shared;
+pub(crate) use time_slice::TimeSlice;
