@@ -48,7 +48,7 @@ pub(crate) fn codes() -> String {
 
 pub(crate) fn setters() -> String {
     let mut module = format!("//! Typed setters for the settings. {NOTICE}\n\nuse cursus_c_pointers::Text;\n\n");
-    module.push_str("use crate::settings::cursus_settings_t;\n");
+    module.push_str("use crate::values::settings::cursus_settings_t;\n");
     for row in SETTINGS {
         let argument = match row.kind {
             Kind::Text | Kind::Choice(_) | Kind::List | Kind::Path => "Text<'_>",
@@ -91,7 +91,7 @@ pub(crate) fn statistics() -> String {
     let mut module =
         format!("//! Typed accessors for the statistics. {NOTICE}\n\nuse cursus_c_pointers::{{Out, Text}};\n\n");
     module.push_str(
-        "use crate::consumer::cursus_state_t;\nuse crate::histogram::cursus_histogram_t;\nuse crate::statistics::{cursus_partition_stats_t, cursus_stats_t};\n",
+        "use crate::consumer::cursus_state_t;\nuse crate::monitoring::{cursus_histogram_t, cursus_partition_stats_t, cursus_stats_t};\n",
     );
     for (owner, rows) in [("stats", STATISTICS), ("partition_stats", PARTITION_STATISTICS)] {
         for row in rows {

@@ -56,7 +56,7 @@ pub(crate) fn node() -> String {
 
 pub(crate) fn c() -> String {
     let mut module = format!(
-        "//! {ABOUT} {NOTICE}\n\nuse cursus_c_pointers::{{Out, cursus_bytes_t}};\n\nuse crate::{{batch::detail, record::cursus_batch_t}};\n"
+        "//! {ABOUT} {NOTICE}\n\nuse cursus_c_pointers::{{Out, cursus_bytes_t}};\n\nuse crate::values::{{batch::detail, record::cursus_batch_t}};\n"
     );
     for Field { name, doc, getter, .. } in FIELDS {
         let [_, _, kind, _] = types(*getter);

@@ -102,7 +102,7 @@ fn pascal_case(name: &str) -> String {
 
 pub(crate) fn c() -> String {
     let mut module = format!("//! Setters for the run options. {NOTICE}\n\nuse cursus_c_pointers::Text;\n\n");
-    module.push_str("use crate::run_options::{cursus_run_options_t, set, set_milliseconds, set_text};\n");
+    module.push_str("use crate::handlers::run_options::{cursus_run_options_t, set, set_milliseconds, set_text};\n");
     for row in RUN_OPTIONS {
         let (argument, setter, note) = match row.kind {
             OptionKind::Size => ("usize", "set", ""),

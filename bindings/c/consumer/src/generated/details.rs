@@ -2,7 +2,7 @@
 
 use cursus_c_pointers::{Out, cursus_bytes_t};
 
-use crate::{batch::detail, record::cursus_batch_t};
+use crate::values::{batch::detail, record::cursus_batch_t};
 
 /// The producer's event time, in a unit that the producer chooses. Current brokers do not store it.
 ///

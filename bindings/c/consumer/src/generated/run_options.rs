@@ -2,7 +2,7 @@
 
 use cursus_c_pointers::Text;
 
-use crate::run_options::{cursus_run_options_t, set, set_milliseconds, set_text};
+use crate::handlers::run_options::{cursus_run_options_t, set, set_milliseconds, set_text};
 
 /// The maximum number of handler calls that run at the same time. Each running call occupies one slot.
 ///

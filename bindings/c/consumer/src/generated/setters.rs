@@ -2,7 +2,7 @@
 
 use cursus_c_pointers::Text;
 
-use crate::settings::cursus_settings_t;
+use crate::values::settings::cursus_settings_t;
 
 /// The bootstrap brokers, as one or more `host:port` addresses. The consumer discovers the rest of the
 /// cluster.

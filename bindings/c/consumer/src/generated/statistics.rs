@@ -3,8 +3,7 @@
 use cursus_c_pointers::{Out, Text};
 
 use crate::consumer::cursus_state_t;
-use crate::histogram::cursus_histogram_t;
-use crate::statistics::{cursus_partition_stats_t, cursus_stats_t};
+use crate::monitoring::{cursus_histogram_t, cursus_partition_stats_t, cursus_stats_t};
 
 /// The lifecycle state.
 #[unsafe(no_mangle)]

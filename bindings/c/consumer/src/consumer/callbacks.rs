@@ -9,11 +9,9 @@ use cursus_bindings_common::Timeout;
 use cursus_c_pointers::{Out, Required as _, UserData};
 use cursus_consumer::{Error, ErrorKind, Result};
 
-use crate::consumer::cursus_consumer_t;
-use crate::errors::{cursus_error_t, ffi_result};
-use crate::logging;
-use crate::rebalance_callbacks::{CallbackSlot, RebalanceCallbacks, cursus_rebalance_callback_t};
-use crate::shared::Shared;
+use super::lifecycle::cursus_consumer_t;
+use crate::dispatch::{CallbackSlot, RebalanceCallbacks, Shared, cursus_rebalance_callback_t, logging};
+use crate::values::errors::{cursus_error_t, ffi_result};
 
 fn listen(
     consumer: Option<&cursus_consumer_t>,

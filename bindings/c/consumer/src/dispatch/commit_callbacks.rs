@@ -13,9 +13,9 @@ use cursus_c_pointers::UserData;
 use cursus_consumer::{Error, ErrorKind, Result};
 use tokio::sync::Notify;
 
-use crate::blocking::wait;
-use crate::errors::cursus_error_t;
-use crate::event_fd::EventFd;
+use super::blocking::wait;
+use super::event_fd::EventFd;
+use crate::values::errors::cursus_error_t;
 
 /// The completion callback of an asynchronous commit. `error` is NULL on success. Otherwise it is the error that
 /// `cursus_consumer_commit` would have returned, and is valid until the callback returns. `user_data` must stay valid

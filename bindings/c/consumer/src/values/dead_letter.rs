@@ -6,8 +6,8 @@ use cursus_bindings_common::details::time_ms;
 use cursus_c_pointers::{Out, Text, text};
 use cursus_consumer::{Batch, DeadLetter};
 
-use crate::errors::or_on_panic;
-use crate::record::cursus_batch_t;
+use super::errors::or_on_panic;
+use super::record::cursus_batch_t;
 
 /// Where a dead letter came from and how it failed. The caller must free it, which also frees its strings.
 ///

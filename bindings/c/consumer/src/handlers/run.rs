@@ -10,14 +10,13 @@ use cursus_consumer::driver::{Action, Job, KeptErrors, RunEvent};
 use cursus_consumer::{ErrorKind, Result};
 use futures_util::future::select;
 
-use crate::blocking::wait;
-use crate::call::cursus_call_t;
+use super::call::cursus_call_t;
+use super::run_options::cursus_run_options_t;
 use crate::consumer::cursus_consumer_t;
-use crate::errors::{HandlerFailure, cursus_error_t, ffi_result, or_on_panic};
-use crate::partitions::intern_topic;
-use crate::record::{cursus_batch_t, cursus_record_t};
-use crate::run_options::cursus_run_options_t;
-use crate::shared::{Shared, returns_early};
+use crate::dispatch::{Shared, returns_early, wait};
+use crate::values::errors::{HandlerFailure, cursus_error_t, ffi_result, or_on_panic};
+use crate::values::partitions::intern_topic;
+use crate::values::record::{cursus_batch_t, cursus_record_t};
 
 /// A handler for one record, which is valid until the handler returns. Return true if the record was processed. To
 /// report a failure, return false or the result of `cursus_call_fail`, `cursus_call_fail_permanently`,

@@ -7,10 +7,10 @@ use cursus_c_pointers::{Out, Required as _, Text, text};
 use cursus_consumer::statistics::Measure;
 use cursus_consumer::{PartitionStatistics, Statistics, TopicPartition};
 
+use super::histogram::cursus_histogram_t;
 use crate::consumer::{cursus_consumer_t, cursus_state_t};
-use crate::errors::{cursus_error_t, ffi_result};
-use crate::histogram::cursus_histogram_t;
-use crate::partitions::cursus_partition_t;
+use crate::values::errors::{cursus_error_t, ffi_result};
+use crate::values::partitions::cursus_partition_t;
 
 /// A snapshot of a consumer's statistics. The caller must free it.
 pub struct cursus_stats_t {

@@ -5,10 +5,10 @@ use std::ffi::{CString, c_char};
 use cursus_c_pointers::{Address, Out, Required as _, Text, text};
 use cursus_consumer::{GroupDescription, GroupMetadata};
 
-use crate::consumer::{block_on, cursus_consumer_t, timeout};
-use crate::errors::{cursus_error_t, ffi_result};
-use crate::partitions::{CURSUS_NO_OFFSET, array, cursus_partition_t};
-use crate::record::cursus_batch_t;
+use super::lifecycle::{block_on, cursus_consumer_t, timeout};
+use crate::values::errors::{cursus_error_t, ffi_result};
+use crate::values::partitions::{CURSUS_NO_OFFSET, array, cursus_partition_t};
+use crate::values::record::cursus_batch_t;
 
 /// A consumer's group id, member id and generation, which a transactional offset commit needs. The caller must free it.
 /// Strings returned by the accessors are valid until then.

@@ -7,10 +7,10 @@ use cursus_c_pointers::{Array, Out, Required as _, Text};
 use cursus_consumer::settings::Spelling;
 use cursus_consumer::{Batch, Error, ErrorKind, Record, Topic, TopicPartition};
 
-use crate::call::cursus_call_t;
-use crate::call_source::CallSource;
-use crate::errors::{cursus_error_t, ffi_result, or_on_panic};
-use crate::record::cursus_batch_t;
+use super::call::cursus_call_t;
+use super::call_source::CallSource;
+use crate::values::errors::{cursus_error_t, ffi_result, or_on_panic};
+use crate::values::record::cursus_batch_t;
 
 /// A field of a record that a test constructs.
 #[repr(C)]

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use cursus_c_pointers::{Required as _, Text};
 use cursus_consumer::{Error, Result, Settings, SettingsBuilder, Value};
 
-use crate::errors::{cursus_error_t, ffi_result};
+use super::errors::{cursus_error_t, ffi_result};
 
 /// A builder for consumer settings. Each setting has a typed setter and can also be set by name.
 ///

@@ -10,7 +10,7 @@ mod platform {
     use cursus_consumer::{Error, ErrorKind, Result};
     use tokio::net::unix::pipe;
 
-    pub(crate) use crate::event_fd::EventFd as Sender;
+    pub(crate) use crate::dispatch::event_fd::EventFd as Sender;
 
     pub(crate) struct Receiver(pipe::Receiver);
 

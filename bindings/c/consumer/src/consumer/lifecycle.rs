@@ -8,11 +8,10 @@ use cursus_bindings_common::{Caller, Client, PollState, Timeout};
 use cursus_c_pointers::{Out, Required as _, Text};
 use cursus_consumer::{Error, ErrorKind, Result, State};
 
-use crate::blocking::wait;
-use crate::errors::{cursus_error_t, ffi_result, or_on_panic};
-use crate::record::cursus_batch_t;
-use crate::settings::cursus_settings_t;
-use crate::shared::Shared;
+use crate::dispatch::{Shared, wait};
+use crate::values::errors::{cursus_error_t, ffi_result, or_on_panic};
+use crate::values::record::cursus_batch_t;
+use crate::values::settings::cursus_settings_t;
 
 /// The timeout value that blocks indefinitely.
 pub const CURSUS_WAIT_FOREVER: i64 = -1;
@@ -95,7 +94,7 @@ pub extern "C" fn cursus_consumer_new(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let consumer = consumer.cleared("consumer")?;
-        crate::logging::install_default();
+        crate::dispatch::logging::install_default();
         let client = Client::new(settings.required("settings")?.build()?)?;
         consumer.put(Some(Box::new(cursus_consumer_t(Arc::new(Shared::new(client)?)))));
         Ok(())

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use cursus_c_pointers::UserData;
 use cursus_consumer::Rebalance;
 
-use crate::partitions::cursus_partition_t;
+use crate::values::partitions::cursus_partition_t;
 
 /// A rebalance callback. `partitions` has `count` entries and is valid during the call. `user_data` must stay valid
 /// until the consumer is freed, because a replaced callback may still be running on another thread.

@@ -5,8 +5,8 @@ use std::ffi::CString;
 use cursus_c_pointers::{Out, Required as _, Text, text};
 
 use crate::consumer::cursus_consumer_t;
-use crate::errors::{cursus_error_t, ffi_result};
-use crate::logging;
+use crate::dispatch::logging;
+use crate::values::errors::{cursus_error_t, ffi_result};
 
 /// A snapshot of a consumer's liveness and readiness. The caller must free it.
 pub struct cursus_health_t {

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use cursus_c_pointers::{Text, cursus_bytes_t};
 use cursus_consumer::{Batch, Error, ErrorKind, Record, RecordView, Result, driver};
 
-use crate::partitions::intern_topic;
+use super::partitions::intern_topic;
 
 /// A record. Its pointers are valid until its batch is freed, even after the consumer is freed.
 #[repr(C)]

@@ -2,9 +2,9 @@
 
 use cursus_c_pointers::{Array, Out, Required as _, Text};
 
-use crate::consumer::{block_on, cursus_consumer_t, timeout};
-use crate::errors::{cursus_error_t, ffi_result};
-use crate::partitions::{
+use super::lifecycle::{block_on, cursus_consumer_t, timeout};
+use crate::values::errors::{cursus_error_t, ffi_result};
+use crate::values::partitions::{
     CURSUS_NO_OFFSET, checked_offset, cursus_partition_t, cursus_partitions_t, intern_topic, offsets, partition_ref,
     partition_refs, partitions_or_assigned,
 };

@@ -7,11 +7,11 @@ use cursus_bindings_common::future::blocking::block_until;
 use cursus_c_pointers::{Out, Required as _, Text, UserData};
 use cursus_consumer::{Batch, Error, ErrorKind, Failure};
 
-use crate::call_source::CallSource;
+use super::call_source::CallSource;
 use crate::consumer::timeout;
-use crate::errors::{Payload, cursus_error_t, cursus_free_payload_t, ffi_result, or_on_panic};
 use crate::generated::codes::cursus_code_t;
-use crate::record::{cursus_batch_t, cursus_record_t};
+use crate::values::errors::{Payload, cursus_error_t, cursus_free_payload_t, ffi_result, or_on_panic};
+use crate::values::record::{cursus_batch_t, cursus_record_t};
 
 /// The context of one invocation of a handler or failure callback. Any thread may use it until that invocation returns.
 pub struct cursus_call_t {

@@ -6,7 +6,7 @@ use cursus_c_pointers::{Array, Out, Required as _, Text, text};
 use cursus_consumer::metrics::exposition;
 
 use crate::consumer::cursus_consumer_t;
-use crate::errors::{cursus_error_t, ffi_result};
+use crate::values::errors::{cursus_error_t, ffi_result};
 
 /// A snapshot of the metrics of one or more consumers. The caller must free it.
 pub struct cursus_metrics_t {

@@ -9,11 +9,11 @@ use cursus_c_pointers::{Address, Out, Required as _};
 use cursus_consumer::driver::IteratorState;
 use cursus_consumer::{Batch, Batching, Error, ErrorKind, Record, Result, State};
 
-use crate::consumer::{cursus_consumer_t, named_timeout, timeout};
-use crate::errors::{cursus_error_t, ffi_result, or_on_panic};
-use crate::partitions::intern_topic;
-use crate::record::{cursus_batch_t, cursus_record_t};
-use crate::shared::Shared;
+use super::lifecycle::{cursus_consumer_t, named_timeout, timeout};
+use crate::dispatch::Shared;
+use crate::values::errors::{cursus_error_t, ffi_result, or_on_panic};
+use crate::values::partitions::intern_topic;
+use crate::values::record::{cursus_batch_t, cursus_record_t};
 
 /// An iterator over a consumer's records. It continues across rebalances and ends when the consumer is closed.
 ///

@@ -7,9 +7,9 @@ use cursus_bindings_common::guard;
 use cursus_c_pointers::{Address, Out, Text, UserData, text};
 use cursus_consumer::{BrokerError, Error, ErrorClass, Result};
 
+use super::partitions::cursus_partition_t;
+use super::record::cursus_batch_t;
 use crate::generated::codes::cursus_code_t;
-use crate::partitions::cursus_partition_t;
-use crate::record::cursus_batch_t;
 
 /// An error. Fallible functions return NULL on success, or an error that the caller must free.
 ///

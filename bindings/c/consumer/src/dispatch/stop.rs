@@ -9,7 +9,7 @@ use cursus_bindings_common::{Client, Timeout, fork, runtime};
 use cursus_consumer::Result;
 use tokio::task::JoinHandle;
 
-use crate::stop_channel::{Sender, channel};
+use super::stop_channel::{Sender, channel};
 
 /// The timeout value that means that no stop has been requested.
 const NOT_REQUESTED: u64 = u64::MAX;

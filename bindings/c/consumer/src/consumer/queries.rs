@@ -4,9 +4,9 @@ use cursus_bindings_common::client::Offsets;
 use cursus_c_pointers::{Array, Out, Required as _, Text};
 use cursus_consumer::Result;
 
-use crate::consumer::{block_on, cursus_consumer_t, timeout};
-use crate::errors::{cursus_error_t, ffi_result};
-use crate::partitions::{
+use super::lifecycle::{block_on, cursus_consumer_t, timeout};
+use crate::values::errors::{cursus_error_t, ffi_result};
+use crate::values::partitions::{
     CURSUS_NO_OFFSET, cursus_partition_t, cursus_partitions_t, partition_ref, partitions_or_assigned,
 };
 

@@ -6,7 +6,7 @@ use cursus_bindings_common::future::blocking::block_until;
 use cursus_bindings_common::timeout::Deadline;
 use futures_util::future::{Either, select};
 
-use crate::logging;
+use super::logging;
 
 /// Blocks on a future until the deadline. Queued log messages are passed to the log callback during the wait, because
 /// they may explain why the call is stalled.

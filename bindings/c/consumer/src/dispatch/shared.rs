@@ -13,12 +13,12 @@ use cursus_consumer::Result;
 use cursus_consumer::driver::WakeUp;
 use futures_util::future::select;
 
-use crate::blocking::wait;
-use crate::commit_callbacks::CommitCallbacks;
-use crate::event_fd::EventFd;
-use crate::logging;
-use crate::rebalance_callbacks::RebalanceCallbacks;
-use crate::stop::StopSignal;
+use super::blocking::wait;
+use super::commit_callbacks::CommitCallbacks;
+use super::event_fd::EventFd;
+use super::logging;
+use super::rebalance_callbacks::RebalanceCallbacks;
+use super::stop::StopSignal;
 
 /// The state that a consumer shares with its iterators and runs: the `Client`, the application's callbacks and the
 /// event descriptor.

@@ -4,11 +4,11 @@ use cursus_bindings_common::client::CommitTarget;
 use cursus_c_pointers::{Array, Out, Required as _, UserData};
 use cursus_consumer::Result;
 
-use crate::commit_callbacks::cursus_commit_callback_t;
-use crate::consumer::{block_on, cursus_consumer_t, timeout};
-use crate::errors::{cursus_error_t, ffi_result};
-use crate::partitions::{cursus_partition_t, offsets};
-use crate::record::cursus_batch_t;
+use super::lifecycle::{block_on, cursus_consumer_t, timeout};
+use crate::dispatch::cursus_commit_callback_t;
+use crate::values::errors::{cursus_error_t, ffi_result};
+use crate::values::partitions::{cursus_partition_t, offsets};
+use crate::values::record::cursus_batch_t;
 
 /// Starts a commit and blocks until it completes.
 fn commit(consumer: Option<&cursus_consumer_t>, target: Result<CommitTarget<'_>>, timeout_ms: i64) -> Result<()> {

@@ -13,8 +13,8 @@ use cursus_bindings_common::signals::with_signals_blocked;
 use cursus_c_pointers::{Text, UserData, text};
 use tokio::sync::Notify;
 
-use crate::errors::{cursus_error_t, ffi_result};
-use crate::event_fd::EventFd;
+use super::event_fd::EventFd;
+use crate::values::errors::{cursus_error_t, ffi_result};
 
 /// A log callback. `level` is "error", "warn", "info" or "debug". Both strings are valid during the call. The callback
 /// may call only non-blocking functions.

@@ -3,9 +3,9 @@
 use cursus_c_pointers::{Address, Array, Out, Required as _};
 use cursus_consumer::{Batch, Error, ErrorKind, RecordDetails};
 
-use crate::errors::{cursus_error_t, ffi_result, or_on_panic};
-use crate::partitions::{array, cursus_partitions_t};
-use crate::record::{cursus_batch_t, cursus_record_t};
+use super::errors::{cursus_error_t, ffi_result, or_on_panic};
+use super::partitions::{array, cursus_partitions_t};
+use super::record::{cursus_batch_t, cursus_record_t};
 
 /// Writes an optional field of record `i` to `value`, and returns whether the field is present.
 pub(crate) fn detail<'a, F, T: From<F>>(

@@ -1,0 +1,7 @@
+//! Runs, their options, and the context of a handler call.
+
+mod call;
+mod call_source;
+mod run;
+pub(crate) mod run_options;
+mod testing;

@@ -1,0 +1,9 @@
+//! Snapshots of a consumer's statistics, health and metrics.
+
+mod health;
+mod histogram;
+mod metrics;
+mod statistics;
+
+pub(crate) use histogram::cursus_histogram_t;
+pub(crate) use statistics::{cursus_partition_stats_t, cursus_stats_t};
