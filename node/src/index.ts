@@ -23,10 +23,10 @@ export {
   type Records,
   type TimeoutOptions,
   type WaitOptions,
-} from './consumer.js'
-export type { Deserializers } from './deserializers.js'
-export type { RecordDetails } from './details.js'
-export { loadSettings, type LoadSettingsOptions } from './environment.js'
+} from './consumer/consumer.js'
+export type { Deserializers } from './records/deserializers.js'
+export type { RecordDetails } from './generated/details.js'
+export { loadSettings, type LoadSettingsOptions } from './consumer/environment.js'
 export {
   AuthenticationError,
   AuthorizationError,
@@ -55,7 +55,7 @@ export {
   UnknownTopicError,
   UnreachableError,
   UnsupportedError,
-} from './errors.js'
+} from './base/errors.js'
 export {
   type ErrorPredicates,
   HandlerFailedError,
@@ -63,17 +63,17 @@ export {
   PermanentError,
   RetryAfterError,
   UnavailableError,
-} from './failures.js'
-export type { GroupDescription, GroupMember, GroupMetadata, PartitionDescription } from './group.js'
-export type { Handler, HandlerContext, RunBatchesOptions, RunOptions } from './handlers.js'
-export { type Logger, type LogLevel, setLogger } from './logs.js'
-export type { Health, Histogram, MetricFamily, Sample } from './monitoring.js'
-export { isNetworkError } from './network-errors.js'
-export type { BatchOptions, StopOptions } from './options.js'
-export { type Offset, type Offsets, type Partition, type PartitionStart, TopicPartition } from './partition.js'
-export { Batch, type DeadLetter, Record, type RecordFields } from './records.js'
-export type { BatchHandlerOptions, HandlerOptions, Ordering } from './run-options.js'
-export type { ConsumerSettings } from './settings.js'
-export type { State } from './state.js'
-export type { PartitionStatistics, Statistics } from './statistics.js'
-export type { RecordStream } from './stream.js'
+} from './handlers/failures.js'
+export type { GroupDescription, GroupMember, GroupMetadata, PartitionDescription } from './base/group.js'
+export type { Handler, HandlerContext, RunBatchesOptions, RunOptions } from './handlers/handlers.js'
+export { type Logger, type LogLevel, setLogger } from './engine/logs.js'
+export type { Health, Histogram, MetricFamily, Sample } from './base/monitoring.js'
+export { isNetworkError } from './handlers/network-errors.js'
+export type { BatchOptions, StopOptions } from './base/options.js'
+export { type Offset, type Offsets, type Partition, type PartitionStart, TopicPartition } from './base/partition.js'
+export { Batch, type DeadLetter, Record, type RecordFields } from './records/records.js'
+export type { BatchHandlerOptions, HandlerOptions, Ordering } from './generated/run-options.js'
+export type { ConsumerSettings } from './generated/settings.js'
+export type { State } from './base/state.js'
+export type { PartitionStatistics, Statistics } from './generated/statistics.js'
+export type { RecordStream } from './polling/stream.js'

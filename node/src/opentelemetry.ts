@@ -22,14 +22,14 @@ import {
   type TracerProvider,
 } from '@opentelemetry/api'
 
-import type { Consumer } from './consumer.js'
-import { ConsumerSet } from './exporting.js'
-import type { HandlerContext } from './handlers.js'
-import type { MetricFamily, Sample } from './monitoring.js'
-import { checkNames } from './options.js'
-import { Batch } from './records.js'
-import { complete, mayHoldWork } from './results.js'
-import { type Callbacks, type CallbackWrapper, callbackWrappers, type Item } from './runner.js'
+import type { MetricFamily, Sample } from './base/monitoring.js'
+import { checkNames } from './base/options.js'
+import type { Consumer } from './consumer/consumer.js'
+import { ConsumerSet } from './exporters/exporting.js'
+import type { HandlerContext } from './handlers/handlers.js'
+import { type Callbacks, type CallbackWrapper, callbackWrappers, type Item } from './handlers/runner.js'
+import { complete, mayHoldWork } from './polling/results.js'
+import { Batch } from './records/records.js'
 
 /** The options of {@link instrument}. */
 export interface InstrumentOptions {

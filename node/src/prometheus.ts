@@ -7,10 +7,10 @@
 
 import type { Aggregator } from 'prom-client'
 
-import type { Consumer } from './consumer.js'
-import { ConsumerSet } from './exporting.js'
-import type { MetricFamily, Sample } from './monitoring.js'
-import { defaultRegistry, type Registry } from './prometheus-client.js'
+import type { MetricFamily, Sample } from './base/monitoring.js'
+import type { Consumer } from './consumer/consumer.js'
+import { ConsumerSet } from './exporters/exporting.js'
+import { defaultRegistry, type Registry } from './exporters/prometheus-client.js'
 
 const registries = new WeakMap<Registry, { consumers: ConsumerSet; metrics: SnapshotMetric[] }>()
 

@@ -20,15 +20,15 @@
 
 import { types } from 'node:util'
 
-import { ClusterCommands } from './cluster.js'
-import { native, registerError } from './engine.js'
-import { CursusError, InvalidArgumentError } from './errors.js'
-import { KeepAlive, sleep, withTimeout } from './eventloop.js'
-import type { GroupMetadata } from './group.js'
-import { withJson } from './json.js'
-import { checkNames, checkWait, warnOfUnknownFields } from './options.js'
-import { checkNumber, type Offsets, offsets, typeName } from './partition.js'
-import { payload } from './records.js'
+import { CursusError, InvalidArgumentError } from './base/errors.js'
+import type { GroupMetadata } from './base/group.js'
+import { withJson } from './base/json.js'
+import { checkNames, checkWait, warnOfUnknownFields } from './base/options.js'
+import { checkNumber, type Offsets, offsets, typeName } from './base/partition.js'
+import { native, registerError } from './engine/engine.js'
+import { KeepAlive, sleep, withTimeout } from './engine/eventloop.js'
+import { ClusterCommands } from './generated/cluster.js'
+import { payload } from './records/records.js'
 
 /** Keeps the process alive while a cluster or writer call is pending. */
 const keepAlive = new KeepAlive()

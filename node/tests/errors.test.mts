@@ -12,7 +12,7 @@ import { consume, startCluster } from './support.mjs'
 
 const require = createRequire(import.meta.url)
 const native = require('../native.cjs') as typeof import('../native.cjs')
-const { KeepAlive } = require('../dist/eventloop.js') as typeof import('../dist/eventloop.js')
+const { KeepAlive } = require('../dist/engine/eventloop.js') as typeof import('../dist/engine/eventloop.js')
 
 type Made = new (message: string) => cursus.CursusError
 

@@ -88,7 +88,7 @@ void test('a copy holds no other record, and deep equality follows the content',
 void test('errors keep their names if a bundler renames the classes', async () => {
   const ended = await runNode(`import { createRequire } from 'node:module'
     const require = createRequire(process.cwd() + '/')
-    for (const type of Object.values(require('./dist/errors.js'))) Object.defineProperty(type, 'name', { value: 'a' })
+    for (const type of Object.values(require('./dist/base/errors.js'))) Object.defineProperty(type, 'name', { value: 'a' })
     try {
       new (require('cursus-consumer').Consumer)({})
     } catch (error) {

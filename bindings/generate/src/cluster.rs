@@ -78,7 +78,7 @@ fn parameter(argument: &Argument, is_optional: bool) -> String {
 /// Generates the TypeScript class.
 pub(crate) fn node() -> String {
     let mut module = format!("/**\n * The embedded cluster's commands. {NOTICE}\n *\n * @module\n */\n\n");
-    module.push_str("import { withJson } from './json.js'\n\n");
+    module.push_str("import { withJson } from '../base/json.js'\n\n");
     module.push_str("/** Methods for the cluster's control commands. */\nexport abstract class ClusterCommands {\n");
     module.push_str(
         "  /** @internal */\n  abstract _call(command: string, args: Record<string, unknown>): Promise<unknown>\n",

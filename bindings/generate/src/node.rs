@@ -54,9 +54,10 @@ fn setting_type(row: &Setting) -> String {
 
 pub(crate) fn statistics() -> String {
     let mut module = format!("/**\n * The result of `Consumer.stats`. {NOTICE}\n *\n * @module\n */\n\n");
-    module.push_str("import type { Histogram } from './monitoring.js'\n");
-    module
-        .push_str("import type { State } from './state.js'\nimport type { TopicPartition } from './partition.js'\n\n");
+    module.push_str("import type { Histogram } from '../base/monitoring.js'\n");
+    module.push_str(
+        "import type { State } from '../base/state.js'\nimport type { TopicPartition } from '../base/partition.js'\n\n",
+    );
     interface(&mut module, "PartitionStatistics", "The statistics of one partition.", PARTITION_STATISTICS);
     module.push('\n');
     interface(&mut module, "Statistics", "A snapshot of a consumer's statistics.", STATISTICS);

@@ -1,4 +1,4 @@
-//! The native consumer. `node/src/consumer.ts` wraps it and documents each method.
+//! The native consumer. `node/src/consumer/consumer.ts` wraps it and documents each method.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //! memory), because JavaScript buffers are writable and the engine still needs the frame for redelivery and commits.
 //! Copying also lets the frame be freed while the application keeps the records.
 //!
-//! The index is in native byte order, and `node/src/records.ts` reads it:
+//! The index is in native byte order, and `node/src/records/records.ts` reads it:
 //!
 //! ```text
 //! records u32 · parts u32 · topic length u32 · group length u32 · member length u32 · wire version u32 · generation u64
@@ -39,7 +39,7 @@ pub(crate) const MAX_CHUNK_BYTES: usize = 1 << 20;
 
 /// The maximum number of records that are copied to JavaScript at a time when they are delivered one by one. It is
 /// about as many as the engine delivers before it switches partitions. It must equal 2 to the power of `INDEX_BITS` in
-/// `node/src/runner.ts`.
+/// `node/src/handlers/runner.ts`.
 pub(crate) const READ_AHEAD: usize = 256;
 
 const HEAD: usize = 32;

@@ -1,5 +1,5 @@
 //! The native side of `Consumer.run` and `Consumer.runBatches`. The engine schedules jobs, each of which is a sequence
-//! of handler calls made one at a time, and `node/src/runner.ts` makes those calls.
+//! of handler calls made one at a time, and `node/src/handlers/runner.ts` makes those calls.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -28,7 +28,7 @@ const SUCCEEDED: u32 = 1;
 const FAILED: u32 = 2;
 
 // The negative results of `advance`, which are actions rather than the location of a cached record.
-// `node/src/runner.ts` describes them.
+// `node/src/handlers/runner.ts` describes them.
 const EXIT: i32 = -1;
 const LOAD: i32 = -2;
 const HANDLE: i32 = -3;

@@ -21,8 +21,8 @@ async function install(t: TestContext): Promise<string> {
   const [{ filename, files }] = Object.values(JSON.parse(packed.out) as object) as [
     { filename: string; files: { path: string }[] },
   ]
-  const sources = await readdir(join(PACKAGE, 'src'))
-  const modules = sources.filter((it) => it.endsWith('.ts')).map((it) => it.replace('.ts', ''))
+  const sources = await readdir(join(PACKAGE, 'src'), { recursive: true })
+  const modules = sources.filter((it) => it.endsWith('.ts')).map((it) => it.replace('.ts', '').replaceAll('\\', '/'))
   const built = modules.flatMap((it) => [`dist/${it}.d.ts`, `dist/${it}.js`])
   const entries = ['index.d.mts', 'index.mjs', 'testing.d.mts', 'testing.mjs']
   const native = [`cursus-consumer.${platform}.node`, 'native.cjs', 'native.d.cts']

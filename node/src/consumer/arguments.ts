@@ -4,8 +4,7 @@
  * @module
  */
 
-import { native } from './engine.js'
-import { warnOfUnknownFields } from './options.js'
+import { warnOfUnknownFields } from '../base/options.js'
 import {
   offset as checkedOffset,
   offsets,
@@ -13,8 +12,9 @@ import {
   partitionArg,
   type PartitionStart,
   typeName,
-} from './partition.js'
-import { Batch, Record } from './records.js'
+} from '../base/partition.js'
+import { native } from '../engine/engine.js'
+import { Batch, Record } from '../records/records.js'
 
 /**
  * Converts a batch or another iterable of records. Returns `undefined` for an input that is not iterable. `remedy` ends

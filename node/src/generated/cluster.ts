@@ -4,7 +4,7 @@
  * @module
  */
 
-import { withJson } from './json.js'
+import { withJson } from '../base/json.js'
 
 /** Methods for the cluster's control commands. */
 export abstract class ClusterCommands {

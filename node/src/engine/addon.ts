@@ -6,7 +6,7 @@
 
 try {
   // eslint-disable-next-line @typescript-eslint/no-require-imports -- an import's error cannot be caught
-  require('../native.cjs')
+  require('../../native.cjs')
 } catch (error) {
   const message =
     `cannot load the addon of cursus-consumer for ${process.platform}-${process.arch}: ` +

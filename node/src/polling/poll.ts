@@ -7,13 +7,13 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 
-import type { Deserializers } from './deserializers.js'
-import type { native } from './engine.js'
-import { type KeepAlive, noop, settlesBy, shouldYield, yieldToEventLoop } from './eventloop.js'
-import { partitions, type TopicPartition } from './partition.js'
-import { Batch, type BatchOwner, Chunk, type Record } from './records.js'
+import { partitions, type TopicPartition } from '../base/partition.js'
+import type { State } from '../base/state.js'
+import type { native } from '../engine/engine.js'
+import { type KeepAlive, noop, settlesBy, shouldYield, yieldToEventLoop } from '../engine/eventloop.js'
+import type { Deserializers } from '../records/deserializers.js'
+import { Batch, type BatchOwner, Chunk, type Record } from '../records/records.js'
 import { DeferredWorkError, isLazy, mayHoldWork } from './results.js'
-import type { State } from './state.js'
 
 /** The properties and methods of `Consumer` that the poll loop uses. */
 interface Consumer extends BatchOwner {

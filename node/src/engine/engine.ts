@@ -5,9 +5,9 @@
  */
 
 import './addon.js'
-import native = require('../native.cjs')
-import * as errors from './errors.js'
-import { partitions } from './partition.js'
+import native = require('../../native.cjs')
+import * as errors from '../base/errors.js'
+import { partitions } from '../base/partition.js'
 
 export { native }
 

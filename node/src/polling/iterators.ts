@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { native } from './engine.js'
-import { yieldToEventLoop, shouldYield } from './eventloop.js'
-import { type Batch, type Chunk, Record } from './records.js'
+import type { native } from '../engine/engine.js'
+import { yieldToEventLoop, shouldYield } from '../engine/eventloop.js'
+import { type Batch, type Chunk, Record } from '../records/records.js'
 import type { PollDriver } from './poll.js'
 
 /** Like an async generator, this iterator serializes concurrent calls to `next` and ends after an error. */

@@ -1,5 +1,5 @@
 /**
- * The error classes: one subclass of {@link CursusError} per error code. `failures.ts` has those of handlers.
+ * The error classes: one subclass of {@link CursusError} per error code. `handlers/failures.ts` has those of handlers.
  *
  * @module
  */

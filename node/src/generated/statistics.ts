@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { Histogram } from './monitoring.js'
-import type { State } from './state.js'
-import type { TopicPartition } from './partition.js'
+import type { Histogram } from '../base/monitoring.js'
+import type { State } from '../base/state.js'
+import type { TopicPartition } from '../base/partition.js'
 
 /** The statistics of one partition. */
 export interface PartitionStatistics {

@@ -30,8 +30,10 @@ let ownCode: ReturnType<typeof findOwnCode> | undefined
 
 function findOwnCode() {
   const [here, start, end] = [thisFile, ...runnerBounds].map((error) => placeOf(allFrames(error)[0] ?? ''))
-  const folder = here?.file.replace(/frames\.js$/, '') ?? ''
-  return { start, end, folder: folder !== '' && start?.file === `${folder}runner.js` ? folder : undefined }
+  // The folder of all this package's modules, unless a bundler has merged them.
+  const [, folder, handlers = ''] = /^(.+[\\/])(handlers[\\/])frames\.js$/.exec(here?.file ?? '') ?? []
+  const isUnbundled = folder !== undefined && start?.file === `${folder}${handlers}runner.js`
+  return { start, end, folder: isUnbundled ? folder : undefined }
 }
 
 /** Returns the frames of an error's stack up to the handler, innermost first. */

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Consumer } from './consumer.js'
-import type { Sample } from './monitoring.js'
+import type { Sample } from '../base/monitoring.js'
+import type { Consumer } from '../consumer/consumer.js'
 
 /** Holds consumers weakly, so that an unreferenced one is still collected and leaves its group. @internal */
 export class ConsumerSet {

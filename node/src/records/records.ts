@@ -10,14 +10,14 @@ import { createHash } from 'node:crypto'
 import { inspect, types } from 'node:util'
 import { markAsUntransferable } from 'node:worker_threads'
 
+import { InvalidStateError } from '../base/errors.js'
+import { type GroupMetadata, withRedaction } from '../base/group.js'
+import { withJson } from '../base/json.js'
+import { checkObject, warnOfUnknownFields } from '../base/options.js'
+import { offset as checkedOffset, type Offset, TopicPartition, typeName } from '../base/partition.js'
+import { native } from '../engine/engine.js'
+import type { RecordDetails } from '../generated/details.js'
 import { type Deserializers, deserializersOf } from './deserializers.js'
-import type { RecordDetails } from './details.js'
-import { native } from './engine.js'
-import { InvalidStateError } from './errors.js'
-import { type GroupMetadata, withRedaction } from './group.js'
-import { withJson } from './json.js'
-import { checkObject, warnOfUnknownFields } from './options.js'
-import { offset as checkedOffset, type Offset, TopicPartition, typeName } from './partition.js'
 
 // The sizes, in 32-bit words, of the index buffer's header, of one part entry and of one record entry. `CONTROL` is the
 // bit that marks a control record in its entry.

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { native } from './engine.js'
-import { checkObject } from './options.js'
-import type { ConsumerSettings } from './settings.js'
+import { checkObject } from '../base/options.js'
+import { native } from '../engine/engine.js'
+import type { ConsumerSettings } from '../generated/settings.js'
 
 /** The options of {@link loadSettings}. Any setting given here overrides its environment variable. */
 export interface LoadSettingsOptions extends Omit<ConsumerSettings, 'brokers'> {

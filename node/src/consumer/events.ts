@@ -4,7 +4,7 @@
  * @module
  */
 
-import { warnOnce } from './options.js'
+import { warnOnce } from '../base/options.js'
 
 const EVENTS = ['assigned', 'revoked', 'lost', 'state']
 

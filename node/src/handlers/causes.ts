@@ -4,8 +4,8 @@
  * @module
  */
 
+import { typeName } from '../base/partition.js'
 import { framesOf, locationOf } from './frames.js'
-import { typeName } from './partition.js'
 
 const MAX_DEPTH = 3
 const MAX_INNER_ERRORS = 5

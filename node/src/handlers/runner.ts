@@ -7,15 +7,15 @@
 
 import { AsyncResource } from 'node:async_hooks'
 
-import { type ErrorDescription, type native, toError } from './engine.js'
-import { type CursusError, InvalidStateError, TimedOutError } from './errors.js'
-import { shouldYield, yieldToEventLoop } from './eventloop.js'
+import { type CursusError, InvalidStateError, TimedOutError } from '../base/errors.js'
+import { type ErrorDescription, type native, toError } from '../engine/engine.js'
+import { shouldYield, yieldToEventLoop } from '../engine/eventloop.js'
+import type { PollDriver } from '../polling/poll.js'
+import { complete, DeferredWorkError, mayHoldWork } from '../polling/results.js'
+import { type Batch, type Chunk, Record } from '../records/records.js'
 import { type ErrorPredicates, HandlerFailedError, type HandlerFailedErrorOptions, toFailure } from './failures.js'
 import { runnerBounds } from './frames.js'
 import type { Handler, HandlerContext, RunOptions } from './handlers.js'
-import type { PollDriver } from './poll.js'
-import { type Batch, type Chunk, Record } from './records.js'
-import { complete, DeferredWorkError, mayHoldWork } from './results.js'
 import { StackMarker } from './stack-marker.js'
 
 // The outcome of a job's last handler call, as reported to the addon. These constants match

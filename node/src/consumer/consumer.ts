@@ -7,16 +7,9 @@
 import { EventEmitter } from 'node:events'
 import { inspect } from 'node:util'
 
-import { asBatch, spansOf, startPositions, withInherited } from './arguments.js'
-import { type Deserializers, deserializersOf } from './deserializers.js'
-import { awaitNative, type ErrorDescription, toError, native } from './engine.js'
-import { type CursusError, InvalidStateError } from './errors.js'
-import { yieldToEventLoop, deadlineAfter, KeepAlive, noop, onAbort, shouldYield, withTimeout } from './eventloop.js'
-import { warnOfUnknownEvent } from './events.js'
-import { type GroupDescription, type GroupMetadata, withRedaction } from './group.js'
-import { checkRun, type Handler, type RunBatchesOptions, type RunOptions } from './handlers.js'
-import { installDefaultLogger } from './logs.js'
-import { BatchIterator, RecordIterator } from './iterators.js'
+import { type CursusError, InvalidStateError } from '../base/errors.js'
+import { type GroupDescription, type GroupMetadata, withRedaction } from '../base/group.js'
+import type { Health, MetricFamily } from '../base/monitoring.js'
 import {
   type BatchOptions,
   checkBatching,
@@ -28,7 +21,7 @@ import {
   type StopOptions,
   warnOfExtraArguments,
   warnOfUnknownFields,
-} from './options.js'
+} from '../base/options.js'
 import {
   byPartition,
   offset as checkedOffset,
@@ -42,15 +35,30 @@ import {
   partitionArgs,
   type TopicPartition,
   typeName,
-} from './partition.js'
-import { PollDriver } from './poll.js'
-import type { Health, MetricFamily } from './monitoring.js'
-import { Batch, Record } from './records.js'
-import { callbackWrappers, Runner } from './runner.js'
-import type { ConsumerSettings } from './settings.js'
-import type { State } from './state.js'
-import type { PartitionStatistics, Statistics } from './statistics.js'
-import { RecordStream } from './stream.js'
+} from '../base/partition.js'
+import type { State } from '../base/state.js'
+import { awaitNative, type ErrorDescription, toError, native } from '../engine/engine.js'
+import {
+  yieldToEventLoop,
+  deadlineAfter,
+  KeepAlive,
+  noop,
+  onAbort,
+  shouldYield,
+  withTimeout,
+} from '../engine/eventloop.js'
+import { installDefaultLogger } from '../engine/logs.js'
+import type { ConsumerSettings } from '../generated/settings.js'
+import type { PartitionStatistics, Statistics } from '../generated/statistics.js'
+import { checkRun, type Handler, type RunBatchesOptions, type RunOptions } from '../handlers/handlers.js'
+import { callbackWrappers, Runner } from '../handlers/runner.js'
+import { BatchIterator, RecordIterator } from '../polling/iterators.js'
+import { PollDriver } from '../polling/poll.js'
+import { RecordStream } from '../polling/stream.js'
+import { type Deserializers, deserializersOf } from '../records/deserializers.js'
+import { Batch, Record } from '../records/records.js'
+import { asBatch, spansOf, startPositions, withInherited } from './arguments.js'
+import { warnOfUnknownEvent } from './events.js'
 
 /** The time limit of a call. */
 export interface TimeoutOptions {

@@ -6,9 +6,9 @@
 
 import { Readable } from 'node:stream'
 
-import { ClosedError, MaxPollIntervalError, RebalancingError } from './errors.js'
-import { onAbort, yieldToEventLoop } from './eventloop.js'
-import type { Record } from './records.js'
+import { ClosedError, MaxPollIntervalError, RebalancingError } from '../base/errors.js'
+import { onAbort, yieldToEventLoop } from '../engine/eventloop.js'
+import type { Record } from '../records/records.js'
 
 /** The consumer operations that a `RecordStream` uses. @internal */
 export interface StreamSource<K, V> {

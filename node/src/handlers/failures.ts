@@ -6,12 +6,12 @@
 
 import { types } from 'node:util'
 
-import { CursusError, type CursusErrorOptions, type Traits } from './base-errors.js'
+import { CursusError, type CursusErrorOptions, type Traits } from '../base/base-errors.js'
+import { warnOfUnknownFields, warnOnce } from '../base/options.js'
+import { typeName } from '../base/partition.js'
+import { type native, registerError } from '../engine/engine.js'
+import type { Batch, Record } from '../records/records.js'
 import { causesOf, describeError, orElse } from './causes.js'
-import { type native, registerError } from './engine.js'
-import { warnOfUnknownFields, warnOnce } from './options.js'
-import { typeName } from './partition.js'
-import type { Batch, Record } from './records.js'
 
 /** The method by which an error classifies itself. Every copy of this package uses the same symbol. */
 const RETRY = Symbol.for('cursus-consumer.retry')

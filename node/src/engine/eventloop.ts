@@ -11,9 +11,9 @@ import { performance } from 'node:perf_hooks'
 import { scheduler } from 'node:timers/promises'
 import { MessageChannel } from 'node:worker_threads'
 
+import { TimedOutError } from '../base/errors.js'
+import { checkWait } from '../base/options.js'
 import { awaitNative, native } from './engine.js'
-import { TimedOutError } from './errors.js'
-import { checkWait } from './options.js'
 
 const now = performance.now.bind(performance)
 

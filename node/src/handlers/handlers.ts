@@ -6,7 +6,6 @@
 
 import { types } from 'node:util'
 
-import type { ErrorPredicates } from './failures.js'
 import {
   type BatchOptions,
   checkCount,
@@ -15,9 +14,15 @@ import {
   checkNames,
   checkStop,
   type StopOptions,
-} from './options.js'
-import { typeName } from './partition.js'
-import { type BatchHandlerOptions, type HandlerOptions, type OptionRule, RUN_OPTIONS } from './run-options.js'
+} from '../base/options.js'
+import { typeName } from '../base/partition.js'
+import {
+  type BatchHandlerOptions,
+  type HandlerOptions,
+  type OptionRule,
+  RUN_OPTIONS,
+} from '../generated/run-options.js'
+import type { ErrorPredicates } from './failures.js'
 
 /** Information about one call of a handler. */
 export interface HandlerContext {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { checkFunction } from './options.js'
+import { checkFunction } from '../base/options.js'
 
 /**
  * Functions that convert keys and values, and determine the types of `record.key` and `record.value`.
