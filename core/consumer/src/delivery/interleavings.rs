@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures_util::FutureExt;
 
-use super::state::buffer::share;
+use super::state::share;
 use super::tests::{delivery, install, topic, tp};
 use super::*;
 use crate::batch::AssignmentEpoch;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, atomic::Ordering};
 
-use super::state::{Monitor, wakers};
+use super::state::{Monitor, run_wake_up};
 use crate::end_outcome;
 use crate::types::{Rebalance, State};
 
@@ -153,7 +153,7 @@ impl WakeUp {
         let Some(waker) = inner.wakers.get(self.key).filter(|waker| !waker.is_armed) else { return };
         if let Some(callback) = waker.fire(state, is_ready) {
             drop(inner);
-            return wakers::run(&callback);
+            return run_wake_up(&callback);
         }
         waker.is_armed = true;
         self.monitor.armed.fetch_add(1, Ordering::Release);

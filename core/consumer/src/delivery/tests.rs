@@ -10,7 +10,7 @@ use tokio::time::Duration;
 use super::*;
 use crate::batch::tests::frame;
 use crate::batch::{AssignmentEpoch, Batch};
-use crate::delivery::state::{FinishRule, buffer::Buffer, round_robin::MAX_TURN};
+use crate::delivery::state::{Buffer, FinishRule, MAX_TURN};
 use crate::error::{ErrorKind, Result};
 use crate::types::{Iteration, Rebalance, State, TopicPartition};
 use cursus_wire::Topic;

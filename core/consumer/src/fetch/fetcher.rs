@@ -9,8 +9,10 @@ use cursus_wire::{
 use futures_util::FutureExt;
 use tokio::time::{Duration, Instant, sleep_until};
 
-use super::verifier::{Verdict, Verifier};
-use super::{idle::IdleWatch, sizing::FetchSizer, stream_delay::StreamDelay, truncation::Truncation};
+use super::idle::IdleWatch;
+use super::sizing::FetchSizer;
+use super::stream_delay::StreamDelay;
+use super::truncation::{Truncation, Verdict, Verifier};
 use crate::delivery::{Delivery, Demand, Reservation, Stale};
 use crate::health::{Health, Operation};
 use crate::transport::{Connection, ConnectionCheckout, Purpose, RequestError};

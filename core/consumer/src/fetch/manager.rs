@@ -7,10 +7,10 @@ use cursus_wire::{Member, Topic};
 use futures_util::{FutureExt, future::BoxFuture, future::join_all};
 use tokio::time::{Duration, sleep, timeout};
 
-use super::history::{Claim, SharedHistory};
+use super::idle::IdleWatch;
 use super::partition::{Exit, FetchIdentity, PartitionFetch, Retry};
 use super::sizing::{FetchSizer, TopicSizes};
-use super::{idle::IdleWatch, truncation::Truncation};
+use super::truncation::{Claim, SharedHistory, Truncation};
 use crate::context::{Context, Spawner};
 use crate::delivery::{PartitionSnapshot, Start};
 use crate::error::{Error, ErrorKind, Result};

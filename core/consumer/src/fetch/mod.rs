@@ -1,14 +1,11 @@
 //! Owns the fetchers: one task per assigned partition, which moves records from the leader into the delivery buffer.
 //!
 //! A fetcher uses either fetch requests (`polling`) or a stream (`streaming`), and stops on any error. The `partition`
-//! module then decides how to retry, and `manager` carries that out. On each new connection, `verifier` first checks
+//! module then decides how to retry, and `manager` carries that out. On each new connection, `truncation` first checks
 //! that the log has not been truncated below the position.
 
-mod comparison;
 mod download;
 mod fetcher;
-mod fingerprints;
-mod history;
 mod idle;
 mod locality;
 mod manager;
@@ -24,7 +21,6 @@ mod stream_delay;
 mod streaming;
 mod truncation;
 mod unanswered;
-mod verifier;
 
 pub(crate) use manager::{Event, FetchManager, Response};
 pub(crate) use partition::FetchIdentity;

@@ -9,12 +9,14 @@ use tokio::{sync::oneshot, task::JoinHandle};
 use tracing::Instrument;
 
 use super::fetcher::{End, Fallback, Fetcher};
+use super::idle::IdleWatch;
 use super::locality::stream_while_local;
-use super::{
-    history::SharedHistory, idle::IdleWatch, mode::Mode, polling, sizing::FetchSizer, stream_delay::StreamDelay,
-    streaming,
-};
-use super::{read_group::ReadGroup, truncation::Truncation, verifier::Verifier};
+use super::mode::Mode;
+use super::read_group::ReadGroup;
+use super::sizing::FetchSizer;
+use super::stream_delay::StreamDelay;
+use super::truncation::{SharedHistory, Truncation, Verifier};
+use super::{polling, streaming};
 use crate::error::{Error, ErrorKind, Result};
 use crate::protocol::{Fencing, StreamEnd, scratch_group};
 use crate::transport::{ConnectionCheckout, StreamPermit};

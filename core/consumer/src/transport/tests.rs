@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::dialer::connect;
+use super::dial::connect;
 use super::*;
 use crate::address::Address;
 use crate::environment::Environment;

@@ -5,9 +5,13 @@ use std::collections::BTreeMap;
 use cursus_wire::Topic;
 use tokio::time::Instant;
 
-use super::leases::{self, Grant, Holder};
-use super::{activity::Activity, finish_rule::FinishRule, partition::PartitionState};
-use super::{batch_history, buffer, cut_offs, end_offsets, events, loops, manual, poll_state, topics, wakers};
+use super::activity::Activity;
+use super::application::{AckLease, BatchHistory, Grant, Holder, Loops, PollState, Wakers};
+use super::assignment::{CutOffs, PendingAssignment, PendingEvents, Topics};
+use super::buffer::Buffer;
+use super::end_offsets::Ends;
+use super::finish_rule::FinishRule;
+use super::partition::PartitionState;
 use crate::batch::Slice;
 use crate::end_outcome::{self, Remainder};
 use crate::error::{Error, ErrorKind, Result};
@@ -29,24 +33,24 @@ pub(crate) struct Inner {
     pub(crate) stop_deadline: Option<Instant>,
     /// The active leases: records that one iterator, or the handlers, may take without this lock.
     pub(crate) leases: Vec<Grant>,
-    ack_lease: Option<leases::AckLease>,
-    pub(crate) topics: topics::Topics,
-    pub(crate) pending_assignment: manual::PendingAssignment,
-    pub(crate) buffer: buffer::Buffer,
-    pub(crate) polls: poll_state::PollState,
+    ack_lease: Option<AckLease>,
+    pub(crate) topics: Topics,
+    pub(crate) pending_assignment: PendingAssignment,
+    pub(crate) buffer: Buffer,
+    pub(crate) polls: PollState,
     /// The commit mode's rule, which applies outside a run.
     pub(crate) mode_rule: FinishRule,
     /// Set while handlers consume the records.
     pub(crate) run: Option<RunOrder>,
     /// The dead-letter topic of the current run.
     pub(crate) dead_letter_topic: Option<Topic>,
-    pub(crate) batches: batch_history::BatchHistory,
-    pub(crate) ends: end_offsets::Ends,
-    pub(crate) loops: loops::Loops,
-    pub(crate) events: events::PendingEvents,
-    pub(crate) wakers: wakers::Wakers,
+    pub(crate) batches: BatchHistory,
+    pub(crate) ends: Ends,
+    pub(crate) loops: Loops,
+    pub(crate) events: PendingEvents,
+    pub(crate) wakers: Wakers,
     pub(crate) activity: Activity,
-    pub(crate) cut_offs: cut_offs::CutOffs,
+    pub(crate) cut_offs: CutOffs,
 }
 
 impl Inner {
@@ -62,10 +66,10 @@ impl Inner {
             stop_deadline: None,
             leases: Vec::new(),
             ack_lease: None,
-            topics: topics::Topics::new(topic),
+            topics: Topics::new(topic),
             pending_assignment: Default::default(),
-            buffer: buffer::Buffer::new(max_buffered, max_poll_records),
-            polls: poll_state::PollState::new(),
+            buffer: Buffer::new(max_buffered, max_poll_records),
+            polls: PollState::new(),
             mode_rule: FinishRule::of(commit_mode),
             run: None,
             dead_letter_topic: None,
@@ -126,7 +130,7 @@ impl Inner {
             self.revoke_leases(|_| true);
         }
         // This comes second, because the acknowledged records may have been taken through a lease.
-        if let Some(acknowledged) = self.ack_lease.take().and_then(leases::AckLease::revoke) {
+        if let Some(acknowledged) = self.ack_lease.take().and_then(AckLease::revoke) {
             self.finish(&acknowledged);
         }
     }
@@ -173,7 +177,7 @@ impl Inner {
         if matches!(self.rule(), FinishRule::Ack | FinishRule::CommitOrAck)
             && self.buffer.get(&slice.partition).is_some_and(is_usable)
         {
-            self.ack_lease = Some(leases::AckLease::open(slice, index));
+            self.ack_lease = Some(AckLease::open(slice, index));
         }
     }
 

@@ -1,45 +1,27 @@
 //! The delivery state, which one lock protects: the record buffer, progress, topics and pending events.
+//!
+//! `monitor` is the lock, and `inner` combines the parts. Of those, `application` imports `buffer` and `partition`, and
+//! `buffer` imports `partition`.
 
 mod activity;
-mod batch_history;
-mod batch_timer;
-mod budget;
-pub(super) mod buffer;
-mod commits;
-mod cut_offs;
-mod demand;
+mod application;
+mod assignment;
+mod buffer;
 mod end_offsets;
-mod events;
 mod finish_rule;
 mod inner;
-mod leases;
-mod log_end;
-mod loops;
-mod manual;
 mod monitor;
-mod overlap;
 mod partition;
-mod poll_state;
-mod progress;
-mod read_ahead;
-pub(super) mod round_robin;
-mod topics;
-mod usage;
-pub(super) mod wakers;
 
 pub(crate) use activity::Activity;
-pub(super) use batch_history::Span;
+pub use application::{Changed, IteratorState, Lease};
+pub(super) use application::{Grant, Holder, Span, concurrent_use, run_wake_up};
+#[cfg(test)]
+pub(super) use buffer::{Buffer, MAX_TURN, share};
 pub(crate) use buffer::{Counts, Stale};
-pub(crate) use demand::{Demand, Size};
 pub(super) use end_offsets::PartitionEnd;
 pub(super) use finish_rule::FinishRule;
 pub(super) use inner::Inner;
 pub(crate) use inner::RunOrder;
-pub use leases::Lease;
-pub(super) use leases::{Grant, Holder};
-pub use loops::IteratorState;
 pub(super) use monitor::{Config, Monitor};
-pub(crate) use partition::{PartitionSnapshot, PartitionState, Start};
-pub(super) use poll_state::concurrent_use;
-pub(crate) use progress::Progress;
-pub use wakers::Changed;
+pub(crate) use partition::{Demand, PartitionSnapshot, PartitionState, Progress, Size, Start};

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use cursus_wire::Topic;
 use tokio::sync::Notify;
 
+use super::application::{Changed, run_wake_up};
 use super::inner::Inner;
-use super::wakers::{self, Changed};
 use crate::settings::{CommitMode, Spelling};
 
 pub(crate) struct Config {
@@ -102,6 +102,6 @@ impl Monitor {
         self.armed.fetch_sub(callbacks.len(), Ordering::Release);
         // Release the lock first, because a wake-up callback may call into the consumer.
         drop(inner);
-        callbacks.iter().for_each(wakers::run);
+        callbacks.iter().for_each(run_wake_up);
     }
 }

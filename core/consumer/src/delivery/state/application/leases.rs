@@ -1,0 +1,112 @@
+//! Lets a fast loop or handler take and finish consecutive records without the delivery lock.
+//!
+//! A lease is a range of records with an atomic cursor, which the application advances to claim or acknowledge each
+//! record. Locking the delivery state revokes every lease and reports those records to their partition's progress
+//! first, so other callers see the same state as if each had been reported under the lock.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use crate::batch::{FramePart, Record, Slice};
+
+/// The cursor value of a revoked lease. It exceeds every record index, and later failed claims cannot make it overflow.
+const REVOKED: usize = usize::MAX / 2;
+
+#[derive(Debug, Default)]
+struct Cursor {
+    /// The index of the next record to claim, or at least `REVOKED`.
+    next: AtomicUsize,
+    /// How many records had been claimed when the lease was revoked. It is accessed only under the delivery lock.
+    claimed: AtomicUsize,
+}
+
+/// Buffered records that an iterator can take with one atomic operation each. See
+/// [`Driver::lease`](crate::driver::Driver::lease).
+#[derive(Debug, Clone)]
+pub struct Lease {
+    part: FramePart,
+    cursor: Arc<Cursor>,
+}
+
+impl Lease {
+    /// Advances the iterator by one record, and returns that record's index in [`part`](Self::part). Returns `None` if
+    /// the lease is used up or revoked; get the next record from `Driver::try_next_record` then.
+    #[inline]
+    pub fn claim(&self) -> Option<usize> {
+        let index = self.cursor.next.fetch_add(1, Ordering::AcqRel);
+        (index < self.part.len()).then_some(index)
+    }
+
+    /// Returns all records of the lease. A record counts as delivered only once `claim` has returned its index.
+    #[inline]
+    pub fn part(&self) -> &FramePart {
+        &self.part
+    }
+
+    /// Whether both are clones of one lease. Clones share their cursor, so each record is claimed only once.
+    #[inline]
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.cursor, &other.cursor)
+    }
+
+    /// Returns a claimed record. Panics if `index` is out of range.
+    #[inline]
+    pub fn record(&self, index: usize) -> Record {
+        self.part.record(index)
+    }
+
+    /// How many records were claimed from a lease that has been revoked.
+    pub(crate) fn claimed(&self) -> usize {
+        self.cursor.claimed.load(Ordering::Relaxed)
+    }
+}
+
+/// The user of a `Lease`.
+#[derive(Clone, Copy)]
+pub(crate) enum Holder {
+    /// The loop with this iterator id. The records are still in the buffer.
+    Loop(u64),
+    /// A job that calls handlers. The records are queued.
+    Job,
+}
+
+/// The delivery state's handle to a `Lease`, used to revoke it and to learn how many records were taken from it.
+pub(crate) struct Grant {
+    pub(crate) slice: Slice,
+    pub(in crate::delivery::state) holder: Holder,
+    cursor: Arc<Cursor>,
+}
+
+impl Grant {
+    pub(crate) fn new(consumer: u64, holder: Holder, slice: Slice) -> (Self, Lease) {
+        let cursor = Arc::<Cursor>::default();
+        let lease = Lease { part: FramePart::new(consumer, slice.clone()), cursor: cursor.clone() };
+        (Self { slice, holder, cursor }, lease)
+    }
+
+    /// Ends the lease. Returns the records that were taken from it, if there are any.
+    pub(in crate::delivery::state) fn revoke(mut self) -> Option<Slice> {
+        let claimed = self.cursor.next.swap(REVOKED, Ordering::AcqRel).min(self.slice.records.len());
+        self.cursor.claimed.store(claimed, Ordering::Relaxed);
+        self.slice.records.end = self.slice.records.start + claimed;
+        (claimed > 0).then_some(self.slice)
+    }
+}
+
+/// The open `AckCursor` of one frame. The slice starts at the record for which the cursor was opened.
+pub(crate) struct AckLease(Slice);
+
+impl AckLease {
+    /// Lets the application acknowledge the records of the slice's frame in order, from `index` on.
+    pub(in crate::delivery::state) fn open(slice: &Slice, index: usize) -> Self {
+        slice.frame.acks.open(index);
+        Self(slice.with_records(index..index))
+    }
+
+    /// Ends the lease. Returns the records that were acknowledged through it, if there are any.
+    pub(in crate::delivery::state) fn revoke(self) -> Option<Slice> {
+        let Self(mut acknowledged) = self;
+        acknowledged.records.end = acknowledged.frame.acks.close();
+        (!acknowledged.records.is_empty()).then_some(acknowledged)
+    }
+}

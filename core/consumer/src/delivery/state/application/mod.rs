@@ -1,0 +1,22 @@
+//! Owns the state of the application's reads: its polls, loops, leases and wake-ups, and the batches that it received.
+
+mod batch_history;
+mod batch_timer;
+mod leases;
+mod loops;
+mod overlap;
+mod poll_state;
+mod wakers;
+
+pub(super) use batch_history::BatchHistory;
+pub(crate) use batch_history::Span;
+pub(super) use leases::AckLease;
+pub use leases::Lease;
+pub(crate) use leases::{Grant, Holder};
+pub use loops::IteratorState;
+pub(super) use loops::Loops;
+pub(super) use poll_state::PollState;
+pub(crate) use poll_state::concurrent_use;
+pub use wakers::Changed;
+pub(super) use wakers::Wakers;
+pub(crate) use wakers::run_wake_up;

@@ -1,0 +1,223 @@
+//! Tracks the application's polls and handlers, for `max_poll_interval_ms` and for revocations that wait for a poll.
+
+use std::collections::BTreeSet;
+
+use tokio::time::{Duration, Instant};
+
+use super::overlap::{self, Overlap};
+use crate::batch::Slice;
+use crate::error::{Error, ErrorKind, Result};
+use crate::settings::Spelling;
+use crate::types::TopicPartition;
+
+pub(crate) struct PollState {
+    /// A poll with auto-commit is in progress, so a concurrent poll fails.
+    pub(crate) is_exclusive: bool,
+    pub(crate) overlap: Overlap,
+    /// With auto-commit, the partitions of the last poll's records, which the next poll finishes.
+    polled: Vec<TopicPartition>,
+    /// The number of polls, iterators and armed wake-ups that wait for records. They suspend the poll-interval timer.
+    waiting: u32,
+    /// How many of those try to dequeue again whenever they are woken.
+    responsive: u32,
+    /// The waiting polls and iterators were woken as a check, and none has responded. The timer then runs.
+    awaits_response: bool,
+    /// The number of running handlers. While it is above 0, the poll-interval timer runs regardless of `waiting`.
+    handling: usize,
+    /// A rebalance callback of a run is in progress, which counts like a running handler.
+    is_in_run_callback: bool,
+    /// No record has been delivered since the last poll began, so a revocation need not wait for the next poll.
+    is_idle: bool,
+    /// The last attempt of a poll or loop to dequeue records returned none.
+    pub(crate) found_nothing: bool,
+    /// The partitions whose revocation waits for the next poll, because the application may still be processing their
+    /// records.
+    awaited: BTreeSet<TopicPartition>,
+    /// No poll, loop or run has begun since `assign`, so the application may still choose its start offsets.
+    is_positioning: bool,
+    last_activity: Instant,
+    /// The number of the application's calls that wait for a broker, and since when there has been one.
+    pauses: Option<(u32, Instant)>,
+    /// Why the last run failed. The next poll, loop or run clears it.
+    pub(crate) failed_run: Option<String>,
+}
+
+impl PollState {
+    pub(in crate::delivery::state) fn new() -> Self {
+        let (awaited, last_activity) = (BTreeSet::new(), Instant::now());
+        Self {
+            is_exclusive: false,
+            overlap: Overlap::default(),
+            polled: Vec::new(),
+            waiting: 0,
+            responsive: 0,
+            awaits_response: false,
+            handling: 0,
+            is_in_run_callback: false,
+            is_idle: false,
+            found_nothing: false,
+            awaited,
+            is_positioning: false,
+            last_activity,
+            pauses: None,
+            failed_run: None,
+        }
+    }
+
+    pub(crate) fn set_polled(&mut self, slices: &[Slice]) {
+        self.polled.extend(slices.iter().map(|slice| slice.partition.clone()));
+    }
+
+    pub(in crate::delivery::state) fn take_polled(&mut self) -> impl Iterator<Item = TopicPartition> {
+        self.polled.drain(..)
+    }
+
+    pub(crate) fn check_not_polling(&self, spelling: Spelling) -> Result<()> {
+        if self.is_exclusive {
+            Err(concurrent_use("another poll of this consumer is in progress", spelling))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(crate) fn restart_timer(&mut self) -> Instant {
+        self.last_activity = Instant::now();
+        self.last_activity
+    }
+
+    /// The time since the last poll, or `None` while the timer is suspended.
+    pub(crate) fn elapsed(&self) -> Option<Duration> {
+        let until = self.pauses.map_or_else(Instant::now, |(_, since)| since);
+        let is_running = self.waiting == 0 || self.is_handling() || self.awaits_response;
+        is_running.then(|| until.duration_since(self.last_activity))
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.waiting > 0
+    }
+
+    /// Starts the timer if only responsive waits suspend it. The caller must then wake them.
+    pub(crate) fn expect_response(&mut self) {
+        if self.responsive > 0 && self.responsive == self.waiting && !self.awaits_response {
+            self.awaits_response = true;
+            self.restart_timer();
+        }
+    }
+
+    /// Records an attempt to dequeue.
+    pub(crate) fn on_response(&mut self) {
+        self.awaits_response = false;
+    }
+
+    pub(crate) fn pause_timer(&mut self) {
+        self.pauses.get_or_insert((0, Instant::now())).0 += 1;
+    }
+
+    /// The timer continues where it was paused. If it restarted, another thread's commits would hide a stuck loop.
+    pub(crate) fn resume_timer(&mut self) {
+        match self.pauses.take() {
+            Some((1, since)) => self.last_activity += since.max(self.last_activity).elapsed(),
+            pauses => self.pauses = pauses.map(|(count, since)| (count - 1, since)),
+        }
+    }
+
+    /// Records the start of a poll. Returns true if a revocation or a start offset was waiting for it.
+    pub(crate) fn on_poll(&mut self) -> bool {
+        self.on_response();
+        self.is_idle = true;
+        self.failed_run = None;
+        let was_positioning = std::mem::take(&mut self.is_positioning);
+        !std::mem::take(&mut self.awaited).is_empty() || was_positioning
+    }
+
+    pub(crate) fn on_manual_assignment(&mut self) {
+        self.is_positioning = self.waiting == 0;
+    }
+
+    pub(crate) fn is_positioning(&self) -> bool {
+        self.is_positioning
+    }
+
+    pub(crate) fn on_records(&mut self) {
+        self.is_idle = false;
+        self.found_nothing = false;
+    }
+
+    /// Like [`on_poll`](Self::on_poll), and suspends the timer until [`end_wait`](Self::end_wait).
+    pub(crate) fn begin_wait(&mut self) -> bool {
+        self.waiting += 1;
+        self.on_poll()
+    }
+
+    pub(crate) fn begin_responsive_wait(&mut self) -> bool {
+        self.responsive += 1;
+        self.begin_wait()
+    }
+
+    pub(crate) fn end_responsive_wait(&mut self) {
+        self.responsive -= 1;
+        self.end_wait();
+    }
+
+    pub(crate) fn end_wait(&mut self) {
+        self.waiting -= 1;
+        self.on_response();
+        if !self.is_handling() {
+            self.restart_timer();
+        }
+    }
+
+    /// Records the number of running handlers. The poll-interval timer restarts when the first starts, and whenever one
+    /// returns.
+    pub(crate) fn set_running(&mut self, count: usize, has_returned: bool, now: Instant) {
+        if !self.is_handling() || has_returned {
+            self.last_activity = now;
+        }
+        self.handling = count;
+    }
+
+    pub(crate) fn begin_run_callback(&mut self) {
+        if !self.is_handling() {
+            self.restart_timer();
+        }
+        self.is_in_run_callback = true;
+    }
+
+    pub(crate) fn end_run_callback(&mut self) {
+        self.is_in_run_callback = false;
+    }
+
+    fn is_handling(&self) -> bool {
+        self.handling > 0 || self.is_in_run_callback
+    }
+
+    pub(crate) fn is_awaited(&self) -> bool {
+        !self.awaited.is_empty()
+    }
+
+    /// Delays a partition's revocation until the next poll, if the application is processing the result of the last one.
+    pub(crate) fn await_next_poll(&mut self, partition: &TopicPartition) {
+        if !self.is_idle {
+            self.awaited.insert(partition.clone());
+        }
+    }
+
+    pub(crate) fn is_awaited_for(&self, partition: &TopicPartition) -> bool {
+        self.awaited.contains(partition)
+    }
+
+    pub(in crate::delivery::state) fn forget(&mut self, which: impl Fn(&TopicPartition) -> bool) {
+        self.awaited.retain(|partition| !which(partition));
+    }
+}
+
+#[cold]
+pub(crate) fn concurrent_use(condition: &str, spelling: Spelling) -> Error {
+    let setting = spelling.spell("enable_auto_commit");
+    let message = format!(
+        "{condition}: with {setting} each poll marks the previous records as processed, so polls can't overlap. \
+         {}",
+        overlap::remedy(spelling)
+    );
+    Error::new(ErrorKind::InvalidState, message)
+}

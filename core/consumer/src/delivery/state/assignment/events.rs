@@ -1,0 +1,187 @@
+//! The assignment changes that the application has not seen yet: errors for the next poll, and events for callbacks.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use crate::error::Error;
+use crate::types::{Rebalance, TopicPartition};
+
+#[derive(Default)]
+pub(crate) struct PendingEvents {
+    /// The partitions whose assignment has ended, to be named in the next rebalancing error.
+    stale: BTreeSet<TopicPartition>,
+    is_urgent: bool,
+    /// The error for an exceeded `max_poll_interval_ms`, which the next poll returns.
+    timeout: Option<Error>,
+    /// The assignments and revocations that wait for their callbacks. No record is delivered until the callbacks have
+    /// been given all of them.
+    rebalances: VecDeque<Rebalance>,
+    /// The partitions that were removed before their revocation callback started. That callback reports them as lost.
+    lost: BTreeSet<TopicPartition>,
+    has_callbacks: bool,
+    has_assignment_callback: bool,
+    has_had_assignment: bool,
+    is_in_callback: bool,
+    /// The partitions of the assignment callback that is running.
+    assigning: BTreeSet<TopicPartition>,
+}
+
+impl PendingEvents {
+    pub(crate) fn stale(&self) -> &BTreeSet<TopicPartition> {
+        &self.stale
+    }
+
+    pub(crate) fn add_stale(&mut self, partition: &TopicPartition) {
+        self.stale.insert(partition.clone());
+    }
+
+    pub(crate) fn take_stale(&mut self) -> BTreeSet<TopicPartition> {
+        self.is_urgent = false;
+        std::mem::take(&mut self.stale)
+    }
+
+    /// Makes the next poll return the pending rebalancing error without waiting for other revocations. Call it when a
+    /// commit or seek fails with an error that tells the application to poll.
+    pub(crate) fn mark_urgent(&mut self) {
+        self.is_urgent = !self.stale.is_empty();
+    }
+
+    pub(in crate::delivery::state) fn is_urgent(&self) -> bool {
+        self.is_urgent
+    }
+
+    /// Replaces the pending rebalancing and poll-timeout errors with one poll-timeout error that names all their
+    /// partitions.
+    pub(crate) fn set_timeout(&mut self, error: impl FnOnce(Vec<TopicPartition>) -> Error) {
+        let mut stale = self.take_stale();
+        stale.extend(self.timeout.iter().flat_map(Error::stale).cloned());
+        self.timeout = Some(error(stale.into_iter().collect()));
+    }
+
+    pub(crate) fn has_timeout(&self) -> bool {
+        self.timeout.is_some()
+    }
+
+    pub(crate) fn take_timeout(&mut self) -> Option<Error> {
+        self.timeout.take()
+    }
+
+    pub(crate) fn enable_callbacks(&mut self) {
+        self.has_callbacks = true;
+    }
+
+    /// Returns true if this is the first assignment callback, and an assignment has preceded it.
+    pub(crate) fn enable_assignment_callback(&mut self) -> bool {
+        self.enable_callbacks();
+        !std::mem::replace(&mut self.has_assignment_callback, true) && self.has_had_assignment
+    }
+
+    /// The partitions whose assignment callback is queued.
+    pub(crate) fn queued_assignments(&self) -> BTreeSet<&TopicPartition> {
+        let assignments = self.rebalances.iter().filter_map(|event| match event {
+            Rebalance::Assigned(partitions) => Some(partitions),
+            Rebalance::Revoked(_) => None,
+        });
+        assignments.flatten().collect()
+    }
+
+    pub(crate) fn are_enabled(&self) -> bool {
+        self.has_callbacks
+    }
+
+    /// Whether a callback is queued or running.
+    pub(crate) fn has_callback(&self) -> bool {
+        self.is_in_callback || !self.rebalances.is_empty()
+    }
+
+    pub(crate) fn peek(&self) -> Option<&Rebalance> {
+        self.rebalances.front()
+    }
+
+    /// Marks these partitions as lost (removed without a chance to commit) if their revocation callback is still
+    /// queued.
+    pub(crate) fn mark_lost(&mut self, is_lost: impl Fn(&TopicPartition) -> bool) {
+        for event in &self.rebalances {
+            if let Rebalance::Revoked(partitions) = event {
+                self.lost.extend(partitions.iter().filter(|partition| is_lost(partition)).cloned());
+            }
+        }
+    }
+
+    /// Dequeues the next event for a callback, and returns whether its partitions were lost. A revocation with both
+    /// lost and gracefully revoked partitions is split into two events, the lost ones first.
+    pub(crate) fn begin_callback(&mut self) -> Option<(Rebalance, bool)> {
+        let event = self.rebalances.pop_front().inspect(|_| self.is_in_callback = true)?;
+        let partitions = match event {
+            Rebalance::Revoked(partitions) => partitions,
+            Rebalance::Assigned(ref partitions) => {
+                self.assigning = partitions.iter().cloned().collect();
+                return Some((event, false));
+            }
+        };
+        let (lost, revoked): (Vec<_>, Vec<_>) = partitions.into_iter().partition(|name| self.lost.contains(name));
+        if lost.is_empty() {
+            return Some((Rebalance::Revoked(revoked), false));
+        }
+        if !revoked.is_empty() {
+            self.rebalances.push_front(Rebalance::Revoked(revoked));
+        }
+        Some((Rebalance::Revoked(lost), true))
+    }
+
+    pub(crate) fn end_callback(&mut self, unhandled: Option<Rebalance>) {
+        self.is_in_callback = false;
+        self.assigning.clear();
+        unhandled.into_iter().for_each(|event| self.rebalances.push_front(event));
+        let lost = std::mem::take(&mut self.lost);
+        self.mark_lost(|partition| lost.contains(partition));
+    }
+
+    pub(crate) fn is_in_callback(&self) -> bool {
+        self.is_in_callback
+    }
+
+    /// Whether the running callback is for an assignment of this partition that has ended meanwhile.
+    pub(crate) fn is_callback_outdated(&self, partition: &TopicPartition) -> bool {
+        let revokes = |event: &Rebalance| matches!(event, Rebalance::Revoked(revoked) if revoked.contains(partition));
+        self.assigning.contains(partition) && self.rebalances.iter().any(revokes)
+    }
+
+    /// Queues an event if rebalance callbacks are enabled. If the last queued event is of the same kind, the two are
+    /// merged.
+    pub(crate) fn push(&mut self, rebalance: Rebalance) {
+        self.has_had_assignment |= matches!(rebalance, Rebalance::Assigned(_));
+        if !self.has_callbacks {
+            return;
+        }
+        match (self.rebalances.back_mut(), rebalance) {
+            (Some(Rebalance::Revoked(queued)), Rebalance::Revoked(more))
+            | (Some(Rebalance::Assigned(queued)), Rebalance::Assigned(more)) => queued.extend(more),
+            (_, rebalance) => self.rebalances.push_back(rebalance),
+        }
+    }
+
+    /// Whether a revocation callback for any of these partitions is queued or may be running.
+    pub(crate) fn has_revocation(&self, revoked: &BTreeSet<TopicPartition>) -> bool {
+        let overlaps = |rebalance: &Rebalance| match rebalance {
+            Rebalance::Revoked(partitions) => partitions.iter().any(|partition| revoked.contains(partition)),
+            Rebalance::Assigned(_) => false,
+        };
+        !revoked.is_empty() && (self.is_in_callback || self.rebalances.iter().any(overlaps))
+    }
+
+    /// Drops the queued assignment events, and removes their partitions from later revocation events, because no
+    /// callback has seen those partitions assigned.
+    pub(crate) fn drop_unseen_assignments(&mut self) {
+        let mut unseen = BTreeSet::new();
+        self.rebalances.retain_mut(|rebalance| match rebalance {
+            Rebalance::Assigned(partitions) => {
+                unseen.extend(partitions.drain(..));
+                false
+            }
+            Rebalance::Revoked(partitions) => {
+                partitions.retain(|partition| !unseen.remove(partition));
+                !partitions.is_empty()
+            }
+        });
+    }
+}

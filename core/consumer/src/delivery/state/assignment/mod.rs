@@ -1,0 +1,11 @@
+//! Owns the subscribed topics, the state of their assignments, and the changes that the application has yet to see.
+
+mod cut_offs;
+mod events;
+mod manual;
+mod topics;
+
+pub(super) use cut_offs::CutOffs;
+pub(super) use events::PendingEvents;
+pub(super) use manual::PendingAssignment;
+pub(super) use topics::Topics;

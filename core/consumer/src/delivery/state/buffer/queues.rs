@@ -1,0 +1,496 @@
+//! The record queues of the assigned partitions. Keeps them consistent with the delivery order and the memory budget.
+
+use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use cursus_wire::{RecordBatch, Topic};
+use tokio::{sync::oneshot, time::Instant};
+
+use super::budget::Budget;
+use super::round_robin::{MAX_TURN, RoundRobin};
+use crate::batch::{AssignmentEpoch, Frame, Slice};
+use crate::delivery::state::end_offsets::PartitionEnd;
+use crate::delivery::state::finish_rule::FinishRule;
+use crate::delivery::state::partition::{Demand, PartitionState, Size, Start};
+use crate::types::TopicPartition;
+
+/// The fetcher must stop, because its partition was revoked or repositioned, or its buffered records were discarded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Stale;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Counts {
+    pub(crate) records: u64,
+    /// The number of fetched records that were discarded because they were below the fetch position.
+    pub(crate) dropped: u64,
+    /// The number of offsets that fetches passed over because the broker returned no record for them.
+    pub(crate) skipped: u64,
+    pub(crate) buffered_bytes: u64,
+    pub(crate) held_bytes: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Buffer {
+    partitions: BTreeMap<TopicPartition, PartitionState>,
+    last_epoch: u64,
+    /// A change counter, which tells the handler scheduler when to look at the partitions again. It increases when a
+    /// partition is added, removed, revoked, repositioned, paused or resumed.
+    version: u64,
+    order: RoundRobin,
+    /// The partitions that the handler scheduler has yet to look at, usually because records have arrived.
+    pub(crate) changed: BTreeSet<AssignmentEpoch>,
+    pub(crate) budget: Budget,
+    counts: Counts,
+    /// The size of the frames that the application still references.
+    held: Arc<AtomicU64>,
+}
+
+/// Gives read-only access to the map of assigned partitions.
+impl std::ops::Deref for Buffer {
+    type Target = BTreeMap<TopicPartition, PartitionState>;
+    fn deref(&self) -> &Self::Target {
+        &self.partitions
+    }
+}
+
+impl Buffer {
+    pub(crate) fn new(limit: u64, max_poll_records: usize) -> Self {
+        let turn = max_poll_records.min(MAX_TURN);
+        Self { budget: Budget::new(limit, turn), order: RoundRobin::new(turn), ..Self::default() }
+    }
+
+    pub(crate) fn counts(&self) -> Counts {
+        Counts { buffered_bytes: self.budget.buffered(), held_bytes: self.held.load(Ordering::Relaxed), ..self.counts }
+    }
+
+    pub(crate) fn get_mut(&mut self, partition: &TopicPartition) -> Option<&mut PartitionState> {
+        self.partitions.get_mut(partition)
+    }
+
+    /// Returns the partition if it still has this assignment epoch.
+    pub(crate) fn current(
+        &mut self,
+        partition: &TopicPartition,
+        epoch: AssignmentEpoch,
+    ) -> Option<&mut PartitionState> {
+        self.partitions.get_mut(partition).filter(|state| state.epoch == epoch)
+    }
+
+    /// Iterates over the partitions of one topic, or of all.
+    pub(crate) fn iter_mut(
+        &mut self,
+        topic: Option<&Topic>,
+    ) -> btree_map::RangeMut<'_, TopicPartition, PartitionState> {
+        match topic {
+            Some(topic) => self.partitions.range_mut(TopicPartition::all_of(topic)),
+            None => self.partitions.range_mut(..),
+        }
+    }
+
+    pub(crate) fn insert(&mut self, partition: &TopicPartition, start: Start, end: Option<u64>) {
+        self.last_epoch += 1;
+        self.version += 1;
+        let mut state = PartitionState::new(AssignmentEpoch(self.last_epoch), start);
+        state.end = end.map(PartitionEnd::new);
+        self.partitions.insert(partition.clone(), state);
+        self.budget.read_ahead.partitions = self.partitions.len();
+    }
+
+    pub(in crate::delivery::state) fn remove(
+        &mut self,
+        which: impl Fn(&TopicPartition, &PartitionState) -> bool,
+    ) -> BTreeMap<TopicPartition, PartitionState> {
+        self.version += 1;
+        let mut removed: BTreeMap<_, _> = self.partitions.extract_if(.., |name, state| which(name, state)).collect();
+        for state in removed.values_mut() {
+            self.changed.remove(&state.epoch);
+            clear_queue(state, &mut self.budget);
+            state.deferred.clear();
+        }
+        self.budget.read_ahead.partitions = self.partitions.len();
+        self.order.retain(|partition| !removed.contains_key(partition));
+        removed
+    }
+
+    /// Marks partitions as being revoked and discards their records. Returns those that were not marked yet.
+    pub(in crate::delivery::state) fn stop(&mut self, which: impl Fn(&TopicPartition) -> bool) -> Vec<TopicPartition> {
+        self.version += 1;
+        let mut stopped = Vec::new();
+        for (partition, state) in self.partitions.iter_mut().filter(|(name, state)| which(name) && !state.revoking) {
+            state.revoking = true;
+            discard_prefetched(state, &mut self.budget);
+            state.deferred.clear();
+            stopped.push(partition.clone());
+        }
+        self.order.retain(|partition| !which(partition));
+        stopped
+    }
+
+    /// Discards all records and fails the waiting fetchers. Offsets remain for the final commit.
+    pub(crate) fn seal(&mut self) {
+        self.order.retain(|_| false);
+        for state in self.partitions.values_mut() {
+            clear_queue(state, &mut self.budget);
+            state.deferred.clear();
+        }
+        self.budget.reject_waiters();
+    }
+
+    pub(in crate::delivery::state) fn has_records(&self) -> bool {
+        !self.order.is_empty()
+    }
+
+    pub(crate) fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Records when a partition's revocation ends even if records are unfinished.
+    pub(crate) fn set_release_time(&mut self, partition: &TopicPartition, time: Instant) {
+        if let Some(state) = self.partitions.get_mut(partition).filter(|state| state.revoking) {
+            state.release_at = Some(state.release_at.map_or(time, |earlier| earlier.min(time)));
+            self.version += 1;
+        }
+    }
+
+    /// Marks all partitions as no longer held by handlers, so that the scheduler cancels the running handler calls
+    /// instead of waiting for them.
+    pub(crate) fn release_from_handlers(&mut self) {
+        self.version += 1;
+        self.partitions.values_mut().for_each(|state| state.is_held = false);
+    }
+
+    /// The partitions that have records and are not paused.
+    pub(crate) fn deliverable(&self) -> impl Iterator<Item = &PartitionState> {
+        self.order.iter().map(|partition| &self.partitions[partition])
+    }
+
+    /// Makes a partition the next to deliver. Returns false if it has nothing to deliver.
+    pub(crate) fn select(&mut self, partition: &TopicPartition) -> bool {
+        let has_records = self.partitions.get(partition).is_some_and(|it| !it.is_parked() && !it.queue.is_empty());
+        if has_records {
+            self.order.put_first(partition);
+        }
+        has_records
+    }
+
+    /// Returns up to `max` of the records that [`pop`](Self::pop) would return, without removing them. Excludes the
+    /// last record of a fetch response, because dequeuing that one may have to start the next fetch.
+    pub(crate) fn peek(&mut self, max: usize) -> Option<Slice> {
+        let (partition, limit) = self.order.next()?;
+        let front = self.partitions.get(partition)?.queue.front()?;
+        let count = (front.records.len() - 1).min(max).min(limit);
+        (count > 0).then(|| Slice { records: front.records.start..front.records.start + count, ..front.clone() })
+    }
+
+    /// Buffers a fetched batch, except for records below the fetch position and those that the application has
+    /// skipped. Returns the next offset to fetch, and whether to wake waiting polls.
+    pub(crate) fn push(
+        &mut self,
+        partition: &TopicPartition,
+        epoch: AssignmentEpoch,
+        fetch_epoch: u64,
+        batch: RecordBatch,
+    ) -> Result<(u64, bool), Stale> {
+        let state = self.partitions.get_mut(partition);
+        let state = state.filter(|state| (state.epoch, state.fetch_epoch) == (epoch, fetch_epoch)).ok_or(Stale)?;
+        state.usage.last_response_bytes = Some(batch.frame().len() as u64);
+        let records = batch.position_of(state.fetched)..batch.len();
+        self.counts.dropped += records.start as u64;
+        let records = match &mut state.end {
+            Some(end) => end.trim(&batch, records, state.fetched),
+            None => records,
+        };
+        if records.is_empty() {
+            return Ok((state.fetched, state.is_fetched_to_end()));
+        }
+        let next = batch.offset(records.end - 1) + 1;
+        self.counts.skipped += (next - state.fetched) - records.len() as u64;
+        if state.fetched < state.progress.dequeued_end() {
+            // These records were put back and then evicted. Compaction may have removed some of them since.
+            let mut expected = state.fetched;
+            for offset in records.map(|i| batch.offset(i)) {
+                state.progress.forget_deleted(expected..offset);
+                expected = offset + 1;
+            }
+        }
+        let wanted = state.progress.unskipped(&(state.fetched..next));
+        state.fetched = next;
+        state.log_end.on_records(next);
+        let frame = Arc::new(Frame::new(batch, Arc::clone(&self.held)));
+        let seek_epoch = state.progress.seek_epoch();
+        for offsets in wanted {
+            let records = frame.batch.position_of(offsets.start)..frame.batch.position_of(offsets.end);
+            if records.is_empty() {
+                continue;
+            }
+            let slice = Slice { partition: partition.clone(), epoch, seek_epoch, frame: frame.clone(), records };
+            self.budget.add(state, share(&slice));
+            if !state.is_parked() && state.queue.is_empty() {
+                self.order.add(partition);
+            }
+            state.queue.push_back(slice);
+        }
+        self.changed.insert(epoch);
+        Ok((state.fetched, !state.is_parked()))
+    }
+
+    /// How many of the records that `pop` would return next fit into `bytes`. `None` if there is nothing to deliver.
+    pub(crate) fn count_within(&mut self, bytes: usize) -> Option<usize> {
+        let front = self.partitions.get(self.order.next()?.0)?.queue.front()?;
+        Some(front.frame.batch.count_within(front.records.clone(), bytes))
+    }
+
+    /// Dequeues up to `max` records, all from one fetch response, of the partition whose turn it is, and reports them
+    /// to its progress. Every record leaves the buffer here. It counts as delivered, unless it waits for a handler.
+    pub(crate) fn pop(&mut self, max: usize, rule: FinishRule, now: Instant) -> Option<Slice> {
+        let (partition, limit) = self.order.next()?;
+        // Handlers choose the partition themselves, so short polls do not shorten their turns.
+        let limit = if rule == FinishRule::Handler { limit.max(MAX_TURN) } else { limit };
+        let state = self.partitions.get_mut(partition)?;
+        let front = state.queue.front_mut()?;
+        let count = front.records.len().min(max).min(limit);
+        if count == 0 {
+            return None;
+        }
+        let mut slice = front.clone();
+        slice.records.end = slice.records.start + count;
+        front.records.start += count;
+        let is_frame_done = front.records.is_empty();
+        if is_frame_done {
+            state.queue.pop_front();
+        }
+        self.order.advance(count, state.queue.is_empty());
+        // Handlers work through a frame of every partition at once, so their frames count whole until they are done.
+        let bytes = share(&slice);
+        state.retained += bytes;
+        if is_frame_done || rule != FinishRule::Handler {
+            release_retained(state, &mut self.budget);
+        }
+        self.counts.records += count as u64;
+        self.budget.read_ahead.on_taken(&mut state.usage, count as u64, bytes);
+        if state.buffered == 0 {
+            self.budget.mark_starved(&slice.partition);
+        }
+        self.budget.review_deferred(state);
+        if rule == FinishRule::Handler {
+            slice.offset_runs().for_each(|offsets| state.progress.enqueue(offsets));
+        } else if rule.allows_any_order() {
+            slice.offset_runs().for_each(|offsets| state.progress.deliver(offsets, now));
+        } else {
+            // Finishing a record finishes all earlier offsets, so gaps need not be found.
+            state.progress.deliver(slice.offsets(), now);
+        }
+        Some(slice)
+    }
+
+    /// Marks the open records of a delivered slice as undelivered, except those that a seek or `nack` has replaced.
+    /// Returns the part of the slice that may have such records.
+    pub(crate) fn undeliver(&mut self, slice: &Slice) -> Option<Slice> {
+        let state = self.partitions.get_mut(&slice.partition)?;
+        let slice = state.valid_part(slice).filter(|slice| slice.first_offset() >= state.progress.start())?;
+        slice.offset_runs().for_each(|offsets| state.progress.put_back(offsets));
+        Some(slice)
+    }
+
+    /// Puts the unfinished records of a delivered slice back into their queue.
+    pub(crate) fn requeue(&mut self, slice: &Slice) {
+        let Some(mut slice) = self.undeliver(slice) else { return };
+        let state = &self.partitions[&slice.partition];
+        if !state.is_source_of(&slice) {
+            // A `nack` has voided later records of this frame, so these must not share its ack cursor with them.
+            slice = Slice { seek_epoch: state.progress.seek_epoch(), ..slice.detach() };
+        }
+        // Another thread may have requeued these records too, and after an eviction they may be fetched again anyway.
+        let is_missing = |offset| state.progress.is_queued(offset) && !state.will_deliver(offset);
+        let missing: Vec<_> = slice.records.clone().filter(|i| is_missing(slice.frame.batch.offset(*i))).collect();
+        for run in missing.chunk_by(|a, b| a + 1 == *b).rev() {
+            self.insert_in_order(slice.with_records(run[0]..run[0] + run.len()));
+        }
+    }
+
+    fn insert_in_order(&mut self, slice: Slice) {
+        let Some(state) = self.partitions.get_mut(&slice.partition) else { return };
+        self.counts.records = self.counts.records.saturating_sub(slice.records.len() as u64);
+        if state.revoking {
+            // The partition's next owner will fetch these records.
+            return;
+        }
+        if !state.is_parked() {
+            self.order.put_first(&slice.partition);
+        }
+        self.budget.add(state, share(&slice));
+        let at = state.queue.partition_point(|other| other.next_offset() <= slice.first_offset());
+        state.queue.insert(at, slice);
+        self.changed.insert(state.epoch);
+    }
+
+    /// Changes a partition's `paused`, `throttled` or `suspended` flag. Returns its assignment epoch if evicted records
+    /// must now be fetched again.
+    pub(crate) fn set_flag(
+        &mut self,
+        partition: &TopicPartition,
+        set: impl FnOnce(&mut PartitionState),
+    ) -> Option<AssignmentEpoch> {
+        let state = self.partitions.get_mut(partition)?;
+        let (was_parked, bytes) = (state.is_parked(), state.buffered);
+        self.budget.subtract(state, bytes);
+        let before = (state.paused, state.suspended);
+        set(state);
+        if (state.paused, state.suspended) != before {
+            self.version += 1;
+            state.pause_changed_at = Some(Instant::now());
+        }
+        self.budget.add(state, bytes);
+        match (was_parked, state.is_parked()) {
+            (false, true) => self.order.remove(partition),
+            (true, false) if !state.queue.is_empty() => self.order.add(partition),
+            _ => {}
+        }
+        if !state.is_parked() {
+            self.budget.review_deferred(state);
+        }
+        (!state.is_parked() && std::mem::take(&mut state.evicted)).then_some(state.epoch)
+    }
+
+    /// Sets a partition's position and discards its buffered records. Returns `None` if the partition is not assigned.
+    pub(in crate::delivery::state) fn seek(
+        &mut self,
+        partition: &TopicPartition,
+        offset: u64,
+    ) -> Option<&mut PartitionState> {
+        self.reposition(partition, |state| {
+            state.commits.on_seek();
+            state.progress.seek(offset);
+        })
+    }
+
+    /// Like a seek backwards, except that the records before `offset` still count as delivered.
+    pub(crate) fn rewind(&mut self, partition: &TopicPartition, offset: u64) -> Option<&mut PartitionState> {
+        self.reposition(partition, |state| {
+            state.commits.on_rewind(offset);
+            state.progress.rewind(offset);
+        })
+    }
+
+    /// Skips the records of a slice, so that they are not delivered again. The partition's fetcher must restart.
+    pub(crate) fn skip(&mut self, slice: &Slice) {
+        self.reposition(&slice.partition, |state| {
+            slice.record_offsets().for_each(|offset| state.progress.skip(offset));
+        });
+    }
+
+    /// Changes a partition's progress, and discards its buffered records so that fetching restarts at the position.
+    fn reposition(
+        &mut self,
+        partition: &TopicPartition,
+        change: impl FnOnce(&mut PartitionState),
+    ) -> Option<&mut PartitionState> {
+        let state = self.partitions.get_mut(partition)?;
+        self.version += 1;
+        change(state);
+        state.evicted = false;
+        state.usage.on_seek();
+        discard_prefetched(state, &mut self.budget);
+        state.fetched = state.progress.position();
+        state.deferred.clear();
+        self.order.remove(partition);
+        Some(state)
+    }
+
+    /// Moves a partition's position forward to `offset`, and discards the buffered records below it. Returns true if
+    /// `offset` is beyond the fetched records, so that the fetcher must restart there.
+    pub(crate) fn skip_to(&mut self, partition: &TopicPartition, offset: u64) -> bool {
+        let Some(state) = self.partitions.get_mut(partition) else { return false };
+        state.progress.advance_to(offset);
+        self.changed.insert(state.epoch);
+        release_retained(state, &mut self.budget);
+        while let Some(front) = state.queue.front_mut() {
+            let bytes = share(front);
+            front.records.start = front.frame.batch.position_of(offset).clamp(front.records.start, front.records.end);
+            let left = if front.records.is_empty() { 0 } else { share(front) };
+            self.budget.subtract(state, bytes - left);
+            if left > 0 {
+                break;
+            }
+            state.queue.pop_front();
+        }
+        if state.buffered == 0 {
+            self.budget.mark_starved(partition);
+        }
+        let (empty, beyond) = (state.queue.is_empty(), state.fetched < offset);
+        if beyond {
+            state.fetched = offset;
+            state.fetch_epoch += 1;
+        }
+        if empty {
+            self.order.remove(partition);
+        }
+        self.budget.review_deferred(state);
+        beyond
+    }
+
+    /// Asks for memory for a partition's fetcher. The channel fires once it has been reserved.
+    pub(crate) fn request(&mut self, partition: &TopicPartition, demand: Demand) -> Option<oneshot::Receiver<Size>> {
+        let granted = self.budget.request(partition, self.partitions.get_mut(partition)?, demand);
+        self.grant();
+        Some(granted)
+    }
+
+    /// Lifts the partitions' limits on read-ahead until the next record is taken, so that an iterator's batch can fill.
+    pub(crate) fn fill_batch(&mut self) {
+        if !std::mem::replace(&mut self.budget.read_ahead.is_batch_filling, true) {
+            for state in self.partitions.values_mut().filter(|state| !state.is_parked()) {
+                self.budget.review_deferred(state);
+            }
+            self.grant();
+        }
+    }
+
+    /// Grants memory to waiting fetchers, evicting the records of paused partitions if necessary.
+    pub(crate) fn grant(&mut self) {
+        while self.budget.grant(&mut self.partitions).is_some_and(|bytes| self.evict_for(bytes)) {}
+    }
+
+    /// Discards the buffered records of the largest parked partition, if `bytes` that have to wait depend on that.
+    /// Returns true if it did.
+    pub(crate) fn evict_for(&mut self, bytes: u64) -> bool {
+        // While all partitions are parked, the application could not take the records that would get the memory.
+        if !self.budget.must_evict_for(bytes) || self.partitions.values().all(PartitionState::is_parked) {
+            return false;
+        }
+        let parked = self.partitions.values_mut().filter(|state| state.is_parked() && !state.queue.is_empty());
+        let Some(state) = parked.max_by_key(|state| state.buffered) else { return false };
+        state.evicted = true;
+        discard_prefetched(state, &mut self.budget);
+        true
+    }
+}
+
+fn release_retained(state: &mut PartitionState, budget: &mut Budget) {
+    let bytes = std::mem::take(&mut state.retained);
+    budget.subtract(state, bytes);
+}
+
+fn clear_queue(state: &mut PartitionState, budget: &mut Budget) {
+    state.retained = 0;
+    let bytes = state.buffered;
+    budget.subtract(state, bytes);
+    state.queue.clear();
+}
+
+/// Discards a partition's buffered records and invalidates its fetch in flight, so that fetching restarts at the first
+/// of those records.
+fn discard_prefetched(state: &mut PartitionState, budget: &mut Budget) {
+    state.fetched = state.queue.front().map_or(state.fetched, Slice::first_offset);
+    clear_queue(state, budget);
+    state.fetch_epoch += 1;
+}
+
+/// The bytes that a slice counts against the memory budget: its share of the fetched frame, in proportion to its number
+/// of records. The shares of all slices of a frame add up to exactly the frame's size.
+pub(crate) fn share(slice: &Slice) -> u64 {
+    let (bytes, all) = (slice.frame.bytes(), slice.frame.batch.len() as u64);
+    let from = |index: usize| bytes * (all - index as u64) / all;
+    from(slice.records.start) - from(slice.records.end)
+}

@@ -1,0 +1,14 @@
+//! Owns the state of one assigned partition: its progress, its commits, its log's bounds and its demand for memory.
+
+mod commits;
+mod demand;
+mod log_end;
+mod progress;
+mod state;
+mod usage;
+
+pub(super) use demand::Waiter;
+pub(crate) use demand::{Demand, Size};
+pub(crate) use progress::Progress;
+pub(crate) use state::{PartitionSnapshot, PartitionState, Start};
+pub(super) use usage::Usage;

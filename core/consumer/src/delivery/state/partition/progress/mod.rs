@@ -1,0 +1,392 @@
+//! A partition's progress: which records the application has, which it has finished, and since when.
+//!
+//! A record that has left the buffer is *queued* (waiting for a handler, or put back), *open* (delivered to the
+//! application) or finished. Only the first two are stored, so offsets without a record never block a commit. The
+//! position, the offset to commit and the work that a stop or revocation waits for are all derived from them.
+
+mod ranges;
+
+use std::ops::Range;
+
+use tokio::time::{Duration, Instant};
+
+use ranges::Ranges;
+
+/// The most open ranges to track. Every control record adds one, so they would grow without limit if the application
+/// never finished a record.
+const MAX_RANGES: usize = 65_536;
+
+/// Deliveries share one timestamp if they are closer in time than this, or than 1/64 of the first open record's age.
+/// Adjacent ranges then merge, so their number grows only with the logarithm of that age.
+const RESOLUTION: Duration = Duration::from_millis(10);
+
+/// How many entries of `Progress::voided` are kept.
+const MAX_VOIDED: usize = 256;
+
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// The start offset, or the target of the last seek.
+    start: u64,
+    /// The offset after the records that have left the buffer.
+    next: u64,
+    queued: Ranges,
+    /// The open records, with the time of their delivery.
+    open: Ranges<Instant>,
+    /// `open` exceeded `MAX_RANGES` and was merged into one range, which includes offsets that nothing will finish.
+    has_overflowed: bool,
+    /// The offset after the highest finished record.
+    finished_end: u64,
+    /// The offset after the highest record delivered since the last seek or rewind, even if it was put back.
+    reached: u64,
+    /// The value of `reached` before a seek that interrupted concurrent handlers, until the next delivery.
+    reached_before_seek: u64,
+    /// The end of the finished prefix, as of the last time that finishing a record extended it.
+    processed: Option<u64>,
+    seek_epoch: u64,
+    /// Each entry is a seek epoch and an offset: copies of records from an earlier epoch no longer count from that
+    /// offset on. The entries are in ascending order of both values.
+    voided: Vec<(u64, u64)>,
+    /// The records on which the last run failed, which the application may skip, with the seek epoch of the failed copies.
+    failed: Ranges<u64>,
+    /// The records that the application has skipped. Unlike other finished records, a rewind does not repeat them.
+    skipped: Ranges,
+    /// The first record that a stopping run has left to the next owner on purpose, and why.
+    left: Option<(u64, &'static str)>,
+    /// How many of the open records were in no call, when a stop or revocation last looked.
+    waiting: u64,
+}
+
+impl Progress {
+    pub(super) fn new(start: u64) -> Self {
+        Self { start, next: start, ..Self::default() }
+    }
+
+    pub(crate) fn start(&self) -> u64 {
+        self.start
+    }
+
+    pub(crate) fn seek_epoch(&self) -> u64 {
+        self.seek_epoch
+    }
+
+    /// The first offset that the application has not received.
+    pub(crate) fn position(&self) -> u64 {
+        self.queued.first().map_or(self.next, |(queued, ())| queued.start)
+    }
+
+    /// The offset after the records that have left the buffer.
+    pub(crate) fn dequeued_end(&self) -> u64 {
+        self.next
+    }
+
+    /// The offset after the highest record that is open or finished.
+    pub(crate) fn delivered_end(&self) -> u64 {
+        self.open.last().map_or(0, |(open, _)| open.end).max(self.finished_end)
+    }
+
+    /// Whether a seek to `offset` passes every record that the application may have seen. Only such a seek shows the
+    /// intent to skip records.
+    pub(in crate::delivery::state) fn is_forward(&self, offset: u64) -> bool {
+        offset > self.reached.max(self.reached_before_seek).max(self.position())
+    }
+
+    /// The offset after the highest finished record.
+    pub(crate) fn finished_end(&self) -> u64 {
+        self.finished_end
+    }
+
+    /// The offset after the records that the application has received without a hole, if it has received any since
+    /// the last seek.
+    pub(crate) fn returned(&self) -> Option<u64> {
+        Some(self.delivered_end().min(self.position())).filter(|end| *end > self.start)
+    }
+
+    /// The first offset that is not finished. It is the position if no record is open.
+    pub(crate) fn first_unfinished(&self) -> u64 {
+        self.first_open().map_or(self.position(), |open| open.min(self.position()))
+    }
+
+    /// The first offset from `offset` on that is not finished.
+    pub(crate) fn next_unfinished(&self, offset: u64) -> u64 {
+        let (open, queued) = (self.open.within(offset..u64::MAX).next(), self.queued.within(offset..u64::MAX).next());
+        open.into_iter().chain(queued).map(|range| range.start).min().unwrap_or(self.next.max(offset))
+    }
+
+    /// The offset for an automatic commit. `None` until the first record is finished.
+    pub(crate) fn processed(&self) -> Option<u64> {
+        self.processed
+    }
+
+    pub(crate) fn first_open(&self) -> Option<u64> {
+        self.open.first().map(|(open, _)| open.start)
+    }
+
+    /// The offset and delivery time of the record that has been open for the longest time.
+    pub(crate) fn oldest_open(&self) -> Option<(u64, Instant)> {
+        self.open.iter().map(|(open, since)| (open.start, since)).min_by_key(|(_, since)| *since)
+    }
+
+    pub(crate) fn is_open(&self, offset: u64) -> bool {
+        self.open.get(offset).is_some()
+    }
+
+    pub(crate) fn is_queued(&self, offset: u64) -> bool {
+        self.queued.get(offset).is_some()
+    }
+
+    pub(crate) fn open_count(&self) -> u64 {
+        self.open.iter().map(|(open, _)| open.end - open.start).sum()
+    }
+
+    /// Notes that handlers are working on only this many of the open records. The others have failed, and wait.
+    pub(crate) fn set_running(&mut self, records: u64) {
+        self.waiting = self.open_count().saturating_sub(records);
+    }
+
+    pub(crate) fn waiting_count(&self) -> u64 {
+        self.waiting.min(self.open_count())
+    }
+
+    /// The number of offsets that are finished, but that no commit can cover because an earlier one is not.
+    pub(crate) fn uncommittable_count(&self) -> u64 {
+        let end = self.finished_end;
+        let unfinished = self.queued.iter().map(|(queued, ())| queued).chain(self.open.iter().map(|(open, _)| open));
+        let holes: u64 = unfinished.map(|range| range.end.min(end).saturating_sub(range.start)).sum();
+        end.saturating_sub(self.first_unfinished() + holes)
+    }
+
+    /// Whether too many separate ranges were open to track them. Tracking resumes once no record is open.
+    pub(crate) fn has_overflowed(&self) -> bool {
+        self.has_overflowed && !self.open.is_empty()
+    }
+
+    /// The offset from which the copies of records that were fetched in `seek_epoch` no longer count, or `u64::MAX`.
+    pub(crate) fn void_from(&self, seek_epoch: u64) -> u64 {
+        let later = self.voided.partition_point(|(epoch, _)| *epoch <= seek_epoch);
+        self.voided.get(later).map_or(u64::MAX, |(_, offset)| *offset)
+    }
+
+    /// Whether the last run failed on the copy of this record that was fetched in `seek_epoch`.
+    pub(crate) fn has_failed(&self, offset: u64, seek_epoch: u64) -> bool {
+        self.failed.get(offset).is_some_and(|(_, epoch)| epoch == seek_epoch)
+    }
+
+    /// The parts of `offsets` that the application has not skipped.
+    pub(in crate::delivery::state) fn unskipped(&self, offsets: &Range<u64>) -> Vec<Range<u64>> {
+        self.skipped.gaps(offsets.clone())
+    }
+
+    /// Records that consecutive records have left the buffer to wait for a handler.
+    pub(in crate::delivery::state) fn enqueue(&mut self, offsets: Range<u64>) {
+        if let Some(new) = self.dequeue(&offsets) {
+            self.queued.insert(new, ());
+        }
+    }
+
+    /// Records that the application has received consecutive records, from the buffer or after they were queued.
+    pub(crate) fn deliver(&mut self, offsets: Range<u64>, now: Instant) {
+        self.has_overflowed = self.has_overflowed();
+        self.reached = self.reached.max(offsets.end);
+        self.reached_before_seek = 0;
+        let since = self.timestamp(now);
+        for queued in self.queued.within(offsets.clone()) {
+            self.open.insert(queued, since);
+        }
+        self.queued.remove(offsets.clone());
+        // Handlers receive only queued records, whose number `max_pending` limits.
+        let Some(new) = self.dequeue(&offsets) else { return };
+        self.open.insert(new, since);
+        if self.open.len() > MAX_RANGES {
+            self.merge_open();
+        }
+    }
+
+    /// Advances `next` past these records, and returns those that have not left the buffer before.
+    fn dequeue(&mut self, offsets: &Range<u64>) -> Option<Range<u64>> {
+        let new = offsets.start.max(self.next)..offsets.end;
+        self.next = self.next.max(offsets.end);
+        self.pass_skipped();
+        (!new.is_empty()).then_some(new)
+    }
+
+    fn timestamp(&self, now: Instant) -> Instant {
+        let Some((_, last)) = self.open.last() else { return now };
+        let age = now - last;
+        let is_close = age < RESOLUTION || self.open.first().is_some_and(|(_, first)| age < (now - first) / 64);
+        if is_close { last } else { now }
+    }
+
+    #[cold]
+    fn merge_open(&mut self) {
+        if let Some((first, (_, since))) = self.first_open().zip(self.oldest_open()) {
+            self.open.insert(first..self.next, since);
+            self.has_overflowed = true;
+        }
+    }
+
+    /// Queues the open ones of these records again, because the application did not get to process them.
+    pub(crate) fn put_back(&mut self, offsets: Range<u64>) {
+        for open in self.open.within(offsets.clone()) {
+            self.queued.insert(open, ());
+        }
+        self.open.remove(offsets);
+    }
+
+    /// Marks records as finished. Offsets that have not left the buffer are ignored.
+    pub(crate) fn finish(&mut self, offsets: Range<u64>) {
+        let before = self.first_unfinished();
+        self.remove(offsets);
+        self.update_processed(before);
+    }
+
+    /// Marks all open records as finished.
+    pub(crate) fn finish_open(&mut self) {
+        if self.open.is_empty() {
+            return;
+        }
+        let before = self.first_unfinished();
+        self.finished_end = self.delivered_end();
+        self.open.clear();
+        self.update_processed(before);
+    }
+
+    /// Marks the records below an offset as finished, because a commit covers them.
+    pub(crate) fn finish_committed(&mut self, offset: u64) {
+        let before = self.first_unfinished();
+        self.remove(0..offset);
+        // A manual commit causes no automatic one, unless it unblocks records that were finished after it.
+        if self.finished_end > offset {
+            self.update_processed(before);
+        }
+    }
+
+    fn remove(&mut self, offsets: Range<u64>) {
+        let offsets = offsets.start..offsets.end.min(self.next);
+        if !offsets.is_empty() {
+            self.finished_end = self.finished_end.max(offsets.end);
+            self.open.remove(offsets.clone());
+            if self.position() < offsets.end {
+                self.queued.remove(offsets);
+            }
+        }
+    }
+
+    fn update_processed(&mut self, first_unfinished_before: u64) {
+        let first_unfinished = self.first_unfinished();
+        if first_unfinished > first_unfinished_before {
+            // Offsets that a seek or reset has passed count only once a later record has left the buffer.
+            let end = if first_unfinished == self.next { self.finished_end } else { first_unfinished };
+            self.processed = self.processed.max(Some(end));
+        }
+    }
+
+    /// Forgets the open records below `offset`, so that they no longer block commits.
+    pub(crate) fn write_off(&mut self, offset: u64) {
+        self.open.remove(0..offset);
+    }
+
+    /// Forgets queued records that were to be fetched again, because the log no longer has them.
+    pub(crate) fn forget_deleted(&mut self, offsets: Range<u64>) {
+        self.queued.remove(offsets);
+    }
+
+    /// Moves forward to `offset`, because the log or the group has no unprocessed record before it.
+    pub(crate) fn advance_to(&mut self, offset: u64) {
+        self.next = self.next.max(offset);
+    }
+
+    /// Keeps the next seek from lowering the limit of [`is_forward`](Self::is_forward) while calls are open. They may
+    /// seek too, to offsets that they chose before it.
+    pub(in crate::delivery::state) fn keep_reached(&mut self) {
+        if !self.open.is_empty() {
+            self.reached_before_seek = self.reached_before_seek.max(self.reached);
+        }
+    }
+
+    /// Continues at `offset`. Open records below it stay open, and all others that are unfinished are skipped.
+    pub(in crate::delivery::state) fn seek(&mut self, offset: u64) {
+        self.start = offset;
+        self.restart_at(offset);
+    }
+
+    /// Goes back to `offset`, which must not exceed the position, so that the records from there on are delivered again.
+    pub(in crate::delivery::state) fn rewind(&mut self, offset: u64) {
+        self.start = self.start.min(offset);
+        self.reached_before_seek = 0;
+        self.restart_at(offset);
+    }
+
+    fn restart_at(&mut self, offset: u64) {
+        self.seek_epoch += 1;
+        self.next = offset;
+        self.reached = self.reached.min(offset);
+        self.queued.clear();
+        self.waiting = 0;
+        self.open.remove(offset..u64::MAX);
+        self.finished_end = self.finished_end.min(offset);
+        self.processed = self.processed.map(|processed| processed.min(offset));
+        self.resume_after_skipped();
+    }
+
+    /// Invalidates the application's copies of the records from `offset` on. Call it after a seek or rewind.
+    pub(crate) fn void(&mut self, offset: u64) {
+        self.voided.retain(|(_, earlier)| *earlier < offset);
+        self.voided.drain(..self.voided.len().saturating_sub(MAX_VOIDED));
+        self.voided.push((self.seek_epoch, offset));
+    }
+
+    /// Records that a run has failed on these records.
+    pub(crate) fn fail(&mut self, offsets: Range<u64>, seek_epoch: u64) {
+        self.failed.insert(offsets, seek_epoch);
+    }
+
+    /// Notes why a stopping run will not finish this record.
+    pub(crate) fn leave(&mut self, offset: u64, reason: &'static str) {
+        if self.left.is_none_or(|(first, _)| offset < first) {
+            self.left = Some((offset, reason));
+        }
+    }
+
+    /// Why the first unfinished record was left, if that was on purpose.
+    pub(crate) fn reason_left(&self) -> Option<&'static str> {
+        self.left.filter(|(offset, _)| *offset == self.first_unfinished()).map(|(_, reason)| reason)
+    }
+
+    pub(crate) fn forget_failures(&mut self) {
+        self.failed.clear();
+    }
+
+    /// Finishes a record whether or not it has left the buffer, and keeps it finished through rewinds.
+    pub(in crate::delivery::state) fn skip(&mut self, offset: u64) {
+        self.skipped.insert(offset..offset + 1, ());
+        self.finish(offset..offset + 1);
+        self.resume_after_skipped();
+    }
+
+    /// Forgets that these records were skipped, because they are committed or a seek asks for them again.
+    pub(in crate::delivery::state) fn forget_skipped(&mut self, offsets: Range<u64>) {
+        self.skipped.remove(offsets);
+    }
+
+    /// Forgets the skips and failures from `offset` on, because other records have those offsets now.
+    pub(in crate::delivery::state) fn forget_from(&mut self, offset: u64) {
+        self.skipped.remove(offset..u64::MAX);
+        self.failed.remove(offset..u64::MAX);
+    }
+
+    fn resume_after_skipped(&mut self) {
+        let before = self.first_unfinished();
+        self.pass_skipped();
+        self.update_processed(before);
+    }
+
+    fn pass_skipped(&mut self) {
+        if let Some((skipped, ())) = self.skipped.get(self.next) {
+            self.next = skipped.end;
+            self.finished_end = skipped.end;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,200 @@
+//! The state of one assigned partition.
+
+use std::collections::VecDeque;
+
+use tokio::time::Instant;
+
+use super::commits::CommitHistory;
+use super::demand::Waiter;
+use super::log_end::LogEnd;
+use super::progress::Progress;
+use super::usage::Usage;
+use crate::batch::{AssignmentEpoch, Slice};
+use crate::delivery::state::end_offsets::PartitionEnd;
+
+/// An assigned partition's buffered records, progress and flags. See the [module documentation](crate::delivery) for the
+/// epochs.
+#[derive(Debug, Default)]
+pub(crate) struct PartitionState {
+    pub(crate) epoch: AssignmentEpoch,
+    pub(crate) fetch_epoch: u64,
+    pub(crate) progress: Progress,
+    pub(crate) commits: CommitHistory,
+    pub(crate) queue: VecDeque<Slice>,
+    /// The offset after the buffered records.
+    pub(crate) fetched: u64,
+    /// Where fetching restarted after the application's last seek.
+    pub(crate) sought: Option<u64>,
+    pub(crate) buffered: u64,
+    /// The part of `buffered` that belongs to records which handlers have taken from the first buffered frame.
+    pub(in crate::delivery::state) retained: u64,
+    pub(in crate::delivery::state) usage: Usage,
+    /// The fetchers that wait until the partition is resumed, or the application has taken more of its records.
+    pub(in crate::delivery::state) deferred: Vec<Waiter>,
+    pub(crate) paused: bool,
+    /// Paused internally, because the partition's handlers have stalled.
+    pub(crate) throttled: bool,
+    /// Paused internally, because the member's session may have expired.
+    pub(crate) suspended: bool,
+    /// When `paused` or `suspended` last changed.
+    pub(crate) pause_changed_at: Option<Instant>,
+    /// Buffered records were evicted during a pause, and must be fetched again on resume.
+    pub(crate) evicted: bool,
+    /// The partition is being revoked or unsubscribed. No more records are delivered, but commits still succeed.
+    pub(crate) revoking: bool,
+    /// When the revocation ends even if records are unfinished, once the engine has decided that.
+    pub(crate) release_at: Option<Instant>,
+    /// Handlers are consuming the partition, so a revocation or stop must wait until they have finished with it.
+    pub(crate) is_held: bool,
+    /// The revocation callback was queued, or is not needed.
+    pub(crate) is_reported: bool,
+    /// The offset named in the last warning about a long-unfinished record, so that the warning is not repeated.
+    pub(crate) reported_stall: Option<u64>,
+    pub(crate) log_end: LogEnd,
+    /// Set with `stop_at_end`. No record from this end on enters the buffer.
+    pub(crate) end: Option<PartitionEnd>,
+    /// The group's committed offset at the last periodic check. It is used only for statistics, and never moves the
+    /// position.
+    pub(crate) observed_commit: Option<u64>,
+}
+
+impl PartitionState {
+    pub(in crate::delivery::state) fn new(epoch: AssignmentEpoch, Start { position, committed }: Start) -> Self {
+        let (progress, commits) = (Progress::new(position), CommitHistory::new(committed));
+        Self { epoch, progress, commits, fetched: position, ..Self::default() }
+    }
+
+    pub(crate) fn snapshot(&self) -> PartitionSnapshot {
+        let position = self.progress.position();
+        PartitionSnapshot {
+            epoch: self.epoch,
+            fetch_epoch: self.fetch_epoch,
+            seek_epoch: self.progress.seek_epoch(),
+            position,
+            fetched: self.fetched,
+            sought: self.sought,
+            committed: self.commits.committed(),
+            commit_floor: self.commits.floor(),
+            has_seeked: self.commits.has_seeked(),
+            lost_commit: self.commits.lost(),
+            commit_limit: self.commits.limit,
+            buffered: self.buffered,
+            has_undelivered: self.buffered > 0 || position < self.progress.dequeued_end(),
+            is_parked: self.is_parked(),
+            is_fetched_to_end: self.is_fetched_to_end(),
+            revoking: self.revoking,
+        }
+    }
+
+    pub(crate) fn is_parked(&self) -> bool {
+        self.paused || self.throttled || self.suspended
+    }
+
+    /// Whether `stop_at_end` leaves nothing more to fetch.
+    pub(crate) fn is_fetched_to_end(&self) -> bool {
+        let committed = self.commits.committed().filter(|_| !self.commits.has_seeked());
+        self.end.is_some_and(|end| end.is_reached(self.fetched, committed))
+    }
+
+    /// Whether the record with this offset is buffered, or will be fetched.
+    pub(in crate::delivery::state) fn will_deliver(&self, offset: u64) -> bool {
+        let later = self.queue.partition_point(|slice| slice.next_offset() <= offset);
+        offset >= self.fetched || self.queue.get(later).is_some_and(|slice| slice.first_offset() <= offset)
+    }
+
+    /// Whether the slice was fetched under the current assignment and since the last seek.
+    pub(crate) fn is_source_of(&self, slice: &Slice) -> bool {
+        (self.epoch, self.progress.seek_epoch()) == (slice.epoch, slice.seek_epoch)
+    }
+
+    /// Returns the records of a delivered slice that can still be finished, if there are any.
+    pub(crate) fn valid_part(&self, slice: &Slice) -> Option<Slice> {
+        slice.before(self.progress.void_from(slice.seek_epoch)).filter(|_| slice.epoch == self.epoch)
+    }
+
+    /// Marks the revocation as reported. Returns true only the first time, when the caller must queue the revocation
+    /// callback.
+    pub(crate) fn report(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_reported, true)
+    }
+
+    /// The offset for an automatic commit, unless it is committed already.
+    pub(crate) fn uncommitted(&self) -> Option<u64> {
+        let processed =
+            self.progress.processed().max(self.commits.withheld())?.min(self.commits.limit.unwrap_or(u64::MAX));
+        Some(processed).filter(|processed| self.commits.committed().unwrap_or(0) < *processed)
+    }
+
+    /// The highest offset that a commit may have without covering records that the log has lost, or may have lost.
+    pub(crate) fn commit_ceiling(&self) -> Option<u64> {
+        let reread = Some(self.progress.dequeued_end()).filter(|end| *end < self.commits.read_before_reset());
+        reread.into_iter().chain(self.commits.limit).min()
+    }
+
+    /// Records a successful commit by this consumer.
+    pub(crate) fn confirm_commit(&mut self, offset: u64) {
+        self.commits.confirm(offset);
+        self.finish_committed(offset);
+    }
+
+    /// Records the group's committed offset.
+    pub(crate) fn learn_commit(&mut self, offset: u64) {
+        self.commits.learn(offset);
+        self.finish_committed(offset);
+    }
+
+    /// Finishes the records that a commit of `offset` covers. A commit from before the last seek covers none.
+    pub(crate) fn finish_committed(&mut self, offset: u64) {
+        if self.commits.is_since_seek(offset) {
+            self.progress.finish_committed(offset);
+            // Records that have not left the buffer are delivered despite the commit, so their skips must stay.
+            self.progress.forget_skipped(0..offset.min(self.progress.dequeued_end()));
+        }
+    }
+}
+
+/// A copy of an assigned partition's offsets and flags, for the engine and for queries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct PartitionSnapshot {
+    pub(crate) epoch: AssignmentEpoch,
+    pub(crate) fetch_epoch: u64,
+    pub(crate) seek_epoch: u64,
+    pub(crate) position: u64,
+    pub(crate) fetched: u64,
+    pub(crate) sought: Option<u64>,
+    pub(crate) committed: Option<u64>,
+    /// See [`CommitHistory::floor`].
+    pub(crate) commit_floor: Option<u64>,
+    pub(crate) has_seeked: bool,
+    /// The highest offset that was submitted for records which the log has since lost, or 0. A lower commit cannot be
+    /// stored, but is no error of the application.
+    pub(crate) lost_commit: u64,
+    /// See [`CommitHistory::limit`].
+    pub(crate) commit_limit: Option<u64>,
+    pub(crate) buffered: u64,
+    /// Records are buffered, or queued for a handler.
+    pub(crate) has_undelivered: bool,
+    pub(crate) is_parked: bool,
+    pub(crate) is_fetched_to_end: bool,
+    pub(crate) revoking: bool,
+}
+
+impl PartitionSnapshot {
+    /// Whether the group's committed offset shows that the log once reached the fetch position. One that the application
+    /// has chosen may be past the end.
+    pub(crate) fn is_within_committed(&self) -> bool {
+        self.committed >= Some(self.fetched) && self.sought != Some(self.fetched)
+    }
+
+    /// The committed offset, if it covers lost records and the position has not reached it again.
+    pub(crate) fn unreached_commit(&self) -> Option<u64> {
+        self.committed.filter(|offset| self.fetched < *offset && *offset <= self.lost_commit)
+    }
+}
+
+/// The start offset and the committed offset of a newly assigned partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Start {
+    pub(crate) position: u64,
+    pub(crate) committed: Option<u64>,
+}

@@ -1,0 +1,14 @@
+//! Detects that a log was truncated below the fetch position, and chooses where reading resumes.
+//!
+//! `history` keeps `fingerprints` of the fetched records. `verifier` reads the leader's log again and runs a `comparison`
+//! with them. If they differ, `recovery` chooses the offset to go back to.
+
+mod comparison;
+mod fingerprints;
+mod history;
+mod recovery;
+mod verifier;
+
+pub(super) use history::{Claim, SharedHistory};
+pub(super) use recovery::Truncation;
+pub(super) use verifier::{Verdict, Verifier};

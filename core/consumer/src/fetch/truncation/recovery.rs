@@ -1,0 +1,79 @@
+//! Chooses the offset at which reading resumes in a truncated log, and reports the truncation.
+
+use crate::end_outcome::{Event, Reason};
+use crate::error::{Error, ErrorKind, Result};
+use crate::{context::Context, replay_command::replay_command, settings::Reset, types::TopicPartition};
+
+/// How many records are repeated on the mere suspicion that a loss began earlier than the log shows. A replay below the
+/// committed offset cannot be committed, so a restart in its middle leaves the application with outdated values.
+pub(super) const MAX_REPEATS: u64 = 500;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Truncation {
+    /// Where reading continues. If the position has not passed it, no record needs repeating.
+    pub(in crate::fetch) offset: u64,
+    pub(super) evidence: Evidence,
+    /// The log's first offset.
+    pub(super) earliest: u64,
+    /// The end of the log when the loss was noticed.
+    pub(super) log_end: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Evidence {
+    /// The record before the offset is known to be unchanged.
+    Located,
+    /// Records are lost, and the logs may diverge before the offset.
+    Unlocated,
+    /// The log ended at the offset, and has reached the position again. Nothing shows whether its records are the same.
+    CaughtUp,
+}
+
+impl Truncation {
+    /// Counts and logs the truncation. With `auto_offset_reset=error`, it fails if records are certainly lost.
+    pub(in crate::fetch) fn report(self, cx: &Context, partition: &TopicPartition, position: u64) -> Result<()> {
+        let (Self { offset, evidence, earliest, .. }, problem) = (self, self.describe(partition, position));
+        cx.health.status().log_truncations += 1;
+        if cx.settings.reset() == Reset::Error && evidence != Evidence::CaughtUp {
+            let policy = cx.settings.spelled("auto_offset_reset");
+            let message = format!(
+                "{problem}, and {policy} is set to error. To read the records that have replaced them, seek back when \
+                 the partition is assigned, or set {policy} to earliest"
+            );
+            return Err(Error::new(ErrorKind::OffsetGap, message));
+        }
+        if evidence == Evidence::Unlocated && offset > earliest {
+            cx.delivery.end.report(Event::Skipped(Reason::UnlocatedLoss(partition.clone())));
+        }
+        let mut message = format!("{problem}. Reading continues at offset {offset}");
+        if evidence != Evidence::Located && offset > earliest {
+            let (command, number) = (replay_command(&cx.settings, &partition.topic), partition.partition);
+            let remedy = match cx.settings.group_id() {
+                Some(_) => format!("move to a new group with `{command} --from {number}:{earliest}`"),
+                None => format!("seek to offset {earliest}"),
+            };
+            message = format!("{message}. If earlier records were replaced too, {remedy}");
+        }
+        tracing::warn!(target: "cursus_consumer::stalled", "{message}");
+        cx.health.status().last_error = Some(message);
+        Ok(())
+    }
+
+    fn describe(self, partition: &TopicPartition, position: u64) -> String {
+        let Self { offset, evidence, log_end, .. } = self;
+        let extent = match evidence {
+            Evidence::Located => format!("it is unchanged below offset {offset}"),
+            Evidence::Unlocated => "no record shows where the loss begins".to_owned(),
+            Evidence::CaughtUp => {
+                return format!(
+                    "the log of {partition} may have been truncated below position {position}: it was found to end at \
+                     {log_end}, and has grown since. The leader was catching up, or has lost records"
+                );
+            }
+        };
+        format!(
+            "the log of {partition} was truncated below position {position}: it was found to end at {log_end}, and \
+             {extent}. The broker has lost records, or the topic was recreated"
+        )
+    }
+}

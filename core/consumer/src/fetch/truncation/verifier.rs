@@ -1,0 +1,267 @@
+//! Checks that the leader's log still has the records before the fetch position, and finds where it diverges if not.
+//!
+//! A fetcher does this once for each connection, after the connection is established and before it buffers a record from
+//! it. A broker that loses records later has crashed, which ends the connection.
+
+use std::sync::Arc;
+
+use cursus_wire::command::{Consume, Isolation, ListOffsets};
+use cursus_wire::{Group, Meaning, Member, reply::Bounds};
+use tokio::time::Duration;
+
+use super::comparison::Comparison;
+use super::fingerprints::Fingerprint;
+use super::history::{Claim, SharedHistory};
+use super::recovery::{Evidence, MAX_REPEATS, Truncation};
+use crate::fetch::mismatch::wrong_partition;
+use crate::transport::{ProbeKind, RequestError};
+use crate::{address::Address, context::Context, delivery::PartitionSnapshot, metadata::LogClient};
+use crate::{settings::Reset, types::TopicPartition};
+
+#[derive(Debug)]
+pub(in crate::fetch) enum Verdict {
+    Intact,
+    /// The log ends at this offset, before the position. The broker may be recovering or lagging, so check again later.
+    Behind(u64),
+    Truncated(Truncation),
+}
+
+/// The result of a read of the leader's log.
+enum Found {
+    /// At least one record. Compaction may have removed some of those requested.
+    Records(Vec<Fingerprint>),
+    /// Retention has deleted the records before this offset.
+    Earliest(u64),
+    /// The log ends at this offset, or earlier.
+    End(u64),
+    TooLarge,
+}
+
+pub(in crate::fetch) struct Verifier {
+    pub(in crate::fetch) cx: Arc<Context>,
+    pub(in crate::fetch) logs: LogClient,
+    pub(in crate::fetch) history: SharedHistory,
+    pub(in crate::fetch) partition: TopicPartition,
+    pub(in crate::fetch) leader: Address,
+    pub(in crate::fetch) member: Member,
+    /// The partition's state when the fetcher started.
+    pub(in crate::fetch) state: PartitionSnapshot,
+}
+
+impl Verifier {
+    /// Checks the log. From the first sign of a loss until it is cleared up, this also limits the partition's commits.
+    pub(in crate::fetch) async fn verify(&self, position: u64, group: &Group) -> Result<Verdict, RequestError> {
+        self.settle_claim().await?;
+        let known = self.history.lock().begin_check(position);
+        let verdict = if position == 0 && self.lowest_end().is_none() {
+            Verdict::Intact
+        } else if known.is_empty() {
+            self.verify_start(position, group).await?
+        } else {
+            let comparison = self.compare(known, position, group).await?;
+            self.judge(position, comparison, group).await?
+        };
+        if matches!(verdict, Verdict::Intact) {
+            if self.cx.delivery.end.is_doubtful(&self.partition) && self.state.is_within_committed() {
+                self.cx.delivery.end.replace_stale(&self.partition, position, self.log_end(group).await?);
+            }
+            self.history.lock().on_intact();
+            self.limit_commits(None);
+        }
+        Ok(verdict)
+    }
+
+    /// Checks a position that this consumer has not read up to, and takes a first fingerprint for later checks.
+    async fn verify_start(&self, position: u64, group: &Group) -> Result<Verdict, RequestError> {
+        let must_exist = self.state.is_within_committed();
+        let mut comparison = Comparison::new(Vec::new());
+        match self.probe(position - 1, 1, group).await? {
+            // An empty response alone proves nothing, because a broker does not read what it has not flushed.
+            Found::End(end) if must_exist && (end + 1 < position || self.log_end(group).await? < position) => {
+                self.on_short(position, end).await?;
+                comparison.on_end(end);
+            }
+            // A log that was too short may have grown by other records.
+            _ if must_exist && self.lowest_end().is_some() => {}
+            Found::Records(records) if records[0].offset < position => {
+                self.history.lock().fingerprints.add(records[0]);
+                return Ok(Verdict::Intact);
+            }
+            _ => return Ok(Verdict::Intact),
+        }
+        self.judge(position, comparison, group).await
+    }
+
+    async fn compare(&self, known: Vec<Fingerprint>, position: u64, group: &Group) -> Result<Comparison, RequestError> {
+        let (mut comparison, mut max_records) = (Comparison::new(known), u64::MAX);
+        while let Some(mut page) = comparison.next_page(self.lowest_end().is_some()) {
+            while !page.is_empty() {
+                let count = max_records.min(page.end - page.start) as u32;
+                match self.probe(page.start, count, group).await? {
+                    Found::Records(records) => {
+                        comparison.on_records(&records);
+                        page.start = page.start.max(records[records.len() - 1].offset).saturating_add(1);
+                    }
+                    Found::Earliest(earliest) => {
+                        comparison.on_earliest(earliest);
+                        page.start = earliest;
+                    }
+                    Found::End(end) => {
+                        comparison.on_end(end);
+                        self.on_short(position, end).await?;
+                        break;
+                    }
+                    Found::TooLarge if count > 1 => max_records = 1,
+                    Found::TooLarge => page.start += 1,
+                }
+                if comparison.first_change().is_some() {
+                    self.limit_commits(Some(0));
+                }
+            }
+        }
+        Ok(comparison)
+    }
+
+    async fn judge(&self, position: u64, mut comparison: Comparison, group: &Group) -> Result<Verdict, RequestError> {
+        if let Some(end) = comparison.end().filter(|_| comparison.proven_end().is_none()) {
+            // An empty response does not say where the log ends.
+            let end = end.min(self.log_end(group).await?);
+            comparison.on_end(end);
+            self.on_short(position, end).await?;
+        }
+        let (mut proven, lowest_end) = (comparison.proven_end(), self.lowest_end());
+        // A log that was too short has only been behind if a record that was missing is back.
+        if !comparison.has_diverged() && (lowest_end.is_none() || proven > lowest_end) {
+            // A new owner starts with one fingerprint, which can neither locate a loss nor show that its value repeats.
+            self.history.lock().fingerprints.add_earlier(comparison.found());
+            return Ok(Verdict::Intact);
+        }
+        let first_lost = comparison.first_change().into_iter().chain(lowest_end).min().unwrap_or(0);
+        if position <= first_lost && (self.is_sought(position) || position == 0) {
+            proven = proven.max(Some(position));
+        }
+        self.limit_commits(Some(proven.unwrap_or(0).min(first_lost)));
+        if let Some(end) = comparison.end()
+            && comparison.first_change().is_none()
+            && proven < Some(position)
+            && self.history.lock().may_catch_up(proven, end, self.cx.settings.stop_at_end())
+        {
+            return Ok(Verdict::Behind(end));
+        }
+        // A former leader's copy can also have records that were never replicated.
+        self.expect_leader(&self.logs.confirmed_leader(self.partition.partition).await?)?;
+        let Bounds { earliest, log_end, .. } = self.bounds().await?;
+        let (offset, evidence) = match proven {
+            Some(proven) => match comparison.matching_end().unwrap_or(0).min(first_lost).checked_sub(MAX_REPEATS) {
+                Some(bound) if bound > proven => (bound, Evidence::Unlocated),
+                _ => (proven, Evidence::Located),
+            },
+            None if comparison.has_diverged() => {
+                (self.guess_divergence(position, first_lost).max(earliest), Evidence::Unlocated)
+            }
+            None => (first_lost.max(earliest), Evidence::CaughtUp),
+        };
+        if evidence == Evidence::CaughtUp {
+            self.cx.delivery.end.replace_stale(&self.partition, position, log_end);
+        }
+        let log_end = comparison.end().or(lowest_end).unwrap_or(log_end);
+        Ok(Verdict::Truncated(Truncation { offset, evidence, earliest, log_end }))
+    }
+
+    /// Chooses where to continue if the loss begins at `first_lost` or anywhere before it.
+    fn guess_divergence(&self, position: u64, first_lost: u64) -> u64 {
+        let bound = first_lost.saturating_sub(MAX_REPEATS);
+        let oldest = self.history.lock().fingerprints.all().first().map_or(position, |oldest| oldest.offset);
+        match self.cx.settings.reset() {
+            Reset::Earliest => bound,
+            Reset::Latest | Reset::Error => oldest.clamp(bound, first_lost),
+        }
+    }
+
+    /// Whether the application has chosen this position, and so expects no record before it.
+    fn is_sought(&self, position: u64) -> bool {
+        self.state.sought == Some(position)
+    }
+
+    fn lowest_end(&self) -> Option<u64> {
+        self.history.lock().lowest_end()
+    }
+
+    async fn on_short(&self, position: u64, end: u64) -> Result<(), RequestError> {
+        self.history.lock().on_short(Claim { broker: self.leader.clone(), position, end });
+        self.settle_claim().await
+    }
+
+    /// Finds out whether the broker that has reported a short log, if one has, is the leader.
+    async fn settle_claim(&self) -> Result<(), RequestError> {
+        let Some(claim) = self.history.lock().claim() else { return Ok(()) };
+        // The log may have been shorter still, and have grown since.
+        self.limit_commits(Some(0));
+        let leader = self.logs.confirmed_leader(self.partition.partition).await?;
+        self.history.lock().settle(&claim, &leader);
+        self.expect_leader(&leader)
+    }
+
+    fn expect_leader(&self, leader: &Address) -> Result<(), RequestError> {
+        if *leader == self.leader {
+            return Ok(());
+        }
+        Err(RequestError::Unsent(format!("{} no longer leads {}: {leader} does", self.leader, self.partition)))
+    }
+
+    fn limit_commits(&self, limit: Option<u64>) {
+        self.cx.delivery.offsets.limit_commits(&self.partition, self.state.epoch, limit);
+    }
+
+    /// Reads the raw log, in which an open transaction or a lagging high watermark hides no record.
+    async fn probe(&self, offset: u64, count: u32, group: &Group) -> Result<Found, RequestError> {
+        let request = Consume {
+            topic: self.partition.topic.clone(),
+            partition: self.partition.partition,
+            offset,
+            member: self.member.clone(),
+            group: Some(group.clone()),
+            generation: None,
+            isolation: Some(Isolation::ReadUncommitted),
+            batch: Some(count),
+            wait_ms: None,
+        };
+        let partitions = std::slice::from_ref(&self.partition);
+        let connection = self.cx.pool.probe(&self.leader, ProbeKind::Position, partitions).await?;
+        let result = connection.call(&request, Duration::ZERO).await;
+        if let Some(problem) = result.as_ref().ok().and_then(|reply| wrong_partition(&self.partition, &reply.0)) {
+            connection.poison();
+            return Err(RequestError::Corrupt(format!("{}: {problem}", self.leader)));
+        }
+        match result {
+            Ok(reply) if reply.0.is_empty() => Ok(Found::End(offset)),
+            Ok(reply) => {
+                self.cx.health.status().fetched_bytes += reply.0.frame().len() as u64;
+                Ok(Found::Records((0..reply.0.len()).map(|index| Fingerprint::of(&reply.0, index)).collect()))
+            }
+            Err(RequestError::Broker(error)) => match error.meaning() {
+                Meaning::OutOfRange { earliest, .. } if offset < earliest => Ok(Found::Earliest(earliest)),
+                Meaning::OutOfRange { latest, .. } => Ok(Found::End(latest.min(offset))),
+                Meaning::ReplyTooLarge => Ok(Found::TooLarge),
+                _ => Err(RequestError::Broker(error)),
+            },
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns where the log ends. A recovering partition reports 0, but still serves its records.
+    async fn log_end(&self, group: &Group) -> Result<u64, RequestError> {
+        let end = self.bounds().await?.log_end;
+        if end == 0 && !matches!(self.probe(0, 1, group).await?, Found::End(_)) {
+            return Err(RequestError::Unsent(format!("{} is recovering {}", self.leader, self.partition)));
+        }
+        Ok(end)
+    }
+
+    async fn bounds(&self) -> Result<Bounds, RequestError> {
+        let TopicPartition { topic, partition } = self.partition.clone();
+        let reply = self.cx.pool.call(&self.leader, &ListOffsets { topic, partition: Some(partition) }, None).await?;
+        let bounds = reply.partitions.into_iter().find(|bounds| bounds.partition == partition);
+        bounds.ok_or_else(|| RequestError::Unsent(format!("{} reports no offsets for {}", self.leader, self.partition)))
+    }
+}

@@ -1,0 +1,40 @@
+//! Times the periods in which a cluster has no quorum, to warn of them and to let the brokers recover afterwards.
+
+use std::sync::{Mutex, PoisonError};
+
+use tokio::time::{Duration, Instant};
+
+/// The longest wait after a second broker has returned. Until an election and a replay, it is as outdated as the first.
+const SETTLING_TIME: Duration = Duration::from_secs(15);
+
+/// How long a broker must be alone before a warning is logged.
+const WARN_AFTER: Duration = Duration::from_secs(10);
+
+/// The current or last period in which only one broker answered.
+#[derive(Default)]
+pub(in crate::transport) struct LoneBroker(Mutex<Option<Period>>);
+
+struct Period {
+    start: Instant,
+    end: Instant,
+    has_warned: bool,
+}
+
+impl LoneBroker {
+    pub(in crate::transport) fn on_alone(&self, reason: &str) {
+        let (mut period, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let period = period.get_or_insert(Period { start: now, end: now, has_warned: false });
+        period.end = now;
+        if now >= period.start + WARN_AFTER && !std::mem::replace(&mut period.has_warned, true) {
+            tracing::warn!(target: "cursus_consumer::stalled", "{reason}");
+        }
+    }
+
+    /// Records a quorum. Returns true once the brokers have had as long to recover as one was alone, up to
+    /// [`SETTLING_TIME`], so that a single failed request costs no wait.
+    pub(in crate::transport) fn on_quorum(&self) -> bool {
+        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        period.take_if(|period| period.end.elapsed() >= (period.end - period.start).min(SETTLING_TIME));
+        period.is_none()
+    }
+}
