@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Consumer;
+use crate::delivery::OldestWait;
 use crate::{health::Operation, types::State};
 
 /// How long an operation must have been failing before the consumer is not ready. This ignores brief failures, such as
@@ -81,7 +82,7 @@ impl Consumer {
             return Some(format!("no broker is reachable: {cause}"));
         }
         let activity = delivery.statistics.activity();
-        if let Some((_, reason)) = activity.backoff.filter(|_| activity.is_failing) {
+        if let Some(OldestWait { reason, .. }) = activity.backoff.filter(|_| activity.is_failing) {
             return Some(reason);
         }
         if let Some(stall) = delivery.statistics.stall(self.settings().max_poll_interval()) {

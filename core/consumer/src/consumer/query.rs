@@ -225,7 +225,7 @@ impl Consumer {
         for (partition, statistics) in &mut partitions {
             statistics.committed_lag = self.settings().group_id().and(statistics.committed_lag);
             statistics.leader = status.leaders.get(partition).cloned();
-            statistics.unacknowledged_offset = unacknowledged.get(partition).map(|(offset, _)| *offset);
+            statistics.unacknowledged_offset = unacknowledged.get(partition).map(|record| record.offset);
         }
         let age = |since: Instant| since.elapsed().as_secs_f64();
         let away = status.failures.iter().filter(|(part, _)| matches!(part, Operation::Coordinator(_)));
@@ -255,7 +255,10 @@ impl Consumer {
             failing_seconds: failing,
             given_up: status.warnings.repeats.into_iter().chain(status.warnings.abandoned).collect(),
             wire_version: status.wire_version.map(u64::from),
-            oldest_unacknowledged_seconds: unacknowledged.values().map(|(_, age)| age.as_secs_f64()).reduce(f64::max),
+            oldest_unacknowledged_seconds: unacknowledged
+                .values()
+                .map(|record| record.age.as_secs_f64())
+                .reduce(f64::max),
             bytes: status.fetched_bytes,
             commit_failures: status.commit_failures,
             offset_gaps: status.offset_gaps,
@@ -268,7 +271,7 @@ impl Consumer {
             handler_timeouts: activity.handler_timeouts,
             dead_letters: activity.dead_letters,
             handlers_in_flight: activity.handlers_in_flight,
-            handler_backoff_seconds: activity.backoff.map(|(since, _)| age(since)),
+            handler_backoff_seconds: activity.backoff.map(|wait| age(wait.since)),
             handler_seconds: activity.handler_seconds,
             rebalance_seconds: activity.rebalance_seconds,
         }

@@ -8,7 +8,7 @@ use cursus_wire::Topic;
 use tokio::time::Instant;
 
 use super::flow::Refetch;
-use super::state::{Activity, Config, FinishRule, Grant, Holder, Inner, Lease, Monitor, Progress, RunOrder};
+use super::state::{Activity, Calls, Config, FinishRule, Grant, Holder, Inner, Lease, Monitor, Progress, RunOrder};
 use crate::batch::{AssignmentEpoch, MemberInfo, Slice};
 use crate::error::Result;
 use crate::types::{State, TopicPartition};
@@ -304,8 +304,8 @@ impl HandlerView<'_> {
 
     /// Updates the `max_poll_interval_ms` timer with the number of busy handlers, and whether a handler call has just
     /// returned.
-    pub(crate) fn set_running(&mut self, count: usize, has_returned: bool, now: Instant) {
-        self.inner.polls.set_running(count, has_returned, now);
+    pub(crate) fn set_running(&mut self, count: usize, calls: Calls, now: Instant) {
+        self.inner.polls.set_running(count, calls, now);
     }
 
     pub(crate) fn activity(&mut self) -> &mut Activity {

@@ -42,7 +42,9 @@ pub(crate) use intake::Reservation;
 pub use notifications::{RebalanceEvent, WakeUp};
 pub use poll_timer::{PollTimer, PollTimerPause};
 pub(crate) use polls::PollGuard;
-pub(crate) use state::{Activity, Demand, PartitionSnapshot, Progress, RunOrder, Stale, Start};
+pub(crate) use state::{
+    Activity, Calls, Demand, OldestWait, PartitionSnapshot, Progress, RunOrder, Stale, Start, SubscribedPattern,
+};
 pub use state::{Changed, IteratorState, Lease};
 pub(crate) use stop::stop_work_at;
 

@@ -8,6 +8,14 @@ use super::state::{Activity, Monitor};
 use crate::statistics::PartitionStatistics;
 use crate::types::{State, TopicPartition};
 
+/// A record that waits for its acknowledgement or handler.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct UnfinishedRecord {
+    pub(crate) offset: u64,
+    /// The time since its delivery.
+    pub(crate) age: Duration,
+}
+
 pub(crate) struct Statistics(pub(super) Arc<Monitor>);
 
 impl Statistics {
@@ -66,21 +74,23 @@ impl Statistics {
         partitions.collect()
     }
 
-    /// Per partition, the offset and age of the oldest record that waits for its acknowledgement or handler. Empty
-    /// unless the application uses `ack` or handlers.
-    pub(crate) fn unfinished(&self) -> BTreeMap<TopicPartition, (u64, Duration)> {
+    /// The oldest unfinished record of each partition. Empty unless the application uses `ack` or handlers.
+    pub(crate) fn unfinished(&self) -> BTreeMap<TopicPartition, UnfinishedRecord> {
         let inner = self.0.lock();
         if !inner.rule().reports_each_record() {
             return BTreeMap::new();
         }
-        let oldest = inner.buffer.iter().filter_map(|(name, state)| Some((name, state.progress.oldest_open()?)));
-        oldest.map(|(partition, (offset, delivered))| (partition.clone(), (offset, delivered.elapsed()))).collect()
+        let oldest = inner.buffer.iter().filter_map(|(partition, state)| {
+            let (offset, delivered) = state.progress.oldest_open()?;
+            Some((partition.clone(), UnfinishedRecord { offset, age: delivered.elapsed() }))
+        });
+        oldest.collect()
     }
 
     /// Describes the oldest record that has been unfinished for longer than `limit`, if there is one.
     pub(crate) fn stall(&self, limit: Duration) -> Option<String> {
-        let (partition, (offset, age)) = self.unfinished().into_iter().max_by_key(|(_, (_, age))| *age)?;
-        (age > limit).then(|| self.describe_stall(&partition, offset, limit))
+        let (partition, oldest) = self.unfinished().into_iter().max_by_key(|(_, record)| record.age)?;
+        (oldest.age > limit).then(|| self.describe_stall(&partition, oldest.offset, limit))
     }
 
     /// Logs one warning for each record that has blocked its partition's commits for longer than `limit`. A run in which
@@ -89,7 +99,8 @@ impl Statistics {
         if self.0.lock_keeping_leases().activity.is_failing {
             return;
         }
-        for (partition, (offset, _)) in self.unfinished().into_iter().filter(|(_, (_, age))| *age > limit) {
+        let stalled = self.unfinished().into_iter().filter(|(_, record)| record.age > limit);
+        for (partition, UnfinishedRecord { offset, .. }) in stalled {
             let reported =
                 self.0.lock().buffer.get_mut(&partition).and_then(|state| state.reported_stall.replace(offset));
             if reported != Some(offset) {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use cursus_assignment::Pattern;
 use cursus_wire::Topic;
 
-use super::state::{Inner, Monitor};
+use super::state::{Inner, Monitor, SubscribedPattern};
 use crate::types::listed;
 
 pub(crate) struct Subscription(pub(super) Arc<Monitor>);
@@ -28,7 +28,7 @@ impl Subscription {
             inner.polls.restart_timer();
             let mut matched = inner.topics.subscribed();
             matched.retain(|topic| pattern.matches(topic.as_str()));
-            inner.topics.pattern = Some((pattern, false));
+            inner.topics.pattern = Some(SubscribedPattern { pattern, is_resolved: false });
             inner.topics.is_pattern_complete = false;
             matched
         });
@@ -37,7 +37,7 @@ impl Subscription {
     /// Sets the topics that match a pattern, unless the subscription has changed meanwhile.
     pub(crate) fn resolve(&self, pattern: &Pattern, topics: BTreeSet<Topic>, is_complete: bool) {
         self.replace(|inner| match &mut inner.topics.pattern {
-            Some((current, is_resolved)) if current == pattern => {
+            Some(SubscribedPattern { pattern: current, is_resolved }) if current == pattern => {
                 if std::mem::replace(is_resolved, true) {
                     let added = &topics - &inner.topics.subscribed();
                     inner.topics.found_later.extend(added);
@@ -61,8 +61,7 @@ impl Subscription {
         }
     }
 
-    /// The subscribed pattern, and whether it has been matched against the cluster's topics.
-    pub(crate) fn pattern(&self) -> Option<(Pattern, bool)> {
+    pub(crate) fn pattern(&self) -> Option<SubscribedPattern> {
         self.0.lock().topics.pattern.clone()
     }
 

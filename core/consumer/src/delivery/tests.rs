@@ -403,11 +403,11 @@ async fn running_handlers_keep_the_poll_interval_timer_running() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0), (1, 0)]);
     let running = std::cell::Cell::new(0);
-    let set = |count, has_returned| {
+    let set = |count, calls| {
         running.set(count);
-        delivery.handlers.access(|view| view.set_running(count, has_returned, tokio::time::Instant::now()));
+        delivery.handlers.access(|view| view.set_running(count, calls, tokio::time::Instant::now()));
     };
-    let (begin, end) = (|| set(running.get() + 1, false), || set(running.get() - 1, true));
+    let (begin, end) = (|| set(running.get() + 1, Calls::NoneReturned), || set(running.get() - 1, Calls::OneReturned));
     let later = || tokio::time::advance(Duration::from_secs(10));
     let idle = || delivery.polls.idle_time().map(|idle| idle.as_secs());
     let attending = delivery.polls.begin_wait();

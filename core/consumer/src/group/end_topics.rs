@@ -43,7 +43,7 @@ impl EndTopics {
     /// Records the matching topics, and returns whether the job now knows all that it must read.
     pub(super) fn on_listed(&mut self, cx: &Context, topics: &BTreeSet<Topic>) -> bool {
         // The first listing is empty only after the job has waited for a topic.
-        let is_first = cx.delivery.subscription.pattern().is_some_and(|(_, is_resolved)| !is_resolved);
+        let is_first = cx.delivery.subscription.pattern().is_some_and(|subscribed| !subscribed.is_resolved);
         if self.required.is_none() && (is_first && topics.is_empty() || self.follows_replay(cx)) {
             self.required = Some(topics.clone());
         }

@@ -9,6 +9,7 @@ use tokio::time::{Duration, Instant};
 use super::end_topics::{EndTopics, list_until_matched};
 use super::pattern_warnings::PatternWarnings;
 use crate::context::{Context, Spawner};
+use crate::delivery::SubscribedPattern;
 use crate::transport::{RequestError, quorum::list_topics};
 use crate::{backoff::Backoff, health::Operation};
 
@@ -50,7 +51,7 @@ impl PatternResolver {
 
     /// Starts to list the cluster's topics, if the subscription is a pattern and no listing is in flight.
     pub(crate) fn refresh(&mut self) {
-        let Some((pattern, is_resolved)) = self.cx.delivery.subscription.pattern() else {
+        let Some(SubscribedPattern { pattern, is_resolved }) = self.cx.delivery.subscription.pattern() else {
             return self.cx.health.cancelled(&Operation::Topics);
         };
         if std::mem::replace(&mut self.is_listing, true) {
@@ -80,7 +81,7 @@ impl PatternResolver {
             return self.refresh();
         };
         self.is_listing = false;
-        let Some((pattern, _)) = self.cx.delivery.subscription.pattern() else { return };
+        let Some(SubscribedPattern { pattern, .. }) = self.cx.delivery.subscription.pattern() else { return };
         match result {
             _ if pattern != requested => return self.refresh(),
             Ok(listed) => self.on_listed(&pattern, &listed, existing),

@@ -139,7 +139,8 @@ impl Run {
         let order = if policy.options.ordering == Ordering::Partition { RunOrder::ByOffset } else { RunOrder::Any };
         let (delivery, policy) = (&shared.delivery, Arc::new(policy));
         if let Some(topic) = &policy.dead_letter_topic {
-            let matches = delivery.subscription.pattern().is_some_and(|(pattern, _)| pattern.matches(topic.as_str()));
+            let matches =
+                delivery.subscription.pattern().is_some_and(|subscribed| subscribed.pattern.matches(topic.as_str()));
             if matches || delivery.subscription.topics().contains(topic) {
                 return Err(loop_error(&shared.settings, topic));
             }

@@ -4,6 +4,13 @@ use tokio::time::Instant;
 
 use crate::{histogram::Histogram, types::State};
 
+/// Since when the oldest record of a run has been waiting, and why.
+#[derive(Clone)]
+pub(crate) struct OldestWait {
+    pub(crate) since: Instant,
+    pub(crate) reason: String,
+}
+
 #[derive(Clone, Default)]
 pub(crate) struct Activity {
     pub(crate) handler_seconds: Histogram,
@@ -12,8 +19,8 @@ pub(crate) struct Activity {
     pub(crate) handler_timeouts: u64,
     pub(crate) dead_letters: u64,
     pub(crate) handlers_in_flight: u64,
-    /// Since when the oldest record has been waiting, and why, unless that is brief.
-    pub(crate) backoff: Option<(Instant, String)>,
+    /// `None` while no record has waited more than briefly.
+    pub(crate) backoff: Option<OldestWait>,
     /// Records keep waiting, and no call succeeds.
     pub(crate) is_failing: bool,
     /// The handlers exceeded `max_poll_interval_ms`, and no call has finished since.

@@ -13,9 +13,11 @@ mod inner;
 mod monitor;
 mod partition;
 
-pub(crate) use activity::Activity;
+pub(crate) use activity::{Activity, OldestWait};
+pub(crate) use application::Calls;
 pub use application::{Changed, IteratorState, Lease};
 pub(super) use application::{Grant, Holder, Span, concurrent_use, run_wake_up};
+pub(crate) use assignment::SubscribedPattern;
 #[cfg(test)]
 pub(super) use buffer::{Buffer, MAX_TURN, share};
 pub(crate) use buffer::{Counts, Stale};

@@ -211,7 +211,7 @@ impl GroupProtocol for SubscriptionGroup {
 
     fn on_subscription_changed(&mut self) {
         let subscription = match self.cx.delivery.subscription.pattern() {
-            Some((pattern, _)) => Subscription::matching(pattern),
+            Some(subscribed) => Subscription::matching(subscribed.pattern),
             None => Subscription::to(self.cx.delivery.subscription.topics().iter().map(Topic::as_str)),
         };
         self.needs_reconciling = true;

@@ -25,7 +25,7 @@ use super::window_pool::WindowPool;
 use super::{Policy, event_loop::LoopWatch, failure::Retry, partition::PartitionQueue};
 use crate::batch::{AssignmentEpoch, MemberInfo};
 use crate::dead_letters::loop_error;
-use crate::delivery::{HandlerView, HeldPartition, Lease, Version, stop_work_at};
+use crate::delivery::{Calls, HandlerView, HeldPartition, Lease, Version, stop_work_at};
 use crate::error::{Error, ErrorKind, Result};
 use crate::{shared::Shared, types::TopicPartition};
 
@@ -170,7 +170,7 @@ impl Scheduler {
             self.is_awaited = false;
             view.notify();
         }
-        view.set_running(self.busy_calls(), false, self.now);
+        view.set_running(self.busy_calls(), Calls::NoneReturned, self.now);
         view.activity().is_out_of_threads =
             self.slots.len() == 0 && self.is_unattended() && self.slots.abandoned_count() > 0;
         view.activity().handlers_in_flight = self.slots.len() as u64;
@@ -519,7 +519,7 @@ impl Scheduler {
             }
             let calls = self.end_lease(&mut slot, view) + 1;
             slot.record_calls(Turn { calls, took: now - slot.since }, view.activity());
-            view.set_running(self.busy_calls(), true, now);
+            view.set_running(self.busy_calls(), Calls::OneReturned, now);
             let outcome = Outcome::Cancelled(slot.cancellation.reason().expect("only cancelled calls are abandoned"));
             self.settle(slot.item, outcome, now - slot.since, view);
             self.advance(epoch, view);
@@ -684,7 +684,7 @@ impl Scheduler {
         let Some(mut slot) = self.slots.remove(work.slot) else {
             // An abandoned call has returned, which is progress. After the run's end, the timer belongs to polls.
             if !self.is_detached {
-                view.set_running(self.busy_calls(), true, self.now);
+                view.set_running(self.busy_calls(), Calls::OneReturned, self.now);
             }
             return None;
         };
@@ -696,7 +696,8 @@ impl Scheduler {
         let calls = self.end_lease(&mut slot, view) + usize::from(was_called);
         let turn = Turn { calls, took: end - slot.since };
         slot.record_calls(turn, view.activity());
-        view.set_running(self.slots.len() + 1, was_called, self.now);
+        let returned = if was_called { Calls::OneReturned } else { Calls::NoneReturned };
+        view.set_running(self.slots.len() + 1, returned, self.now);
         if let Some(watch) = &mut self.event_loop {
             watch.has_progress |= was_called;
         }

@@ -1,7 +1,7 @@
 //! Shows lasting waits in the log, the backoff gauge and the readiness check.
 
 use super::Scheduler;
-use crate::delivery::HandlerView;
+use crate::delivery::{HandlerView, OldestWait};
 use crate::handler::{messages, partition::PartitionQueue};
 
 impl Scheduler {
@@ -17,7 +17,7 @@ impl Scheduler {
             self.log.waiting(message.as_ref(), self.now);
         }
         view.activity().is_failing = oldest.is_some() && !self.outage.has_recent_success(self.now);
-        view.activity().backoff = oldest.map(|wait| wait.since).zip(message);
+        view.activity().backoff = oldest.zip(message).map(|(wait, reason)| OldestWait { since: wait.since, reason });
     }
 
     /// Makes the run ready as soon as a call has succeeded, instead of at the next review.

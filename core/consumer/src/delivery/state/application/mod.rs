@@ -16,7 +16,7 @@ pub(crate) use leases::{Grant, Holder};
 pub use loops::IteratorState;
 pub(super) use loops::Loops;
 pub(super) use poll_state::PollState;
-pub(crate) use poll_state::concurrent_use;
+pub(crate) use poll_state::{Calls, concurrent_use};
 pub use wakers::Changed;
 pub(super) use wakers::Wakers;
 pub(crate) use wakers::run_wake_up;

@@ -10,6 +10,13 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::settings::Spelling;
 use crate::types::TopicPartition;
 
+/// Whether a handler call has returned since the running handlers were last counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Calls {
+    OneReturned,
+    NoneReturned,
+}
+
 pub(crate) struct PollState {
     /// A poll with auto-commit is in progress, so a concurrent poll fails.
     pub(crate) is_exclusive: bool,
@@ -169,8 +176,8 @@ impl PollState {
 
     /// Records the number of running handlers. The poll-interval timer restarts when the first starts, and whenever one
     /// returns.
-    pub(crate) fn set_running(&mut self, count: usize, has_returned: bool, now: Instant) {
-        if !self.is_handling() || has_returned {
+    pub(crate) fn set_running(&mut self, count: usize, calls: Calls, now: Instant) {
+        if !self.is_handling() || calls == Calls::OneReturned {
             self.last_activity = now;
         }
         self.handling = count;

@@ -8,4 +8,5 @@ mod topics;
 pub(super) use cut_offs::CutOffs;
 pub(super) use events::PendingEvents;
 pub(super) use manual::PendingAssignment;
+pub(crate) use topics::SubscribedPattern;
 pub(super) use topics::Topics;

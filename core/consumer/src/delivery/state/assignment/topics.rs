@@ -8,13 +8,19 @@ use cursus_wire::Topic;
 
 use crate::batch::MemberInfo;
 
+#[derive(Clone)]
+pub(crate) struct SubscribedPattern {
+    pub(crate) pattern: Pattern,
+    /// The pattern has been matched against the cluster's topics.
+    pub(crate) is_resolved: bool,
+}
+
 #[derive(Default)]
 pub(crate) struct Topics {
     topics: BTreeMap<Topic, TopicState>,
     /// Topics that the consumer has unsubscribed from at some time.
     former: BTreeSet<Topic>,
-    /// The subscribed pattern, and whether it has been matched against the cluster's topics.
-    pub(crate) pattern: Option<(Pattern, bool)>,
+    pub(crate) pattern: Option<SubscribedPattern>,
     /// The pattern's topics are known to include all that existed when it was subscribed to.
     pub(crate) is_pattern_complete: bool,
     /// The subscribed topics that the pattern did not match at first.
@@ -135,7 +141,7 @@ impl Topics {
 
     /// Whether the subscribed topics are known, and each existing one has its assignment.
     pub(crate) fn is_stable(&self) -> bool {
-        self.pattern.as_ref().is_none_or(|(_, is_resolved)| *is_resolved)
+        self.pattern.as_ref().is_none_or(|subscribed| subscribed.is_resolved)
             && !self.is_rebalancing
             && self.topics.values().all(|state| state.is_installed || state.is_missing || !state.is_subscribed())
     }
