@@ -131,9 +131,11 @@ impl EndOutcome {
 
     fn on_closing(&mut self, remainders: Vec<Remainder>) {
         let has_timed_out = self.reasons.contains(&Reason::FlushTimedOut);
+        let interruption = if has_timed_out { Reason::FlushTimedOut } else { Reason::FlushClosed };
         for remainder in remainders {
-            self.give_up(remainder, if has_timed_out { Reason::FlushTimedOut } else { Reason::FlushClosed });
+            self.give_up(remainder, interruption.clone());
         }
+
         self.phase = Phase::Committing;
         if self.unconfirmed.is_empty() {
             self.decide();

@@ -8,7 +8,7 @@ mod timers;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use cursus_wire::BrokerError;
+use cursus_wire::{BrokerError, Topic};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::{Duration, Instant, sleep_until, timeout};
@@ -21,7 +21,8 @@ use crate::group::{self, Change, Input, Members, Selector, pattern, pattern::Pat
 use crate::transport::{ConnectionPool, Handshake, Resolver, Routes, TransportContext};
 use crate::{protocol::Negotiator, shared::Shared, types::State};
 pub(crate) use requests::{CommitRequest, Message, Query, Responder};
-use {requests::Sessions, session::Session, shutdown::Shutdown, timers::Timers};
+use shutdown::{LINGER, Shutdown};
+use {requests::Sessions, session::Session, timers::Timers};
 
 /// The most responses that the engine handles before its next pass over the per-topic `Session`s. Handling many per
 /// pass saves time, because the cost of a pass grows with the number of topics.
@@ -63,9 +64,12 @@ pub(crate) struct Engine {
 impl Engine {
     pub(crate) fn new(shared: Arc<Shared>, messages: UnboundedReceiver<Message>) -> Self {
         let settings = &shared.settings;
-        let ((late, late_errors), (fatal, handshake_errors)) = (unbounded_channel(), unbounded_channel());
+        let (late, late_errors) = unbounded_channel();
+        let (fatal, handshake_errors) = unbounded_channel();
         let negotiator = Arc::new(Negotiator::new(settings, Arc::clone(&shared.health)));
-        let (tasks, cancelled) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
+        let cancelled = CancellationToken::new();
+
         let resolver = Arc::new(Resolver::new(&shared.environment, tasks.clone(), cancelled.clone()));
         let context = TransportContext {
             network: Arc::clone(&shared.environment.network),
@@ -90,6 +94,7 @@ impl Engine {
             settings.max_streams_per_broker() as usize,
         ));
         let cx = Arc::new(Context::new(shared, pool, negotiator, tasks));
+
         let (submit, scheduled) = unbounded_channel();
         let spawner = Spawner::new(move |future| drop(submit.send(future)));
         let mut engine = Self {
@@ -116,15 +121,18 @@ impl Engine {
     pub(crate) async fn run(mut self) {
         let mut has_handles = true;
         while !self.is_closed() {
-            self.running.extend(std::iter::from_fn(|| self.scheduled.try_recv().ok()));
+            while let Ok(future) = self.scheduled.try_recv() {
+                self.running.push(future);
+            }
+
             // The fixed order makes simulations reproducible. Timers come first, so that load cannot delay a heartbeat.
             tokio::select! {
                 biased;
                 () = sleep_until(self.next_deadline()) => self.on_timer(),
                 () = self.cx.negotiator.version_changed() => self.on_cluster_replaced(),
                 Some(response) = self.running.next() => self.on_response(response),
-                Some(error) = self.late_errors.recv() => self.with_group(|group, members| group.protocol.on_late_error(&error, members)),
-                Some(error) = self.handshake_errors.recv() => self.check(Err(error)),
+                Some(error) = self.late_errors.recv() => self.on_late_error(&error),
+                Some(error) = self.handshake_errors.recv() => self.fail(error),
                 message = self.messages.recv(), if has_handles => match message {
                     Some(message) => self.on_message(message),
                     None if self.shutdown.is_some() => has_handles = false,
@@ -135,15 +143,28 @@ impl Engine {
                     }
                 },
             }
+
             self.drain_ready();
             self.advance();
         }
-        self.with_group(|group, members| group.protocol.report_failed_leave(members));
-        let abandoned = self.cx.health.status().warnings.abandoned.first().cloned();
-        if let (Some(first), Some(_)) = (abandoned, self.cx.delivery.stop.deadline()) {
-            tracing::warn!(target: "cursus_consumer::stalled", "the shutdown was incomplete. The first operation left unfinished: {first}. Uncommitted records may be redelivered");
-        }
+
+        self.report_unfinished_work();
         self.stop(None).await;
+    }
+
+    /// Reports what a close has not achieved by its deadline.
+    fn report_unfinished_work(&mut self) {
+        self.with_group(|group, members| group.protocol.report_failed_leave(members));
+
+        let abandoned = self.cx.health.status().warnings.abandoned.first().cloned();
+        let was_stopped = self.cx.delivery.stop.deadline().is_some();
+        if was_stopped && let Some(first) = abandoned {
+            tracing::warn!(
+                target: "cursus_consumer::stalled",
+                "the shutdown was incomplete. The first operation left unfinished: {first}. Uncommitted records may be \
+                 redelivered"
+            );
+        }
     }
 
     fn drain_ready(&mut self) {
@@ -151,6 +172,7 @@ impl Engine {
             let Some(Some(response)) = self.running.next().now_or_never() else { break };
             self.on_response(response);
         }
+
         // Handle the application's messages after the responses. If the application commits just before it finishes
         // with revoked partitions, that commit is then queued before `advance` releases the partitions.
         for _ in 0..self.messages.len() {
@@ -162,25 +184,53 @@ impl Engine {
     /// Advances the work that spans topics: finishes revocations, lets the group protocol apply the coordinator's
     /// assignment to each topic, and continues a shutdown.
     fn advance(&mut self) {
-        if let Some(members) = self.sessions.values_mut().filter_map(Session::take_rebalanced).max() {
-            self.timers.boost(members);
+        self.boost_timers();
+        if let Some(error) = self.sessions.values().find_map(Session::fatal) {
+            self.fail(error);
         }
-        self.check(self.sessions.values().find_map(Session::fatal).map_or(Ok(()), Err));
-        let (now, count) = (Instant::now(), self.sessions.len());
+
+        let now = Instant::now();
         self.each_session(|session| session.release_finished(now));
-        let finished = self.sessions.extract_if(.., |_, session| session.member.is_finished());
-        finished.for_each(|(_, session)| session.dispose());
-        if self.sessions.len() < count {
-            self.sync_sessions();
-        }
+        self.remove_finished_sessions();
+
         if self.shutdown.is_none() {
             let change = self.with_group(Selector::reconcile);
             self.apply(change);
         }
-        let is_flushed = self.shutdown.is_some()
-            && self.with_group(|group, members| group.protocol.flush(members))
-            && self.sessions.values().all(Session::is_flushed);
-        if self.shutdown.as_mut().is_some_and(|shutdown| shutdown.should_leave(is_flushed)) {
+        // A fatal error in the previous step begins a shutdown too.
+        if self.shutdown.is_some() {
+            self.advance_shutdown();
+        }
+    }
+
+    /// Speeds up heartbeats and automatic commits if the assignment of any topic has changed.
+    fn boost_timers(&mut self) {
+        let mut largest_group = None;
+        for session in self.sessions.values_mut() {
+            largest_group = largest_group.max(session.take_rebalanced());
+        }
+        if let Some(members) = largest_group {
+            self.timers.boost(members);
+        }
+    }
+
+    fn remove_finished_sessions(&mut self) {
+        let count = self.sessions.len();
+        for (_, session) in self.sessions.extract_if(.., |_, session| session.member.is_finished()) {
+            session.dispose();
+        }
+        if self.sessions.len() < count {
+            self.sync_sessions();
+        }
+    }
+
+    /// Leaves the group once the final commits are done, or their time is over.
+    fn advance_shutdown(&mut self) {
+        let may_commit = self.with_group(|group, members| group.protocol.flush(members));
+        let is_flushed = may_commit && self.sessions.values().all(Session::is_flushed);
+
+        let Some(shutdown) = &mut self.shutdown else { return };
+        if shutdown.should_leave(is_flushed) {
             self.each_session(Session::close);
             self.with_group(|group, members| group.protocol.leave(members));
         }
@@ -196,7 +246,9 @@ impl Engine {
     fn with_group<T>(&mut self, action: impl FnOnce(&mut Selector, &mut Members) -> T) -> T {
         let mut members: Vec<_> = self.sessions.values_mut().map(|session| &mut session.member).collect();
         let result = action(&mut self.group, &mut members);
-        self.sessions.values_mut().for_each(Session::route);
+        for session in self.sessions.values_mut() {
+            session.route();
+        }
         result
     }
 
@@ -204,20 +256,34 @@ impl Engine {
         let is_closing = self.shutdown.is_some();
         match response {
             Response::Session(id, response) => {
-                _ = self.sessions.get_mut(&id).map(|session| session.on_response(response));
+                if let Some(session) = self.sessions.get_mut(&id) {
+                    session.on_response(response);
+                }
             }
             Response::Group(response) => {
                 let change = self.with_group(|group, members| group.on_response(response, members, is_closing));
                 self.apply(change);
             }
             Response::Pattern(response) if !is_closing => {
-                let existing = self.sessions.values().filter(|session| !session.metadata.is_skipped());
-                let existing = existing.map(|session| session.member.topic.clone()).collect();
-                self.pattern.on_response(response, self.group.protocol.assigned_topics().unwrap_or(existing));
+                let existing = self.existing_topics();
+                self.pattern.on_response(response, existing);
                 self.sync_sessions();
             }
             Response::Pattern(_) | Response::Done => {}
         }
+    }
+
+    /// Returns the subscribed topics that are known to exist.
+    fn existing_topics(&self) -> Vec<Topic> {
+        if let Some(assigned) = self.group.protocol.assigned_topics() {
+            return assigned;
+        }
+        let existing = self.sessions.values().filter(|session| !session.metadata.is_skipped());
+        existing.map(|session| session.member.topic.clone()).collect()
+    }
+
+    fn on_late_error(&mut self, error: &BrokerError) {
+        self.with_group(|group, members| group.protocol.on_late_error(error, members));
     }
 
     fn apply(&mut self, change: Result<Option<Change>>) {
@@ -227,7 +293,8 @@ impl Engine {
                 self.sync_sessions();
             }
             Ok(Some(Change::UnknownTopic)) => self.pattern.refresh(),
-            result => self.check(result.map(drop)),
+            Ok(Some(Change::Unsupported(_)) | None) => {}
+            Err(error) => self.fail(error),
         }
     }
 
@@ -243,8 +310,9 @@ impl Engine {
                 self.cx.delivery.lifecycle.update_state();
             }
             Message::Commit(request) => {
-                let pending = request.fan_out(&self.cx, &mut self.sessions);
-                self.running.extend(pending.map(|pending| pending.map(|()| Response::Done).boxed()));
+                if let Some(pending) = request.fan_out(&self.cx, &mut self.sessions) {
+                    self.running.push(pending.map(|()| Response::Done).boxed());
+                }
             }
             Message::CommitSoon => self.timers.commit_soon(),
             Message::Query(query) => {
@@ -265,7 +333,7 @@ impl Engine {
                     session.fetches.on_short_log(&partition, broker.clone(), end, session.member.queries().logs);
                 }
             }),
-            Message::Fail(error) => self.check(Err(error)),
+            Message::Fail(error) => self.fail(error),
             Message::Rejoin => self.with_group(|group, members| group.protocol.rejoin(members)),
         }
     }
@@ -277,31 +345,46 @@ impl Engine {
         if self.shutdown.is_some() {
             return;
         }
+
         let subscription = &self.cx.delivery.subscription;
         let timeout = self.group.protocol.revocation_timeout().unwrap_or(self.cx.settings.revocation_timeout());
-        let (dropped, deadline) = (subscription.dropped(), Instant::now() + timeout);
-        let ending = self.sessions.values_mut().filter(|session| dropped.contains(&session.member.topic));
-        ending.for_each(|session| session.unsubscribe(deadline));
-        let active: BTreeSet<_> = self.sessions.values().map(|session| session.member.topic.clone()).collect();
-        dropped.difference(&active).for_each(|topic| subscription.remove_dropped(topic));
-        for topic in subscription.topics().difference(&active) {
-            let Some(identity) = self.group.protocol.identity(topic) else { continue };
-            self.last_session += 1;
-            let id = self.last_session;
-            let spawner = self.spawner.child(move |response| Response::Session(id, response));
-            let session = self.sessions.entry(id).or_insert(Session::new(self.cx.clone(), topic, identity, &spawner));
-            if self.group.is_started() {
-                session.member.handle(Input::Start);
+        let dropped = subscription.dropped();
+        let deadline = Instant::now() + timeout;
+        for session in self.sessions.values_mut() {
+            if dropped.contains(&session.member.topic) {
+                session.unsubscribe(deadline);
             }
         }
+
+        let active: BTreeSet<_> = self.sessions.values().map(|session| session.member.topic.clone()).collect();
+        for topic in dropped.difference(&active) {
+            subscription.remove_dropped(topic);
+        }
+        for topic in subscription.topics().difference(&active) {
+            self.add_session(topic);
+        }
         self.with_group(|group, _| group.protocol.on_subscription_changed());
+    }
+
+    fn add_session(&mut self, topic: &Topic) {
+        let Some(identity) = self.group.protocol.identity(topic) else { return };
+        self.last_session += 1;
+        let id = self.last_session;
+        let spawner = self.spawner.child(move |response| Response::Session(id, response));
+
+        let mut session = Session::new(self.cx.clone(), topic, identity, &spawner);
+        if self.group.is_started() {
+            session.member.handle(Input::Start);
+        }
+        self.sessions.insert(id, session);
     }
 
     fn on_cluster_replaced(&mut self) {
         let mut result = self.with_group(|group, members| group.protocol.on_cluster_replaced(members));
         for session in self.sessions.values_mut() {
             session.metadata.forget_epochs();
-            result = result.and(session.on_offsets_restarted("the cluster was replaced"));
+            let restarted = session.on_offsets_restarted("the cluster was replaced");
+            result = result.and(restarted);
         }
         self.check(result);
     }
@@ -309,13 +392,18 @@ impl Engine {
     fn next_deadline(&self) -> Instant {
         let shutdown = self.shutdown.as_ref().map(Shutdown::next_deadline);
         let own = [shutdown, self.group.protocol.next_heartbeat(), self.cx.health.broker_outage.deadline()];
-        self.sessions.values().map(Session::next_deadline).chain(own).flatten().fold(self.timers.next(), Instant::min)
+        let of_sessions = self.sessions.values().map(Session::next_deadline);
+        of_sessions.chain(own).flatten().fold(self.timers.next(), Instant::min)
     }
 
     fn on_timer(&mut self) {
-        let (due, now, limit) = (self.timers.take_due(), Instant::now(), self.cx.settings.max_poll_interval());
+        let due = self.timers.take_due();
+        let now = Instant::now();
+        let max_poll_interval = self.cx.settings.max_poll_interval();
+
         let is_failing = !self.cx.health.status().failures.is_empty();
         self.cx.health.broker_outage.warn_if_due(is_failing);
+
         self.with_group(|group, members| group.protocol.heartbeat(due.heartbeat, members));
         self.each_session(|session| {
             session.committer.expire(now);
@@ -323,30 +411,44 @@ impl Engine {
                 session.auto_commit();
             }
             if due.refresh {
-                session.monitor_logs(true);
+                session.check_logs();
             }
         });
         if due.refresh && self.shutdown.is_none() {
             self.pattern.refresh();
         }
+
         if due.heartbeat || due.poll_check {
-            self.cx.delivery.statistics.warn_of_stalls(limit);
+            self.cx.delivery.statistics.warn_of_stalls(max_poll_interval);
         }
         if due.waiter_check {
             self.cx.delivery.polls.check_waiters();
         }
         if due.poll_check {
-            let idle = self.cx.delivery.polls.idle_time().unwrap_or_default();
-            if idle >= limit {
-                self.with_group(|group, members| group.protocol.on_poll_timeout(members));
-            }
-            self.timers.poll_check = now + if idle < limit { limit - idle } else { limit };
+            self.check_poll_interval(now, max_poll_interval);
         }
     }
 
-    /// Closes the consumer on an error, unless it is already closing.
+    /// Leaves the group if the application has not polled within `limit`, and schedules the next check.
+    fn check_poll_interval(&mut self, now: Instant, limit: Duration) {
+        let idle = self.cx.delivery.polls.idle_time().unwrap_or_default();
+        if idle >= limit {
+            self.with_group(|group, members| group.protocol.on_poll_timeout(members));
+            self.timers.poll_check = now + limit;
+        } else {
+            self.timers.poll_check = now + (limit - idle);
+        }
+    }
+
     fn check(&mut self, result: Result<()>) {
-        if let (Err(error), None) = (result, &self.shutdown) {
+        if let Err(error) = result {
+            self.fail(error);
+        }
+    }
+
+    /// Closes the consumer with a fatal error, unless it is already closing.
+    fn fail(&mut self, error: Error) {
+        if self.shutdown.is_none() {
             self.cx.delivery.lifecycle.fail(error);
             self.close(Instant::now() + FAILURE_TIMEOUT);
         }
@@ -354,10 +456,14 @@ impl Engine {
 
     fn close(&mut self, deadline: Instant) {
         if let Some(shutdown) = &mut self.shutdown {
-            return shutdown.shorten(deadline);
+            shutdown.shorten(deadline);
+            return;
         }
+
         self.cx.delivery.lifecycle.seal();
-        self.shutdown = Some(Shutdown::new(deadline, self.sessions.values().any(Session::has_eager_peers)));
+        let has_peers = self.sessions.values().any(Session::has_eager_peers);
+        let max_linger = if has_peers { LINGER } else { Duration::ZERO };
+        self.shutdown = Some(Shutdown::new(deadline, max_linger));
         self.each_session(|session| {
             drop(session.fetches.stop(None));
             session.report_unreached_commits();
@@ -373,10 +479,14 @@ impl Engine {
 
     /// Ends all tasks, after giving connections a `grace` period to send their requests, and enters `Closed`.
     async fn stop(mut self, grace: Option<Duration>) {
-        let (cx, cancelled) = (self.cx.clone(), self.cancelled.clone());
-        self.sessions.values_mut().for_each(|session| drop(session.fetches.stop(None)));
+        let cx = self.cx.clone();
+        let cancelled = self.cancelled.clone();
+        for session in self.sessions.values_mut() {
+            drop(session.fetches.stop(None));
+        }
         // This drops the pending responders, whose callers then get the closed error.
         drop((self.sessions, self.running, self.scheduled));
+
         cx.pool.clear();
         cx.tasks.close();
         if let Some(grace) = grace {
@@ -384,6 +494,7 @@ impl Engine {
         }
         cancelled.cancel();
         cx.tasks.wait().await;
+
         cx.health.status().members.clear();
         // `Consumer::close` enters `Closed` itself if it finds the message channel closed, so keep the channel open
         // until all tasks have ended.

@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cursus_wire::Topic;
-use futures_util::future::{BoxFuture, join_all, try_join_all};
+use futures_util::future::{BoxFuture, TryFuture, TryJoinAll, join_all, try_join_all};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::session::Session;
 use crate::batch::{AssignmentEpoch, FencedOffsets};
 use crate::dead_letters::{DeadLetterWriter, Letters};
 use crate::error::{Error, ErrorKind, Result};
+use crate::group::{TopicMember, member::Identity};
 use crate::offsets::{Exhausted, MayLag, Peers, Position, QueryClient};
 use crate::types::{GroupDescription, LogBounds, OffsetMap, TopicPartition, take_topic};
-use crate::{address::Address, context::Context, group::member::Identity, health::Operation};
+use crate::{address::Address, context::Context, health::Operation};
 
 pub(crate) type Responder<T> = oneshot::Sender<Result<T>>;
 
@@ -75,10 +76,12 @@ impl CommitRequest {
             let _ = self.responder.send(Err(stale));
             return None;
         }
-        let (cx, mut results) = (cx.clone(), Vec::new());
+
+        let mut results = Vec::new();
         for session in sessions.values_mut() {
             let offsets = take_topic(&mut self.offsets, &session.member.topic);
-            if self.offsets.is_empty() && results.is_empty() {
+            let is_only_topic = self.offsets.is_empty() && results.is_empty();
+            if is_only_topic {
                 session.committer.commit(offsets, self.may_lag, self.deadline, self.responder);
                 session.route();
                 return None;
@@ -90,6 +93,8 @@ impl CommitRequest {
                 results.push(result);
             }
         }
+
+        let cx = cx.clone();
         Some(Box::pin(async move {
             let closed = |_| Err(cx.delivery.lifecycle.closed_error());
             let results: Vec<_> =
@@ -104,16 +109,20 @@ impl CommitRequest {
 /// `CommitOutcomeUnknown`.
 fn combine(results: &[Result<()>]) -> Result<()> {
     let errors: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).collect();
-    match errors.iter().min_by_key(|error| error.kind() == ErrorKind::TimedOut) {
-        Some(error) if error.kind() == ErrorKind::TimedOut && errors.len() < results.len() => {
-            let (late, all) = (errors.len(), results.len());
-            let message = format!(
-                "the commit was applied in part: the offsets of {late} of its {all} topics could not be sent in time. Commit again"
-            );
-            Err(Error::new(ErrorKind::CommitOutcomeUnknown, message))
-        }
-        error => error.map_or(Ok(()), |error| Err(Error::clone(error))),
+    if let Some(error) = errors.iter().find(|error| error.kind() != ErrorKind::TimedOut) {
+        return Err(Error::clone(error));
     }
+    let Some(timed_out) = errors.first() else { return Ok(()) };
+
+    let late = errors.len();
+    let all = results.len();
+    if late == all {
+        return Err(Error::clone(timed_out));
+    }
+    let message = format!(
+        "the commit was applied in part: the offsets of {late} of its {all} topics could not be sent in time. Commit again"
+    );
+    Err(Error::new(ErrorKind::CommitOutcomeUnknown, message))
 }
 
 impl Query {
@@ -137,18 +146,17 @@ impl Query {
             Self::Bounds(partitions, responder) => {
                 let partitions = Vec::from_iter(partitions);
                 let queries = partitions.chunk_by(|a, b| a.topic == b.topic).map(|chunk| {
-                    let (client, partitions) = (client(&chunk[0])?, chunk.iter().cloned().collect());
+                    let client = client(&chunk[0])?;
+                    let partitions = chunk.iter().cloned().collect();
                     Ok(async move { client.retry("the watermarks", || client.bounds(&partitions)).await })
                 });
                 let queries: Result<Vec<_>> = queries.collect();
                 respond(cx, responder, async { Ok(try_join_all(queries?).await?.into_iter().flatten().collect()) })
             }
-            Self::Lag(mut positions, deadline, responder) => {
-                let queries = try_join_all(members.iter().filter_map(|(topic, member)| {
-                    let positions = take_topic(&mut positions, topic);
-                    let client = (!positions.is_empty()).then(|| member.queries())?;
-                    Some(async move { client.retry("the lag", || client.lag(&positions, deadline)).await })
-                }));
+            Self::Lag(positions, deadline, responder) => {
+                let queries = query_topics(&members, positions, |client, positions| async move {
+                    client.retry("the lag", || client.lag(&positions, deadline)).await
+                });
                 respond(cx, responder, async { Ok(queries.await?.into_iter().flatten().collect()) })
             }
             Self::Partitions(topic, responder) => {
@@ -159,17 +167,10 @@ impl Query {
             Self::DeadLetters(topic, letters, responder) => {
                 respond(cx, responder, DeadLetterWriter::new(cx.clone(), topic, letters).run())
             }
-            Self::Exhausted(mut positions, deadline, responder) => {
-                let queries =
-                    try_join_all(
-                        members.iter().filter_map(|(topic, member)| {
-                            let positions = take_topic(&mut positions, topic);
-                            let client = (!positions.is_empty()).then(|| member.queries())?;
-                            Some(async move {
-                                client.retry("the watermarks", || client.exhausted(&positions, deadline)).await
-                            })
-                        }),
-                    );
+            Self::Exhausted(positions, deadline, responder) => {
+                let queries = query_topics(&members, positions, |client, positions| async move {
+                    client.retry("the watermarks", || client.exhausted(&positions, deadline)).await
+                });
                 respond(cx, responder, async { Ok(queries.await?.into_iter().flatten().collect()) })
             }
             Self::Peers(responder) => {
@@ -185,23 +186,40 @@ impl Query {
                 let clients: Vec<_> = sessions.values().map(|session| session.member.queries()).collect();
                 respond(cx, responder, async move {
                     describable?;
-                    if let Some(first) =
-                        clients.first().filter(|first| clients.iter().all(|it| it.group == first.group))
-                    {
-                        return first.retry("the group description", || first.describe(&clients, deadline)).await;
-                    }
-                    let groups: Vec<_> = clients.iter().map(|client| client.group.as_str()).collect();
-                    let (count, groups) = (groups.len(), groups.join(", "));
-                    let problem = match count {
-                        0 => "this consumer is in no group, because it has no topic yet".to_owned(),
-                        _ => format!("this consumer is in {count} groups, {groups}"),
-                    };
-                    let message = format!("{problem}: a group description needs exactly one");
-                    Err(Error::new(ErrorKind::InvalidState, message))
+                    describe_group(&clients, deadline).await
                 })
             }
         }
     }
+}
+
+/// Starts a query for each topic that has any of the `positions`, and joins them.
+fn query_topics<P, F: TryFuture>(
+    members: &BTreeMap<&Topic, &TopicMember>,
+    mut positions: BTreeMap<TopicPartition, P>,
+    query: impl Fn(QueryClient, BTreeMap<TopicPartition, P>) -> F,
+) -> TryJoinAll<F> {
+    try_join_all(members.iter().filter_map(|(topic, member)| {
+        let positions = take_topic(&mut positions, topic);
+        if positions.is_empty() { None } else { Some(query(member.queries(), positions)) }
+    }))
+}
+
+/// Describes the group of `clients`, or fails unless they are all in the same one.
+async fn describe_group(clients: &[QueryClient], deadline: Option<Instant>) -> Result<GroupDescription> {
+    if let Some(first) = clients.first()
+        && clients.iter().all(|client| client.group == first.group)
+    {
+        return first.retry("the group description", || first.describe(clients, deadline)).await;
+    }
+
+    let groups: Vec<_> = clients.iter().map(|client| client.group.as_str()).collect();
+    let problem = match groups.len() {
+        0 => "this consumer is in no group, because it has no topic yet".to_owned(),
+        count => format!("this consumer is in {count} groups, {}", groups.join(", ")),
+    };
+    let message = format!("{problem}: a group description needs exactly one");
+    Err(Error::new(ErrorKind::InvalidState, message))
 }
 
 fn respond<T: Send + 'static>(

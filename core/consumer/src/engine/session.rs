@@ -13,8 +13,7 @@ use crate::group::revocation::{self, Revocations};
 use crate::group::{Input, MembershipFailure, TopicMember, member};
 use crate::health::Operation;
 use crate::metadata::{self, MetadataError, MetadataSnapshot, TopicMetadata, monitor, monitor::LogMonitor};
-use crate::offsets::{Peers, committer, committer::Committer, observe_commits};
-use crate::protocol::Fencing;
+use crate::offsets::{MemberGeneration, Peers, committer, committer::Committer, observe_commits};
 use crate::types::{OffsetMap, State};
 
 pub(super) enum Response {
@@ -73,8 +72,9 @@ impl Session {
         for (partition, epoch) in self.member.check_expiry() {
             self.fetches.restart(&partition, epoch);
         }
+
         let member = &self.member;
-        self.committer.flush(|| member.offsets().filter(|_| member.state().may_commit()));
+        self.committer.flush(|| if member.state().may_commit() { member.offsets() } else { None });
         if let Some((id, generation)) = member.state().identity() {
             let sender =
                 fetch::FetchIdentity { group: member.group(), member: id, generation, fencing: member.fencing() };
@@ -91,7 +91,7 @@ impl Session {
             Event::Assigned(_) if self.cx.delivery.lifecycle.state() == State::Closing => {}
             Event::Assigned(unresolved) => {
                 self.fetches.add_assigned(&unresolved);
-                self.monitor_logs(true);
+                self.check_logs();
             }
             Event::Revoke(partitions, deadline) => {
                 let stopped = self.fetches.stop(Some(&partitions));
@@ -130,28 +130,38 @@ impl Session {
                     self.auto_commit();
                 }
             }
-            Response::Fetch(step) => match self.fetches.on_response(step, &mut self.metadata, member.resolver())? {
-                Some(fetch::Event::Fenced(sender, error)) => member.on_result(sender, Err(error)),
-                Some(fetch::Event::OwnershipUnclear) => member.revalidate(),
-                Some(fetch::Event::Committed(partition, offset)) => member.handover.note_committed(&partition, offset),
-                Some(fetch::Event::Reset(partition)) => {
-                    self.monitor.report_uncommittable(&partition);
-                    self.committer.withdraw_lost();
-                    self.auto_commit();
+            Response::Fetch(step) => {
+                if let Some(event) = self.fetches.on_response(step, &mut self.metadata, member.resolver())? {
+                    self.on_fetch_event(event);
                 }
-                None => {}
-            },
+            }
         }
         Ok(())
     }
 
+    fn on_fetch_event(&mut self, event: fetch::Event) {
+        use fetch::Event;
+        match event {
+            Event::Fenced((member, generation), error) => {
+                self.member.on_result(MemberGeneration { member, generation }, Err(error));
+            }
+            Event::OwnershipUnclear => self.member.revalidate(),
+            Event::Committed(partition, offset) => self.member.handover.note_committed(&partition, offset),
+            Event::Reset(partition) => {
+                self.monitor.report_uncommittable(&partition);
+                self.committer.withdraw_lost();
+                self.auto_commit();
+            }
+        }
+    }
+
     fn on_commit(&mut self, response: committer::Response) {
         use committer::Event;
-        let is_incremental = !self.member.fencing().is_eager();
+        let is_incremental = !self.member.rules().rebalances_eagerly();
         match self.committer.on_response(response, &mut self.member.handover, is_incremental) {
             Some(Event::Accepted(sender)) => self.member.on_result(sender, Ok(())),
             Some(Event::Failed(sender, error)) => self.member.on_result(sender, Err(error)),
-            Some(Event::NotOwner((member, generation))) => {
+            Some(Event::NotOwner(MemberGeneration { member, generation })) => {
                 // Report this as a generation mismatch that names the commit's own generation, so that the
                 // `TopicMember` checks its real assignment with the coordinator.
                 let failure = MembershipFailure::GenerationMismatch { current: generation };
@@ -159,7 +169,11 @@ impl Session {
             }
             Some(Event::OwnershipUnclear) => self.member.revalidate(),
             Some(Event::Outdated) => self.refresh_committed(),
-            Some(Event::Skipped(moved)) => moved.iter().for_each(|(name, epoch)| self.fetches.restart(name, *epoch)),
+            Some(Event::Skipped(moved)) => {
+                for (partition, epoch) in moved {
+                    self.fetches.restart(&partition, epoch);
+                }
+            }
             None => {}
         }
     }
@@ -170,17 +184,17 @@ impl Session {
                 self.metadata.end_refresh();
                 self.apply_metadata(snapshot)?;
                 self.fetches.on_metadata();
-                self.monitor_logs(false);
+                self.probe_logs();
             }
             Err(error) => self.on_metadata_error(error)?,
         }
-        match (ticket, result.map(drop).map_err(Into::into)) {
-            (Some(ticket), result) => self.member.on_located(ticket, result, self.metadata.extra_delay()),
-            (None, Err(_)) => {
-                let is_unfetched = self.may_miss_deletion() || !self.member.state().is_assigned();
-                self.metadata.retry(self.fetches.awaits_metadata(), is_unfetched);
-            }
-            (None, Ok(())) => {}
+
+        if let Some(ticket) = ticket {
+            let result = result.map(drop).map_err(Into::into);
+            self.member.on_located(ticket, result, self.metadata.extra_delay());
+        } else if result.is_err() {
+            let is_unfetched = self.may_miss_deletion() || !self.member.state().is_assigned();
+            self.metadata.retry(self.fetches.awaits_metadata(), is_unfetched);
         }
         Ok(())
     }
@@ -193,19 +207,24 @@ impl Session {
     fn apply_metadata(&mut self, snapshot: &MetadataSnapshot) -> Result<()> {
         let changes = self.metadata.update(snapshot);
         self.fetches.restart_streams(|_, _| changes.has_reappeared);
-        if changes.is_truncated { self.on_offsets_restarted("the topic was truncated") } else { Ok(()) }
+        if changes.is_truncated {
+            self.on_offsets_restarted("the topic was truncated")?;
+        }
+        Ok(())
     }
 
     /// Handles a log whose offsets have restarted at 0. Manually assigned partitions are read again from the start. A
     /// group member needs no action here, because the coordinator rejects its old membership.
     pub(super) fn on_offsets_restarted(&mut self, cause: &str) -> Result<()> {
         self.fetches.forget_logs();
-        if self.member.state().is_manual() { self.fetches.restart_from_zero(cause) } else { Ok(()) }
+        if self.member.state().is_manual() {
+            self.fetches.restart_from_zero(cause)?;
+        }
+        Ok(())
     }
 
     fn on_metadata_error(&mut self, error: &MetadataError) -> Result<()> {
-        let is_optional =
-            self.cx.settings.group_template().is_some() || matches!(self.member.fencing(), Fencing::MemberEpoch);
+        let is_optional = self.cx.settings.group_template().is_some() || self.member.rules().allows_missing_topics();
         self.metadata.on_error(error, is_optional)
     }
 
@@ -216,8 +235,9 @@ impl Session {
             Some(Ok(snapshot)) => {
                 self.apply_metadata(snapshot)?;
                 let leaders = &self.metadata.leaders;
-                self.fetches.restart_streams(|number, source| {
-                    leaders.of(number).map_or(number as usize >= leaders.count(), |leader| leader != source)
+                self.fetches.restart_streams(|number, source| match leaders.of(number) {
+                    Some(leader) => leader != source,
+                    None => number as usize >= leaders.count(),
                 });
             }
             Some(Err(failure)) if failure.error.means(&Meaning::TopicNotFound) && self.may_miss_deletion() => {
@@ -226,30 +246,44 @@ impl Session {
             }
             _ => {}
         }
+
         let reopen = |partition: &_, epoch| self.fetches.restart_if_idle(partition, epoch);
         for (partition, epoch) in self.monitor.on_response(response, reopen) {
             self.fetches.restart(&partition, epoch);
         }
-        self.monitor_logs(false);
+        self.probe_logs();
         Ok(())
     }
 
-    pub(super) fn monitor_logs(&mut self, is_full_check: bool) {
-        if self.member.state().is_assigned() && !self.metadata.is_searching() {
+    fn monitors_logs(&self) -> bool {
+        self.member.state().is_assigned() && !self.metadata.is_searching()
+    }
+
+    fn probe_logs(&mut self) {
+        if self.monitors_logs() {
             self.monitor.probe();
-            if is_full_check {
-                let coordinator = self.checks_group_partitions().then(|| self.member.coordinator().clone());
-                self.monitor.check(coordinator, observe_commits(self.cx.clone(), self.member.offsets()));
-            }
         }
+    }
+
+    /// Like `probe_logs`, but also starts the full periodic check.
+    pub(super) fn check_logs(&mut self) {
+        if !self.monitors_logs() {
+            return;
+        }
+        self.monitor.probe();
+
+        let coordinator = self.checks_group_partitions().then(|| self.member.coordinator().clone());
+        let commits = observe_commits(self.cx.clone(), self.member.offsets());
+        self.monitor.check(coordinator, commits);
     }
 
     /// Whether to look for partitions that the group does not assign. The description of a multi-topic group lists all
     /// topics, so each topic requests it only until its own count matches.
     fn checks_group_partitions(&self) -> bool {
-        match self.member.fencing() {
-            Fencing::Registration(_) => !self.monitor.group_assigns(self.metadata.leaders.count()),
-            _ => self.member.state().is_classic(),
+        if self.member.rules().describes_all_topics() {
+            !self.monitor.group_assigns(self.metadata.leaders.count())
+        } else {
+            self.member.state().is_classic()
         }
     }
 
@@ -260,29 +294,35 @@ impl Session {
     }
 
     fn refresh_committed(&self) {
-        self.member.offsets().into_iter().for_each(|offsets| self.committer.refresh(offsets));
+        if let Some(offsets) = self.member.offsets() {
+            self.committer.refresh(offsets);
+        }
     }
 
     fn end_commits(&mut self) {
-        if self.committer.end_assignment() {
+        let has_request_in_flight = self.committer.end_assignment();
+        if has_request_in_flight {
             self.member.coordinator().bypass_requests_in_flight();
         }
     }
 
     /// Whether nothing is left to commit, including the offsets that wait for the end of a rebalance.
     pub(super) fn is_flushed(&self) -> bool {
-        self.committer.is_idle()
-            && !self.member.has_final_commits()
-            && !(self.member.handover.is_carrying() && self.member.state().is_rebalancing())
+        let awaits_rebalance = self.member.handover.is_carrying() && self.member.state().is_rebalancing();
+        self.committer.is_idle() && !self.member.has_final_commits() && !awaits_rebalance
     }
 
     /// Revokes all partitions gracefully, then leaves the topic's group.
     pub(super) fn unsubscribe(&mut self, deadline: Instant) {
-        if !std::mem::replace(&mut self.member.is_unsubscribed, true) {
-            self.leave_deadline = Some(deadline);
-            let partitions = self.cx.delivery.assignment.of_topic(&self.member.topic).into_keys().collect();
-            self.revocations.begin(partitions, deadline, self.fetches.stop(None));
+        if self.member.is_unsubscribed {
+            return;
         }
+        self.member.is_unsubscribed = true;
+        self.leave_deadline = Some(deadline);
+
+        let partitions = self.cx.delivery.assignment.of_topic(&self.member.topic).into_keys().collect();
+        let stopped = self.fetches.stop(None);
+        self.revocations.begin(partitions, deadline, stopped);
     }
 
     /// Completes revocations, and leaves the group of an unsubscribed topic, once their commits are done or their
@@ -290,12 +330,18 @@ impl Session {
     pub(super) fn release_finished(&mut self, now: Instant) {
         while let Some(partitions) = self.revocations.pop_finished(now, |name| self.committer.is_pending(name)) {
             let timeout = self.cx.settings.spelled("revocation_timeout_ms");
-            self.cx.health.report_repeats("a revocation", &timeout, self.cx.delivery.assignment.repeats(&partitions));
-            self.member.on_released(self.cx.delivery.assignment.release(&partitions));
+            let repeats = self.cx.delivery.assignment.repeats(&partitions);
+            self.cx.health.report_repeats("a revocation", &timeout, repeats);
+
+            let uncommitted = self.cx.delivery.assignment.release(&partitions);
+            self.member.on_released(uncommitted);
             self.committer.on_released();
         }
+
+        let Some(deadline) = self.leave_deadline else { return };
         let is_done = self.revocations.next_deadline().is_none() && self.is_flushed();
-        if self.leave_deadline.take_if(|deadline| is_done || now >= *deadline).is_some() {
+        if is_done || now >= deadline {
+            self.leave_deadline = None;
             self.end_commits();
             self.cx.delivery.subscription.remove_dropped(&self.member.topic);
             self.member.handle(Input::Close);
@@ -323,8 +369,10 @@ impl Session {
 
     /// Abandons the remaining commits and leaves the group.
     pub(super) fn close(&mut self) {
-        let (pending, mut carried) = (self.committer.abandon(), self.member.handover.take_carried());
+        let pending = self.committer.abandon();
+        let mut carried = self.member.handover.take_carried();
         carried.retain(|partition, _| !pending.contains_key(partition));
+
         let reason = self.member.coordinator().last_failure();
         self.report_abandoned(pending, reason.as_deref().unwrap_or("timed out waiting for a response"));
         self.report_abandoned(carried, "a rebalance came first");
@@ -342,13 +390,17 @@ impl Session {
 
     /// Fails the commits and clears the health entries of an unsubscribed topic.
     pub(super) fn dispose(mut self) {
-        use Operation::{Commits, StartOffsets, Topic, UnassignedPartitions};
         self.committer.abandon();
-        let (health, group, topic) = (&self.cx.health, self.member.group(), &self.member.topic);
+
+        let health = &self.cx.health;
         if self.member.state().is_classic() {
-            health.forget_group(group);
+            health.forget_group(self.member.group());
         }
-        [Topic, UnassignedPartitions, Commits, StartOffsets].iter().for_each(|of| health.cancelled(&of(topic.clone())));
+        let topic = &self.member.topic;
+        health.cancelled(&Operation::Topic(topic.clone()));
+        health.cancelled(&Operation::UnassignedPartitions(topic.clone()));
+        health.cancelled(&Operation::Commits(topic.clone()));
+        health.cancelled(&Operation::StartOffsets(topic.clone()));
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
@@ -365,34 +417,36 @@ impl Session {
 
     /// The error that must close the consumer, if any. A failure of an unsubscribed topic does not count.
     pub(super) fn fatal(&self) -> Option<Error> {
-        self.fatal.clone().filter(|_| !self.member.is_unsubscribed)
+        if self.member.is_unsubscribed { None } else { self.fatal.clone() }
     }
 
     /// Returns the group's estimated size if the assignment has changed since the last call.
     pub(super) fn take_rebalanced(&mut self) -> Option<u32> {
-        std::mem::take(&mut self.has_rebalanced).then(|| self.group_size())
+        let has_rebalanced = std::mem::take(&mut self.has_rebalanced);
+        has_rebalanced.then(|| self.group_size())
     }
 
     /// Whether the group rebalances eagerly and seems to have other members, whose commits would fail in the rebalance
     /// that this member causes by leaving.
     pub(super) fn has_eager_peers(&self) -> bool {
-        self.member.state().identity().is_some()
-            && !self.member.state().is_manual()
-            && self.member.fencing().is_eager()
-            && self.group_size() > 1
+        let is_in_group = self.member.state().identity().is_some() && !self.member.state().is_manual();
+        is_in_group && self.member.rules().rebalances_eagerly() && self.group_size() > 1
     }
 
     /// Returns a query for the state of the topic's other partitions, if the member does not have all of them.
     pub(super) fn check_peers(&self) -> Option<impl Future<Output = Result<Peers>> + use<>> {
         let partitions = self.cx.delivery.assignment.of_topic(&self.member.topic);
         let assigned: BTreeSet<_> = partitions.keys().map(|name| name.partition).collect();
-        let others =
-            Vec::from_iter((0..self.metadata.leaders.count() as u32).filter(|number| !assigned.contains(number)));
+        let count = self.metadata.leaders.count() as u32;
+        let others: Vec<_> = (0..count).filter(|number| !assigned.contains(number)).collect();
         if others.is_empty() || self.member.state().is_manual() || self.metadata.is_skipped() {
             return None;
         }
-        let (client, member) = (self.member.queries(), self.member.state().identity()?.0.clone());
-        let share = matches!(self.member.fencing(), Fencing::Tokens(_)).then_some(assigned.len());
+
+        let client = self.member.queries();
+        let (member, _) = self.member.state().identity()?;
+        let member = member.clone();
+        let share = self.member.rules().lists_pending_handovers().then_some(assigned.len());
         Some(async move { client.retry("the group's members", || client.peers(&member, &others, share)).await })
     }
 

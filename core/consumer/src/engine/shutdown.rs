@@ -5,7 +5,7 @@ use tokio::time::{Duration, Instant};
 /// How long a closing member waits between its last commit and leaving a group that has other members. The members of a
 /// service close at about the same time, and the first one to leave causes a rebalance that fences the final commits of
 /// the others.
-const LINGER: Duration = Duration::from_millis(100);
+pub(super) const LINGER: Duration = Duration::from_millis(100);
 
 pub(super) struct Shutdown {
     deadline: Instant,
@@ -18,22 +18,32 @@ pub(super) struct Shutdown {
 }
 
 impl Shutdown {
-    pub(super) fn new(deadline: Instant, has_peers: bool) -> Self {
-        let (now, time) = (Instant::now(), deadline.saturating_duration_since(Instant::now()));
-        let linger = if has_peers { LINGER.min(time / 10) } else { Duration::ZERO };
-        let flush_until = now + time.mul_f64(0.75);
-        Self { deadline, flush_until, linger, linger_until: None, is_lingering: false, is_leaving: false }
+    /// `max_linger` is [`LINGER`] if the member must wait for others, and zero otherwise.
+    pub(super) fn new(deadline: Instant, max_linger: Duration) -> Self {
+        let now = Instant::now();
+        let time_left = deadline.saturating_duration_since(Instant::now());
+        Self {
+            deadline,
+            flush_until: now + time_left.mul_f64(0.75),
+            linger: max_linger.min(time_left / 10),
+            linger_until: None,
+            is_lingering: false,
+            is_leaving: false,
+        }
     }
 
     /// Applies the deadline of a second close if it is earlier.
     pub(super) fn shorten(&mut self, deadline: Instant) {
-        self.deadline = self.deadline.min(deadline);
-        self.flush_until = self.flush_until.min(Self::new(deadline, false).flush_until);
+        let second = Self::new(deadline, self.linger);
+        self.deadline = self.deadline.min(second.deadline);
+        self.flush_until = self.flush_until.min(second.flush_until);
     }
 
     pub(super) fn next_deadline(&self) -> Instant {
+        if self.is_leaving {
+            return self.deadline;
+        }
         match self.linger_until {
-            _ if self.is_leaving => self.deadline,
             Some(until) if self.is_lingering => until.min(self.flush_until),
             _ => self.flush_until,
         }
@@ -43,8 +53,19 @@ impl Shutdown {
     /// `flush_until`.
     pub(super) fn should_leave(&mut self, is_flushed: bool) -> bool {
         let now = Instant::now();
-        self.is_lingering = is_flushed && now < *self.linger_until.get_or_insert(now + self.linger);
-        (is_flushed && !self.is_lingering || now >= self.flush_until) && !std::mem::replace(&mut self.is_leaving, true)
+        self.is_lingering = false;
+        if is_flushed {
+            let linger_until = *self.linger_until.get_or_insert(now + self.linger);
+            self.is_lingering = now < linger_until;
+        }
+
+        let has_lingered = is_flushed && !self.is_lingering;
+        let is_due = has_lingered || now >= self.flush_until;
+        if !is_due || self.is_leaving {
+            return false;
+        }
+        self.is_leaving = true;
+        true
     }
 
     pub(super) fn is_complete(&self, has_left: bool) -> bool {

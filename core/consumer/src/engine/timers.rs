@@ -42,9 +42,9 @@ impl Timer {
     /// The time between ticks. `boost` is the estimated number of group members while the timers run faster after a
     /// rebalance, and `None` otherwise.
     fn period(&self, boost: Option<u32>) -> Duration {
-        boost.map_or(self.interval, |members| {
-            (self.interval / self.speedup).max(MIN_PERIOD).max(MIN_PERIOD_PER_MEMBER * members).min(self.interval)
-        })
+        let Some(members) = boost else { return self.interval };
+        let shortest = MIN_PERIOD.max(MIN_PERIOD_PER_MEMBER * members);
+        (self.interval / self.speedup).max(shortest).min(self.interval)
     }
 
     /// Returns true, and restarts the timer, if it is due.
@@ -57,14 +57,21 @@ impl Timer {
     }
 }
 
+/// The time after a rebalance in which the timers run faster.
+#[derive(Clone, Copy)]
+struct Boost {
+    until: Instant,
+    /// The estimated number of group members.
+    members: u32,
+}
+
 pub(super) struct Timers {
     heartbeats: Timer,
     commits: Timer,
     refreshes: Timer,
     /// It does not wake the engine, but waits for one of the others.
     waiter_checks: Timer,
-    /// Until when the timers run faster after a rebalance, and the estimated number of group members.
-    boost: Option<(Instant, u32)>,
+    boost: Option<Boost>,
     /// The earliest time at which `max_poll_interval_ms` can be exceeded.
     pub(super) poll_check: Instant,
 }
@@ -93,7 +100,7 @@ impl Timers {
     /// Shortens the heartbeat and auto-commit intervals for `BOOST_DURATION` after a rebalance.
     pub(super) fn boost(&mut self, members: u32) {
         let now = Instant::now();
-        self.boost = Some((now + BOOST_DURATION, members));
+        self.boost = Some(Boost { until: now + BOOST_DURATION, members });
         self.poll_check = now;
         for timer in [&mut self.heartbeats, &mut self.commits] {
             timer.due = timer.due.min(now + timer.period(Some(members)));
@@ -110,7 +117,7 @@ impl Timers {
 
     pub(super) fn take_due(&mut self) -> Due {
         let now = Instant::now();
-        let boost = self.boost.filter(|(until, _)| *until > now).map(|(_, members)| members);
+        let boost = self.boost.filter(|boost| boost.until > now).map(|boost| boost.members);
         Due {
             heartbeat: self.heartbeats.tick(now, boost),
             commit: self.commits.tick(now, boost),

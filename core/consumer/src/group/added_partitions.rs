@@ -23,15 +23,19 @@ pub(super) async fn check(client: QueryClient, is_cooperative: bool) -> Option<E
     sleep(CHECK_DELAY).await;
     let partitions = client.partitions().await.ok()?.len();
     let status = client.coordinator.status().await.ok()?;
+
     // In any other kind of group, a join raises the generation.
-    let is_cooperative = is_cooperative || status.generation == 0 && !status.members.is_empty();
+    let looks_cooperative = status.generation == 0 && !status.members.is_empty();
+    let is_cooperative = is_cooperative || looks_cooperative;
     let has_grown =
         status.topic_name == client.logs.topic.as_str() && (1..partitions).contains(&status.partition_count);
     (is_cooperative && has_grown).then(|| error(&client.cx.settings, &client.group, &client.logs.topic))
 }
 
 pub(super) fn error(settings: &Settings, group: &Group, topic: &Topic) -> Error {
-    let (command, new, setting) = (replay_command(settings, topic), new_group(settings), settings.spelled("group_id"));
+    let command = replay_command(settings, topic);
+    let new = new_group(settings);
+    let setting = settings.spelled("group_id");
     let repeat = if settings.group_template().is_some() { " and likewise for each other topic" } else { "" };
     let message = format!(
         "the broker has permanently disabled cooperative group {:?}, because partitions were added to topic {:?}. Move \

@@ -8,25 +8,35 @@ use cursus_wire::{Topic, command::LeaveGroup};
 use super::interface::{GroupProtocol, Members};
 use super::member::Identity;
 use super::membership::{Event, MembershipFailure};
-use crate::{context::Context, error::Result, offsets::GroupOffsets};
+use crate::offsets::{GroupFate, GroupOffsets};
+use crate::{context::Context, error::Result};
 
 pub(super) struct Classic(pub(super) Arc<Context>);
 
 impl GroupProtocol for Classic {
     fn identity(&self, topic: &Topic) -> Option<Identity> {
-        Some(Identity::new(&self.0, self.0.settings.group_of(topic).ok()?))
+        let group = self.0.settings.group_of(topic).ok()?;
+        Some(Identity::new(&self.0, group))
     }
 
     fn heartbeat(&mut self, is_tick: bool, members: &mut Members) {
-        members.iter_mut().take_while(|_| is_tick).for_each(|member| member.handle(Event::HeartbeatDue));
+        if is_tick {
+            for member in members {
+                member.handle(Event::HeartbeatDue);
+            }
+        }
     }
 
     fn on_poll_timeout(&mut self, members: &mut Members) {
-        members.iter_mut().for_each(|member| member.handle(Event::PollTimeout));
+        for member in members {
+            member.handle(Event::PollTimeout);
+        }
     }
 
     fn rejoin(&mut self, members: &mut Members) {
-        members.iter_mut().for_each(|member| member.handle(Event::Rejoin));
+        for member in members {
+            member.handle(Event::Rejoin);
+        }
     }
 
     fn on_cluster_replaced(&mut self, members: &mut Members) -> Result<()> {
@@ -38,18 +48,22 @@ impl GroupProtocol for Classic {
                     failure: MembershipFailure::UnknownMember,
                 });
             }
-            member.handover.end_membership(true);
+            member.handover.end_membership(GroupFate::MayBeRecreated);
         }
         Ok(())
     }
 
     fn report_failed_leave(&self, members: &Members) {
-        members.iter().filter(|member| !member.state().has_ended()).for_each(|member| member.report_failed_leave());
+        for member in members {
+            if !member.state().has_ended() {
+                member.report_failed_leave();
+            }
+        }
     }
 
     fn leave_nowait(&self, members: &Members) {
-        for offsets in members.iter().filter(|member| member.state().is_classic()).filter_map(|member| member.offsets())
-        {
+        for member in members.iter().filter(|member| member.state().is_classic()) {
+            let Some(offsets) = member.offsets() else { continue };
             let GroupOffsets { coordinator, topic, group, member, generation, .. } = offsets;
             coordinator.send(&LeaveGroup { topic, group, member, generation: Some(generation) });
         }

@@ -44,9 +44,13 @@ impl EndTopics {
     pub(super) fn on_listed(&mut self, cx: &Context, topics: &BTreeSet<Topic>) -> bool {
         // The first listing is empty only after the job has waited for a topic.
         let is_first = cx.delivery.subscription.pattern().is_some_and(|subscribed| !subscribed.is_resolved);
-        if self.required.is_none() && (is_first && topics.is_empty() || self.follows_replay(cx)) {
-            self.required = Some(topics.clone());
+        if self.is_searching() {
+            let has_found_none = is_first && topics.is_empty();
+            if has_found_none || self.follows_replay(cx) {
+                self.required = Some(topics.clone());
+            }
         }
+
         if self.is_searching() {
             self.warn_if_idle(cx);
         }
@@ -64,7 +68,8 @@ impl EndTopics {
             return;
         }
         let has_lasted = self.idle_since.get_or_insert_with(Instant::now).elapsed() >= WARN_AFTER;
-        if has_lasted && !std::mem::replace(&mut self.has_warned, true) {
+        if has_lasted && !self.has_warned {
+            self.has_warned = true;
             tracing::warn!(
                 target: "cursus_consumer::stalled",
                 "the job has read its topics, but waits up to {} s for more, because it has lost a connection and \
@@ -92,22 +97,28 @@ impl EndTopics {
 /// Lists the topics until one matches, or until that counts as missing. A job without topics ends at once, and a
 /// recovering broker lists none.
 pub(super) async fn list_until_matched(cx: &Context, pattern: &Pattern) -> Result<reply::Topics, RequestError> {
-    let (mut absence, mut backoff) = (Absence::of(Subject::MatchingTopic), cx.backoff());
-    let (started, mut last_count) = (Instant::now(), 0);
+    let mut absence = Absence::of(Subject::MatchingTopic);
+    let mut backoff = cx.backoff();
+    let started = Instant::now();
+    let mut last_count = 0;
+
     loop {
         let requested = Instant::now();
         let listed = quorum::list_topics(&cx.pool).await?;
         if listed.topics.iter().any(|topic| pattern.matches(topic)) {
             return Ok(listed);
         }
+
         // A growing list may be the only sign of a replay, so the wait starts again.
-        let has_grown = std::mem::replace(&mut last_count, listed.topics.len()) < listed.topics.len();
+        let has_grown = listed.topics.len() > last_count;
+        last_count = listed.topics.len();
         if has_grown && started.elapsed() < REPLAY_TIME && !cx.settings.is_missing_timeout_explicit() {
             absence.clear();
         }
         if quorum::is_recovering(&cx.pool).await {
             cx.health.sightings.on_recovering();
         }
+
         if absence.on_denial(cx, requested) {
             tracing::warn!(
                 target: "cursus_consumer::stalled",

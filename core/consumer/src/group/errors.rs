@@ -1,11 +1,38 @@
 //! Decides what an error from the group coordinator means for a member: retry, rejoin or fail.
 
 use cursus_wire::{BrokerError, Group, Meaning, Member, Topic};
+use tokio::time::{Duration, Instant};
 
 use super::membership::MembershipFailure;
 use crate::error::{Error, ErrorKind};
 use crate::settings::Settings;
 use crate::transport::{RequestError, is_retryable};
+
+/// How long "group not found" is retried before the consumer joins as a new member. A restarted coordinator reports
+/// that error while it replays its log, and joining then would end a valid assignment and leave the old member id in
+/// the group. The value is twice the longest replay observed.
+pub(super) const GROUP_MISSING_GRACE: Duration = Duration::from_secs(30);
+
+/// How long "group not found" is retried if the coordinator has a distinct error for its recovery. Such a coordinator
+/// wrongly reports a missing group only to a request that races with its startup.
+pub(super) const SHORT_GROUP_MISSING_GRACE: Duration = Duration::from_secs(3);
+
+/// Tracks since when the coordinator has answered "group not found".
+#[derive(Default)]
+pub(super) struct MissingGroup {
+    since: Option<Instant>,
+}
+
+impl MissingGroup {
+    /// Records such an answer, and returns how long ago the first one came.
+    pub(super) fn on_denial(&mut self) -> Duration {
+        self.since.get_or_insert_with(Instant::now).elapsed()
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.since = None;
+    }
+}
 
 /// Classifies an error from the coordinator.
 pub(super) fn classify(error: RequestError, group: &Group, topic: &Topic, protocol: &str) -> MembershipFailure {
@@ -61,7 +88,8 @@ pub(super) fn classify(error: RequestError, group: &Group, topic: &Topic, protoc
 
 /// Returns the fatal error for an attempt to join a multi-topic group with the classic protocol.
 pub(super) fn multi_topic(settings: &Settings, group: &Group) -> MembershipFailure {
-    let [protocol, template] = ["group_protocol", "group_template"].map(|name| settings.spelled(name));
+    let protocol = settings.spelled("group_protocol");
+    let template = settings.spelled("group_template");
     let message = format!(
         "group {:?} is a multi-topic group: set {protocol} to auto without {template}, or use another group",
         group.as_str()
@@ -72,8 +100,8 @@ pub(super) fn multi_topic(settings: &Settings, group: &Group) -> MembershipFailu
 /// Whether an error says that the group has a later generation than this member.
 pub(super) fn is_superseded(group: &Group, member: &Member, generation: u64, error: &BrokerError) -> bool {
     let Meaning::GenerationMismatch { current } = error.meaning() else { return false };
-    let (group, member, requested) = (group.as_str(), member.as_str(), generation.to_string());
-    let expected = [("group", group), ("member", member), ("requested", &requested)];
+    let requested = generation.to_string();
+    let expected = [("group", group.as_str()), ("member", member.as_str()), ("requested", &requested)];
     current > generation && expected.iter().all(|(field, value)| error.field(field) == Some(value))
 }
 

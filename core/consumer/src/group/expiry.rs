@@ -34,6 +34,8 @@ impl SessionExpiry {
         request: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
         let sent = Instant::now();
-        request.await.inspect(|_| self.renew(cx, sent))
+        let reply = request.await?;
+        self.renew(cx, sent);
+        Ok(reply)
     }
 }

@@ -14,14 +14,28 @@ pub(crate) type Members<'a> = [&'a mut TopicMember];
 
 /// The response to a request that a group protocol sent itself, rather than through a `TopicMember`.
 pub(crate) enum Response {
-    Subscribed(u64, Result<reply::Subscribed, RequestError>),
+    /// The response to the subscription group's heartbeat with this sequence number.
+    Subscribed {
+        sequence: u64,
+        result: Result<reply::Subscribed, RequestError>,
+    },
     Left(Result<(), String>),
     /// The response to a join, heartbeat or leave of the cooperative session with this member id.
-    Grants(Member, Result<reply::Grants, JoinError>),
-    /// The response to a multi-topic group's request. The number is the request's ticket, which identifies outdated
-    /// responses.
-    MultiTopic(u64, Result<MultiTopicReply, JoinError>),
-    Heartbeat(Member, u64, Result<(), RequestError>),
+    Grants {
+        id: Member,
+        result: Result<reply::Grants, JoinError>,
+    },
+    /// The response to a multi-topic group's request. The ticket identifies outdated responses.
+    MultiTopic {
+        ticket: u64,
+        result: Result<MultiTopicReply, JoinError>,
+    },
+    /// The response to a multi-topic group's heartbeat.
+    Heartbeat {
+        member: Member,
+        generation: u64,
+        result: Result<(), RequestError>,
+    },
 }
 
 pub(crate) enum MultiTopicReply {
@@ -83,7 +97,9 @@ pub(crate) trait GroupProtocol: Send {
 
     /// Handles the error response to a cancelled request.
     fn on_late_error(&mut self, error: &BrokerError, members: &mut Members) {
-        members.iter_mut().for_each(|member| member.on_late_error(error));
+        for member in members {
+            member.on_late_error(error);
+        }
     }
 
     /// The time that a revocation may take, if the coordinator imposes a limit. It never exceeds

@@ -37,11 +37,14 @@ pub(super) async fn lookup(
     coordinator: &Coordinator,
     purpose: LookupPurpose,
 ) -> Result<Option<GroupStatus>, JoinError> {
-    let (mut backoff, mut attempts) = (cx.backoff(), 0);
+    let mut backoff = cx.backoff();
+    let mut attempts = 0;
     let mut absence = Absence::of(Subject::Group(coordinator.group().clone()));
-    let (group, setting) = (coordinator.group().as_str(), cx.settings.spelled("require_existing_group"));
+    let group = coordinator.group().as_str();
+    let setting = cx.settings.spelled("require_existing_group");
     let must_exist = cx.settings.require_existing_group();
     let is_optional = purpose == LookupPurpose::SingleTopic && !must_exist;
+
     loop {
         let requested = Instant::now();
         let result = coordinator.status().await;
@@ -51,23 +54,29 @@ pub(super) async fn lookup(
             Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => error,
             result => return Ok(Some(result?)),
         };
-        let (kind, message) = match error.meaning() {
-            Meaning::Permanent if is_optional && attempts < MAX_OPTIONAL_ATTEMPTS => {
-                sleep(backoff.next()).await;
-                continue;
-            }
-            Meaning::GroupNotFound | Meaning::Unsupported if !must_exist => return Ok(None),
-            _ if is_optional
-                && !(cx.negotiator.protocol().has_group_kinds() && coordinator.is_multi_topic().await?) =>
-            {
-                check_not_closing(cx)?;
-                return Ok(None);
-            }
-            Meaning::GroupNotFound if !absence.on_denial(cx, requested) => {
+
+        let meaning = error.meaning();
+        if meaning == Meaning::Permanent && is_optional && attempts < MAX_OPTIONAL_ATTEMPTS {
+            sleep(backoff.next()).await;
+            continue;
+        }
+        if matches!(meaning, Meaning::GroupNotFound | Meaning::Unsupported) && !must_exist {
+            return Ok(None);
+        }
+        if is_optional && !is_multi_topic(cx, coordinator).await? {
+            check_not_closing(cx)?;
+            return Ok(None);
+        }
+        if meaning == Meaning::GroupNotFound {
+            let has_lasted = absence.on_denial(cx, requested);
+            if !has_lasted {
                 cx.health.failed(Operation::Membership(coordinator.group().clone()), &error.to_string());
                 sleep(absence.limit_delay(cx, backoff.next())).await;
                 continue;
             }
+        }
+
+        let (kind, message) = match meaning {
             Meaning::GroupNotFound => (
                 ErrorKind::GroupTopicMismatch,
                 format!(
@@ -86,6 +95,14 @@ pub(super) async fn lookup(
     }
 }
 
+/// Finds out without GROUP_STATUS whether the group is a multi-topic group.
+async fn is_multi_topic(cx: &Context, coordinator: &Coordinator) -> Result<bool, RequestError> {
+    if !cx.negotiator.protocol().has_group_kinds() {
+        return Ok(false);
+    }
+    coordinator.is_multi_topic().await
+}
+
 /// Fails if the consumer is closing. A join at that point would only make the group rebalance twice, and could create
 /// the group or convert it into a cooperative one.
 pub(super) fn check_not_closing(cx: &Context) -> Result<(), RequestError> {
@@ -97,7 +114,8 @@ pub(super) fn check_not_closing(cx: &Context) -> Result<(), RequestError> {
 
 /// Returns the error for a kind of group (cooperative or multi-topic) that the brokers do not support.
 pub(super) fn unsupported(cx: &Context, kind: Kind) -> Error {
-    let [protocol, template] = ["group_protocol", "group_template"].map(|name| cx.settings.spelled(name));
+    let protocol = cx.settings.spelled("group_protocol");
+    let template = cx.settings.spelled("group_template");
     let problem = match kind {
         Kind::MultiTopic => "multi-topic groups need Wire v2, but the connection uses Wire v1: use Wire v2 brokers",
         Kind::Cooperative if cx.negotiator.protocol().has_group_kinds() => {

@@ -7,6 +7,7 @@
 mod added_partitions;
 mod classic;
 mod cooperative;
+mod departure;
 mod end_topics;
 mod errors;
 mod expiry;

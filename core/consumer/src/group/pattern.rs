@@ -54,9 +54,11 @@ impl PatternResolver {
         let Some(SubscribedPattern { pattern, is_resolved }) = self.cx.delivery.subscription.pattern() else {
             return self.cx.health.cancelled(&Operation::Topics);
         };
-        if std::mem::replace(&mut self.is_listing, true) {
+        if self.is_listing {
             return;
         }
+        self.is_listing = true;
+
         if !is_resolved {
             self.warnings = PatternWarnings::default();
         }
@@ -67,6 +69,7 @@ impl PatternResolver {
         } else if let Some(end_topics) = &mut self.end_topics {
             end_topics.on_request(&cx);
         }
+
         self.spawner.spawn(async move {
             let result = if is_new_job { list_until_matched(&cx, &pattern).await } else { list_topics(&cx.pool).await };
             Response::Listed(pattern, result)
@@ -82,15 +85,20 @@ impl PatternResolver {
         };
         self.is_listing = false;
         let Some(SubscribedPattern { pattern, .. }) = self.cx.delivery.subscription.pattern() else { return };
+        if pattern != requested {
+            return self.refresh();
+        }
+
         match result {
-            _ if pattern != requested => return self.refresh(),
             Ok(listed) => self.on_listed(&pattern, &listed, existing),
             Err(error) => self.on_failure(&pattern, &error),
         }
+
         // Once the topics are known, the next periodic refresh is soon enough.
         if self.cx.delivery.subscription.is_complete() {
             self.backoff.reset();
-        } else if !std::mem::replace(&mut self.is_retry_scheduled, true) {
+        } else if !self.is_retry_scheduled {
+            self.is_retry_scheduled = true;
             self.spawner.after(self.backoff.next(), Response::RetryDue);
         }
     }
@@ -98,25 +106,28 @@ impl PatternResolver {
     fn on_listed(&mut self, pattern: &Pattern, listed: &reply::Topics, existing: Vec<Topic>) {
         let cx = &self.cx;
         cx.health.recovered(&Operation::Topics);
-        (self.failing_since, self.has_warned) = (None, false);
+        self.failing_since = None;
+        self.has_warned = false;
+
         let mut topics = BTreeSet::from_iter(listed.topics.iter().filter_map(|name| Topic::new(name).ok()));
         if self.end_topics.as_ref().is_some_and(|end_topics| !end_topics.accepts_new_topics(cx)) {
             topics = &topics & &cx.delivery.subscription.topics();
         }
         topics.extend(existing);
         topics.retain(|topic| pattern.matches(topic.as_str()) && cx.settings.group_of(topic).is_ok());
-        self.warnings.check_names(
-            cx,
-            pattern,
-            &listed.topics,
-            self.end_topics.as_ref().is_some_and(EndTopics::is_searching),
-        );
+
+        let are_required = self.end_topics.as_ref().is_some_and(EndTopics::is_searching);
+        self.warnings.check_names(cx, pattern, &listed.topics, are_required);
         if self.end_topics.is_none()
             && let Some(delay) = self.warnings.check_first_topic(pattern, !topics.is_empty())
         {
             self.spawner.after(delay, Response::RetryDue);
         }
-        let is_complete = self.end_topics.as_mut().is_none_or(|end_topics| end_topics.on_listed(cx, &topics));
+
+        let is_complete = match &mut self.end_topics {
+            Some(end_topics) => end_topics.on_listed(cx, &topics),
+            None => true,
+        };
         cx.delivery.subscription.resolve(pattern, topics, is_complete);
     }
 
@@ -125,9 +136,12 @@ impl PatternResolver {
         if let Some(end_topics) = &mut self.end_topics {
             end_topics.on_failure();
         }
+
         let has_lasted = self.failing_since.get_or_insert_with(Instant::now).elapsed() >= WARN_AFTER;
         // Unreachable brokers have a warning of their own.
-        if has_lasted && matches!(error, RequestError::Broker(_)) && !std::mem::replace(&mut self.has_warned, true) {
+        let is_refusal = matches!(error, RequestError::Broker(_));
+        if has_lasted && is_refusal && !self.has_warned {
+            self.has_warned = true;
             tracing::warn!(
                 target: "cursus_consumer::stalled",
                 "cannot find the topics that match {:?}, because the brokers do not list them: {error}. Check the \

@@ -57,6 +57,7 @@ impl PatternWarnings {
         let new = listed.iter().filter(|name| pattern.matches(name) && !self.rejected.contains(*name));
         let problems = BTreeMap::from_iter(new.filter_map(|name| Some((name.clone(), problem_with(cx, name)?))));
         let Some(first) = problems.values().next() else { return };
+
         let explanation = format!(
             "the consumer skips {} of the topics that match {:?}: {first}. Use another name, or a pattern that \
              excludes such topics",

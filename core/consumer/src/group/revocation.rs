@@ -49,12 +49,16 @@ impl Revocations {
         stopped: BoxFuture<'static, ()>,
     ) {
         self.last_id += 1;
-        let (id, delivery) = (self.last_id, Arc::clone(&self.delivery));
+        let id = self.last_id;
         self.pending.insert(id, Revocation { partitions: partitions.clone(), deadline, is_drained: false });
-        delivery.assignment.set_release_time(&partitions, deadline);
+        self.delivery.assignment.set_release_time(&partitions, deadline);
+
         for share in COMMIT_SHARES {
-            self.spawner.after(deadline.duration_since(Instant::now()).mul_f64(share), Response::CommitDue(id));
+            let delay = deadline.duration_since(Instant::now()).mul_f64(share);
+            self.spawner.after(delay, Response::CommitDue(id));
         }
+
+        let delivery = Arc::clone(&self.delivery);
         let drained = async move {
             stopped.await;
             delivery.assignment.drained(&partitions).await;
@@ -77,7 +81,8 @@ impl Revocations {
         is_committing: impl Fn(&TopicPartition) -> bool,
     ) -> Option<BTreeSet<TopicPartition>> {
         let mut finished = self.pending.extract_if(.., |_, Revocation { partitions, deadline, is_drained }| {
-            *is_drained && !partitions.iter().any(&is_committing) || now >= *deadline
+            let is_complete = *is_drained && !partitions.iter().any(&is_committing);
+            is_complete || now >= *deadline
         });
         finished.next().map(|(_, revocation)| revocation.partitions)
     }

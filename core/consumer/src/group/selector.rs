@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use cursus_wire::BrokerError;
 use cursus_wire::command::{ProtocolInfo, SUBSCRIPTION_GROUPS};
 
+use super::cooperative::{Conversion, Cooperative};
 use super::interface::{self, Change, GroupProtocol, Members};
 use super::lookup::{JoinError, Kind, LookupPurpose, lookup};
 use super::subscription::{SubscriptionGroup, unavailable};
-use super::{classic::Classic, manual::Manual, membership::Event};
-use super::{cooperative::Cooperative, multi_topic::MultiTopic};
+use super::{classic::Classic, manual::Manual, membership::Event, multi_topic::MultiTopic};
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{Coordinator, RequestError, is_retryable};
@@ -40,7 +41,7 @@ impl Selector {
     pub(crate) fn new(cx: Arc<Context>, spawner: Spawner<Response>) -> Self {
         let protocol: Box<dyn GroupProtocol> = match cx.settings.group() {
             Some(_) if cx.settings.protocol() == GroupKind::Cooperative => {
-                Box::new(Cooperative::new(cx.clone(), true, spawner.child(Response::Protocol)))
+                Box::new(Cooperative::new(cx.clone(), Conversion::Allowed, spawner.child(Response::Protocol)))
             }
             Some(_) => Box::new(Classic(cx.clone())),
             None => Box::new(Manual(cx.clone())),
@@ -66,10 +67,14 @@ impl Selector {
         self.is_started = true;
         self.cx.set_single_topic(reason);
         self.check_subscription()?;
+
         if self.cx.settings.detects_cooperative_group() {
-            self.protocol = Box::new(Cooperative::new(self.cx.clone(), false, self.spawner.child(Response::Protocol)));
+            let spawner = self.spawner.child(Response::Protocol);
+            self.protocol = Box::new(Cooperative::new(self.cx.clone(), Conversion::Forbidden, spawner));
         }
-        members.iter_mut().for_each(|member| member.handle(Event::Start));
+        for member in members {
+            member.handle(Event::Start);
+        }
         self.cx.delivery.subscription.set_rebalancing(false);
         Ok(())
     }
@@ -77,11 +82,14 @@ impl Selector {
     /// Fails if the subscription has topics that the group cannot read. The application may have subscribed to several
     /// topics before the group was known to support only one.
     pub(crate) fn check_subscription(&self) -> Result<()> {
-        let (topics, pattern) = (self.cx.delivery.subscription.topics(), self.cx.delivery.subscription.pattern());
-        if !self.is_started || topics.is_empty() && pattern.is_none() {
+        let topics = self.cx.delivery.subscription.topics();
+        let has_pattern = self.cx.delivery.subscription.pattern().is_some();
+        let is_subscribed = !topics.is_empty() || has_pattern;
+        if !self.is_started || !is_subscribed {
             return Ok(());
         }
-        let only = topics.first().filter(|_| topics.len() == 1 && pattern.is_none());
+
+        let only = if topics.len() == 1 && !has_pattern { topics.first() } else { None };
         self.cx.check_topics(only).map_err(|error| Error::new(ErrorKind::GroupTopicMismatch, error.to_string()))
     }
 
@@ -96,7 +104,8 @@ impl Selector {
         if members.iter().any(|member| member.pending.actual_kind == Some(Kind::MultiTopic)) {
             return self.on_discovered(Ok(Choice::MultiTopic), members);
         }
-        self.protocol.reconcile(members).map(|()| None)
+        self.protocol.reconcile(members)?;
+        Ok(None)
     }
 
     pub(crate) fn on_response(
@@ -109,11 +118,8 @@ impl Selector {
             Response::Protocol(response) => match self.protocol.on_response(response, members) {
                 _ if is_closing => Ok(None),
                 Ok(Some(Change::Unsupported(error))) => {
-                    self.check_fallback(&error.to_string())?;
-                    tracing::info!(target: "cursus_consumer::group", %error, "cannot join the group with the subscription protocol; falling back to the classic protocol");
-                    members.iter().for_each(|member| self.cx.delivery.assignment.clear(&member.topic));
-                    self.protocol = Box::new(Classic(self.cx.clone()));
-                    self.start_single_topic(SingleTopic::Group, &mut []).map(|()| Some(Change::Protocol))
+                    self.fall_back_to_classic(&error, members)?;
+                    Ok(Some(Change::Protocol))
                 }
                 result => result,
             },
@@ -126,16 +132,38 @@ impl Selector {
         }
     }
 
+    /// Handles a coordinator that has rejected the subscription protocol.
+    fn fall_back_to_classic(&mut self, error: &BrokerError, members: &Members) -> Result<()> {
+        self.check_fallback(&error.to_string())?;
+        tracing::info!(
+            target: "cursus_consumer::group",
+            %error,
+            "cannot join the group with the subscription protocol; falling back to the classic protocol"
+        );
+
+        for member in members {
+            self.cx.delivery.assignment.clear(&member.topic);
+        }
+        self.protocol = Box::new(Classic(self.cx.clone()));
+        self.start_single_topic(SingleTopic::Group, &mut [])
+    }
+
     fn on_discovered(&mut self, result: Result<Choice, JoinError>, members: &mut Members) -> Result<Option<Change>> {
         let Some(group) = self.cx.settings.group().cloned() else { return Ok(None) };
-        let (cx, operation) = (self.cx.clone(), Operation::Membership(group.clone()));
+        let cx = self.cx.clone();
+        let operation = Operation::Membership(group.clone());
+        if result.is_ok() {
+            cx.health.recovered(&operation);
+        }
+
         let spawner = self.spawner.child(Response::Protocol);
-        self.protocol = match result.inspect(|_| cx.health.recovered(&operation)) {
+        self.protocol = match result {
             Ok(Choice::Subscription) => Box::new(SubscriptionGroup::new(cx, group, spawner)),
             Ok(Choice::MultiTopic) => Box::new(MultiTopic::start(cx, group, spawner)),
             Ok(Choice::SingleTopic) => {
                 self.check_fallback("the brokers don't offer subscription groups")?;
-                return self.start_single_topic(SingleTopic::Brokers, members).map(|()| None);
+                self.start_single_topic(SingleTopic::Brokers, members)?;
+                return Ok(None);
             }
             Err(JoinError::Fatal(error)) => return Err(error),
             Err(JoinError::Request(error)) => {
@@ -155,10 +183,12 @@ impl Selector {
 }
 
 async fn discover(cx: &Context) -> Result<Choice, JoinError> {
-    let (Some(group), setting) = (cx.settings.group(), cx.settings.protocol()) else { return Ok(Choice::SingleTopic) };
+    let Some(group) = cx.settings.group() else { return Ok(Choice::SingleTopic) };
+    let setting = cx.settings.protocol();
     if setting == GroupKind::MultiTopic {
         return Ok(Choice::MultiTopic);
     }
+
     let has_subscription_groups = match cx.pool.call_any(&ProtocolInfo {}).await {
         // A broker that rejects PROTOCOL_INFO has no subscription groups.
         Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => false,
@@ -172,11 +202,14 @@ async fn discover(cx: &Context) -> Result<Choice, JoinError> {
     if setting == GroupKind::Subscription || !cx.negotiator.protocol().has_group_kinds() {
         return Ok(Choice::SingleTopic);
     }
+
     let purpose = if cx.delivery.subscription.topics().len() > 1 {
         LookupPurpose::MultiTopic
     } else {
         LookupPurpose::SingleTopic
     };
-    let status = lookup(cx, &Coordinator::new(group.clone(), cx.pool.clone(), cx.health.clone()), purpose).await?;
-    Ok(if status.is_some_and(|status| !status.topics.is_empty()) { Choice::MultiTopic } else { Choice::SingleTopic })
+    let coordinator = Coordinator::new(group.clone(), cx.pool.clone(), cx.health.clone());
+    let status = lookup(cx, &coordinator, purpose).await?;
+    let is_multi_topic = status.is_some_and(|status| !status.topics.is_empty());
+    Ok(if is_multi_topic { Choice::MultiTopic } else { Choice::SingleTopic })
 }

@@ -10,6 +10,13 @@ use crate::protocol::{Fencing, Protocol};
 use crate::transport::{Coordinator, Precondition, RequestError, is_retryable};
 use crate::{context::Context, settings::CommitMode};
 
+/// A member id and its generation, such as those under which a request was sent.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct MemberGeneration {
+    pub(crate) member: Member,
+    pub(crate) generation: u64,
+}
+
 /// A client that fetches and commits the group's offsets under a fixed member id and generation.
 #[derive(Clone)]
 pub(crate) struct GroupOffsets {
@@ -26,10 +33,14 @@ pub(crate) struct GroupOffsets {
 
 impl GroupOffsets {
     pub(crate) async fn fetch(&self, partition: u32) -> Result<Option<u64>, RequestError> {
-        let (member, generation) =
-            matches!(self.fencing, Fencing::MemberEpoch).then(|| (self.member.clone(), self.generation)).unzip();
-        let request =
-            FetchOffset { topic: self.topic.clone(), partition, group: self.group.clone(), member, generation };
+        let names_member = matches!(self.fencing, Fencing::MemberEpoch);
+        let request = FetchOffset {
+            topic: self.topic.clone(),
+            partition,
+            group: self.group.clone(),
+            member: names_member.then(|| self.member.clone()),
+            generation: names_member.then_some(self.generation),
+        };
         Ok(self.protocol.committed(self.coordinator.call(&request).await?))
     }
 
@@ -38,9 +49,11 @@ impl GroupOffsets {
         if matches!(self.fencing, Fencing::Registration(_)) {
             return self.commit_batch(vec![(partition, offset)]).await.map(drop);
         }
+
         let Self { coordinator, topic, group, member, generation, fencing, .. } = self.clone();
         let request = CommitOffset { topic, partition, group, offset, member, generation: Some(generation) };
-        coordinator.call_if(&Fenced(request, fencing.tokens([partition])), self.while_member()).await.map(drop)
+        let request = Fenced(request, fencing.tokens([partition]));
+        coordinator.call_if(&request, self.while_member()).await.map(drop)
     }
 
     /// Commits several partitions at once, on brokers where single commits are costly. Returns false if the caller must
@@ -63,7 +76,14 @@ impl GroupOffsets {
     async fn commit_batch(&self, offsets: Vec<(u32, u64)>) -> Result<usize, RequestError> {
         let Self { protocol, coordinator, topic, group, member, generation, fencing, .. } = self.clone();
         let request = BatchCommit { topic, group, member, generation: Some(generation), commits: Commits(offsets) };
-        Ok(protocol.commit(&coordinator, request, &fencing, &self.while_member()).await.result?.count)
+        let precondition = self.while_member();
+        let outcome = protocol.commit(&coordinator, request, &fencing, &precondition).await;
+        Ok(outcome.result?.count)
+    }
+
+    /// Whether the member joins its group with the classic protocol.
+    pub(super) fn is_classic(&self) -> bool {
+        matches!(self.fencing, Fencing::Generation)
     }
 
     fn while_member(&self) -> Arc<Precondition> {
@@ -83,13 +103,14 @@ pub(crate) fn is_fencing(error: &RequestError) -> bool {
 /// and therefore runs only with manual commits and exported metrics.
 pub(crate) async fn observe_commits(cx: Arc<Context>, offsets: Option<GroupOffsets>) {
     let Some(offsets) = offsets else { return };
-    if !matches!(cx.settings.effective_commit_mode(), CommitMode::Manual | CommitMode::Mixed)
-        || !cx.series.is_exported()
-    {
+    let commits_manually = matches!(cx.settings.effective_commit_mode(), CommitMode::Manual | CommitMode::Mixed);
+    if !commits_manually || !cx.series.is_exported() {
         return;
     }
+
     for (partition, statistics) in cx.delivery.statistics.partitions() {
-        if partition.topic == offsets.topic && statistics.committed.unwrap_or(0) < statistics.position {
+        let has_uncommitted = statistics.committed.unwrap_or(0) < statistics.position;
+        if partition.topic == offsets.topic && has_uncommitted {
             match offsets.fetch(partition.partition).await {
                 Ok(offset) => cx.delivery.statistics.observe_commit(&partition, offset),
                 Err(RequestError::Broker(_)) => {}

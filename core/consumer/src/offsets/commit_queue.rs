@@ -27,9 +27,28 @@ impl MayLag {
     }
 }
 
+/// One partition's offset in a commit.
+struct PendingOffset {
+    partition: TopicPartition,
+    epoch: AssignmentEpoch,
+    offset: u64,
+}
+
+impl PendingOffset {
+    /// Whether `offsets` has an equal or higher offset for this partition under the same assignment epoch.
+    fn is_covered_by(&self, offsets: &FencedOffsets) -> bool {
+        offsets.get(&self.partition).is_some_and(|(epoch, highest)| *epoch == self.epoch && *highest >= self.offset)
+    }
+
+    /// Whether `ceilings` has a lower offset for this partition under the same assignment epoch.
+    fn exceeds(&self, ceilings: &FencedOffsets) -> bool {
+        ceilings.get(&self.partition).is_some_and(|(epoch, ceiling)| *epoch == self.epoch && self.offset > *ceiling)
+    }
+}
+
 /// A commit that has not completed.
 pub(crate) struct Pending {
-    offsets: Vec<(TopicPartition, AssignmentEpoch, u64)>,
+    offsets: Vec<PendingOffset>,
     deadline: Option<Instant>,
     /// Sends the result to the application. `None` for automatic commits, and after a timeout has been reported.
     responder: Option<oneshot::Sender<Result<()>>>,
@@ -50,7 +69,10 @@ impl Pending {
         deadline: Option<Instant>,
         responder: Option<oneshot::Sender<Result<()>>>,
     ) -> Self {
-        let offsets = offsets.into_iter().map(|(partition, (epoch, offset))| (partition, epoch, offset)).collect();
+        let offsets = offsets
+            .into_iter()
+            .map(|(partition, (epoch, offset))| PendingOffset { partition, epoch, offset })
+            .collect();
         let automatic = responder.is_none();
         Self { offsets, deadline, responder, automatic, may_lag: MayLag::All, unknown: false }
     }
@@ -60,11 +82,15 @@ impl Pending {
     }
 
     pub(super) fn offsets(&self) -> FencedOffsets {
-        self.offsets.iter().map(|(partition, epoch, offset)| (partition.clone(), (*epoch, *offset))).collect()
+        self.offsets.iter().map(|entry| (entry.partition.clone(), (entry.epoch, entry.offset))).collect()
     }
 
     fn partitions(&self) -> String {
-        listed(self.offsets.iter().map(|(partition, _, _)| partition))
+        listed(self.offsets.iter().map(|entry| &entry.partition))
+    }
+
+    fn has_offset_covered_by(&self, offsets: &FencedOffsets) -> bool {
+        self.offsets.iter().any(|entry| entry.is_covered_by(offsets))
     }
 
     /// Fails a commit whose assignment has ended.
@@ -103,7 +129,7 @@ impl Pending {
     pub(super) fn expire(&mut self) {
         let Some(responder) = self.responder.take() else { return };
         let partitions = self.partitions();
-        let _ = responder.send(Err(if self.unknown {
+        let error = if self.unknown {
             let message = format!(
                 "the commit of {partitions} was sent but not confirmed in time: it may or may not have been applied"
             );
@@ -113,7 +139,8 @@ impl Pending {
                 "the commit of {partitions} could not be sent in time: it was withdrawn, and nothing was committed"
             );
             Error::new(ErrorKind::TimedOut, message)
-        }));
+        };
+        let _ = responder.send(Err(error));
     }
 }
 
@@ -122,19 +149,29 @@ impl Pending {
 pub(crate) struct Sent {
     /// The offsets in the request: per partition, the highest one of the merged commits.
     pub(super) offsets: FencedOffsets,
-    commits: Vec<u64>,
+    commits: Vec<CommitId>,
 }
 
 type CommitId = u64;
 
-/// Whether `offsets` has an equal or higher offset for this partition under the same assignment epoch.
-fn covers(offsets: &FencedOffsets, (partition, epoch, offset): &(TopicPartition, AssignmentEpoch, u64)) -> bool {
-    offsets.get(partition).is_some_and(|(of, highest)| of == epoch && highest >= offset)
+/// A commit's offset in the index of one partition. The order of the fields is the sort order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct IndexEntry {
+    epoch: AssignmentEpoch,
+    offset: u64,
+    id: CommitId,
+}
+
+/// When a commit times out. The earliest sorts first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Deadline {
+    at: Instant,
+    id: CommitId,
 }
 
 /// Whether a request in flight covers any of the commit's offsets, even on behalf of another commit.
 fn is_in_flight(sent: &BTreeMap<u64, Sent>, pending: &Pending) -> bool {
-    sent.values().any(|sent| pending.offsets.iter().any(|entry| covers(&sent.offsets, entry)))
+    sent.values().any(|sent| pending.has_offset_covered_by(&sent.offsets))
 }
 
 #[derive(Default)]
@@ -147,9 +184,9 @@ pub(super) struct CommitQueue {
     requests: u64,
     /// The key in `sent` of the request that must finish before the next one is sent.
     blocking: Option<u64>,
-    deadlines: BTreeSet<(Instant, CommitId)>,
-    /// Per partition, the assignment epoch, offset and id of each commit that is waiting or in flight.
-    index: BTreeMap<TopicPartition, BTreeSet<(AssignmentEpoch, u64, CommitId)>>,
+    deadlines: BTreeSet<Deadline>,
+    /// Per partition, the commits that are waiting or in flight.
+    index: BTreeMap<TopicPartition, BTreeSet<IndexEntry>>,
     /// Per partition, the highest offset of the requests whose outcome is unknown. A later commit of the same offsets
     /// must not be reported as having had no effect either.
     uncertain: FencedOffsets,
@@ -174,11 +211,13 @@ impl CommitQueue {
     }
 
     fn put(&mut self, id: CommitId, mut pending: Pending) {
-        pending.unknown |= pending.offsets.iter().any(|entry| covers(&self.uncertain, entry));
-        for (partition, epoch, offset) in &pending.offsets {
-            self.index.entry(partition.clone()).or_default().insert((*epoch, *offset, id));
+        pending.unknown |= pending.has_offset_covered_by(&self.uncertain);
+        for &PendingOffset { ref partition, epoch, offset } in &pending.offsets {
+            self.index.entry(partition.clone()).or_default().insert(IndexEntry { epoch, offset, id });
         }
-        self.deadlines.extend(pending.deadline.map(|deadline| (deadline, id)));
+        if let Some(at) = pending.deadline {
+            self.deadlines.insert(Deadline { at, id });
+        }
         self.all.insert(id, pending);
     }
 
@@ -190,7 +229,8 @@ impl CommitQueue {
     }
 
     pub(super) fn withdraw_automatic(&mut self) {
-        if let Some(automatic) = self.automatic.take().filter(|automatic| self.waiting.contains(automatic)) {
+        let Some(automatic) = self.automatic.take() else { return };
+        if self.waiting.contains(&automatic) {
             self.remove(automatic);
         }
     }
@@ -198,16 +238,16 @@ impl CommitQueue {
     fn remove(&mut self, id: CommitId) -> Option<Pending> {
         let mut pending = self.all.remove(&id)?;
         pending.unknown |= is_in_flight(&self.sent, &pending);
+
         self.waiting.remove(&id);
-        if let Some(deadline) = pending.deadline {
-            self.deadlines.remove(&(deadline, id));
+        if let Some(at) = pending.deadline {
+            self.deadlines.remove(&Deadline { at, id });
         }
-        for (partition, epoch, offset) in &pending.offsets {
-            if let Some(offsets) = self.index.get_mut(partition) {
-                offsets.remove(&(*epoch, *offset, id));
-                if offsets.is_empty() {
-                    self.index.remove(partition);
-                }
+        for &PendingOffset { ref partition, epoch, offset } in &pending.offsets {
+            let Some(entries) = self.index.get_mut(partition) else { continue };
+            entries.remove(&IndexEntry { epoch, offset, id });
+            if entries.is_empty() {
+                self.index.remove(partition);
             }
         }
         Some(pending)
@@ -215,32 +255,30 @@ impl CommitQueue {
 
     /// The highest offset that a waiting or in-flight commit has for this partition and assignment epoch.
     pub(super) fn floor(&self, partition: &TopicPartition, epoch: AssignmentEpoch) -> Option<u64> {
-        let (newest, offset, _) = self.index.get(partition)?.last()?;
-        (*newest == epoch).then_some(*offset)
+        let highest = self.index.get(partition)?.last()?;
+        (highest.epoch == epoch).then_some(highest.offset)
     }
 
     /// Like [`floor`](Self::floor), but only for automatic commits, which never time out.
     pub(super) fn automatic_floor(&self, partition: &TopicPartition, epoch: AssignmentEpoch) -> Option<u64> {
-        let (newest, offset, _) = self.index.get(partition)?.iter().rfind(|(_, _, id)| self.all[id].automatic)?;
-        (*newest == epoch).then_some(*offset)
+        let highest = self.index.get(partition)?.iter().rfind(|entry| self.all[&entry.id].automatic)?;
+        (highest.epoch == epoch).then_some(highest.offset)
     }
 
     /// Per partition, the highest offset that is waiting or in flight.
     pub(super) fn highest(&self) -> FencedOffsets {
-        let last = self.index.iter().filter_map(|(partition, offsets)| Some((partition, offsets.last()?)));
-        last.map(|(partition, (epoch, offset, _))| (partition.clone(), (*epoch, *offset))).collect()
+        let last = self.index.iter().filter_map(|(partition, entries)| Some((partition, entries.last()?)));
+        last.map(|(partition, entry)| (partition.clone(), (entry.epoch, entry.offset))).collect()
     }
 
     /// Removes the offsets above these ceilings from all commits. A commit that has no others succeeds.
     pub(super) fn withdraw_above(&mut self, ceilings: &FencedOffsets) {
-        let exceeds = |(partition, epoch, offset): &(TopicPartition, AssignmentEpoch, u64)| {
-            ceilings.get(partition).is_some_and(|(of, ceiling)| of == epoch && offset > ceiling)
-        };
-        let affected = self.all.iter().filter(|(_, pending)| pending.offsets.iter().any(exceeds));
-        for id in affected.map(|(id, _)| *id).collect::<Vec<_>>() {
+        let is_affected = |pending: &Pending| pending.offsets.iter().any(|entry| entry.exceeds(ceilings));
+        let affected: Vec<_> = self.all.iter().filter(|(_, pending)| is_affected(pending)).map(|(id, _)| *id).collect();
+        for id in affected {
             let waits = self.waiting.contains(&id);
             let Some(mut pending) = self.remove(id) else { continue };
-            pending.offsets.retain(|entry| !exceeds(entry));
+            pending.offsets.retain(|entry| !entry.exceeds(ceilings));
             if pending.offsets.is_empty() {
                 pending.end(Ok(()));
                 continue;
@@ -261,15 +299,16 @@ impl CommitQueue {
         let mut next = Sent::default();
         for id in std::mem::take(&mut self.waiting) {
             let Some(pending) = self.all.get(&id) else { continue };
-            for (partition, epoch, offset) in &pending.offsets {
-                let entry = next.offsets.entry(partition.clone()).or_insert((*epoch, *offset));
-                entry.1 = entry.1.max(*offset);
+            for PendingOffset { partition, epoch, offset } in &pending.offsets {
+                let (_, highest) = next.offsets.entry(partition.clone()).or_insert((*epoch, *offset));
+                *highest = (*highest).max(*offset);
             }
             next.commits.push(id);
         }
         if next.offsets.is_empty() {
             return None;
         }
+
         self.requests += 1;
         let offsets = next.offsets.clone();
         self.sent.insert(self.requests, next);
@@ -306,17 +345,28 @@ impl CommitQueue {
 
     /// Removes from the queue, and returns, the commits that were merged into the request `sent`.
     pub(super) fn take(&mut self, sent: &Sent) -> Vec<Pending> {
-        sent.commits.iter().filter_map(|id| self.remove(*id)).collect()
+        self.remove_all(&sent.commits)
+    }
+
+    fn remove_all(&mut self, ids: &[CommitId]) -> Vec<Pending> {
+        let mut removed = Vec::new();
+        for id in ids {
+            if let Some(pending) = self.remove(*id) {
+                removed.push(pending);
+            }
+        }
+        removed
     }
 
     /// The commits with at least one offset that is at or below the one in `offsets` for the same partition and
     /// assignment epoch.
     fn covered_by(&self, offsets: &FencedOffsets) -> BTreeSet<CommitId> {
-        let index = offsets.iter().filter_map(|(partition, entry)| Some((self.index.get(partition)?, entry)));
-        index
-            .flat_map(|(index, (epoch, highest))| index.range((*epoch, 0, 0)..=(*epoch, *highest, CommitId::MAX)))
-            .map(|(_, _, id)| *id)
-            .collect()
+        let covered = offsets.iter().filter_map(|(partition, &(epoch, highest))| {
+            let first = IndexEntry { epoch, offset: 0, id: 0 };
+            let last = IndexEntry { epoch, offset: highest, id: CommitId::MAX };
+            Some(self.index.get(partition)?.range(first..=last))
+        });
+        covered.flatten().map(|entry| entry.id).collect()
     }
 
     /// Completes every commit covered by `offsets`, which the broker has confirmed. That includes commits that are
@@ -326,7 +376,7 @@ impl CommitQueue {
         for id in self.covered_by(offsets) {
             let waits = self.waiting.contains(&id);
             let Some(mut pending) = self.remove(id) else { continue };
-            pending.offsets.retain(|entry| !covers(offsets, entry));
+            pending.offsets.retain(|entry| !entry.is_covered_by(offsets));
             if pending.offsets.is_empty() {
                 pending.end(Ok(()));
                 continue;
@@ -349,10 +399,11 @@ impl CommitQueue {
         offset: u64,
         reject: bool,
     ) -> Vec<Pending> {
-        let superseded = |entry: &(TopicPartition, AssignmentEpoch, u64)| entry.0 == *partition && entry.2 < offset;
+        let superseded = |entry: &PendingOffset| entry.partition == *partition && entry.offset < offset;
         let mut rejected = Vec::new();
         for id in &sent.commits {
-            if !self.all.get(id).is_some_and(|pending| pending.offsets.iter().any(superseded)) {
+            let is_affected = self.all.get(id).is_some_and(|pending| pending.offsets.iter().any(superseded));
+            if !is_affected {
                 continue;
             }
             let Some(mut pending) = self.remove(*id) else { continue };
@@ -360,8 +411,13 @@ impl CommitQueue {
                 rejected.push(pending);
                 continue;
             }
+
             pending.offsets.retain(|entry| !superseded(entry));
-            if pending.offsets.is_empty() { pending.end(Ok(())) } else { self.put(*id, pending) }
+            if pending.offsets.is_empty() {
+                pending.end(Ok(()));
+            } else {
+                self.put(*id, pending);
+            }
         }
         rejected
     }
@@ -370,7 +426,8 @@ impl CommitQueue {
     pub(super) fn requeue(&mut self, sent: &Sent) {
         for id in &sent.commits {
             let Some(pending) = self.all.get(id) else { continue };
-            if pending.responder.is_none() && !pending.automatic {
+            let has_timed_out = pending.responder.is_none() && !pending.automatic;
+            if has_timed_out {
                 self.remove(*id);
             } else {
                 self.waiting.insert(*id);
@@ -379,11 +436,13 @@ impl CommitQueue {
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.deadlines.first().map(|(deadline, _)| *deadline)
+        self.deadlines.first().map(|deadline| deadline.at)
     }
 
     pub(super) fn expire(&mut self, now: Instant) {
-        while let Some((_, id)) = self.deadlines.first().copied().filter(|(deadline, _)| *deadline <= now) {
+        while let Some(&Deadline { at, id }) = self.deadlines.first()
+            && at <= now
+        {
             self.deadlines.pop_first();
             if self.waiting.contains(&id) {
                 if let Some(mut pending) = self.remove(id) {
@@ -398,9 +457,10 @@ impl CommitQueue {
 
     /// Removes the waiting commits that contain an offset from an assignment that has ended.
     pub(super) fn take_stale(&mut self, is_current: impl Fn(&TopicPartition, AssignmentEpoch) -> bool) -> Vec<Pending> {
-        let stale = |pending: &Pending| pending.offsets.iter().any(|(name, epoch, _)| !is_current(name, *epoch));
-        let over: Vec<_> = self.waiting.iter().filter(|id| stale(&self.all[id])).copied().collect();
-        over.into_iter().filter_map(|id| self.remove(id)).collect()
+        let is_stale =
+            |id: &CommitId| self.all[id].offsets.iter().any(|entry| !is_current(&entry.partition, entry.epoch));
+        let stale: Vec<_> = self.waiting.iter().copied().filter(is_stale).collect();
+        self.remove_all(&stale)
     }
 
     pub(super) fn take_all(&mut self) -> Vec<Pending> {

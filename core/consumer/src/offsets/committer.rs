@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cursus_wire::command::{BatchCommit, Commits};
-use cursus_wire::{BrokerError, Meaning, Member, Topic, reply::BatchCommitted};
+use cursus_wire::{BrokerError, Meaning, Topic, reply::BatchCommitted};
 use futures_util::future::join_all;
 use tokio::{sync::oneshot, time::Instant};
 
+use super::client::{GroupOffsets, MemberGeneration};
 use super::commit_queue::{CommitQueue, MayLag, Pending, Sent};
-use super::{client::GroupOffsets, handover::Handover};
+use super::handover::Handover;
 use crate::batch::{AssignmentEpoch, FencedOffsets};
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
@@ -22,18 +23,18 @@ use crate::{backoff::Backoff, delivery::Refetch, protocol::CommitOutcome};
 const MAX_PARTIAL_RESPONSES: u32 = 5;
 
 pub(crate) enum Response {
-    Committed { request: u64, sender: (Member, u64), outcome: CommitOutcome },
+    Committed { request: u64, sender: MemberGeneration, outcome: CommitOutcome },
     Refreshed(FencedOffsets),
     RetryDue,
 }
 
-/// An outcome of a commit that the topic's `Session` must pass to another component. `(Member, u64)` is the member id
-/// and generation that sent the commit.
+/// An outcome of a commit that the topic's `Session` must pass to another component. The `MemberGeneration` is the
+/// commit's sender.
 pub(crate) enum Event {
-    Accepted((Member, u64)),
-    Failed((Member, u64), RequestError),
+    Accepted(MemberGeneration),
+    Failed(MemberGeneration, RequestError),
     /// The coordinator rejected the commit because this member does not own one of its partitions.
-    NotOwner((Member, u64)),
+    NotOwner(MemberGeneration),
     /// The coordinator reported that this member does not own one of the commit's partitions, in a group that
     /// rebalances incrementally. The commit is retried, and a heartbeat must show which partition was lost.
     OwnershipUnclear,
@@ -65,18 +66,17 @@ pub(crate) struct Committer {
 
 impl Committer {
     pub(crate) fn new(cx: Arc<Context>, topic: Topic, spawner: Spawner<Response>) -> Self {
-        let (queue, fenced, is_backing_off, is_failing, partial_responses) = Default::default();
         Self {
             backoff: cx.backoff(),
             cx,
             spawner,
             topic,
-            queue,
-            fenced,
+            queue: CommitQueue::default(),
+            fenced: Vec::new(),
             is_withdrawn: Arc::default(),
-            is_backing_off,
-            is_failing,
-            partial_responses,
+            is_backing_off: false,
+            is_failing: false,
+            partial_responses: 0,
             rejections: 0,
         }
     }
@@ -93,7 +93,8 @@ impl Committer {
             Ok(offsets) if !offsets.is_empty() => {
                 self.queue.add(Pending::new(offsets, deadline, Some(responder)).with_may_lag(may_lag));
             }
-            result => drop(responder.send(result.map(drop))),
+            Ok(_) => _ = responder.send(Ok(())),
+            Err(error) => _ = responder.send(Err(error)),
         }
     }
 
@@ -103,13 +104,18 @@ impl Committer {
     pub(crate) fn auto_commit(&mut self) {
         self.queue.withdraw_automatic();
         let mut offsets = self.cx.delivery.offsets.uncommitted(&self.topic);
-        offsets.retain(|name, (epoch, offset)| {
-            self.queue.floor(name, *epoch) < Some(*offset)
-                || self.is_ending(name) && self.queue.automatic_floor(name, *epoch) < Some(*offset)
-        });
+        offsets.retain(|name, (epoch, offset)| self.needs_automatic_commit(name, *epoch, *offset));
         if !offsets.is_empty() {
             self.queue.add_automatic(offsets);
         }
+    }
+
+    fn needs_automatic_commit(&self, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) -> bool {
+        let is_covered = self.queue.floor(partition, epoch) >= Some(offset);
+        if !is_covered {
+            return true;
+        }
+        self.is_ending(partition) && self.queue.automatic_floor(partition, epoch) < Some(offset)
     }
 
     /// Whether the partition is being revoked, or the consumer is closing.
@@ -127,6 +133,7 @@ impl Committer {
             !lost.contains_key(name) && !self.is_below_lost_commit(name, *epoch, *offset)
         });
         self.cx.delivery.offsets.submit(&offsets)?;
+
         for (partition, (epoch, offset)) in &mut offsets {
             let floor = assignment.get(partition).and_then(|state| state.commit_floor);
             let floor = floor.max(self.queue.floor(partition, *epoch));
@@ -139,6 +146,7 @@ impl Committer {
             }
             *offset = floor;
         }
+
         offsets.retain(|name, (_, offset)| assignment.get(name).and_then(|state| state.committed) < Some(*offset));
         Ok(offsets)
     }
@@ -147,7 +155,8 @@ impl Committer {
     pub(crate) fn withdraw_lost(&mut self) {
         let ceilings = self.cx.delivery.offsets.withhold_lost(&self.queue.highest());
         if !ceilings.is_empty() {
-            std::mem::take(&mut self.is_withdrawn).store(true, Ordering::Relaxed);
+            self.is_withdrawn.store(true, Ordering::Relaxed);
+            self.is_withdrawn = Arc::default();
             self.queue.withdraw_above(&ceilings);
         }
     }
@@ -165,6 +174,21 @@ impl Committer {
     /// the `TopicMember` has handled the `Event`s from `on_response`. `member` returns `None` while the member cannot
     /// commit.
     pub(crate) fn flush(&mut self, member: impl FnOnce() -> Option<GroupOffsets>) {
+        self.fail_fenced();
+
+        if self.queue.is_empty() && self.rejections < 2 {
+            self.clear_failure(Health::cancelled);
+            return;
+        }
+        if !self.queue.is_ready() || self.is_backing_off {
+            return;
+        }
+        let Some(client) = member() else { return };
+        let Some((request, offsets)) = self.queue.next() else { return };
+        self.send(client, request, offsets);
+    }
+
+    fn fail_fenced(&mut self) {
         for pending in self.fenced.drain(..) {
             let stale: Vec<_> = pending.offsets().into_keys().collect();
             let message = format!(
@@ -173,14 +197,15 @@ impl Committer {
             );
             pending.end_stale(Error::rebalancing(message, stale, Vec::new()));
         }
-        if self.queue.is_empty() && self.rejections < 2 {
-            return self.clear_failure(Health::cancelled);
-        }
-        let Some(client) = (self.queue.is_ready() && !self.is_backing_off).then(member).flatten() else { return };
-        let Some((request, offsets)) = self.queue.next() else { return };
+    }
+
+    /// Sends the queue's request with the number `request`.
+    fn send(&self, client: GroupOffsets, request: u64, offsets: FencedOffsets) {
         let GroupOffsets { protocol, coordinator, topic, group, member, generation, fencing, .. } = client;
         let commits = Commits(offsets.iter().map(|(partition, (_, offset))| (partition.partition, *offset)).collect());
         let batch = BatchCommit { topic, group, member: member.clone(), generation: Some(generation), commits };
+        let sender = MemberGeneration { member, generation };
+
         let delivery = Arc::clone(&self.cx.delivery);
         let is_withdrawn = Arc::clone(&self.is_withdrawn);
         // While the request waits for a connection, the assignment may end or the log may lose its records.
@@ -188,14 +213,16 @@ impl Committer {
             let is_lost = !delivery.offsets.exceeded_ceilings(&offsets).is_empty();
             !is_lost && !is_withdrawn.load(Ordering::Relaxed) && delivery.offsets.submit(&offsets).is_ok()
         }));
-        let (health, started) = (Arc::clone(&self.cx.health), Instant::now());
+
+        let health = Arc::clone(&self.cx.health);
+        let started = Instant::now();
         self.spawner.spawn(async move {
             let mut outcome = protocol.commit(&coordinator, batch, &fencing, &precondition).await;
             outcome.may_be_stored |= precondition.is_in_flight();
             if !matches!(outcome.result, Err(RequestError::Withdrawn(_))) {
                 health.status().commit_seconds.observe(started.elapsed());
             }
-            Response::Committed { request, sender: (member, generation), outcome }
+            Response::Committed { request, sender, outcome }
         });
     }
 
@@ -204,10 +231,13 @@ impl Committer {
         let partitions = self.cx.delivery.assignment.of_topic(&self.topic);
         self.spawner.spawn(async move {
             let results = join_all(partitions.keys().map(|partition| client.fetch(partition.partition))).await;
-            let offsets = partitions.into_iter().zip(results);
-            Response::Refreshed(
-                offsets.filter_map(|((name, state), result)| Some((name, (state.epoch, result.ok()??)))).collect(),
-            )
+            let mut committed = FencedOffsets::new();
+            for ((name, state), result) in partitions.into_iter().zip(results) {
+                if let Ok(Some(offset)) = result {
+                    committed.insert(name, (state.epoch, offset));
+                }
+            }
+            Response::Refreshed(committed)
         });
     }
 
@@ -217,58 +247,81 @@ impl Committer {
         handover: &mut Handover,
         is_incremental: bool,
     ) -> Option<Event> {
-        let (sent, sender, outcome) = match response {
-            Response::Committed { request, sender, outcome } => (self.queue.finish(request), sender, outcome),
-            Response::Refreshed(offsets) => return Some(self.learn(offsets, handover)),
+        match response {
+            Response::Committed { request, sender, outcome } => {
+                let sent = self.queue.finish(request);
+                self.on_outcome(&sent, sender, outcome, handover, is_incremental)
+            }
+            Response::Refreshed(offsets) => Some(self.learn(offsets, handover)),
             Response::RetryDue => {
                 self.is_backing_off = false;
-                return None;
+                None
             }
-        };
-        self.cx.health.status().commit_failures += u64::from(has_failed(&outcome.result, &sent));
-        if outcome.may_be_stored || is_uncertain(&outcome.result, &sent) {
-            self.queue.mark_uncertain(&sent);
         }
+    }
+
+    /// Completes or retries the commits of a request that has finished.
+    fn on_outcome(
+        &mut self,
+        sent: &Sent,
+        sender: MemberGeneration,
+        outcome: CommitOutcome,
+        handover: &mut Handover,
+        is_incremental: bool,
+    ) -> Option<Event> {
+        self.cx.health.status().commit_failures += u64::from(has_failed(&outcome.result, sent));
+        if outcome.may_be_stored || is_uncertain(&outcome.result, sent) {
+            self.queue.mark_uncertain(sent);
+        }
+
         match outcome.result {
-            Ok(reply) if reply.count < sent.offsets.len() => self.on_partial(&sent, reply.count),
+            Ok(reply) if reply.count < sent.offsets.len() => {
+                self.on_partial(sent, reply.count);
+                None
+            }
             Ok(_) => {
-                self.cx.health.sightings.on_write();
-                self.cx.health.status().commits += 1;
-                self.rejections = 0;
-                self.clear_failure(Health::recovered);
-                self.backoff.reset();
-                self.partial_responses = 0;
-                for (partition, (epoch, offset)) in &sent.offsets {
-                    self.cx.delivery.offsets.set_committed(partition, *epoch, *offset);
-                    handover.note_committed(partition, *offset);
-                }
-                self.queue.confirm(&sent.offsets);
-                return Some(Event::Accepted(sender));
+                self.on_accepted(sent, handover);
+                Some(Event::Accepted(sender))
             }
             Err(RequestError::Withdrawn(_)) => {
                 self.withdraw_lost();
-                self.requeue(&sent);
+                self.requeue(sent);
+                None
             }
             Err(RequestError::Broker(error)) if error.meaning() == Meaning::OffsetRegression => {
-                return Some(self.on_regression(&sent, &error, handover));
+                Some(self.on_regression(sent, &error, handover))
             }
             Err(RequestError::Broker(error)) if error.meaning() != Meaning::GroupNotFound => {
-                return self.on_rejection(&sent, sender, error, is_incremental);
+                self.on_rejection(sent, sender, error, is_incremental)
             }
             // The coordinator is unreachable or does not know the group. Retry, and report the error to the group
             // member, which decides whether the membership has ended.
             Err(error) => {
-                self.retry_later(&sent);
-                return Some(Event::Failed(sender, error));
+                self.retry_later(sent);
+                Some(Event::Failed(sender, error))
             }
         }
-        None
+    }
+
+    fn on_accepted(&mut self, sent: &Sent, handover: &mut Handover) {
+        self.cx.health.sightings.on_write();
+        self.cx.health.status().commits += 1;
+        self.rejections = 0;
+        self.clear_failure(Health::recovered);
+        self.backoff.reset();
+        self.partial_responses = 0;
+
+        for (partition, (epoch, offset)) in &sent.offsets {
+            self.cx.delivery.offsets.set_committed(partition, *epoch, *offset);
+            handover.note_committed(partition, *offset);
+        }
+        self.queue.confirm(&sent.offsets);
     }
 
     fn on_rejection(
         &mut self,
         sent: &Sent,
-        sender: (Member, u64),
+        sender: MemberGeneration,
         error: BrokerError,
         is_incremental: bool,
     ) -> Option<Event> {
@@ -278,14 +331,15 @@ impl Committer {
         // and the others can still be committed. During a revocation or close no heartbeat will show that, so the
         // rejection is final.
         let is_final = !is_incremental || sent.offsets.keys().any(|partition| self.is_ending(partition));
-        if is_not_owner && is_final || matches!(meaning, Meaning::GenerationMismatch { .. } | Meaning::MemberNotFound) {
+        if is_not_owner && is_final {
             self.fenced.extend(self.queue.take(sent));
-            return Some(if is_not_owner {
-                Event::NotOwner(sender)
-            } else {
-                Event::Failed(sender, RequestError::Broker(error))
-            });
+            return Some(Event::NotOwner(sender));
         }
+        if matches!(meaning, Meaning::GenerationMismatch { .. } | Meaning::MemberNotFound) {
+            self.fenced.extend(self.queue.take(sent));
+            return Some(Event::Failed(sender, RequestError::Broker(error)));
+        }
+
         self.report_failure(&error.to_string());
         match meaning {
             _ if is_not_owner || is_retryable(&meaning) => self.retry_later(sent),
@@ -298,7 +352,9 @@ impl Committer {
 
     fn reject(&mut self, sent: &Sent, kind: ErrorKind, error: &BrokerError) {
         for pending in self.queue.take(sent) {
-            self.rejections = self.rejections.saturating_add(pending.is_automatic().into());
+            if pending.is_automatic() {
+                self.rejections = self.rejections.saturating_add(1);
+            }
             let message = format!("the broker rejected the commit of {}: {error}", listed(pending.offsets().keys()));
             pending.end_rejected(Error::from_broker(kind, message, error.clone()));
         }
@@ -317,12 +373,17 @@ impl Committer {
             self.reject(sent, ErrorKind::OffsetRegression, error);
             return Event::Outdated;
         };
+
         let state = self.cx.delivery.assignment.get(partition);
         let has_seeked = state.is_some_and(|state| state.has_seeked && current > state.lost_commit);
         let event = self.learn([(partition.clone(), (epoch, current))].into(), handover);
         let rejected = self.queue.supersede(sent, partition, current, has_seeked);
-        self.cx.health.status().overtaken_commits += u64::from(rejected.is_empty());
-        self.cx.health.status().commit_failures += u64::from(!rejected.is_empty());
+        if rejected.is_empty() {
+            self.cx.health.status().overtaken_commits += 1;
+        } else {
+            self.cx.health.status().commit_failures += 1;
+        }
+
         for pending in rejected {
             let message = format!(
                 "{partition} is committed up to {current}: cannot commit a lower offset, because brokers cannot rewind a group. {error}"
@@ -351,8 +412,10 @@ impl Committer {
         self.report_failure(&reason);
         self.partial_responses += 1;
         if self.partial_responses < MAX_PARTIAL_RESPONSES {
-            return self.retry_later(sent);
+            self.retry_later(sent);
+            return;
         }
+
         self.partial_responses = 0;
         for pending in self.queue.take(sent) {
             let message =
@@ -365,7 +428,8 @@ impl Committer {
     /// applied.
     fn retry_later(&mut self, sent: &Sent) {
         self.requeue(sent);
-        if !std::mem::replace(&mut self.is_backing_off, true) {
+        if !self.is_backing_off {
+            self.is_backing_off = true;
             self.spawner.after(self.backoff.next(), Response::RetryDue);
         }
     }
@@ -408,7 +472,8 @@ impl Committer {
     }
 
     fn clear_failure(&mut self, report: fn(&Health, &Operation)) {
-        if std::mem::take(&mut self.is_failing) {
+        if self.is_failing {
+            self.is_failing = false;
             report(&self.cx.health, &Operation::Commits(self.topic.clone()));
         }
     }
@@ -434,7 +499,8 @@ impl Committer {
         let mut highest = OffsetMap::new();
         for mut pending in self.queue.take_all() {
             for (partition, (_, offset)) in pending.offsets() {
-                highest.entry(partition).and_modify(|known| *known = offset.max(*known)).or_insert(offset);
+                let known = highest.entry(partition).or_insert(offset);
+                *known = (*known).max(offset);
             }
             match self.cx.delivery.lifecycle.fatal() {
                 Some(error) => pending.end_failed(error),

@@ -40,26 +40,34 @@ pub(super) async fn look_up_ends<F: Future<Output = Result<Option<u64>, RequestE
     if !assigned.iter().any(is_unknown) {
         return Ok(());
     }
+
     let metadata = logs.confirmed_metadata().await?;
     let count = metadata.leaders.len() as u32;
+    let unknown = Vec::from_iter((0..count).filter(is_unknown));
+
     // These offsets are older than the ends, so only a log that lacks records can end below them.
-    let (unknown, mut committed) = (Vec::from_iter((0..count).filter(is_unknown)), BTreeMap::new());
+    let mut committed = BTreeMap::new();
     for chunk in unknown.chunks(CONCURRENCY) {
         let requests: Vec<F> = chunk.iter().copied().map(&fetch_committed).collect();
         for (result, number) in join_all(requests).await.into_iter().zip(chunk) {
             match result {
+                Ok(Some(offset)) => _ = committed.insert(*number, offset),
+                Ok(None) => {}
                 Err(RequestError::Broker(error)) if error.is_unstable_offset() || !is_retryable(&error.meaning()) => {}
-                result => committed.extend(result?.map(|offset| (*number, offset))),
+                Err(error) => return Err(error),
             }
         }
     }
+
     let (found, problem) = logs.verified(&metadata, &BTreeSet::from_iter(unknown)).await;
     for (number, log) in found {
         // A restarted broker begins with an old high watermark, so the records above it may have been readable before.
         let is_behind = log.bounds.high_watermark < log.bounds.log_end;
         let end = if is_behind { log.bounds.log_end } else { logs.end(&log.bounds) };
-        delivery.end.set_offset(name(number), end, committed.get(&number) > Some(&log.bounds.log_end));
+        let is_doubtful = committed.get(&number) > Some(&log.bounds.log_end);
+        delivery.end.set_offset(name(number), end, is_doubtful);
     }
+
     match assigned.iter().copied().find(is_unknown) {
         None => Ok(()),
         Some(number) => Err(problem.unwrap_or_else(|| {
@@ -91,6 +99,7 @@ impl QueryClient {
         deadline: Instant,
     ) -> Result<BTreeMap<TopicPartition, Exhausted>, RequestError> {
         let logs = self.raw_watermarks(positions.keys().map(|name| name.partition).collect()).await?;
+
         // Commits continue until the fetcher learns of a short log, so no further request may delay that.
         let short = BTreeMap::from_iter(positions.iter().filter_map(|(name, position)| {
             let log = logs.get(&name.partition).filter(|log| (1..*position).contains(&log.bounds.log_end))?;
@@ -99,11 +108,13 @@ impl QueryClient {
         if !short.is_empty() {
             return Ok(short);
         }
+
         let from =
             positions.iter().map(|(name, offset)| (name.clone(), Position { offset: *offset, more: false })).collect();
         let lags = self.lag_in(&logs, &from, deadline - Instant::now()).await?;
         let exhausted = lags.into_iter().filter_map(|(name, lag)| {
-            let (Watermarks { bounds, .. }, end) = (logs.get(&name.partition)?, self.cx.delivery.end.offset(&name)?);
+            let Watermarks { bounds, .. } = logs.get(&name.partition)?;
+            let end = self.cx.delivery.end.offset(&name)?;
             let cause = if lag > 0 {
                 return None;
             } else if bounds.log_end < end {

@@ -6,6 +6,13 @@ use super::reset::{OffsetResolver, Starts};
 use super::start::StartLookup;
 use crate::types::{OffsetMap, TopicPartition};
 
+/// What may happen to a group once the consumer's membership has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum GroupFate {
+    Remains,
+    MayBeRecreated,
+}
+
 #[derive(Default)]
 pub(crate) struct Handover {
     /// Offsets that were processed under an ended assignment. They are committed if the partition is assigned again.
@@ -40,8 +47,14 @@ impl Handover {
     }
 
     pub(crate) fn lookup(&self, resolver: OffsetResolver, partitions: Vec<u32>, defers_reset: bool) -> StartLookup {
-        let (carried, known, chosen) = (self.carried.clone(), self.known.clone(), self.chosen.clone());
-        StartLookup { resolver, partitions, carried, known, chosen, defers_reset }
+        StartLookup {
+            resolver,
+            partitions,
+            carried: self.carried.clone(),
+            known: self.known.clone(),
+            chosen: self.chosen.clone(),
+            defers_reset,
+        }
     }
 
     /// Records the committed offsets found for a new assignment. Returns the processed but uncommitted offsets of the
@@ -81,8 +94,8 @@ impl Handover {
 
     /// Call it when the membership ends. Discards the remembered offsets if the group is gone or may be recreated: they
     /// could then refer to a deleted log, and committing them would skip records of the new one.
-    pub(crate) fn end_membership(&mut self, may_be_recreated: bool) {
-        if self.is_group_gone || may_be_recreated {
+    pub(crate) fn end_membership(&mut self, fate: GroupFate) {
+        if self.is_group_gone || fate == GroupFate::MayBeRecreated {
             self.forget();
             self.is_group_gone = false;
         }

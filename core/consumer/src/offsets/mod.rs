@@ -10,10 +10,10 @@ mod query;
 mod reset;
 mod start;
 
-pub(crate) use client::{GroupOffsets, is_fencing, observe_commits};
+pub(crate) use client::{GroupOffsets, MemberGeneration, is_fencing, observe_commits};
 pub(crate) use commit_queue::MayLag;
 pub(crate) use end_lookup::{Exhausted, is_denial};
-pub(crate) use handover::Handover;
+pub(crate) use handover::{GroupFate, Handover};
 pub(crate) use peers::{Holder, Peers};
 pub(crate) use query::{Position, QueryClient};
-pub(crate) use reset::{OffsetResolver, ResetError, Starts};
+pub(crate) use reset::{OffsetResolver, ResetError, StartOffsets};

@@ -37,6 +37,7 @@ impl QueryClient {
         if unfinished.is_empty() {
             return Ok(Peers::new());
         }
+
         let status = match self.coordinator.status().await {
             Err(RequestError::Broker(error))
                 if !is_retryable(&error.meaning()) && error.meaning() != Meaning::GroupNotFound =>
@@ -45,16 +46,23 @@ impl QueryClient {
             }
             result => result?,
         };
+
         let mut holders = self.holders(&status, member, share);
         let is_settled = !holders.is_empty() && holders.len() >= status.partition_count;
         let absent = if is_settled { Holder::Nobody } else { Holder::Changing };
-        Ok(unfinished.into_iter().map(|name| holders.remove_entry(&name).unwrap_or((name, absent.clone()))).collect())
+        let mut peers = Peers::new();
+        for name in unfinished {
+            let holder = holders.remove(&name).unwrap_or_else(|| absent.clone());
+            peers.insert(name, holder);
+        }
+        Ok(peers)
     }
 
     async fn unfinished(&self, partitions: &[u32]) -> Result<Vec<TopicPartition>, RequestError> {
         // A partition whose leader does not respond counts as unfinished, which matters only if its holder is dead.
         let lookup = look_up_ends(&self.cx.delivery, &self.logs, partitions, |number| self.committed(number));
         let _ = timeout(self.cx.settings.request_timeout() / 2, lookup).await;
+
         let mut unfinished = Vec::new();
         for chunk in partitions.chunks(CONCURRENCY) {
             let checks = chunk.iter().map(|number| async move {

@@ -38,13 +38,18 @@ impl QueryClient {
     where
         F: Future<Output = Result<T, RequestError>>,
     {
-        let (health, mut backoff) = (&self.cx.health, self.cx.backoff());
+        let health = &self.cx.health;
+        let mut backoff = self.cx.backoff();
         let mut absence = Absence::of(Subject::Topic(self.logs.topic.clone()));
         loop {
-            let error = match attempt().await.inspect(|_| health.recovered(&Operation::Query)) {
-                Ok(value) => return Ok(value),
+            let error = match attempt().await {
+                Ok(value) => {
+                    health.recovered(&Operation::Query);
+                    return Ok(value);
+                }
                 Err(error) => error,
             };
+
             match &error {
                 RequestError::Broker(_) | RequestError::Corrupt(_) => {
                     health.failed(Operation::Query, &error.to_string());
@@ -80,7 +85,8 @@ impl QueryClient {
     }
 
     pub(crate) async fn committed(&self, partition: u32) -> Result<Option<u64>, RequestError> {
-        let (topic, group) = (self.logs.topic.clone(), self.group.clone());
+        let topic = self.logs.topic.clone();
+        let group = self.group.clone();
         let request = FetchOffset { topic, partition, group, member: None, generation: None };
         match self.coordinator.call(&request).await {
             // Get the protocol adapter only now, because the wire version may be unknown until a response has arrived.
@@ -91,7 +97,8 @@ impl QueryClient {
     }
 
     pub(crate) async fn partitions(&self) -> Result<Vec<TopicPartition>, RequestError> {
-        Ok((0..self.logs.metadata().await?.leaders.len() as u32).map(|number| self.partition(number)).collect())
+        let count = self.logs.metadata().await?.leaders.len() as u32;
+        Ok((0..count).map(|number| self.partition(number)).collect())
     }
 
     pub(crate) async fn bounds(
@@ -99,11 +106,11 @@ impl QueryClient {
         partitions: &BTreeSet<TopicPartition>,
     ) -> Result<BTreeMap<TopicPartition, LogBounds>, RequestError> {
         let numbers = partitions.iter().map(|partition| partition.partition).collect();
-        let mut logs = self.logs.watermarks(&numbers).await?;
+        let logs = self.logs.watermarks(&numbers).await?;
         let bounds = |partition: &TopicPartition| {
-            let log = logs.remove(&partition.partition)?;
-            let (begin, end) = (log.bounds.earliest, self.logs.end(&log.bounds));
-            Some((partition.clone(), LogBounds { begin, end }))
+            let log = logs.get(&partition.partition)?;
+            let bounds = LogBounds { begin: log.bounds.earliest, end: self.logs.end(&log.bounds) };
+            Some((partition.clone(), bounds))
         };
         Ok(partitions.iter().filter_map(bounds).collect())
     }
@@ -120,7 +127,8 @@ impl QueryClient {
     ) -> Result<BTreeMap<TopicPartition, u64>, RequestError> {
         let logs = self.raw_watermarks(positions.keys().map(|name| name.partition).collect()).await?;
         let remaining = deadline.map_or(Duration::MAX, |deadline| deadline - Instant::now());
-        self.lag_in(&logs, positions, remaining.min(self.cx.settings.request_timeout()) / 2).await
+        let probe_time = remaining.min(self.cx.settings.request_timeout()) / 2;
+        self.lag_in(&logs, positions, probe_time).await
     }
 
     /// Requests the offsets as `read_uncommitted`, which saves one request per partition for its last stable offset. A
@@ -158,6 +166,7 @@ impl QueryClient {
             }
             lags.insert(name.clone(), lag);
         }
+
         let protocol = self.logs.negotiator.protocol();
         let probes =
             to_probe.iter_mut().map(|(leader, search)| protocol.find_empty_ranges(self.logs.prober(leader), search));
@@ -183,6 +192,7 @@ impl QueryClient {
             }
             result => result?,
         };
+
         let progress = try_join_all(clients.iter().map(|client| client.progress(deadline))).await?;
         let mut partitions = BTreeMap::from_iter(progress.concat());
         let members = Vec::from_iter(status.members.iter().map(|member| self.member(&status, member)));
@@ -193,6 +203,7 @@ impl QueryClient {
                 }
             }
         }
+
         Ok(GroupDescription {
             group: self.group.to_string(),
             topic: if status.topics.is_empty() { status.topic_name } else { status.topics.join(",") },

@@ -15,6 +15,22 @@ use crate::{delivery::Start, protocol::Prober, transport::RequestError, types::T
 
 pub(crate) type Starts = BTreeMap<TopicPartition, Start>;
 
+/// The result of a lookup of start offsets.
+#[derive(Default)]
+pub(crate) struct StartOffsets {
+    pub(crate) starts: Starts,
+    /// The partitions whose start offset must be resolved later.
+    pub(crate) unresolved: BTreeSet<u32>,
+}
+
+/// The watermarks of the partitions that need a start offset.
+struct LeaderLogs {
+    /// One map for each leader.
+    logs: Vec<BTreeMap<u32, Watermarks>>,
+    /// The partitions whose leader is unavailable.
+    unresolved: BTreeSet<u32>,
+}
+
 /// The most offset requests that one lookup has in flight at a time.
 pub(super) const CONCURRENCY: usize = 256;
 
@@ -44,7 +60,8 @@ pub(super) async fn all_of<T>(
     steps: impl Iterator<Item = impl Future<Output = Result<T, ResetError>>>,
 ) -> Result<Vec<T>, ResetError> {
     let mut steps: FuturesUnordered<_> = steps.collect();
-    let (mut all, mut failed) = (Vec::new(), None);
+    let mut all = Vec::new();
+    let mut failed = None;
     while let Some(result) = steps.next().await {
         match result {
             Ok(one) => all.push(one),
@@ -52,7 +69,10 @@ pub(super) async fn all_of<T>(
             Err(other) => failed = failed.or(Some(other)),
         }
     }
-    failed.map_or(Ok(all), Err)
+    match failed {
+        Some(error) => Err(error),
+        None => Ok(all),
+    }
 }
 
 /// Warns if a group that has committed offset 0 must start later, at `earliest`.
@@ -79,15 +99,45 @@ pub(crate) struct OffsetResolver {
 }
 
 impl OffsetResolver {
-    /// Chooses the start offsets of partitions without a committed offset. Also returns the partitions that got none
-    /// because their leader is unavailable.
-    pub(crate) async fn initial(&self, partitions: &BTreeSet<u32>) -> Result<(Starts, BTreeSet<u32>), ResetError> {
+    /// Chooses the start offsets of partitions without a committed offset. Those whose leader is unavailable get none,
+    /// and stay unresolved.
+    pub(crate) async fn initial(&self, partitions: &BTreeSet<u32>) -> Result<StartOffsets, ResetError> {
         if partitions.is_empty() {
-            return Ok(<_>::default());
+            return Ok(StartOffsets::default());
         }
         if self.reset == Reset::Earliest {
-            return Ok((self.earliest(partitions, None).await, BTreeSet::new()));
+            let starts = self.earliest(partitions, None).await;
+            return Ok(StartOffsets { starts, unresolved: BTreeSet::new() });
         }
+
+        let LeaderLogs { logs, unresolved } = self.ask_leaders(partitions).await?;
+        let missed = self.missed_commits(&logs).await?;
+        let mut remaining: Vec<_> = logs.into_iter().flatten().collect();
+
+        let mut ends = Vec::new();
+        let mut skipped: u64 = 0;
+        for (partition, log) in remaining.iter().filter(|(partition, _)| !missed.contains(partition)) {
+            let end = self.logs.end(&log.bounds);
+            skipped = skipped.saturating_add(end.saturating_sub(log.bounds.earliest));
+            ends.push((*partition, end));
+        }
+        let mut starts = self.pin_together(ends).await?;
+
+        remaining.retain(|(partition, _)| !starts.contains_key(&self.name(*partition)));
+        for chunk in remaining.chunks(CONCURRENCY) {
+            let resolved =
+                chunk.iter().map(|(partition, log)| self.initial_one(*partition, log, missed.contains(partition)));
+            starts.extend(all_of(resolved).await?);
+        }
+
+        if self.is_new_topic && skipped > 0 {
+            self.warn_of_new_topic(skipped);
+        }
+        Ok(StartOffsets { starts, unresolved })
+    }
+
+    /// Requests the partitions' watermarks from all their leaders at once.
+    async fn ask_leaders(&self, partitions: &BTreeSet<u32>) -> Result<LeaderLogs, ResetError> {
         let metadata = self.logs.confirmed_metadata().await?;
         let mut by_leader: BTreeMap<_, BTreeSet<u32>> = BTreeMap::new();
         for partition in partitions {
@@ -95,6 +145,7 @@ impl OffsetResolver {
             by_leader.entry(leader).or_default().insert(*partition);
         }
         let mut unresolved = by_leader.remove(&None).unwrap_or_default();
+
         let requests = by_leader.into_values().map(|wanted| async {
             let response = timeout(LEADER_TIMEOUT, self.logs.verified(&metadata, &wanted)).await;
             (wanted, response.unwrap_or_default())
@@ -108,28 +159,12 @@ impl OffsetResolver {
             unresolved.extend(wanted.into_iter().filter(|partition| !found.contains_key(partition)));
             logs.push(found);
         }
-        let missed = self.missed_commits(&logs).await?;
-        let mut all: Vec<_> = logs.into_iter().flatten().collect();
-        let uncommitted = all.iter().filter(|(partition, _)| !missed.contains(partition));
-        let skipped =
-            uncommitted.clone().map(|(_, log)| self.logs.end(&log.bounds).saturating_sub(log.bounds.earliest));
-        let skipped = skipped.fold(0, u64::saturating_add);
-        let ends = uncommitted.map(|(partition, log)| (*partition, self.logs.end(&log.bounds))).collect();
-        let mut starts = self.pin_together(ends).await?;
-        all.retain(|(partition, _)| !starts.contains_key(&TopicPartition::new(self.logs.topic.clone(), *partition)));
-        for chunk in all.chunks(CONCURRENCY) {
-            let resolved =
-                chunk.iter().map(|(partition, log)| self.initial_one(*partition, log, missed.contains(partition)));
-            starts.extend(all_of(resolved).await?);
-        }
-        if self.is_new_topic && skipped > 0 {
-            self.warn_of_new_topic(skipped);
-        }
-        Ok((starts, unresolved))
+        Ok(LeaderLogs { logs, unresolved })
     }
 
     fn warn_of_new_topic(&self, skipped: u64) {
-        let (topic, policy) = (&self.logs.topic, self.spelling.spell("auto_offset_reset"));
+        let topic = &self.logs.topic;
+        let policy = self.spelling.spell("auto_offset_reset");
         tracing::warn!(
             target: "cursus_consumer::stalled",
             "skipping the first {skipped} offsets of topic {topic}, which were written before the pattern found it, \
@@ -144,7 +179,12 @@ impl OffsetResolver {
         if partitions.is_empty() {
             return Starts::new();
         }
-        let reported = async { Some(self.logs.unverified(&self.logs.metadata().await.ok()?, partitions).await.0) };
+
+        let reported = async {
+            let metadata = self.logs.metadata().await.ok()?;
+            let (logs, _) = self.logs.unverified(&metadata, partitions).await;
+            Some(logs)
+        };
         let logs = timeout(EARLIEST_TIMEOUT, reported).await.ok().flatten().unwrap_or_default();
         let earliest = |partition: &u32| logs.get(partition).map_or(0, |log| log.bounds.earliest);
         partitions.iter().map(|partition| self.start(*partition, earliest(partition), committed)).collect()
@@ -155,8 +195,10 @@ impl OffsetResolver {
     async fn missed_commits(&self, logs: &[BTreeMap<u32, Watermarks>]) -> Result<BTreeSet<u32>, RequestError> {
         let Some(offsets) = &self.offsets else { return Ok(BTreeSet::new()) };
         offsets.protocol.commits_visible().await;
+
         let probes = logs.iter().filter_map(|logs| {
-            let prober = Prober { group: &offsets.group, ..self.logs.prober(&logs.values().next()?.leader) };
+            let leader = &logs.values().next()?.leader;
+            let prober = Prober { group: &offsets.group, ..self.logs.prober(leader) };
             let ends = logs.iter().map(|(partition, log)| (*partition, self.logs.end(&log.bounds)));
             let ends: BTreeMap<_, _> = ends.filter(|(_, end)| *end > 0).collect();
             (!ends.is_empty()).then(|| offsets.protocol.missed_commits(prober, ends))
@@ -171,14 +213,13 @@ impl OffsetResolver {
         {
             return Ok(Start { position: committed, committed: Some(committed) });
         }
-        let (starts, _) = self.initial(&BTreeSet::from([partition])).await?;
-        let none = || {
-            RequestError::Unsent(format!(
-                "no broker leads {}-{partition}, or the partition is recovering",
-                self.logs.topic
-            ))
+
+        let reset = self.initial(&BTreeSet::from([partition])).await?;
+        let Some(start) = reset.starts.into_values().next() else {
+            let reason = format!("no broker leads {}-{partition}, or the partition is recovering", self.logs.topic);
+            return Err(RequestError::Unsent(reason).into());
         };
-        Ok(starts.into_values().next().ok_or_else(none)?)
+        Ok(start)
     }
 
     async fn initial_one(
@@ -189,7 +230,9 @@ impl OffsetResolver {
     ) -> Result<(TopicPartition, Start), ResetError> {
         let end = self.logs.end(&log.bounds);
         // In an empty log, "never committed" and "committed 0" are the same position.
-        if let Some(offsets) = self.offsets.as_ref().filter(|_| has_missed_commit || end == 0) {
+        if let Some(offsets) = &self.offsets
+            && (has_missed_commit || end == 0)
+        {
             // With `latest`, commit offset 0 now. Otherwise the partition's next owner would start at the end of the
             // log, and skip the records written in the meantime.
             let committed = match self.reset {
@@ -203,23 +246,20 @@ impl OffsetResolver {
             }
             return Ok((name, start));
         }
-        match self.reset {
-            Reset::Error => Err(ResetError::Fatal(Error::new(
-                ErrorKind::OffsetGap,
-                format!(
-                    "nothing is committed for {}-{partition}, and {} is set to error: commit a start offset, or change that setting to earliest or latest",
-                    self.logs.topic,
-                    self.spelling.spell("auto_offset_reset")
-                ),
-            ))),
-            _ => {
-                let committed = match &self.offsets {
-                    Some(offsets) => Some(self.pin(offsets, partition, end).await?),
-                    None => None,
-                };
-                Ok(self.start(partition, committed.unwrap_or(end), committed.filter(|offset| *offset > 0)))
-            }
+
+        if self.reset == Reset::Error {
+            let message = format!(
+                "nothing is committed for {}-{partition}, and {} is set to error: commit a start offset, or change that setting to earliest or latest",
+                self.logs.topic,
+                self.spelling.spell("auto_offset_reset")
+            );
+            return Err(ResetError::Fatal(Error::new(ErrorKind::OffsetGap, message)));
         }
+        let committed = match &self.offsets {
+            Some(offsets) => Some(self.pin(offsets, partition, end).await?),
+            None => None,
+        };
+        Ok(self.start(partition, committed.unwrap_or(end), committed.filter(|offset| *offset > 0)))
     }
 
     /// Commits the start offset chosen by `auto_offset_reset=latest` before fetching, so that the partition's next
@@ -239,7 +279,11 @@ impl OffsetResolver {
     /// the partitions must be resolved one by one.
     async fn pin_together(&self, ends: Vec<(u32, u64)>) -> Result<Starts, RequestError> {
         let Some(offsets) = &self.offsets else { return Ok(Starts::new()) };
-        if self.reset != Reset::Latest || !offsets.commit_together(&ends).await? {
+        if self.reset != Reset::Latest {
+            return Ok(Starts::new());
+        }
+        let are_committed = offsets.commit_together(&ends).await?;
+        if !are_committed {
             return Ok(Starts::new());
         }
         Ok(ends.into_iter().map(|(partition, end)| self.start(partition, end, (end > 0).then_some(end))).collect())
@@ -248,12 +292,14 @@ impl OffsetResolver {
     /// Chooses a new position for one that is out of range.
     pub(crate) async fn out_of_range(&self, partition: u32, position: u64) -> Result<u64, ResetError> {
         let logs = self.logs.watermarks(&BTreeSet::from([partition])).await?;
-        let name = TopicPartition::new(self.logs.topic.clone(), partition);
+        let name = self.name(partition);
         let log = logs.get(&partition).ok_or_else(|| RequestError::Unsent(format!("no broker knows {name}")))?;
-        let (earliest, end) = (log.bounds.earliest, self.logs.end(&log.bounds));
+        let earliest = log.bounds.earliest;
+        let end = self.logs.end(&log.bounds);
         if (earliest..=end).contains(&position) {
             return Ok(position);
         }
+
         match (self.reset, &self.offsets) {
             (Reset::Error, _) => Err(ResetError::Fatal(Error::new(
                 ErrorKind::OffsetGap,
@@ -274,6 +320,10 @@ impl OffsetResolver {
     }
 
     pub(crate) fn start(&self, partition: u32, position: u64, committed: Option<u64>) -> (TopicPartition, Start) {
-        (TopicPartition::new(self.logs.topic.clone(), partition), Start { position, committed })
+        (self.name(partition), Start { position, committed })
+    }
+
+    fn name(&self, partition: u32) -> TopicPartition {
+        TopicPartition::new(self.logs.topic.clone(), partition)
     }
 }

@@ -6,9 +6,9 @@ use futures_util::future::try_join_all;
 
 use super::client::{GroupOffsets, is_fencing};
 use super::end_lookup::look_up_ends;
-use super::reset::{CONCURRENCY, OffsetResolver, ResetError, Starts, all_of, warn_if_zero_is_deleted};
+use super::reset::{CONCURRENCY, OffsetResolver, ResetError, StartOffsets, Starts, all_of, warn_if_zero_is_deleted};
 use crate::transport::{RequestError, is_retryable};
-use crate::{delivery::Start, protocol::Fencing, shared::Shared, types::TopicPartition};
+use crate::{delivery::Start, shared::Shared, types::TopicPartition};
 
 /// The lookup of start offsets for a new assignment.
 pub(crate) struct StartLookup {
@@ -24,10 +24,27 @@ pub(crate) struct StartLookup {
     pub(super) defers_reset: bool,
 }
 
+/// The partitions of an assignment, sorted by what is known of their start before `auto_offset_reset` applies.
+#[derive(Default)]
+struct Placement {
+    starts: Starts,
+    /// The partitions without a committed or chosen offset.
+    uncommitted: BTreeSet<u32>,
+    /// The partitions whose offset a transaction is committing.
+    reserved: BTreeSet<u32>,
+}
+
+/// The coordinator's answer for one partition.
+enum Committed {
+    At(u64),
+    Nothing,
+    /// A transaction is committing the offset.
+    Unstable,
+}
+
 impl StartLookup {
-    /// Returns every partition's start offset, and the partitions whose start is only a placeholder that must be
-    /// resolved later.
-    pub(crate) async fn run(self, shared: &Shared) -> Result<(Starts, BTreeSet<u32>), ResetError> {
+    /// Returns a start offset for every partition. That of an unresolved partition is only a placeholder.
+    pub(crate) async fn run(self, shared: &Shared) -> Result<StartOffsets, ResetError> {
         if shared.settings.stop_at_end() {
             let offsets = self.resolver.offsets.as_ref();
             let committed = |partition| async move {
@@ -38,56 +55,83 @@ impl StartLookup {
             };
             look_up_ends(&shared.delivery, &self.resolver.logs, &self.partitions, committed).await?;
         }
-        let mut starts = Starts::new();
-        let (mut uncommitted, mut reserved) = (BTreeSet::new(), BTreeSet::new());
-        let topic = &self.resolver.logs.topic;
-        let mut place = |partition: u32, position: Option<u64>, committed| match position {
-            Some(position) => {
-                starts.insert(TopicPartition::new(topic.clone(), partition), Start { position, committed });
-            }
-            None => drop(uncommitted.insert(partition)),
+
+        let Placement { mut starts, uncommitted, mut reserved } = match &self.resolver.offsets {
+            Some(offsets) => self.place_at_committed(offsets).await?,
+            None => self.place_at_chosen(),
         };
-        match &self.resolver.offsets {
-            Some(offsets) => {
-                if self.partitions.is_empty() && matches!(offsets.fencing, Fencing::Generation) {
-                    let checked = offsets.protocol.check_empty_assignment(&offsets.coordinator, &offsets.group);
-                    checked.await?.map_err(ResetError::Fatal)?;
-                }
-                let carried = self.commit_carried(offsets).await?;
-                for chunk in self.partitions.chunks(CONCURRENCY) {
-                    let requests = chunk.iter().map(|partition| async {
-                        match self.committed(offsets, *partition, &carried).await {
-                            Err(RequestError::Broker(error)) if error.is_unstable_offset() => Ok(Err(error)),
-                            result => result.map(Ok),
-                        }
-                    });
-                    for (partition, committed) in chunk.iter().zip(try_join_all(requests).await?) {
-                        match committed {
-                            Ok(committed) => place(*partition, committed, committed),
-                            Err(_unstable) => drop(reserved.insert(*partition)),
-                        }
-                    }
-                }
-            }
-            None => self.partitions.iter().for_each(|partition| {
-                place(*partition, self.chosen.get(partition).copied(), None);
-            }),
-        }
+
         // A committed 0 stands for the beginning of the log, even if retention has since deleted offset 0.
-        let zero =
-            starts.iter().filter(|(_, start)| start.committed == Some(0)).map(|(name, _)| name.partition).collect();
-        for (partition, start) in self.resolver.earliest(&zero, Some(0)).await {
+        let at_zero = starts.iter().filter(|(_, start)| start.committed == Some(0));
+        let at_zero = at_zero.map(|(name, _)| name.partition).collect();
+        for (partition, start) in self.resolver.earliest(&at_zero, Some(0)).await {
             warn_if_zero_is_deleted(&partition, start.position);
             starts.insert(partition, start);
         }
-        let (resolved, mut unresolved) =
-            if self.defers_reset { (Starts::new(), uncommitted) } else { self.resolver.initial(&uncommitted).await? };
-        starts.extend(resolved);
+
+        let mut unresolved = if self.defers_reset {
+            uncommitted
+        } else {
+            let reset = self.resolver.initial(&uncommitted).await?;
+            starts.extend(reset.starts);
+            reset.unresolved
+        };
         unresolved.append(&mut reserved);
+
         // These partitions have no reachable leader, wait for a callback, or a transaction is committing their offset.
         // Give them a placeholder start, so that they do not delay the other partitions.
         starts.extend(unresolved.iter().map(|partition| self.resolver.start(*partition, 0, None)));
-        Ok((starts, unresolved))
+        Ok(StartOffsets { starts, unresolved })
+    }
+
+    /// Starts a group member's partitions at their committed offsets, after committing the carried ones.
+    async fn place_at_committed(&self, offsets: &GroupOffsets) -> Result<Placement, ResetError> {
+        if self.partitions.is_empty() && offsets.is_classic() {
+            let checked = offsets.protocol.check_empty_assignment(&offsets.coordinator, &offsets.group);
+            checked.await?.map_err(ResetError::Fatal)?;
+        }
+        let carried = self.commit_carried(offsets).await?;
+
+        let mut placement = Placement::default();
+        for chunk in self.partitions.chunks(CONCURRENCY) {
+            let requests = chunk.iter().map(|partition| async {
+                match self.committed(offsets, *partition, &carried).await {
+                    Ok(Some(offset)) => Ok(Committed::At(offset)),
+                    Ok(None) => Ok(Committed::Nothing),
+                    Err(RequestError::Broker(error)) if error.is_unstable_offset() => Ok(Committed::Unstable),
+                    Err(error) => Err(error),
+                }
+            });
+            let answers = try_join_all(requests).await?;
+            for (&partition, committed) in chunk.iter().zip(answers) {
+                match committed {
+                    Committed::At(offset) => {
+                        let start = Start { position: offset, committed: Some(offset) };
+                        placement.starts.insert(self.name(partition), start);
+                    }
+                    Committed::Nothing => _ = placement.uncommitted.insert(partition),
+                    Committed::Unstable => _ = placement.reserved.insert(partition),
+                }
+            }
+        }
+        Ok(placement)
+    }
+
+    /// Starts manually assigned partitions at the offsets that the application has given.
+    fn place_at_chosen(&self) -> Placement {
+        let mut placement = Placement::default();
+        for &partition in &self.partitions {
+            if let Some(&position) = self.chosen.get(&partition) {
+                placement.starts.insert(self.name(partition), Start { position, committed: None });
+            } else {
+                placement.uncommitted.insert(partition);
+            }
+        }
+        placement
+    }
+
+    fn name(&self, partition: u32) -> TopicPartition {
+        TopicPartition::new(self.resolver.logs.topic.clone(), partition)
     }
 
     /// Fetches a committed offset. Retries once if it is lower than one already seen, because the coordinator may lag.
@@ -98,7 +142,7 @@ impl StartLookup {
         carried: &BTreeMap<TopicPartition, u64>,
     ) -> Result<Option<u64>, RequestError> {
         let name = TopicPartition::new(offsets.topic.clone(), partition);
-        let known = [carried, &self.known].into_iter().filter_map(|known| known.get(&name).copied()).max();
+        let known = carried.get(&name).max(self.known.get(&name)).copied();
         let offset = offsets.fetch(partition).await?;
         if offset.unwrap_or(0) >= known.unwrap_or(0) {
             return Ok(offset);
@@ -117,6 +161,7 @@ impl StartLookup {
         if offsets.commit_together(&batch).await? {
             return Ok(ours.map(|(partition, offset)| (partition.clone(), *offset)).collect());
         }
+
         let commits = ours.map(|(partition, offset)| async move {
             match offsets.commit(partition.partition, *offset).await {
                 Ok(()) => Ok(Some((partition.clone(), *offset))),

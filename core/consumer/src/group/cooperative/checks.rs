@@ -24,6 +24,7 @@ pub(super) async fn may_join(cx: &Context, coordinator: &Coordinator, may_conver
         }
         fatal => fatal,
     })?;
+
     if !may_convert {
         group_exists(coordinator).await?;
     }
@@ -36,10 +37,13 @@ async fn is_enabled(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinE
     if !cx.negotiator.protocol().has_group_kinds() {
         return Err(JoinError::Fatal(unsupported(cx, Kind::Cooperative)));
     }
-    if !coordinator.call(&Help {}).await?.features.iter().any(|feature| feature == FEATURE) {
+
+    let features = coordinator.call(&Help {}).await?.features;
+    if !features.iter().any(|feature| feature == FEATURE) {
         on_disabled(cx).map_err(JoinError::Fatal)?;
         return Err(RequestError::Unsent("the coordinator has not enabled cooperative groups".to_owned()).into());
     }
+
     if cx.settings.require_existing_group() {
         lookup(cx, coordinator, LookupPurpose::SingleTopic).await?;
     }
@@ -62,9 +66,10 @@ pub(super) fn on_enabled(cx: &Context) {
 /// group is assumed to exist, because it has already rejected this member's classic join.
 async fn group_exists(coordinator: &Coordinator) -> Result<(), RequestError> {
     match coordinator.status().await {
+        Ok(_) => Ok(()),
         Err(error) if error.means(&Meaning::GroupNotFound) => Err(error),
         Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => Ok(()),
-        result => result.map(drop).map_err(|error| RequestError::Unsent(error.to_string())),
+        Err(error) => Err(RequestError::Unsent(error.to_string())),
     }
 }
 

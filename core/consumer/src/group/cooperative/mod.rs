@@ -8,7 +8,8 @@ mod checks;
 mod ownership;
 mod session;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use cursus_wire::{Member, Topic};
 use tokio::time::Instant;
@@ -20,6 +21,13 @@ use super::member::{Identity, TopicMember};
 use crate::context::{Context, Spawner};
 use crate::{error::Result, protocol::Fencing};
 use session::GroupSession;
+
+/// Whether a join may create a cooperative group, or convert a classic group into one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Conversion {
+    Allowed,
+    Forbidden,
+}
 
 pub(super) struct Cooperative {
     cx: Arc<Context>,
@@ -33,7 +41,8 @@ pub(super) struct Cooperative {
 }
 
 impl Cooperative {
-    pub(super) fn new(cx: Arc<Context>, may_convert: bool, spawner: Spawner<Response>) -> Self {
+    pub(super) fn new(cx: Arc<Context>, conversion: Conversion, spawner: Spawner<Response>) -> Self {
+        let may_convert = conversion == Conversion::Allowed;
         Self { classic: Classic(cx.clone()), cx, spawner, may_convert, sessions: BTreeMap::new() }
     }
 
@@ -48,25 +57,28 @@ impl Cooperative {
     /// Switches a `TopicMember` between the classic and the cooperative protocol if needed, and starts or advances its
     /// `GroupSession`. Returns true while the topic's cooperative assignment is changing.
     fn reconcile_member(&mut self, member: &mut TopicMember) -> bool {
-        let (state, id) = (member.state(), member.identity.id.clone());
+        let state = member.state();
+        let id = member.identity.id.clone();
         let may_switch = !state.is_stopping() && !member.is_unsubscribed;
         if state.is_classic() {
-            if may_switch && member.pending.actual_kind == Some(Kind::Cooperative) && state.identity().is_none() {
+            let is_cooperative = member.pending.actual_kind == Some(Kind::Cooperative);
+            if may_switch && is_cooperative && state.identity().is_none() {
                 member.switch(Fencing::Tokens(Arc::default()));
             }
             return false;
         }
+
         let Some(session) = self.sessions.get_mut(&id) else {
             // Join only once the topic is known to exist. `is_assigned` shows that, because a `TopicMember` starts with
             // an empty assignment as soon as it has found the topic.
             if state.is_assigned() && !member.is_unsubscribed {
-                self.sessions.insert(
-                    id,
-                    GroupSession::new(self.cx.clone(), member, self.may_convert, self.spawner.child(|it| it)),
-                );
+                let spawner = self.spawner.child(|response| response);
+                let session = GroupSession::new(self.cx.clone(), member, self.may_convert, spawner);
+                self.sessions.insert(id, session);
             }
             return !member.state().is_locating();
         };
+
         if session.has_ended() && session.next_request().is_none() && may_switch {
             // Go back to the classic protocol: the group may have been deleted, and another cooperative join would then
             // recreate it as a cooperative group.
@@ -75,6 +87,24 @@ impl Cooperative {
             return false;
         }
         session.reconcile(member)
+    }
+
+    /// Closes the sessions whose `TopicMember` has been removed, and forgets those that have left their groups.
+    fn end_detached_sessions(&mut self, members: &Members) {
+        let attached = members.iter().filter(|member| self.sessions.contains_key(&member.identity.id)).count();
+        if attached >= self.sessions.len() {
+            return;
+        }
+
+        let ids: BTreeSet<_> = members.iter().map(|member| &member.identity.id).collect();
+        for (id, session) in &mut self.sessions {
+            if !ids.contains(id) {
+                session.close();
+            }
+        }
+        for (_, session) in self.sessions.extract_if(.., |id, session| !ids.contains(id) && session.has_ended()) {
+            session.dispose();
+        }
     }
 }
 
@@ -90,11 +120,13 @@ impl GroupProtocol for Cooperative {
 
     fn heartbeat(&mut self, is_tick: bool, members: &mut Members) {
         self.classic.heartbeat(is_tick, members);
-        self.sessions.values_mut().for_each(|session| session.on_timer(is_tick));
+        for session in self.sessions.values_mut() {
+            session.on_timer(is_tick);
+        }
     }
 
     fn on_response(&mut self, response: Response, members: &mut Members) -> Result<Option<Change>> {
-        if let Response::Grants(id, result) = response
+        if let Response::Grants { id, result } = response
             && let Some(session) = self.sessions.get_mut(&id)
         {
             let member = members.iter_mut().find(|member| member.identity.id == id);
@@ -104,15 +136,13 @@ impl GroupProtocol for Cooperative {
     }
 
     fn reconcile(&mut self, members: &mut Members) -> Result<()> {
-        let changing = members.iter_mut().map(|member| usize::from(self.reconcile_member(member))).sum::<usize>();
-        self.cx.delivery.subscription.set_rebalancing(changing > 0);
-        let attached = members.iter().filter(|member| self.sessions.contains_key(&member.identity.id)).count();
-        if attached < self.sessions.len() {
-            let ids: std::collections::BTreeSet<_> = members.iter().map(|member| &member.identity.id).collect();
-            self.sessions.iter_mut().filter(|(id, _)| !ids.contains(id)).for_each(|(_, session)| session.close());
-            let ended = self.sessions.extract_if(.., |id, session| !ids.contains(id) && session.has_ended());
-            ended.for_each(|(_, session)| session.dispose());
+        let mut is_rebalancing = false;
+        for member in members.iter_mut() {
+            is_rebalancing |= self.reconcile_member(member);
         }
+        self.cx.delivery.subscription.set_rebalancing(is_rebalancing);
+
+        self.end_detached_sessions(members);
         Ok(())
     }
 
@@ -123,7 +153,9 @@ impl GroupProtocol for Cooperative {
 
     fn rejoin(&mut self, members: &mut Members) {
         self.classic.rejoin(members);
-        self.sessions.values_mut().for_each(GroupSession::rejoin);
+        for session in self.sessions.values_mut() {
+            session.rejoin();
+        }
     }
 
     fn on_cluster_replaced(&mut self, members: &mut Members) -> Result<()> {
@@ -132,7 +164,9 @@ impl GroupProtocol for Cooperative {
     }
 
     fn leave(&mut self, _: &mut Members) {
-        self.sessions.values_mut().for_each(GroupSession::close);
+        for session in self.sessions.values_mut() {
+            session.close();
+        }
     }
 
     fn has_left(&self) -> bool {
@@ -141,11 +175,15 @@ impl GroupProtocol for Cooperative {
 
     fn report_failed_leave(&self, members: &Members) {
         self.classic.report_failed_leave(members);
-        self.sessions.values().for_each(GroupSession::report_failed_leave);
+        for session in self.sessions.values() {
+            session.report_failed_leave();
+        }
     }
 
     fn leave_nowait(&self, members: &Members) {
         self.classic.leave_nowait(members);
-        self.sessions.values().for_each(GroupSession::leave_nowait);
+        for session in self.sessions.values() {
+            session.leave_nowait();
+        }
     }
 }

@@ -36,27 +36,38 @@ impl Ownership {
     }
 
     pub(super) fn reconcile(&mut self, cx: &Context, current: &Grants, member: &mut TopicMember) {
-        let (topic, assignment, tokens) = (member.topic.clone(), &cx.delivery.assignment, Arc::make_mut(&mut self.0));
+        let topic = member.topic.clone();
+        let assignment = &cx.delivery.assignment;
+        let tokens = Arc::make_mut(&mut self.0);
         let name = |number| TopicPartition::new(topic.clone(), number);
         let (revoked, kept): (Vec<_>, Vec<_>) =
             current.grants.iter().partition(|grant| grant.acknowledgement().is_some());
+
         let revoked: BTreeSet<_> = revoked.iter().map(|grant| name(grant.partition.partition)).collect();
         if !revoked.is_empty() {
             let stopped = assignment.revoke(&revoked);
-            cx.health.status().rebalances += u64::from(!stopped.is_empty());
+            if !stopped.is_empty() {
+                cx.health.status().rebalances += 1;
+            }
             member.revoke(&revoked, &stopped, Instant::now() + cx.settings.revocation_timeout());
         }
+
         let before = tokens.len();
         tokens.retain(|number, _| !revoked.contains(&name(*number)) || assignment.get(&name(*number)).is_some());
         if tokens.len() < before {
             member.withdraw_commits();
         }
+
         let mut added = Vec::new();
-        for grant in kept.into_iter().filter(|_| !member.is_unsubscribed) {
-            if tokens.insert(grant.partition.partition, current.token(grant)).is_none() {
-                added.push(grant.partition.partition);
+        if !member.is_unsubscribed {
+            for grant in kept {
+                let previous = tokens.insert(grant.partition.partition, current.token(grant));
+                if previous.is_none() {
+                    added.push(grant.partition.partition);
+                }
             }
         }
+
         member.identity.fencing = Fencing::Tokens(Arc::clone(&self.0));
         member.identity.machine.set_generation(current.session);
         member.publish_metadata();

@@ -11,11 +11,12 @@ use tokio::time::Instant;
 use super::{checks, ownership::Ownership};
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
+use crate::group::departure::{report_failed_leave, time_out};
 use crate::group::lookup::{JoinError, check_not_closing};
-use crate::group::member::{Event, Identity, TopicMember, report_failed_leave, time_out};
+use crate::group::member::{Event, Identity, TopicMember};
 use crate::group::{added_partitions, errors::classify, interface::Response, membership::MembershipFailure};
 use crate::transport::{RequestError, is_retryable};
-use crate::{backoff::Backoff, health::Operation};
+use crate::{backoff::Backoff, health::Operation, offsets::GroupFate};
 
 /// The maximum number of attempts to leave the group while the coordinator is unreachable.
 const MAX_LEAVE_ATTEMPTS: u32 = 6;
@@ -28,6 +29,13 @@ enum Goal {
         rejoin: bool,
     },
     Closed,
+}
+
+/// The number of revocations that are ready to be acknowledged, at a revision of the group.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct ReadyRevocations {
+    revision: u64,
+    count: usize,
 }
 
 pub(super) struct GroupSession {
@@ -55,9 +63,9 @@ pub(super) struct GroupSession {
     is_outdated: bool,
     /// When the last request was sent.
     sent: Instant,
-    /// The group revision, and the number of revocations that were ready to be acknowledged, as `reconcile` last saw
-    /// them. If either has changed and any revocation is ready, a heartbeat is sent immediately to acknowledge it.
-    acknowledged: (u64, usize),
+    /// What `reconcile` saw last. If it changes and any revocation is ready, a heartbeat is sent immediately to
+    /// acknowledge it.
+    acknowledged: ReadyRevocations,
     leave_attempts: u32,
     backoff: Backoff,
 }
@@ -86,7 +94,7 @@ impl GroupSession {
             is_in_flight: false,
             is_outdated: false,
             sent: Instant::now(),
-            acknowledged: (0, 0),
+            acknowledged: ReadyRevocations::default(),
             leave_attempts: 0,
         }
     }
@@ -104,60 +112,96 @@ impl GroupSession {
     }
 
     pub(super) fn next_request(&self) -> Option<Instant> {
-        self.due.filter(|_| !self.is_in_flight)
+        if self.is_in_flight { None } else { self.due }
     }
 
     pub(super) fn on_timer(&mut self, is_tick: bool) {
-        let is_heartbeat_due = is_tick && self.goal == Goal::Member && self.current.is_some();
-        if self.is_in_flight || !is_heartbeat_due && self.due.is_none_or(|due| due > Instant::now()) {
+        if self.is_in_flight {
             return;
         }
+        let is_heartbeat_due = is_tick && self.goal == Goal::Member && self.current.is_some();
+        let is_due = is_heartbeat_due || self.due.is_some_and(|due| due <= Instant::now());
+        if !is_due {
+            return;
+        }
+
         self.due = None;
         if self.goal == Goal::Member || !self.is_outside() {
             self.send();
         }
     }
 
+    /// Sends the request that brings the session closer to its goal.
     fn send(&mut self) {
-        let (Identity { group, id: member, coordinator, .. }, topic) = (self.identity.clone(), self.topic.clone());
-        let request: BoxFuture<'_, _> = match (&self.current, self.leave_request()) {
-            (_, Some(request)) if self.goal != Goal::Member => {
-                let commits = OptionFuture::from(self.final_commits.take());
-                Box::pin(async move {
-                    commits.await;
-                    Ok(Grants { session: 0, ..coordinator.call_as_member(&request).await? })
-                })
-            }
-            (Some(current), _) => {
-                let Grants { registration_epoch, session, .. } = *current;
-                let revoked = Some(self.ownership.acknowledgements(current)).filter(|all| !all.is_empty()).map(Json);
-                let request = CooperativeHeartbeat { topic, group, member, registration_epoch, session, revoked };
-                Box::pin(async move { Ok(coordinator.call_as_member(&request).await?) })
-            }
-            (None, _) => {
-                let (cx, is_first, may_convert) = (self.cx.clone(), !self.may_have_joined, self.may_convert);
-                let (request, is_leaving) = (CooperativeJoin { topic, group, member }, self.goal != Goal::Member);
-                Box::pin(async move {
-                    if is_first && !is_leaving {
-                        checks::may_join(&cx, &coordinator, may_convert).await?;
-                    } else if is_leaving || !may_convert || check_not_closing(&cx).is_err() {
-                        // An earlier join got no response, and the group may have been deleted or recreated since.
-                        // Repeat the join only if the group lists this member.
-                        checks::is_member(&coordinator, &request.member).await?;
-                    }
-                    Ok(coordinator.join(&request).await.inspect(|_| cx.health.sightings.on_write())?)
-                })
-            }
+        let request = match (&self.current, self.leave_request()) {
+            (_, Some(request)) if self.goal != Goal::Member => self.leave(request),
+            (Some(current), _) => self.heartbeat(current),
+            (None, _) => self.join(),
         };
-        (self.is_in_flight, self.sent) = (true, Instant::now());
+        self.is_in_flight = true;
+        self.sent = Instant::now();
+
         let id = self.identity.id.clone();
-        self.spawner.spawn(async move { Response::Grants(id, request.await) });
+        self.spawner.spawn(async move { Response::Grants { id, result: request.await } });
+    }
+
+    fn join(&self) -> BoxFuture<'static, Result<Grants, JoinError>> {
+        let Identity { group, id: member, coordinator, .. } = self.identity.clone();
+        let request = CooperativeJoin { topic: self.topic.clone(), group, member };
+        let cx = self.cx.clone();
+        let is_first = !self.may_have_joined;
+        let is_leaving = self.goal != Goal::Member;
+        let may_convert = self.may_convert;
+
+        Box::pin(async move {
+            if is_first && !is_leaving {
+                checks::may_join(&cx, &coordinator, may_convert).await?;
+            } else if is_leaving || !may_convert || check_not_closing(&cx).is_err() {
+                // An earlier join got no response, and the group may have been deleted or recreated since.
+                // Repeat the join only if the group lists this member.
+                checks::is_member(&coordinator, &request.member).await?;
+            }
+
+            let grants = coordinator.join(&request).await?;
+            cx.health.sightings.on_write();
+            Ok(grants)
+        })
+    }
+
+    fn heartbeat(&self, current: &Grants) -> BoxFuture<'static, Result<Grants, JoinError>> {
+        let Identity { group, id: member, coordinator, .. } = self.identity.clone();
+        let acknowledgements = self.ownership.acknowledgements(current);
+        let request = CooperativeHeartbeat {
+            topic: self.topic.clone(),
+            group,
+            member,
+            registration_epoch: current.registration_epoch,
+            session: current.session,
+            revoked: if acknowledgements.is_empty() { None } else { Some(Json(acknowledgements)) },
+        };
+        Box::pin(async move { Ok(coordinator.call_as_member(&request).await?) })
+    }
+
+    /// Leaves after the final commits. The result has session 0, which stands for no session.
+    fn leave(&mut self, request: CooperativeLeave) -> BoxFuture<'static, Result<Grants, JoinError>> {
+        let coordinator = Arc::clone(&self.identity.coordinator);
+        let commits = OptionFuture::from(self.final_commits.take());
+        Box::pin(async move {
+            commits.await;
+            let reply = coordinator.call_as_member(&request).await?;
+            Ok(Grants { session: 0, ..reply })
+        })
     }
 
     fn leave_request(&self) -> Option<CooperativeLeave> {
         let Grants { registration_epoch, session, .. } = *self.current.as_ref()?;
-        let (topic, group, member) = (self.topic.clone(), self.identity.group.clone(), self.identity.id.clone());
-        Some(CooperativeLeave { topic, group, member, registration_epoch, session })
+        Some(CooperativeLeave {
+            topic: self.topic.clone(),
+            group: self.identity.group.clone(),
+            member: self.identity.id.clone(),
+            registration_epoch,
+            session,
+        })
     }
 
     pub(super) fn on_response(
@@ -169,26 +213,32 @@ impl GroupSession {
         if std::mem::take(&mut self.is_outdated) {
             return Ok(());
         }
-        let is_refused = matches!(&result, Err(JoinError::Request(RequestError::Broker(error))) if error.requires_cooperative_protocol());
-        self.refused_since = is_refused.then(|| self.refused_since.unwrap_or_else(Instant::now));
+
+        let is_refused = match &result {
+            Err(JoinError::Request(RequestError::Broker(error))) => error.requires_cooperative_protocol(),
+            _ => false,
+        };
+        if is_refused {
+            self.refused_since.get_or_insert_with(Instant::now);
+        } else {
+            self.refused_since = None;
+        }
+
         match result {
             Ok(reply) if reply.session == 0 => self.on_fenced(member),
             Ok(reply) => self.on_grants(reply, member),
             Err(JoinError::Request(error)) if error.means(&Meaning::NotOwner) => self.on_fenced(member),
             Err(JoinError::Request(RequestError::Withdrawn(_))) if self.current.is_none() => self.on_fenced(None),
-            // The group has been deleted, or recreated as a classic one.
-            Err(JoinError::Request(RequestError::Broker(error)))
-                if !self.may_convert
-                    && (error.requires_cooperative_protocol()
-                        || error.meaning() == Meaning::GroupNotFound && self.current.is_none()) =>
-            {
+            Err(JoinError::Request(RequestError::Broker(error))) if !self.may_convert && self.is_group_gone(&error) => {
                 self.cx.health.failed(Operation::Membership(self.identity.group.clone()), &error.to_string());
-                self.on_fenced(member.filter(|_| self.current.is_some()));
+                self.on_fenced(if self.current.is_some() { member } else { None });
             }
             // The group has been recreated. The next join shows whether it is classic, or was still being registered.
             Err(_) if is_refused && self.current.is_some() => self.on_fenced(member),
             Err(JoinError::Request(error)) => {
-                if let Some(member) = member.filter(|_| self.goal == Goal::Member) {
+                if self.goal == Goal::Member
+                    && let Some(member) = member
+                {
                     member.check_topic(&error);
                     if error.means(&Meaning::Transient) {
                         member.check_partitions();
@@ -202,13 +252,22 @@ impl GroupSession {
         Ok(())
     }
 
+    /// Whether an error says that the group has been deleted, or recreated as a classic one.
+    fn is_group_gone(&self, error: &BrokerError) -> bool {
+        let is_deleted = error.meaning() == Meaning::GroupNotFound && self.current.is_none();
+        is_deleted || error.requires_cooperative_protocol()
+    }
+
     fn on_grants(&mut self, reply: Grants, member: Option<&mut TopicMember>) {
         checks::on_enabled(&self.cx);
         // Ignore a reply with an older group revision, because it comes from a former coordinator.
         if self.current.as_ref().is_some_and(|current| reply.revision < current.revision) {
             return;
         }
-        if let Some(member) = member.filter(|_| self.goal == Goal::Member) {
+
+        if self.goal == Goal::Member
+            && let Some(member) = member
+        {
             if self.ownership.is_lost(&reply) {
                 self.lose(member);
             }
@@ -221,8 +280,10 @@ impl GroupSession {
         } else {
             self.due = Some(Instant::now());
         }
+
         self.backoff.reset();
-        (self.current, self.may_have_joined) = (Some(reply), false);
+        self.current = Some(reply);
+        self.may_have_joined = false;
     }
 
     fn on_error(&mut self, error: &RequestError) -> Result<()> {
@@ -234,20 +295,14 @@ impl GroupSession {
         self.may_have_joined |= self.current.is_none() && may_be_applied;
         self.due = Some(Instant::now() + self.backoff.next());
         if self.goal == Goal::Member {
-            if let RequestError::Broker(error) = error {
-                self.check_rejection(error).inspect_err(|_| (self.due, self.may_have_joined) = (None, false))?;
-            }
-            self.cx.health.failed(Operation::Membership(self.identity.group.clone()), &error.to_string());
-            if !self.may_convert && self.is_outside() {
-                // End the session instead of retrying, because the group may be deleted or recreated in the meantime.
-                // The classic join that follows finds out whether the group is still cooperative.
-                self.goal = Goal::Closed;
-            }
-            return Ok(());
+            return self.on_membership_error(error);
         }
+
         // During a close, retryable broker errors do not count as attempts, so the leave request is retried until the
         // close deadline.
-        self.leave_attempts += u32::from(!is_in_transition || self.goal != Goal::Closed);
+        if !is_in_transition || self.goal != Goal::Closed {
+            self.leave_attempts += 1;
+        }
         if self.leave_attempts >= MAX_LEAVE_ATTEMPTS {
             self.report_failed_leave();
             self.on_fenced(None);
@@ -255,8 +310,29 @@ impl GroupSession {
         Ok(())
     }
 
+    /// Handles a failed join or heartbeat while the consumer wants to be in the group.
+    fn on_membership_error(&mut self, error: &RequestError) -> Result<()> {
+        if let RequestError::Broker(error) = error
+            && let Err(fatal) = self.check_rejection(error)
+        {
+            self.due = None;
+            self.may_have_joined = false;
+            return Err(fatal);
+        }
+
+        self.cx.health.failed(Operation::Membership(self.identity.group.clone()), &error.to_string());
+        if !self.may_convert && self.is_outside() {
+            // End the session instead of retrying, because the group may be deleted or recreated in the meantime.
+            // The classic join that follows finds out whether the group is still cooperative.
+            self.goal = Goal::Closed;
+        }
+        Ok(())
+    }
+
     fn check_rejection(&self, error: &BrokerError) -> Result<()> {
-        let (group, topic, setting) = (&self.identity.group, &self.topic, self.cx.settings.spelled("group_protocol"));
+        let group = &self.identity.group;
+        let topic = &self.topic;
+        let setting = self.cx.settings.spelled("group_protocol");
         let problem = match error.code.as_str() {
             "cooperative_not_enabled" => return checks::on_disabled(&self.cx),
             _ if added_partitions::is_cause_of(error) => {
@@ -287,11 +363,16 @@ impl GroupSession {
     /// again after a backoff or, without `may_convert`, goes back to the classic protocol.
     pub(super) fn on_fenced(&mut self, member: Option<&mut TopicMember>) {
         self.is_outdated |= self.is_in_flight && self.current.is_some() && self.goal == Goal::Member;
-        if let Some(member) = member.filter(|_| self.goal == Goal::Member) {
+        if self.goal == Goal::Member
+            && let Some(member) = member
+        {
             self.lose(member);
             self.cx.health.status().members.remove(&self.identity.group);
         }
-        (self.current, self.may_have_joined, self.leave_attempts) = (None, false, 0);
+
+        self.current = None;
+        self.may_have_joined = false;
+        self.leave_attempts = 0;
         if matches!(self.goal, Goal::Member | Goal::Away { rejoin: true }) {
             self.goal = if self.may_convert { Goal::Member } else { Goal::Closed };
             self.due = Some(Instant::now() + self.backoff.next());
@@ -312,7 +393,7 @@ impl GroupSession {
     fn evict(&mut self, member: &mut TopicMember) {
         self.ownership = Ownership::default();
         member.evict();
-        member.handover.end_membership(true);
+        member.handover.end_membership(GroupFate::MayBeRecreated);
         member.pending.has_changed = true;
     }
 
@@ -322,21 +403,27 @@ impl GroupSession {
             self.on_fenced(Some(member));
             member.pending.fenced = None;
         }
-        let Some(current) = self.current.as_ref().filter(|_| self.goal == Goal::Member) else {
+        let (Goal::Member, Some(current)) = (self.goal, &self.current) else {
             return !member.is_unsubscribed;
         };
+
         // Release no partition while final commits are in flight: acknowledging its revocation would invalidate the
         // ownership token that those commits carry.
-        if !member.has_final_commits() && std::mem::take(&mut member.pending.has_changed) {
+        if !member.has_final_commits() && member.pending.has_changed {
+            member.pending.has_changed = false;
             self.ownership.reconcile(&self.cx, current, member);
-            let pending = (current.revision, self.ownership.acknowledgements(current).len());
-            member.pending.needs_heartbeat |=
-                std::mem::replace(&mut self.acknowledged, pending) != pending && pending.1 > 0;
+
+            let count = self.ownership.acknowledgements(current).len();
+            let ready = ReadyRevocations { revision: current.revision, count };
+            member.pending.needs_heartbeat |= count > 0 && ready != self.acknowledged;
+            self.acknowledged = ready;
         }
         if std::mem::take(&mut member.pending.needs_heartbeat) {
             self.due.get_or_insert_with(Instant::now);
         }
-        !member.pending.installing.is_empty() || current.grants.iter().any(|grant| grant.acknowledgement().is_some())
+
+        let is_revoking = current.grants.iter().any(|grant| grant.acknowledgement().is_some());
+        is_revoking || !member.pending.installing.is_empty()
     }
 
     pub(super) fn on_poll_timeout(&mut self, member: &mut TopicMember) {
@@ -345,7 +432,8 @@ impl GroupSession {
             self.final_commits = Some(member.commit_final_offsets());
             self.evict(member);
             self.cx.health.status().members.remove(&self.identity.group);
-            (self.goal, self.due) = (Goal::Away { rejoin: false }, Some(Instant::now()));
+            self.goal = Goal::Away { rejoin: false };
+            self.due = Some(Instant::now());
         }
     }
 
@@ -360,7 +448,9 @@ impl GroupSession {
 
     pub(super) fn close(&mut self) {
         if self.goal != Goal::Closed {
-            (self.goal, self.due, self.leave_attempts) = (Goal::Closed, Some(Instant::now()), 0);
+            self.goal = Goal::Closed;
+            self.due = Some(Instant::now());
+            self.leave_attempts = 0;
         }
     }
 
@@ -368,7 +458,8 @@ impl GroupSession {
     /// group again as a new member.
     pub(super) fn dispose(self) {
         let Identity { group, id, .. } = &self.identity;
-        if self.cx.health.status().members.get(group).is_none_or(|(member, _)| member == id.as_str()) {
+        let has_rejoined = self.cx.health.status().members.get(group).is_some_and(|(member, _)| member != id.as_str());
+        if !has_rejoined {
             self.cx.health.forget_group(group);
         }
     }
@@ -381,6 +472,8 @@ impl GroupSession {
     }
 
     pub(super) fn leave_nowait(&self) {
-        self.leave_request().inspect(|request| self.identity.coordinator.send(request));
+        if let Some(request) = self.leave_request() {
+            self.identity.coordinator.send(&request);
+        }
     }
 }

@@ -226,47 +226,14 @@ impl Membership {
             Event::Start if self.phase == Phase::New && !self.is_manual() => self.locate(&mut actions),
             Event::Assigned(partitions) if !self.is_classic() => self.assigned(partitions, &mut actions),
             Event::Evicted if !self.closing => self.evicted(&mut actions),
-            Event::Located if self.phase == Phase::Locating && !self.backing_off => {
-                if self.is_classic() {
-                    self.join(&mut actions);
-                } else {
-                    self.prepare(&mut actions);
-                }
-            }
-            Event::Joined(assignment)
-                if matches!(self.phase, Phase::Joining | Phase::Resuming) && !self.backing_off =>
-            {
-                self.joined(assignment, &mut actions);
-            }
-            Event::Synced(assignment) if self.phase == Phase::Syncing && !self.backing_off => {
+            Event::Located if self.awaits_response_in(Phase::Locating) => self.located(&mut actions),
+            Event::Joined(assignment) if self.awaits_join() => self.joined(assignment, &mut actions),
+            Event::Synced(assignment) if self.awaits_response_in(Phase::Syncing) => {
                 self.synced(assignment, &mut actions);
             }
-            Event::Prepared if self.phase == Phase::Preparing && !self.backing_off => {
-                self.phase = Phase::Stable;
-                self.is_assigned = true;
-                self.was_assigned = true;
-                self.generation_retries = 0;
-                actions.extend([Action::Confirmed, Action::Install]);
-            }
-            Event::Failed(failure)
-                if !self.backing_off
-                    && !matches!(
-                        self.phase,
-                        Phase::New | Phase::Stopping | Phase::Stable | Phase::Away | Phase::Ended
-                    ) =>
-            {
-                self.failed(failure, &mut actions);
-            }
-            Event::Stopped => {
-                self.stopping = false;
-                if self.phase == Phase::Stopping {
-                    if self.is_incremental() && self.partitions.is_empty() {
-                        self.install_empty(&mut actions);
-                    } else {
-                        self.prepare(&mut actions);
-                    }
-                }
-            }
+            Event::Prepared if self.awaits_response_in(Phase::Preparing) => self.prepared(&mut actions),
+            Event::Failed(failure) if self.awaits_response() => self.failed(failure, &mut actions),
+            Event::Stopped => self.stopped(&mut actions),
             Event::Retry if self.backing_off => self.retry(&mut actions),
             Event::HeartbeatDue if !self.heartbeat_in_flight && self.is_member() => {
                 if let Some((member, generation)) = self.identity.clone() {
@@ -289,10 +256,24 @@ impl Membership {
             Event::Rejoin if self.phase == Phase::Departing => self.phase = Phase::Returning,
             Event::Close => self.close(&mut actions),
             Event::Left if self.is_departing() => self.away(&mut actions),
-            Event::Left if self.phase == Phase::Leaving => self.end(true, &mut actions),
+            Event::Left if self.phase == Phase::Leaving => self.end(&mut actions),
             _ => {}
         }
         actions
+    }
+
+    /// Whether the current phase has a request in flight.
+    fn awaits_response(&self) -> bool {
+        let is_idle = matches!(self.phase, Phase::New | Phase::Stopping | Phase::Stable | Phase::Away | Phase::Ended);
+        !is_idle && !self.backing_off
+    }
+
+    fn awaits_response_in(&self, phase: Phase) -> bool {
+        self.phase == phase && !self.backing_off
+    }
+
+    fn awaits_join(&self) -> bool {
+        self.awaits_response_in(Phase::Joining) || self.awaits_response_in(Phase::Resuming)
     }
 
     fn is_current(&self, member: &Member, generation: u64) -> bool {
@@ -302,6 +283,14 @@ impl Membership {
     fn locate(&mut self, actions: &mut Vec<Action>) {
         self.phase = Phase::Locating;
         self.request(Action::Locate, actions);
+    }
+
+    fn located(&mut self, actions: &mut Vec<Action>) {
+        if self.is_classic() {
+            self.join(actions);
+        } else {
+            self.prepare(actions);
+        }
     }
 
     fn join(&mut self, actions: &mut Vec<Action>) {
@@ -353,9 +342,30 @@ impl Membership {
         }
     }
 
+    /// Continues a rebalance that has waited for the previous assignment's fetchers.
+    fn stopped(&mut self, actions: &mut Vec<Action>) {
+        self.stopping = false;
+        if self.phase != Phase::Stopping {
+            return;
+        }
+        if self.is_incremental() && self.partitions.is_empty() {
+            self.install_empty(actions);
+        } else {
+            self.prepare(actions);
+        }
+    }
+
     fn prepare(&mut self, actions: &mut Vec<Action>) {
         self.phase = Phase::Preparing;
         self.request(Action::Prepare { partitions: self.partitions.clone() }, actions);
+    }
+
+    fn prepared(&mut self, actions: &mut Vec<Action>) {
+        self.phase = Phase::Stable;
+        self.is_assigned = true;
+        self.was_assigned = true;
+        self.generation_retries = 0;
+        actions.extend([Action::Confirmed, Action::Install]);
     }
 
     /// Handles a failure of the current phase's request.
@@ -431,14 +441,16 @@ impl Membership {
         if self.is_stale_generation(current) {
             // Generations only increase, so a lower one means that the coordinator is still replaying its log. Keep the
             // assignment and retry.
-            return match self.phase {
+            match self.phase {
                 Phase::Stable => self.join(actions),
                 Phase::Locating | Phase::Joining | Phase::Resuming | Phase::Syncing | Phase::Preparing => {
                     self.request(Action::BackOff, actions);
                 }
                 _ => {}
-            };
+            }
+            return;
         }
+
         self.lose_assignment(actions);
         self.set_generation(current);
         self.generation_retries += 1;
@@ -455,9 +467,9 @@ impl Membership {
     /// coordinator is recovering. After ten such responses in a row, the lower generation is accepted.
     fn is_stale_generation(&mut self, current: u64) -> bool {
         const MAX_STALE_RESPONSES: u32 = 10;
-        let stale_responses = self.identity.as_ref().is_some_and(|(_, generation)| current < *generation);
-        self.stale_responses = if stale_responses { self.stale_responses + 1 } else { 0 };
-        stale_responses && self.stale_responses <= MAX_STALE_RESPONSES
+        let is_lower = self.identity.as_ref().is_some_and(|(_, generation)| current < *generation);
+        self.stale_responses = if is_lower { self.stale_responses + 1 } else { 0 };
+        is_lower && self.stale_responses <= MAX_STALE_RESPONSES
     }
 
     /// Joins as a new member.
@@ -524,9 +536,12 @@ impl Membership {
         if !matches!(self.phase, Phase::Preparing | Phase::Stable) {
             return;
         }
+
         // Advance the ticket, so that the result of a start offset lookup in flight is ignored.
-        (self.ticket, self.backing_off) = (self.ticket + 1, false);
-        if std::mem::take(&mut self.is_assigned) {
+        self.ticket += 1;
+        self.backing_off = false;
+        if self.is_assigned {
+            self.is_assigned = false;
             self.stopping = true;
             self.phase = Phase::Stopping;
             actions.push(Action::ClearAssignment);
@@ -536,7 +551,8 @@ impl Membership {
     }
 
     fn install_empty(&mut self, actions: &mut Vec<Action>) {
-        (self.phase, self.is_assigned) = (Phase::Stable, true);
+        self.phase = Phase::Stable;
+        self.is_assigned = true;
         actions.push(Action::Install);
     }
 
@@ -553,7 +569,8 @@ impl Membership {
     fn depart(&mut self, actions: &mut Vec<Action>) {
         self.is_assigned = false;
         self.stopping = true;
-        (self.leave_attempts, self.generation_retries) = (0, 0);
+        self.leave_attempts = 0;
+        self.generation_retries = 0;
         self.phase = Phase::Departing;
         actions.push(Action::TimeOut);
         self.send_departure(actions);
@@ -591,8 +608,12 @@ impl Membership {
     }
 
     fn wait_away(&mut self, actions: &mut Vec<Action>) {
-        (self.leave_attempts, self.generation_retries) = (0, 0);
-        if std::mem::replace(&mut self.phase, Phase::Away) == Phase::Returning {
+        self.leave_attempts = 0;
+        self.generation_retries = 0;
+
+        let has_polled_again = self.phase == Phase::Returning;
+        self.phase = Phase::Away;
+        if has_polled_again {
             self.join(actions);
         }
     }
@@ -608,7 +629,7 @@ impl Membership {
             // A JOIN_GROUP in flight may create a member, so wait for its response and leave then.
             Phase::Joining if !self.backing_off => {}
             _ if self.identity.is_some() && self.is_classic() => self.leave(actions),
-            _ => self.end(true, actions),
+            _ => self.end(actions),
         }
     }
 
@@ -623,18 +644,19 @@ impl Membership {
     /// Handles a failed request during a close. LEAVE_GROUP is retried immediately after a generation mismatch, until
     /// the close deadline while the coordinator is recovering or moving, and only a few times if it is unreachable.
     fn failed_to_leave(&mut self, failure: &MembershipFailure, actions: &mut Vec<Action>) {
+        let may_retry = match failure {
+            MembershipFailure::InTransition => true,
+            MembershipFailure::Retryable => self.leave_attempts < MAX_LEAVE_ATTEMPTS,
+            _ => false,
+        };
         match failure {
-            MembershipFailure::UnknownMember => self.end(true, actions),
+            MembershipFailure::UnknownMember => self.end(actions),
             MembershipFailure::GenerationMismatch { current } if self.may_leave_at(*current) => self.leave(actions),
-            MembershipFailure::Retryable | MembershipFailure::InTransition
-                if self.identity.is_some()
-                    && (self.leave_attempts < MAX_LEAVE_ATTEMPTS
-                        || matches!(failure, MembershipFailure::InTransition)) =>
-            {
+            _ if may_retry && self.identity.is_some() => {
                 self.phase = Phase::Leaving;
                 self.request(Action::BackOff, actions);
             }
-            _ => self.end(false, actions),
+            _ => self.give_up_leaving(actions),
         }
     }
 
@@ -647,8 +669,15 @@ impl Membership {
         self.generation_retries < MAX_GENERATION_RETRIES
     }
 
-    fn end(&mut self, left: bool, actions: &mut Vec<Action>) {
+    /// Ends the membership of a member that is not in the group.
+    fn end(&mut self, actions: &mut Vec<Action>) {
         self.phase = Phase::Ended;
-        actions.push(Action::Done { left });
+        actions.push(Action::Done { left: true });
+    }
+
+    /// Ends the membership although the coordinator may still list the member.
+    fn give_up_leaving(&mut self, actions: &mut Vec<Action>) {
+        self.phase = Phase::Ended;
+        actions.push(Action::Done { left: false });
     }
 }

@@ -8,18 +8,18 @@ use std::{collections::BTreeMap, sync::Arc};
 use cursus_wire::command::{Heartbeat, LeaveGroup};
 use cursus_wire::extended::{MultiTopicJoin, MultiTopicSync};
 use cursus_wire::reply::{Assignment, TopicAssignment};
-use cursus_wire::{BrokerError, Group, Meaning, Topic};
+use cursus_wire::{BrokerError, Group, Meaning, Member, Topic};
 use futures_util::future::{BoxFuture, FutureExt, join_all};
-use tokio::time::Instant;
 
-use super::errors::{classify, is_superseded};
+use super::departure::{report_failed_leave, time_out};
+use super::errors::{MissingGroup, SHORT_GROUP_MISSING_GRACE, classify, is_superseded};
 use super::interface::{Change, GroupProtocol, Members, MultiTopicReply as Reply, Registration, Response};
 use super::lookup::{JoinError, Kind, unsupported};
-use super::member::{Identity, SHORT_GROUP_MISSING_GRACE, report_failed_leave, time_out};
+use super::member::{Event as MemberEvent, Identity, take_fenced};
 use super::membership::{Action, Event, MembershipFailure};
 use crate::context::{Context, Spawner};
-use crate::error::Result;
 use crate::{backoff::Backoff, health::Operation, protocol::Fencing, transport::RequestError, types::take_topic};
+use crate::{error::Result, offsets::GroupFate};
 
 pub(super) struct MultiTopic {
     cx: Arc<Context>,
@@ -31,12 +31,13 @@ pub(super) struct MultiTopic {
     must_check_subscription: bool,
     final_commits: Vec<BoxFuture<'static, ()>>,
     backoff: Backoff,
-    group_missing_since: Option<Instant>,
+    missing_group: MissingGroup,
 }
 
 impl MultiTopic {
     pub(super) fn start(cx: Arc<Context>, group: Group, spawner: Spawner<Response>) -> Self {
-        let (identity, backoff) = (Identity::new(&cx, Some(group)), cx.backoff());
+        let identity = Identity::new(&cx, Some(group));
+        let backoff = cx.backoff();
         let mut group = Self {
             cx,
             spawner,
@@ -46,7 +47,7 @@ impl MultiTopic {
             must_check_subscription: false,
             final_commits: Vec::new(),
             backoff,
-            group_missing_since: None,
+            missing_group: MissingGroup::default(),
         };
         group.handle(Event::Start, &mut []);
         group
@@ -61,28 +62,36 @@ impl MultiTopic {
 
     fn classify(&mut self, error: RequestError) -> MembershipFailure {
         if error.means(&Meaning::GroupNotFound) {
-            let is_gone =
-                self.group_missing_since.get_or_insert_with(Instant::now).elapsed() >= SHORT_GROUP_MISSING_GRACE;
+            let is_gone = self.missing_group.on_denial() >= SHORT_GROUP_MISSING_GRACE;
             return if is_gone { MembershipFailure::UnknownMember } else { MembershipFailure::InTransition };
         }
         classify(error, &self.identity.group, &self.any_topic(), &self.cx.settings.spelled("group_protocol"))
     }
 
     fn handle(&mut self, event: Event, members: &mut Members) {
-        let actions = self.identity.machine.on(event);
-        let immediate: Vec<_> = actions.into_iter().filter_map(|action| self.perform(action, members)).collect();
-        immediate.into_iter().for_each(|event| self.handle(event, members));
+        let mut immediate = Vec::new();
+        for action in self.identity.machine.on(event) {
+            if let Some(event) = self.perform(action, members) {
+                immediate.push(event);
+            }
+        }
+        for event in immediate {
+            self.handle(event, members);
+        }
+
         if self.identity.machine.identity().is_none() {
             // Outside the group, give up the uncommitted offsets (`Event::Uncommitted`) instead of keeping them for the
             // next assignment. An empty group with only one topic is deleted with that topic, and committing the
             // offsets to a recreated topic would skip records.
             for member in members.iter_mut() {
                 let uncommitted = member.handover.take_carried();
-                member.emit(super::member::Event::Uncommitted(uncommitted));
-                member.handover.end_membership(true);
+                member.emit(MemberEvent::Uncommitted(uncommitted));
+                member.handover.end_membership(GroupFate::MayBeRecreated);
             }
         }
-        let (Identity { group, machine, .. }, mut status) = (&self.identity, self.cx.health.status());
+
+        let Identity { group, machine, .. } = &self.identity;
+        let mut status = self.cx.health.status();
         match machine.identity() {
             Some((id, generation)) => status.members.insert(group.clone(), (id.to_string(), generation)),
             None => status.members.remove(group),
@@ -91,85 +100,126 @@ impl MultiTopic {
 
     fn request(&self, request: impl Future<Output = Result<Reply, JoinError>> + Send + 'static) {
         let ticket = self.identity.machine.ticket();
-        self.spawner.spawn(request.map(move |result| Response::MultiTopic(ticket, result)));
+        self.spawner.spawn(request.map(move |result| Response::MultiTopic { ticket, result }));
     }
 
     /// Performs an action of the group's state machine. Returns the resulting event if the action completes
     /// immediately. Checking that the topics exist, stopping fetchers and looking up start offsets complete immediately
     /// here, because each `TopicMember` does them for its own topic.
     fn perform(&mut self, action: Action, members: &mut Members) -> Option<Event> {
-        let (Identity { group, id, coordinator, expiry, .. }, cx, topic) =
-            (self.identity.clone(), self.cx.clone(), self.any_topic());
         match action {
             Action::Locate => return Some(Event::Located),
             Action::Prepare { .. } => return Some(Event::Prepared),
-            Action::Join { resume } => {
-                let known = self.registration.clone().filter(|_| resume.is_some());
-                self.request(async move {
-                    let registration = match known {
-                        Some(registration) => coordinator.status().await.map(|_| registration)?,
-                        None => registration::verify(&cx, &coordinator).await?,
-                    };
-                    let (member, generation) = resume.unzip();
-                    let request = MultiTopicJoin { group, member: member.unwrap_or(id), generation };
-                    Ok(Reply::Joined(registration, expiry.renew_by(&cx, coordinator.join(&request)).await?))
-                });
-            }
-            Action::Sync { member, generation } => self.request(async move {
-                let request = MultiTopicSync { group, member, generation };
-                Ok(Reply::Synced(expiry.renew_by(&cx, coordinator.call_as_member(&request)).await?))
-            }),
-            Action::Leave { member, generation } => {
-                let commits = join_all(std::mem::take(&mut self.final_commits));
-                self.request(async move {
-                    commits.await;
-                    coordinator
-                        .call_as_member(&LeaveGroup { topic, group, member, generation: Some(generation) })
-                        .await?;
-                    Ok(Reply::Left)
-                });
-            }
-            Action::Heartbeat { member, generation } => self.spawner.spawn(async move {
-                let request = Heartbeat { topic, group, member: member.clone(), generation: Some(generation) };
-                let result = expiry.renew_by(&cx, coordinator.call_as_member(&request)).await;
-                Response::Heartbeat(member, generation, result.map(drop))
-            }),
+            Action::Join { resume: None } => self.join(self.identity.id.clone(), None),
+            Action::Join { resume: Some((member, generation)) } => self.join(member, Some(generation)),
+            Action::Sync { member, generation } => self.sync(member, generation),
+            Action::Leave { member, generation } => self.send_leave(member, generation),
+            Action::Heartbeat { member, generation } => self.send_heartbeat(member, generation),
             Action::BackOff => {
                 let delay = tokio::time::sleep(self.backoff.next());
                 self.request(delay.map(|()| Ok(Reply::RetryDue)));
             }
             Action::LoseAssignment => {
-                cx.delivery.subscription.set_rebalancing(true);
-                cx.health.status().rebalances += 1;
-                let mut uncommitted = cx.delivery.assignment.lose(None);
-                uncommitted.extend(members.iter_mut().filter_map(|member| member.pending.fenced.take()).flatten());
-                for member in members {
-                    let earlier = member.evict();
-                    member.handover.carry(earlier);
-                    member.handover.carry(take_topic(&mut uncommitted, &member.topic));
-                }
+                self.lose_assignment(members);
                 return Some(Event::Stopped);
             }
             Action::TimeOut => {
-                cx.delivery.subscription.set_rebalancing(true);
-                let mut uncommitted = time_out(&cx, &group, None);
-                for member in members {
-                    member.final_offsets = take_topic(&mut uncommitted, &member.topic);
-                    self.final_commits.push(member.commit_final_offsets());
-                    member.evict();
-                }
+                self.time_out(members);
                 return Some(Event::Stopped);
             }
             Action::Confirmed => {
-                cx.health.recovered(&Operation::Membership(group));
-                self.group_missing_since = None;
+                self.cx.health.recovered(&Operation::Membership(self.identity.group.clone()));
+                self.missing_group.clear();
                 self.backoff.reset();
             }
-            Action::Refresh => members.iter_mut().for_each(|member| member.emit(super::member::Event::Resumed)),
+            Action::Refresh => {
+                for member in members {
+                    member.emit(MemberEvent::Resumed);
+                }
+            }
             Action::Done { left: false } => self.report_member(),
             _ => {}
         }
         None
+    }
+
+    /// Resumes the membership of `generation`, or joins as a new member if that is `None`.
+    fn join(&self, member: Member, generation: Option<u64>) {
+        let Identity { group, coordinator, expiry, .. } = self.identity.clone();
+        let cx = self.cx.clone();
+        let known = if generation.is_some() { self.registration.clone() } else { None };
+        self.request(async move {
+            let registration = match known {
+                Some(registration) => {
+                    // Find the current coordinator, which the join cannot do.
+                    coordinator.status().await?;
+                    registration
+                }
+                None => registration::verify(&cx, &coordinator).await?,
+            };
+
+            let request = MultiTopicJoin { group, member, generation };
+            let assignment = expiry.renew_by(&cx, coordinator.join(&request)).await?;
+            Ok(Reply::Joined(registration, assignment))
+        });
+    }
+
+    fn sync(&self, member: Member, generation: u64) {
+        let Identity { group, coordinator, expiry, .. } = self.identity.clone();
+        let cx = self.cx.clone();
+        let request = MultiTopicSync { group, member, generation };
+        self.request(async move {
+            let assignment = expiry.renew_by(&cx, coordinator.call_as_member(&request)).await?;
+            Ok(Reply::Synced(assignment))
+        });
+    }
+
+    fn send_heartbeat(&self, member: Member, generation: u64) {
+        let Identity { group, coordinator, expiry, .. } = self.identity.clone();
+        let cx = self.cx.clone();
+        let request =
+            Heartbeat { topic: self.any_topic(), group, member: member.clone(), generation: Some(generation) };
+        self.spawner.spawn(async move {
+            let result = expiry.renew_by(&cx, coordinator.call_as_member(&request)).await;
+            Response::Heartbeat { member, generation, result: result.map(drop) }
+        });
+    }
+
+    fn send_leave(&mut self, member: Member, generation: u64) {
+        let Identity { group, coordinator, .. } = self.identity.clone();
+        let request = LeaveGroup { topic: self.any_topic(), group, member, generation: Some(generation) };
+        let commits = join_all(std::mem::take(&mut self.final_commits));
+        self.request(async move {
+            commits.await;
+            coordinator.call_as_member(&request).await?;
+            Ok(Reply::Left)
+        });
+    }
+
+    /// Ends the assignment of all topics, and keeps their uncommitted offsets for the next one.
+    fn lose_assignment(&self, members: &mut Members) {
+        self.cx.delivery.subscription.set_rebalancing(true);
+        self.cx.health.status().rebalances += 1;
+
+        let mut uncommitted = self.cx.delivery.assignment.lose(None);
+        uncommitted.extend(take_fenced(members).unwrap_or_default());
+
+        for member in members {
+            let earlier = member.evict();
+            member.handover.carry(earlier);
+            member.handover.carry(take_topic(&mut uncommitted, &member.topic));
+        }
+    }
+
+    /// Ends the assignment of all topics after a poll timeout, and prepares the commits that precede the leave request.
+    fn time_out(&mut self, members: &mut Members) {
+        self.cx.delivery.subscription.set_rebalancing(true);
+        let mut uncommitted = time_out(&self.cx, &self.identity.group, None);
+        for member in members {
+            member.final_offsets = take_topic(&mut uncommitted, &member.topic);
+            self.final_commits.push(member.commit_final_offsets());
+            member.evict();
+        }
     }
 
     fn on_reply(&mut self, result: Result<Reply, JoinError>) -> Event {
@@ -182,7 +232,8 @@ impl MultiTopic {
         match result {
             Ok(Reply::Joined(registration, assignment)) => {
                 self.cx.set_registered(&registration.topics);
-                (self.registration, self.must_check_subscription) = (Some(registration), true);
+                self.registration = Some(registration);
+                self.must_check_subscription = true;
                 Event::Joined(membership(assignment))
             }
             Ok(Reply::Synced(mut assignment)) => {
@@ -193,7 +244,8 @@ impl MultiTopic {
             Ok(Reply::RetryDue) => Event::Retry,
             Err(JoinError::Fatal(error)) => Event::Failed(MembershipFailure::Fatal(error)),
             Err(JoinError::Request(error)) => {
-                let (reason, failure) = (error.to_string(), self.classify(error));
+                let reason = error.to_string();
+                let failure = self.classify(error);
                 if matches!(failure, MembershipFailure::Retryable | MembershipFailure::InTransition) {
                     self.cx.health.failed(Operation::Membership(self.identity.group.clone()), &reason);
                 }
@@ -214,30 +266,33 @@ impl MultiTopic {
     fn resync_if_fenced(&mut self, members: &mut Members) {
         if members.iter().any(|member| member.pending.fenced.is_some()) {
             self.resync(members);
-            members.iter_mut().for_each(|member| member.pending.fenced = None);
+            for member in members {
+                member.pending.fenced = None;
+            }
         }
     }
 
     /// Passes each topic's partitions in the group's new assignment to that topic's `TopicMember`.
     fn distribute_assignment(&mut self, members: &mut Members) {
-        let machine = &self.identity.machine;
-        if let Some((id, generation)) = machine.identity().filter(|_| machine.is_assigned())
-            && let Some(Registration { epoch, .. }) = self.registration
-            && let Some(mut target) = self.target.take()
-        {
-            for member in members {
-                member.identity.machine.set_identity(id.clone(), generation);
-                member.identity.fencing = Fencing::Registration(epoch);
-                member.assign(target.remove(&member.topic).unwrap_or_default());
-            }
+        if !self.identity.machine.is_assigned() {
+            return;
+        }
+        let Some((id, generation)) = self.identity.machine.identity() else { return };
+        let Some(Registration { epoch, .. }) = self.registration else { return };
+        let Some(mut target) = self.target.take() else { return };
+
+        for member in members {
+            member.identity.machine.set_identity(id.clone(), generation);
+            member.identity.fencing = Fencing::Registration(epoch);
+            member.assign(target.remove(&member.topic).unwrap_or_default());
         }
     }
 
     fn report_member(&self) {
         let Identity { group, coordinator, machine, .. } = &self.identity;
-        machine
-            .identity()
-            .inspect(|(id, _)| report_failed_leave(&self.cx, group, id, coordinator.last_failure().as_deref()));
+        if let Some((id, _)) = machine.identity() {
+            report_failed_leave(&self.cx, group, id, coordinator.last_failure().as_deref());
+        }
     }
 }
 
@@ -258,8 +313,10 @@ impl GroupProtocol for MultiTopic {
 
     fn on_response(&mut self, response: Response, members: &mut Members) -> Result<Option<Change>> {
         let event = match response {
-            Response::MultiTopic(ticket, result) if ticket == self.identity.machine.ticket() => self.on_reply(result),
-            Response::Heartbeat(member, generation, result) => {
+            Response::MultiTopic { ticket, result } if ticket == self.identity.machine.ticket() => {
+                self.on_reply(result)
+            }
+            Response::Heartbeat { member, generation, result } => {
                 self.identity.machine.end_heartbeat();
                 match result {
                     Ok(()) => Event::Alive { member, generation },
@@ -272,13 +329,15 @@ impl GroupProtocol for MultiTopic {
         if let Some(error) = self.identity.machine.error() {
             return Err(error.clone());
         }
+
         // With `topic_glob`, the topics are known only after the first join. Subscribe to them, and return
         // `Change::Protocol` so that the engine creates a `TopicMember` for each.
-        let expansion =
-            self.registration.as_ref().filter(|_| members.is_empty() && self.cx.settings.topic_glob().is_some());
-        Ok(expansion
-            .inspect(|registration| self.cx.delivery.subscription.set(&registration.topics))
-            .map(|_| Change::Protocol))
+        let awaits_topics = members.is_empty() && self.cx.settings.topic_glob().is_some();
+        if awaits_topics && let Some(registration) = &self.registration {
+            self.cx.delivery.subscription.set(&registration.topics);
+            return Ok(Some(Change::Protocol));
+        }
+        Ok(None)
     }
 
     fn on_late_error(&mut self, error: &BrokerError, members: &mut Members) {
@@ -290,11 +349,15 @@ impl GroupProtocol for MultiTopic {
 
     fn reconcile(&mut self, members: &mut Members) -> Result<()> {
         self.resync_if_fenced(members);
+
         let subscription = &self.cx.delivery.subscription;
         let Some(Registration { topics, .. }) = &self.registration else { return Ok(()) };
         if std::mem::take(&mut self.must_check_subscription) {
-            self.cx.check_registered(topics, subscription.pattern().is_none().then_some(&subscription.topics()))?;
+            let is_by_name = subscription.pattern().is_none();
+            let subscribed = subscription.topics();
+            self.cx.check_registered(topics, is_by_name.then_some(&subscribed))?;
         }
+
         self.distribute_assignment(members);
         let is_installing = members.iter().any(|member| member.state().is_rebalancing());
         self.cx.delivery.subscription.set_rebalancing(!self.identity.machine.is_assigned() || is_installing);

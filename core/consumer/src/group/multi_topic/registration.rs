@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use cursus_wire::extended::{FetchRegistrationEpoch, RegisterGroup};
-use cursus_wire::{Meaning, Topic, reply::RegistrationEpoch};
+use cursus_wire::reply::{GroupStatus, RegistrationEpoch};
+use cursus_wire::{Group, Meaning, Topic};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{Error, ErrorKind};
@@ -27,50 +28,74 @@ pub(super) async fn verify(cx: &Context, coordinator: &Coordinator) -> Result<Re
         }
         result => result?,
     };
-    let may_register = cx.settings.protocol() == GroupKind::MultiTopic;
-    let (group, glob) = (coordinator.group(), cx.settings.topic_glob());
-    let [protocol, glob_setting] = ["group_protocol", "topic_glob"].map(|name| cx.settings.spelled(name));
-    let mismatch = |problem| {
-        JoinError::Fatal(Error::new(ErrorKind::GroupTopicMismatch, format!("group {:?} {problem}", group.as_str())))
-    };
+
+    let group = coordinator.group();
     if cx.delivery.subscription.pattern().is_some() {
-        return Err(mismatch(format!(
+        let glob_setting = cx.settings.spelled("topic_glob");
+        let problem = format!(
             "has a fixed list of topics, so a pattern subscription cannot be used: subscribe to its topics by name, or set {glob_setting}"
-        )));
+        );
+        return Err(mismatch(group, &problem));
     }
-    if status.is_none() && may_register {
-        status = Some(match register(cx, coordinator).await {
-            Ok(()) => coordinator.status().await?,
-            // The registration conflicts with an existing one. Another member may have registered the same topics
-            // first, when the topics had fewer partitions, so look the group up and check its topics below.
-            Err(JoinError::Fatal(error)) if error.kind() == ErrorKind::GroupTopicMismatch => {
-                lookup(cx, coordinator, LookupPurpose::MultiTopic).await?.ok_or(JoinError::Fatal(error))?
-            }
-            Err(error) => return Err(error),
-        });
+
+    if status.is_none() && may_register(cx) {
+        status = Some(register_and_look_up(cx, coordinator).await?);
     }
     let status = status.ok_or_else(|| RequestError::Unsent(format!("the coordinator does not know group {group}")))?;
+    let topics = check_topics(cx, group, &status)?;
+
+    let epoch = fetch_epoch(coordinator, &topics).await?;
+    check_not_closing(cx)?;
+    Ok(Registration { topics, epoch })
+}
+
+fn may_register(cx: &Context) -> bool {
+    cx.settings.protocol() == GroupKind::MultiTopic
+}
+
+fn mismatch(group: &Group, problem: &str) -> JoinError {
+    JoinError::Fatal(Error::new(ErrorKind::GroupTopicMismatch, format!("group {:?} {problem}", group.as_str())))
+}
+
+async fn register_and_look_up(cx: &Context, coordinator: &Coordinator) -> Result<GroupStatus, JoinError> {
+    match register(cx, coordinator).await {
+        Ok(()) => Ok(coordinator.status().await?),
+        // The registration conflicts with an existing one. Another member may have registered the same topics first,
+        // when the topics had fewer partitions, so look the group up and let the caller check its topics.
+        Err(JoinError::Fatal(error)) if error.kind() == ErrorKind::GroupTopicMismatch => {
+            lookup(cx, coordinator, LookupPurpose::MultiTopic).await?.ok_or(JoinError::Fatal(error))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the group's registered topics, if they are those of the subscription or the glob.
+fn check_topics(cx: &Context, group: &Group, status: &GroupStatus) -> Result<BTreeSet<Topic>, JoinError> {
     let topics: BTreeSet<_> = status.topics.iter().filter_map(|name| Topic::new(name).ok()).collect();
     if topics.is_empty() {
-        return Err(mismatch(match may_register {
-            true => format!("is a single-topic group: set {protocol} to auto for its topic, or use another group"),
-            false => "has been recreated as a single-topic group: restart the consumer".to_owned(),
-        }));
+        let problem = if may_register(cx) {
+            let protocol = cx.settings.spelled("group_protocol");
+            format!("is a single-topic group: set {protocol} to auto for its topic, or use another group")
+        } else {
+            "has been recreated as a single-topic group: restart the consumer".to_owned()
+        };
+        return Err(mismatch(group, &problem));
     }
-    match glob {
+
+    match cx.settings.topic_glob() {
         Some(glob) if glob != status.topic_pattern => {
-            let registered = Some(status.topic_pattern).filter(|pattern| !pattern.is_empty());
-            let registered = crate::settings::cut(&registered.unwrap_or_else(|| status.topics.join(", ")));
-            return Err(mismatch(format!(
-                "is registered for {registered:?}, not for {glob_setting}={glob:?}: use another group"
-            )));
+            let has_glob = !status.topic_pattern.is_empty();
+            let registered = if has_glob { status.topic_pattern.clone() } else { status.topics.join(", ") };
+            let registered = crate::settings::cut(&registered);
+            let glob_setting = cx.settings.spelled("topic_glob");
+            let problem =
+                format!("is registered for {registered:?}, not for {glob_setting}={glob:?}: use another group");
+            return Err(mismatch(group, &problem));
         }
         Some(_) => {}
         None => cx.check_registered(&topics, Some(&cx.delivery.subscription.topics())).map_err(JoinError::Fatal)?,
     }
-    let epoch = fetch_epoch(coordinator, &topics).await?;
-    check_not_closing(cx)?;
-    Ok(Registration { topics, epoch })
+    Ok(topics)
 }
 
 /// Returns the group's registration epoch, which only FETCH_OFFSET reports. That request fails for a partition whose
@@ -79,10 +104,8 @@ async fn fetch_epoch(coordinator: &Coordinator, topics: &BTreeSet<Topic>) -> Res
     let group = coordinator.group();
     for topic in topics {
         for partition in 0..MAX_EPOCH_PARTITIONS {
-            match coordinator
-                .call(&FetchRegistrationEpoch { topic: topic.clone(), partition, group: group.clone() })
-                .await
-            {
+            let request = FetchRegistrationEpoch { topic: topic.clone(), partition, group: group.clone() };
+            match coordinator.call(&request).await {
                 Err(RequestError::Broker(error)) if error.is_unstable_offset() => {}
                 // The partition number may be past the topic's last partition, so try the next topic.
                 Err(error) if partition > 0 && error.means(&Meaning::Permanent) => break,
@@ -101,7 +124,9 @@ async fn fetch_epoch(coordinator: &Coordinator, topics: &BTreeSet<Topic>) -> Res
 /// Registers the group with the subscribed topics or the glob. The coordinator learns of a new topic with a delay, so
 /// missing topics are fatal only after `topic_missing_timeout_ms`.
 async fn register(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinError> {
-    let (group, pattern, mut backoff) = (coordinator.group(), cx.settings.wire_glob(), cx.backoff());
+    let group = coordinator.group();
+    let pattern = cx.settings.wire_glob();
+    let mut backoff = cx.backoff();
     let mut absence = Absence::of(Subject::TopicsOf(group.clone()));
     loop {
         check_not_closing(cx)?;
@@ -111,18 +136,25 @@ async fn register(cx: &Context, coordinator: &Coordinator) -> Result<(), JoinErr
         if topics.as_ref().is_some_and(Vec::is_empty) {
             return Err(RequestError::Unsent("the subscription has no topics".to_owned()).into());
         }
+
         let request = RegisterGroup { group: group.clone(), topics, pattern: pattern.cloned() };
         let requested = Instant::now();
         let error = match coordinator.call(&request).await {
+            Ok(_) => return Ok(()),
             Err(RequestError::Broker(error)) => error,
-            result => return Ok(result.map(drop)?),
+            Err(error) => return Err(error.into()),
         };
+
         let is_missing = error.meaning() == Meaning::TopicNotFound || error.code == "invalid_subscription";
-        let kind = match error.meaning() {
-            _ if is_missing && !absence.on_denial(cx, requested) => {
+        if is_missing {
+            let has_lasted = absence.on_denial(cx, requested);
+            if !has_lasted {
                 sleep(absence.limit_delay(cx, backoff.next())).await;
                 continue;
             }
+        }
+
+        let kind = match error.meaning() {
             _ if is_missing => ErrorKind::UnknownTopic,
             Meaning::Unauthorized => ErrorKind::Authorization,
             _ if error.is_invalid_request() || error.code == "missing_topic" => ErrorKind::GroupTopicMismatch,

@@ -11,9 +11,9 @@ use cursus_wire::{Group, Meaning, Topic, reply};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::time::{Duration, Instant, sleep};
 
+use super::departure::{report_failed_leave, time_out};
 use super::interface::{Change, GroupProtocol, Members, Response};
-use super::member::{Event, Identity, report_failed_leave, time_out};
-
+use super::member::{Event, Identity, take_fenced};
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{RequestError, is_retryable};
@@ -78,14 +78,14 @@ impl SubscriptionGroup {
             has_update: true,
             is_settled: false,
             needs_reconciling: false,
-
             has_joined: false,
             may_have_joined: false,
         }
     }
 
     fn heartbeat_now(&mut self) {
-        (self.next_heartbeat, self.has_update) = (Instant::now(), true);
+        self.next_heartbeat = Instant::now();
+        self.has_update = true;
     }
 
     fn on_assignment(&mut self, sequence: u64, reply: &reply::Subscribed, members: &mut Members) {
@@ -96,11 +96,15 @@ impl SubscriptionGroup {
             let interval = reply.heartbeat_ms.min(self.cx.settings.heartbeat_interval_ms());
             self.next_heartbeat = Instant::now() + Duration::from_millis(interval);
         }
+
         // Allow a revocation only half of the coordinator's timeout. The other half is for the heartbeat that reports
         // the released partitions.
-        self.revocation_timeout =
-            self.cx.settings.revocation_timeout().min(Duration::from_millis(reply.revocation_timeout_ms) / 2);
-        (self.is_settled, self.has_joined, self.needs_reconciling) = (reply.settled && !self.has_update, true, true);
+        let coordinator_timeout = Duration::from_millis(reply.revocation_timeout_ms);
+        self.revocation_timeout = self.cx.settings.revocation_timeout().min(coordinator_timeout / 2);
+        self.is_settled = reply.settled && !self.has_update;
+        self.has_joined = true;
+        self.needs_reconciling = true;
+
         let mut answer = Answer { epoch: reply.epoch, ..Answer::default() };
         for assigned in &reply.assigned {
             let Ok(topic) = Topic::new(&assigned.topic) else { continue };
@@ -110,6 +114,7 @@ impl SubscriptionGroup {
             self.reconciler.topics.insert(id, topic);
         }
         self.subscriber.answered(sequence, answer);
+
         self.cx.health.status().members.insert(group.clone(), (id.to_string(), self.subscriber.epoch()));
         for member in members {
             member.identity.machine.set_generation(self.subscriber.epoch());
@@ -125,13 +130,17 @@ impl SubscriptionGroup {
             self.cx.health.failed(operation, &error.to_string());
             return Ok(None);
         };
+
         // A broker without subscription groups may answer `malformed_input`, as it does for any unknown command that
         // names no topic.
-        if matches!(error.meaning(), Meaning::Unsupported | Meaning::OtherProtocol) || error.code == "malformed_input" {
+        let is_unsupported =
+            matches!(error.meaning(), Meaning::Unsupported | Meaning::OtherProtocol) || error.code == "malformed_input";
+        if is_unsupported {
             // Report the protocol as unsupported only before the first successful join. After it, the error can only
             // come from an outdated broker, so the heartbeat is retried.
             return Ok((!self.has_joined).then_some(Change::Unsupported(error)));
         }
+
         match error.meaning() {
             // For a heartbeat, this error means that the coordinator has already seen a later one from this member, so
             // it is harmless.
@@ -157,22 +166,28 @@ impl SubscriptionGroup {
     fn on_fenced(&mut self, mut uncommitted: OffsetMap, members: &mut Members) {
         self.end_membership();
         self.cx.health.status().rebalances += 1;
-        uncommitted.extend(members.iter_mut().flat_map(|member| member.evict()));
+        for member in members {
+            uncommitted.extend(member.evict());
+        }
         self.reconciler.carry(&uncommitted);
     }
 
     fn end_membership(&mut self) {
         self.subscriber.fenced();
-        (self.is_settled, self.needs_reconciling) = (false, true);
+        self.is_settled = false;
+        self.needs_reconciling = true;
         self.cx.health.status().members.remove(&self.identity.group);
     }
 
     fn send_leave(&mut self, phase: Phase, final_commits: Vec<BoxFuture<'static, ()>>) {
         self.phase = phase;
-        let (Identity { group, id, coordinator, .. }, mut backoff) = (self.identity.clone(), self.cx.backoff());
+        let Identity { group, id, coordinator, .. } = self.identity.clone();
+        let mut backoff = self.cx.backoff();
         self.spawner.spawn(async move {
             join_all(final_commits).await;
-            let (request, mut retries) = (Unsubscribe { group, member: id }, 0);
+
+            let request = Unsubscribe { group, member: id };
+            let mut retries = 0;
             loop {
                 match coordinator.call_as_member(&request).await {
                     Err(RequestError::Broker(error)) if is_retryable(&error.meaning()) => {}
@@ -198,6 +213,56 @@ impl SubscriptionGroup {
                 self.phase = Phase::Ended;
             }
             _ => self.phase = Phase::Ended,
+        }
+    }
+
+    fn on_heartbeat(
+        &mut self,
+        sequence: u64,
+        result: Result<reply::Subscribed, RequestError>,
+        members: &mut Members,
+    ) -> Result<Option<Change>> {
+        if self.in_flight != Some(sequence) {
+            return Ok(self.check_assigned_topics());
+        }
+        self.in_flight = None;
+
+        match result {
+            // The consumer closed while this heartbeat was in flight. The heartbeat may have added the member to the
+            // group, so leave.
+            _ if self.phase != Phase::Member => self.send_leave(self.phase, Vec::new()),
+            Ok(reply) => {
+                self.cx.health.sightings.on_write();
+                self.on_assignment(sequence, &reply, members);
+            }
+            Err(error) => return self.on_error(error, members),
+        }
+        Ok(self.check_assigned_topics())
+    }
+
+    /// Returns `Change::UnknownTopic` if the coordinator has assigned a topic that is not among the subscribed ones.
+    fn check_assigned_topics(&self) -> Option<Change> {
+        let subscribed = self.cx.delivery.subscription.topics();
+        let mut topics = self.subscriber.reading().iter().filter_map(|name| self.reconciler.topics.get(&name.topic));
+        topics.any(|topic| !subscribed.contains(topic)).then_some(Change::UnknownTopic)
+    }
+
+    /// Revokes the partitions that the coordinator has taken away, reports the released ones, and assigns the new ones.
+    fn apply_target(&mut self, members: &mut Members) {
+        let deadline = Instant::now() + self.revocation_timeout;
+        self.reconciler.revoke(&self.cx, &self.subscriber, members, deadline);
+
+        let released = self.reconciler.released(&self.cx, &self.subscriber, members);
+        if !released.is_empty() {
+            self.subscriber.revoked(&released);
+            self.heartbeat_now();
+        }
+
+        self.reconciler.assign(&self.subscriber, members);
+        if self.is_settled {
+            // The assignment is complete, so discard the uncommitted offsets kept from a lost membership: their
+            // partitions went to other members.
+            self.reconciler.take_carried();
         }
     }
 }
@@ -233,9 +298,12 @@ impl GroupProtocol for SubscriptionGroup {
         let Some(Heartbeat { epoch, sequence, subscription, owned }) = self.subscriber.heartbeat() else {
             // A member that the coordinator has rejected cannot join again until it has released its partitions. That
             // release triggers a heartbeat, so this timer is only a fallback.
-            return self.next_heartbeat = Instant::now() + self.revocation_timeout;
+            self.next_heartbeat = Instant::now() + self.revocation_timeout;
+            return;
         };
-        (self.in_flight, self.has_update) = (Some(sequence), false);
+        self.in_flight = Some(sequence);
+        self.has_update = false;
+
         let Identity { group, id: member, coordinator, .. } = self.identity.clone();
         let topics: Vec<_> = subscription.names.iter().filter_map(|name| Topic::new(name).ok()).collect();
         let owned = owned.unwrap_or_default().into_iter().map(|partition| (partition.topic.0, partition.number));
@@ -248,34 +316,27 @@ impl GroupProtocol for SubscriptionGroup {
             pattern: subscription.pattern.map(|pattern| Escaped(pattern.as_str().to_owned())),
             owned: Some(Partitions(owned.collect())),
         };
-        self.spawner.spawn(async move { Response::Subscribed(sequence, coordinator.call_as_member(&request).await) });
+        self.spawner.spawn(async move {
+            let result = coordinator.call_as_member(&request).await;
+            Response::Subscribed { sequence, result }
+        });
     }
 
     fn on_response(&mut self, response: Response, members: &mut Members) -> Result<Option<Change>> {
         match response {
+            Response::Subscribed { sequence, result } => return self.on_heartbeat(sequence, result, members),
             Response::Left(result) => self.on_left(result),
-            Response::Subscribed(sequence, _) if self.in_flight.take_if(|current| *current == sequence).is_none() => {}
-            // The consumer closed while this heartbeat was in flight. The heartbeat may have added the member to the
-            // group, so leave.
-            Response::Subscribed(..) if self.phase != Phase::Member => self.send_leave(self.phase, Vec::new()),
-            Response::Subscribed(sequence, Ok(reply)) => {
-                self.cx.health.sightings.on_write();
-                self.on_assignment(sequence, &reply, members);
-            }
-            Response::Subscribed(_, Err(error)) => return self.on_error(error, members),
             _ => {}
         }
-        let subscribed = self.cx.delivery.subscription.topics();
-        let mut topics = self.subscriber.reading().iter().filter_map(|name| self.reconciler.topics.get(&name.topic));
-        Ok(topics.any(|topic| !subscribed.contains(topic)).then_some(Change::UnknownTopic))
+        Ok(self.check_assigned_topics())
     }
 
     fn reconcile(&mut self, members: &mut Members) -> Result<()> {
-        let fenced: Vec<_> = members.iter_mut().filter_map(|member| member.pending.fenced.take()).collect();
-        if !fenced.is_empty() {
-            self.on_fenced(fenced.into_iter().flatten().collect(), members);
+        if let Some(uncommitted) = take_fenced(members) {
+            self.on_fenced(uncommitted, members);
             self.heartbeat_now();
         }
+
         for member in members.iter_mut() {
             self.needs_reconciling |= std::mem::take(&mut member.pending.has_changed);
             if std::mem::take(&mut member.pending.needs_heartbeat) {
@@ -283,19 +344,9 @@ impl GroupProtocol for SubscriptionGroup {
             }
         }
         if std::mem::take(&mut self.needs_reconciling) {
-            self.reconciler.revoke(&self.cx, &self.subscriber, members, Instant::now() + self.revocation_timeout);
-            let released = self.reconciler.released(&self.cx, &self.subscriber, members);
-            if !released.is_empty() {
-                self.subscriber.revoked(&released);
-                self.heartbeat_now();
-            }
-            self.reconciler.assign(&self.subscriber, members);
-            if self.is_settled {
-                // The assignment is complete, so discard the uncommitted offsets kept from a lost membership: their
-                // partitions went to other members.
-                self.reconciler.take_carried();
-            }
+            self.apply_target(members);
         }
+
         let is_rebalancing = !self.is_settled
             || !self.subscriber.revoking().is_empty()
             || self.subscriber.reading().len() > self.reconciler.held()
@@ -326,7 +377,9 @@ impl GroupProtocol for SubscriptionGroup {
         }
         self.end_membership();
         self.in_flight = None;
-        let (mut uncommitted, mut commits) = (time_out(&self.cx, &self.identity.group, None), Vec::new());
+
+        let mut uncommitted = time_out(&self.cx, &self.identity.group, None);
+        let mut commits = Vec::new();
         for member in members {
             member.final_offsets = take_topic(&mut uncommitted, &member.topic);
             commits.push(member.commit_final_offsets());
@@ -349,8 +402,12 @@ impl GroupProtocol for SubscriptionGroup {
 
     fn leave(&mut self, members: &mut Members) {
         let mut lost = self.reconciler.take_carried();
-        lost.extend(members.iter_mut().filter_map(|member| member.pending.fenced.take()).flatten());
-        members.iter_mut().for_each(|member| member.emit(Event::Uncommitted(take_topic(&mut lost, &member.topic))));
+        lost.extend(take_fenced(members).unwrap_or_default());
+        for member in members {
+            let uncommitted = take_topic(&mut lost, &member.topic);
+            member.emit(Event::Uncommitted(uncommitted));
+        }
+
         let leaving = Phase::Leaving { retry: false };
         match self.phase {
             Phase::Member if self.in_flight.is_some() => self.phase = leaving,
@@ -380,7 +437,8 @@ impl GroupProtocol for SubscriptionGroup {
 }
 
 pub(super) fn unavailable(cx: &Context, reason: &str) -> Error {
-    let [name, template] = ["group_protocol", "group_template"].map(|name| cx.settings.spelled(name));
+    let name = cx.settings.spelled("group_protocol");
+    let template = cx.settings.spelled("group_template");
     let group = cx.settings.group_id().unwrap_or_default();
     let message = format!(
         "group {group:?} can't be joined as a subscription group, which {name}=subscription asks for: {reason}. Set {name} to classic, and for \

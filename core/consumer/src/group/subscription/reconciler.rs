@@ -9,7 +9,6 @@ use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::group::interface::Members;
-
 use crate::types::{OffsetMap, TopicPartition};
 
 #[derive(Default)]
@@ -28,7 +27,11 @@ impl Reconciler {
     }
 
     pub(super) fn carry(&mut self, offsets: &OffsetMap) {
-        self.carried.extend(offsets.iter().filter_map(|(name, offset)| Some((*self.held.get(name)?, *offset))));
+        for (name, offset) in offsets {
+            if let Some(partition) = self.held.get(name) {
+                self.carried.insert(*partition, *offset);
+            }
+        }
     }
 
     pub(super) fn take_carried(&mut self) -> OffsetMap {
@@ -47,9 +50,14 @@ impl Reconciler {
         if unwanted.is_empty() {
             return;
         }
+
         let stopped = cx.delivery.assignment.revoke(&unwanted);
-        cx.health.status().rebalances += u64::from(!stopped.is_empty());
-        members.iter_mut().for_each(|member| member.revoke(&unwanted, &stopped, deadline));
+        if !stopped.is_empty() {
+            cx.health.status().rebalances += 1;
+        }
+        for member in members {
+            member.revoke(&unwanted, &stopped, deadline);
+        }
     }
 
     /// Returns the partitions that the coordinator is revoking and that no `TopicMember` holds any more.
@@ -60,7 +68,9 @@ impl Reconciler {
             let is_busy = member.pending.installing.contains(&name.partition) || member.state().is_stopping();
             is_busy || cx.delivery.assignment.get(name).is_some()
         });
-        target.revoking().difference(&self.held.values().copied().collect()).copied().collect()
+
+        let held = self.held.values().copied().collect();
+        target.revoking().difference(&held).copied().collect()
     }
 
     /// Passes each partition that the coordinator has assigned, and that is not held yet, to its topic's `TopicMember`.
@@ -81,6 +91,7 @@ impl Reconciler {
                 member.assign(added);
             }
         }
+
         let known: BTreeSet<_> = target.reading().union(target.revoking()).map(|partition| partition.topic).collect();
         self.topics.retain(|id, _| known.contains(id));
     }
