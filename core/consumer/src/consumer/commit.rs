@@ -114,7 +114,8 @@ impl Consumer {
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         self.check_can_commit()?;
-        self.queue_commit(self.0.shared.delivery.offsets.of_all(undelivered)?, MayLag::All, timeout)
+        let offsets = self.0.shared.delivery.offsets.of_all(undelivered)?;
+        self.queue_commit(offsets, MayLag::All, timeout)
     }
 
     pub(super) fn queue_commit(
@@ -124,26 +125,18 @@ impl Consumer {
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         let (responder, receiver) = oneshot::channel();
-        let receiver = if fenced_offsets.is_empty() {
+        if fenced_offsets.is_empty() {
             let _ = responder.send(Ok(()));
-            receiver
         } else {
-            // A concurrent close removes the partitions too, and must not look like a rebalance.
-            self.0
-                .shared
-                .delivery
-                .offsets
-                .submit(&fenced_offsets)
-                .or_else(|stale| self.check_can_commit().and(Err(stale)))?;
-            let message = Message::Commit(CommitRequest {
-                offsets: fenced_offsets,
-                may_lag,
-                deadline: deadline(timeout),
-                responder,
-            });
-            self.send(message)?;
-            receiver
-        };
+            if let Err(stale) = self.0.shared.delivery.offsets.submit(&fenced_offsets) {
+                // A concurrent close removes the partitions too, and must not look like a rebalance.
+                self.check_can_commit()?;
+                return Err(stale);
+            }
+            let request = CommitRequest { offsets: fenced_offsets, may_lag, deadline: deadline(timeout), responder };
+            self.send(Message::Commit(request))?;
+        }
+
         let shared = Arc::clone(self.shared());
         Ok(async move { receiver.await.unwrap_or_else(|_| Err(shared.delivery.lifecycle.closed_error())) })
     }
@@ -167,7 +160,11 @@ impl Consumer {
 
     fn fenced_offsets(&self, what: Commit<'_>) -> Result<(FencedOffsets, MayLag)> {
         let offsets = &self.0.shared.delivery.offsets;
-        let of_records = |slices: &[Slice]| Ok((offsets.of_records(slices)?, MayLag::Only(offsets.replayed(slices))));
+        let of_records = |slices: &[Slice]| {
+            let fenced = offsets.of_records(slices)?;
+            Ok((fenced, MayLag::Only(offsets.replayed(slices))))
+        };
+
         self.check_can_commit()?;
         match what {
             Commit::All => Ok((offsets.of_all(&[])?, MayLag::All)),
@@ -249,9 +246,16 @@ impl Consumer {
 
     fn acknowledge(&self, slices: &[Slice]) -> Result<()> {
         let check_group = || self.check_group("an acknowledgement");
-        let skipped = self.0.shared.delivery.offsets.acknowledge(slices, check_group);
-        self.refetch(skipped.or_else(|error| self.check_open_for_commit().and(Err(error)))?);
-        Ok(())
+        match self.0.shared.delivery.offsets.acknowledge(slices, check_group) {
+            Ok(skipped) => {
+                self.refetch(skipped);
+                Ok(())
+            }
+            Err(error) => {
+                self.check_open_for_commit()?;
+                Err(error)
+            }
+        }
     }
 
     /// Reports that a record failed. That record and all later ones of its batch, in every partition, are delivered again.
@@ -265,7 +269,7 @@ impl Consumer {
     /// [`ErrorKind::Closed`].
     pub fn nack(&self, record: &Record) -> Result<()> {
         self.check_own(record.consumer)?;
-        self.0.shared.delivery.redelivery.nack(&[record.to_slice()]).map(|rewound| self.refetch(rewound))
+        self.redeliver(&[record.to_slice()])
     }
 
     /// Like [`nack`](Self::nack) for each record, so a whole batch is delivered again.
@@ -274,14 +278,19 @@ impl Consumer {
     /// As for [`nack`](Self::nack).
     pub fn nack_batch(&self, batch: &Batch) -> Result<()> {
         self.check_own_batch(batch)?;
-        self.0.shared.delivery.redelivery.nack(batch.slices()).map(|rewound| self.refetch(rewound))
+        self.redeliver(batch.slices())
+    }
+
+    fn redeliver(&self, slices: &[Slice]) -> Result<()> {
+        let rewound = self.0.shared.delivery.redelivery.nack(slices)?;
+        self.refetch(rewound);
+        Ok(())
     }
 
     /// Returns the records of a batch that can still be committed, because their partitions have not been revoked.
     pub fn owned(&self, batch: &Batch) -> Batch {
-        batch.filtered(|partition, epoch| {
-            batch.consumer == self.0.shared.delivery.consumer_id
-                && self.0.shared.delivery.offsets.is_current(partition, epoch)
-        })
+        let delivery = &self.0.shared.delivery;
+        let is_own = batch.consumer == delivery.consumer_id;
+        batch.filtered(|partition, epoch| is_own && delivery.offsets.is_current(partition, epoch))
     }
 }

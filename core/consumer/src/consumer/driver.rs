@@ -8,7 +8,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::Consumer;
+use super::{Consumer, stop::WaitFor};
 use crate::batch::{Batch, Batching, Record};
 use crate::delivery::PollGuard;
 use crate::error::{Error, ErrorKind, Result};
@@ -88,12 +88,14 @@ impl Driver {
     pub fn begin_poll(&self, max_records: Option<usize>) -> Result<Poll> {
         if max_records == Some(0) {
             let spelling = self.0.settings().spelling();
-            let (name, most) = (spelling.spell("max_records"), spelling.spell("max_poll_records"));
+            let name = spelling.spell("max_records");
+            let most = spelling.spell("max_poll_records");
             let message = format!("{name}=0 is not accepted: it must be 1 or more, or omitted to use {most}");
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
         let max = self.0.max_poll_records();
         let max = max_records.map_or(max, |wanted| wanted.min(max));
+
         self.start_unless_closed()?;
         self.restart_after_loop(None);
         let polling = self.0.0.shared.delivery.polls.begin()?;
@@ -206,7 +208,12 @@ impl Driver {
     }
 
     pub(super) fn start_run(&self, policy: Policy) -> Result<Run> {
-        self.0.start_nowait().or_else(|error| if self.was_stopped() { Ok(()) } else { Err(error) })?;
+        if let Err(error) = self.0.start_nowait()
+            && !self.was_stopped()
+        {
+            return Err(error);
+        }
+
         let consumer = self.0.clone();
         // Sending fails only if the engine has ended, which also ends the run.
         Run::start(self.0.shared(), policy, move |message| drop(consumer.send(message)))
@@ -260,7 +267,7 @@ impl Driver {
     pub fn revoke_before_close(&self, timeout: Option<Duration>) -> bool {
         let applies = self.0.0.shared.delivery.stop.has_cooperative_callback();
         if applies {
-            super::stop::close_gracefully(&self.0, timeout, false);
+            super::stop::close_gracefully(&self.0, timeout, WaitFor::Callback);
         }
         applies
     }

@@ -231,13 +231,15 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
     where
         E: 'static,
     {
-        let (mut calls, mut stride, slice) = (0, Stride::default(), TimeSlice::default());
+        let mut calls = 0;
+        let mut stride = Stride::default();
+        let slice = TimeSlice::default();
         let cause = |job: &Job| {
-            job.timeout_error()
-                .map(Cause::TimedOut)
-                .or(errors.take(job).map(Cause::Error))
-                .expect("the last call failed")
+            let timeout = job.timeout_error();
+            let error = errors.take(job);
+            timeout.map(Cause::TimedOut).or(error.map(Cause::Error)).expect("the last call failed")
         };
+
         let mut action = job.begin();
         loop {
             // Leased records follow a first call, and have the same context.
@@ -254,8 +256,11 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
                     slice.watch(pin!(callback((self.item)(job), cause(job)))).await.err()
                 }
                 (Action::Report | Action::Fail, _) => {
-                    let (records, attempts, cause) = (job.batch(), job.attempt(), cause(job));
-                    return Err(HandlerError::Failed { records, attempts, cause });
+                    return Err(HandlerError::Failed {
+                        records: job.batch(),
+                        attempts: job.attempt(),
+                        cause: cause(job),
+                    });
                 }
             };
             action = match error {
@@ -266,8 +271,11 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
                     job.action()
                 }
             };
+
             calls += 1;
-            if stride.step().is_some_and(|now| slice.is_over(now)) {
+            if let Some(now) = stride.step()
+                && slice.is_over(now)
+            {
                 job.suspend();
                 slice.yield_now(environment).await;
                 action = job.begin();

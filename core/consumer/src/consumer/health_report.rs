@@ -40,31 +40,40 @@ impl Consumer {
     /// ```
     pub fn health(&self) -> HealthReport {
         let failure = self.liveness_failure();
-        let (live, reason) = (failure.is_none(), failure.or_else(|| self.readiness_failure()));
+        let live = failure.is_none();
+        let reason = failure.or_else(|| self.readiness_failure());
         HealthReport { live, ready: reason.is_none(), reason }
     }
 
     fn liveness_failure(&self) -> Option<String> {
-        let settings = self.settings();
         match (self.state(), self.fatal_error()) {
             (_, Some(error)) => Some(error.to_string()),
             (State::Closed, _) => Some("the consumer is closed".to_owned()),
             (State::New | State::Closing, _) => None,
-            _ => self.shared().delivery.statistics.is_stuck(settings.max_poll_interval()).then(|| {
-                let (name, limit) = (settings.spelled("max_poll_interval_ms"), settings.max_poll_interval_ms());
-                let mut reason =
-                    format!("the application has neither polled nor finished a handler call within {name}={limit}");
-                if self.driver().is_out_of_threads() {
-                    reason +=
-                        ", because every thread is in an abandoned call: make the handler return when it is cancelled";
-                }
-                reason
-            }),
+            _ => self.stuck_application(),
         }
     }
 
+    /// Describes the problem if the application has exceeded `max_poll_interval_ms`.
+    fn stuck_application(&self) -> Option<String> {
+        let settings = self.settings();
+        if !self.shared().delivery.statistics.is_stuck(settings.max_poll_interval()) {
+            return None;
+        }
+
+        let name = settings.spelled("max_poll_interval_ms");
+        let limit = settings.max_poll_interval_ms();
+        let mut reason =
+            format!("the application has neither polled nor finished a handler call within {name}={limit}");
+        if self.driver().is_out_of_threads() {
+            reason += ", because every thread is in an abandoned call: make the handler return when it is cancelled";
+        }
+        Some(reason)
+    }
+
     fn readiness_failure(&self) -> Option<String> {
-        let (delivery, state) = (&self.shared().delivery, self.state());
+        let delivery = &self.shared().delivery;
+        let state = self.state();
         if matches!(state, State::Closing | State::Closed) || delivery.stop.deadline().is_some() {
             return Some("the consumer is stopping".to_owned());
         }
@@ -74,6 +83,7 @@ impl Consumer {
         if let Some(reason) = delivery.statistics.failed_run() {
             return Some(format!("the last run failed: {reason}"));
         }
+
         if let Some(suspension) = delivery.flow.suspension() {
             let cause = self.shared().health.status().last_error.clone();
             return Some(suspension + &cause.map(|cause| format!(" (last error: {cause})")).unwrap_or_default());
@@ -81,13 +91,17 @@ impl Consumer {
         if let Some(cause) = self.shared().health.broker_outage.unreachable() {
             return Some(format!("no broker is reachable: {cause}"));
         }
+
         let activity = delivery.statistics.activity();
-        if let Some(OldestWait { reason, .. }) = activity.backoff.filter(|_| activity.is_failing) {
+        if activity.is_failing
+            && let Some(OldestWait { reason, .. }) = activity.backoff
+        {
             return Some(reason);
         }
         if let Some(stall) = delivery.statistics.stall(self.settings().max_poll_interval()) {
             return Some(stall);
         }
+
         let has_run = activity.has_run;
         let failures = self.shared().health.status().failures.clone();
         let mut lasting = failures.iter().filter(|(_, failure)| failure.since.elapsed() >= FAILURE_GRACE);

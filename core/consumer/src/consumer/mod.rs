@@ -84,9 +84,8 @@ impl Consumer {
     /// ```
     pub fn new(settings: Settings, environment: Environment) -> Self {
         let (messages, idle) = mpsc::unbounded_channel();
-        let has_source = AtomicBool::new(
-            settings.topic().is_some() && settings.group_id().is_some() || settings.topic_glob().is_some(),
-        );
+        let has_group_topic = settings.topic().is_some() && settings.group_id().is_some();
+        let has_source = AtomicBool::new(has_group_topic || settings.topic_glob().is_some());
         Self(Arc::new(Handle {
             shared: Arc::new(Shared::new(settings, environment)),
             messages,
@@ -150,6 +149,7 @@ impl Consumer {
             };
             return Err(Error::new(ErrorKind::InvalidState, format!("there is nothing to read: {message}")));
         }
+
         self.spawn_engine();
         match self.state() {
             State::New => {
@@ -164,23 +164,26 @@ impl Consumer {
     /// Spawns the engine on the first call, so that it can serve queries. This does not join the group.
     fn spawn_engine(&self) {
         let idle = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(messages) = idle {
-            let engine = Engine::new(Arc::clone(&self.0.shared), messages);
-            let end = EngineExitGuard(Arc::clone(&self.0.shared));
-            let settings = self.settings();
-            let (topic, group) = (settings.topic(), settings.group_id());
-            // The span has error level so that events carry the topic and group at every log level. It has no
-            // parent, because it would keep the caller's span open until the consumer closes.
-            let span = tracing::error_span!(parent: None, "consumer", topic = topic.map(display), group);
-            let running = async move {
-                let _end = end;
-                engine.run().await;
-            };
-            if settings.stop_at_end() {
-                self.0.shared.environment.runtime.spawn(stop_at_end::stop_at_end(self).instrument(span.clone()));
-            }
-            self.0.shared.environment.runtime.spawn(running.instrument(span));
+        let Some(messages) = idle else { return };
+        let engine = Engine::new(Arc::clone(&self.0.shared), messages);
+        let end = EngineExitGuard(Arc::clone(&self.0.shared));
+
+        let settings = self.settings();
+        let topic = settings.topic();
+        let group = settings.group_id();
+        // The span has error level so that events carry the topic and group at every log level. It has no
+        // parent, because it would keep the caller's span open until the consumer closes.
+        let span = tracing::error_span!(parent: None, "consumer", topic = topic.map(display), group);
+        let running = async move {
+            let _end = end;
+            engine.run().await;
+        };
+
+        let runtime = &self.0.shared.environment.runtime;
+        if settings.stop_at_end() {
+            runtime.spawn(stop_at_end::stop_at_end(self).instrument(span.clone()));
         }
+        runtime.spawn(running.instrument(span));
     }
 
     /// Assigns partitions manually, for a consumer without a group. Each partition starts at the given offset, or
@@ -215,9 +218,13 @@ impl Consumer {
         }
         let partitions: BTreeMap<_, _> = partitions.into_iter().collect();
         self.check_topic(partitions.keys())?;
-        partitions.values().flatten().try_for_each(|offset| check_offset(*offset))?;
+        for offset in partitions.values().flatten() {
+            check_offset(*offset)?;
+        }
+
         self.0.has_source.store(true, Ordering::Relaxed);
         self.start_nowait()?;
+
         // Stop delivering the previous assignment now, before the engine handles the message.
         let Some(topic) = self.0.shared.settings.topic() else { return Ok(()) };
         let _order = self.0.assigning.lock().unwrap_or_else(PoisonError::into_inner);
@@ -329,6 +336,7 @@ impl Consumer {
         if others.is_empty() {
             return Ok(());
         }
+
         let topics = self.subscription();
         let which = if topics.len() == 1 { "the topic" } else { "the topics" };
         let topics = if topics.is_empty() { "currently none".to_owned() } else { topics.join(", ") };
@@ -438,14 +446,22 @@ impl Consumer {
     }
 
     async fn close_now(&self, timeout: Option<Duration>) {
-        let deadline = self.0.shared.delivery.stop.deadline().into_iter().fold(close_deadline(timeout), Instant::min);
+        let stop_deadline = self.0.shared.delivery.stop.deadline();
+        let mut deadline = close_deadline(timeout);
+        if let Some(stop_deadline) = stop_deadline {
+            deadline = deadline.min(stop_deadline);
+        }
         self.begin_close(deadline);
         self.until_closed().await;
+
         // Wait for the handlers, which are cancelled at their next await. The deadline bounds the wait for one that
         // never yields.
         while self.0.shared.delivery.handlers.are_attached() {
             let changed = self.0.shared.delivery.lifecycle.changed();
-            if !self.0.shared.delivery.handlers.are_attached() || !self.wait(changed, Some(deadline)).await {
+            if !self.0.shared.delivery.handlers.are_attached() {
+                break;
+            }
+            if !self.wait(changed, Some(deadline)).await {
                 break;
             }
         }
@@ -463,7 +479,9 @@ impl Consumer {
     }
 
     fn begin_close(&self, deadline: Instant) {
-        self.0.shared.health.report_repeats("the stop", "its timeout", self.0.shared.delivery.stop.repeats());
+        let repeats = self.0.shared.delivery.stop.repeats();
+        self.0.shared.health.report_repeats("the stop", "its timeout", repeats);
+
         let never_started = self.0.idle.lock().unwrap_or_else(PoisonError::into_inner).take().is_some();
         if never_started {
             self.0.shared.delivery.lifecycle.enter(State::Closed);

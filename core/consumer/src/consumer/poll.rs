@@ -68,6 +68,7 @@ impl Consumer {
         if slice.is_over(Instant::now()) {
             slice.yield_now(&self.shared().environment).await;
         }
+
         // Fast path: a busy consumer usually has records buffered.
         if let Some(batch) = poll.try_next()? {
             return Ok(batch);
@@ -77,7 +78,8 @@ impl Consumer {
             if let Some(batch) = poll.try_next()? {
                 return Ok(batch);
             }
-            if !slice.watch(pin!(self.wait(changed, deadline))).await {
+            let has_changed = slice.watch(pin!(self.wait(changed, deadline))).await;
+            if !has_changed {
                 return Ok(Batch::default());
             }
         }
@@ -103,8 +105,13 @@ impl Consumer {
     /// # Ok(()) }
     /// ```
     pub fn records(&self) -> Records {
-        let (iteration, stride) = Default::default();
-        Records { consumer: self.clone(), iteration, lease: None, stride, ends_at_stop: false }
+        Records {
+            consumer: self.clone(),
+            iteration: IteratorState::default(),
+            lease: None,
+            stride: Stride::default(),
+            ends_at_stop: false,
+        }
     }
 
     /// Like [`records`](Self::records), but yields batches of at most `max_poll_records` records.
@@ -192,12 +199,17 @@ impl Records {
     ///
     /// Dropping the future loses no records.
     pub async fn next(&mut self) -> Result<Option<Record>> {
-        if self.stride.step().is_some_and(|now| self.consumer.0.time_slice.is_over(now)) {
+        if let Some(now) = self.stride.step()
+            && self.consumer.0.time_slice.is_over(now)
+        {
             yield_between_steps(&self.consumer, &self.iteration).await;
         }
-        if let Some(record) = self.lease.as_ref().and_then(|lease| Some(lease.record(lease.claim()?))) {
-            return Ok(Some(record));
+        if let Some(lease) = &self.lease
+            && let Some(claimed) = lease.claim()
+        {
+            return Ok(Some(lease.record(claimed)));
         }
+
         self.lease = None;
         let step = |driver: &Driver| {
             // Check this first, because the stop waits for one more step.
@@ -254,6 +266,7 @@ async fn next<T>(consumer: &Consumer, step: impl Fn(&Driver) -> Result<Iteration
     if let Iteration::Item(item) = step(&driver)? {
         return Ok(Some(item));
     }
+
     let _wait_guard = consumer.shared().delivery.polls.begin_iterator_wait();
     loop {
         let changed = driver.changed();

@@ -55,6 +55,7 @@ impl Consumer {
             );
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
+
         if let Some(member) = self.0.shared.delivery.assignment.member() {
             return Ok((member.metadata.clone(), member.ownership.clone()));
         }
@@ -182,15 +183,11 @@ impl Consumer {
     }
 
     fn query_timeout(&self, timeout_message: &str) -> Error {
-        let why = self
-            .0
-            .shared
-            .health
-            .status()
-            .failures
-            .get(&Operation::Query)
-            .map(|failure| format!(": {}", failure.reason));
-        Error::new(ErrorKind::TimedOut, format!("{timeout_message} in time{}", why.unwrap_or_default()))
+        let why = match self.0.shared.health.status().failures.get(&Operation::Query) {
+            Some(failure) => format!(": {}", failure.reason),
+            None => String::new(),
+        };
+        Error::new(ErrorKind::TimedOut, format!("{timeout_message} in time{why}"))
     }
 
     /// Sends a query to the engine and waits for the result.
@@ -203,30 +200,38 @@ impl Consumer {
         if matches!(self.state(), State::Closing | State::Closed) {
             return Err(self.ended());
         }
+
         self.spawn_engine();
         let (responder, receiver) = oneshot::channel();
         self.send(Message::Query(query(responder)))?;
-        let responder = match deadline(timeout) {
+
+        let response = match deadline(timeout) {
             Some(deadline) => {
                 let response = self.0.shared.environment.timeout_at(deadline, receiver).await;
                 response.map_err(|_| self.query_timeout(timeout_message))?
             }
             None => receiver.await,
         };
-        responder.unwrap_or_else(|_| Err(self.ended()))
+        response.unwrap_or_else(|_| Err(self.ended()))
     }
 
     /// Returns a snapshot of the consumer's statistics.
     pub fn statistics(&self) -> Statistics {
         let delivery = &self.0.shared.delivery;
-        let (counts, status) = (delivery.intake.counts(), self.0.shared.health.status().clone());
+        let counts = delivery.intake.counts();
+        let status = self.0.shared.health.status().clone();
         let unacknowledged = delivery.statistics.unfinished();
-        let (mut partitions, activity) = (delivery.statistics.partitions(), delivery.statistics.activity());
+        let mut partitions = delivery.statistics.partitions();
+        let activity = delivery.statistics.activity();
+
         for (partition, statistics) in &mut partitions {
-            statistics.committed_lag = self.settings().group_id().and(statistics.committed_lag);
+            if self.settings().group_id().is_none() {
+                statistics.committed_lag = None;
+            }
             statistics.leader = status.leaders.get(partition).cloned();
             statistics.unacknowledged_offset = unacknowledged.get(partition).map(|record| record.offset);
         }
+
         let age = |since: Instant| since.elapsed().as_secs_f64();
         let away = status.failures.iter().filter(|(part, _)| matches!(part, Operation::Coordinator(_)));
         let unreachable = away.filter_map(|(_, failure)| failure.unreachable_since).map(age).reduce(f64::max);
@@ -280,5 +285,5 @@ impl Consumer {
 
 /// Returns the only group's value, or `None` if the map has no group or several.
 fn only_value<T>(all: &BTreeMap<Group, T>) -> Option<&T> {
-    all.values().next().filter(|_| all.len() == 1)
+    if all.len() == 1 { all.values().next() } else { None }
 }

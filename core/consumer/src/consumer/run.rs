@@ -113,7 +113,8 @@ impl Consumer {
     {
         let runtime = current_runtime().map_err(RunError::Consumer)?;
         let run = self.start_partition_run().map_err(RunError::Consumer)?;
-        dispatch(self, run, Handler::records(handler), |_, task| drop(runtime.spawn(task))).await.map_err(run_error)
+        let spawn = |_, task| drop(runtime.spawn(task));
+        dispatch(self, run, Handler::records(handler), spawn).await.map_err(run_error)
     }
 
     /// Like [`run`](Self::run), on an executor of your choice. `spawn` receives one worker per partition and
@@ -132,7 +133,7 @@ impl Consumer {
     {
         let run = self.start_partition_run().map_err(RunError::Consumer)?;
         let (sender, tasks) = unbounded_channel();
-        let send = move |source, task| drop(sender.send((source, task)));
+        let send = move |source, task| drop(sender.send(PartitionTask { source, task }));
         let dispatched = dispatch(self, run, Handler::records(handler), send);
         let (result, ()) = join(dispatched, run_on_workers(self, spawn, tasks)).await;
         result.map_err(run_error)
@@ -213,11 +214,20 @@ fn run_error<E>(error: HandlerError<E>) -> RunError<E> {
     }
 }
 
+/// A job's task, on the way to its partition's worker.
+struct PartitionTask {
+    /// The slice of the job's first record, which identifies its partition and assignment epoch.
+    source: Slice,
+    task: Worker,
+}
+
 /// Runs each handler task on the `Worker` of its partition and assignment epoch, spawning that worker on first use.
 /// Returns when `tasks` is closed and all workers have exited.
-async fn run_on_workers(consumer: &Consumer, spawn: impl Fn(Worker), mut tasks: UnboundedReceiver<(Slice, Worker)>) {
-    let (delivery, tracker) = (&consumer.shared().delivery, TaskTracker::new());
-    let (mut workers, mut version) = (BTreeMap::new(), None);
+async fn run_on_workers(consumer: &Consumer, spawn: impl Fn(Worker), mut tasks: UnboundedReceiver<PartitionTask>) {
+    let delivery = &consumer.shared().delivery;
+    let tracker = TaskTracker::new();
+    let mut workers = BTreeMap::new();
+    let mut version = None;
     loop {
         let changed = delivery.lifecycle.changed();
         let (current, _) = delivery.handlers.access(|view| view.version());
@@ -225,12 +235,14 @@ async fn run_on_workers(consumer: &Consumer, spawn: impl Fn(Worker), mut tasks: 
             version = Some(current);
             workers.retain(|(partition, epoch), _| delivery.offsets.is_current(partition, *epoch));
         }
+
         let next = tokio::select! {
             biased;
             next = tasks.recv() => next,
             () = changed => continue,
         };
-        let Some((source, task)) = next else { break };
+        let Some(PartitionTask { source, task }) = next else { break };
+
         let worker = workers.entry((source.partition, source.epoch)).or_insert_with(|| {
             let (sender, mut tasks) = unbounded_channel::<Worker>();
             spawn(Box::pin(tracker.track_future(async move {
@@ -243,6 +255,7 @@ async fn run_on_workers(consumer: &Consumer, spawn: impl Fn(Worker), mut tasks: 
         // If the executor has dropped the worker, the send fails and drops the task, which ends the run with an error.
         drop(worker.send(task));
     }
+
     drop(workers);
     tracker.close();
     tracker.wait().await;
@@ -274,7 +287,8 @@ where
     F: Future<Output = std::result::Result<(), E>> + Send + 'static,
     E: Send + 'static,
 {
-    let (handler, mut failure) = (Arc::new(handler), None);
+    let handler = Arc::new(handler);
+    let mut failure = None;
     let errors = Arc::new(KeptErrors::default());
     let (report, mut reports) = unbounded_channel();
     loop {
@@ -282,7 +296,9 @@ where
         let event = run.try_next();
         let report_received = match event {
             Ok(Some(RunEvent::Start(mut job))) => {
-                let (source, handler, report) = (job.record().slice, handler.clone(), report.clone());
+                let source = job.record().slice;
+                let handler = handler.clone();
+                let report = report.clone();
                 let errors = errors.clone();
                 let shared = Arc::clone(consumer.shared());
                 let task = async move {
@@ -314,6 +330,7 @@ where
                 Err(_) => return ended.map(drop).map_err(|error| failure.unwrap_or(error.into())),
             },
         };
+
         match report_received {
             JobEnd::Failed(error) => failure = Some(error),
             JobEnd::Panicked(job, payload) => {

@@ -42,9 +42,11 @@ impl Consumer {
         if self.assignment().is_empty() {
             self.start(timeout).await?;
         }
+
         let partitions = partitions.map_or_else(|| self.assignment(), <[_]>::to_vec);
         let remaining = timeout.map(|timeout| timeout.saturating_sub(started.elapsed()));
         let offsets = self.bounds(&partitions, remaining, bound).await?;
+
         self.shared().delivery.flow.check_seekable(&partitions)?;
         let unknown: Vec<_> = partitions.iter().filter(|partition| !offsets.contains_key(partition)).collect();
         if !unknown.is_empty() {
@@ -52,6 +54,10 @@ impl Consumer {
                 format!("cannot seek in {}, which the topic does not have: name existing partitions", listed(unknown));
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
-        offsets.iter().try_for_each(|(partition, offset)| self.seek(partition, *offset))
+
+        for (partition, offset) in &offsets {
+            self.seek(partition, *offset)?;
+        }
+        Ok(())
     }
 }

@@ -13,6 +13,15 @@ use crate::settings::CommitMode;
 /// A deadline that is further away than this stands for no timeout.
 const UNLIMITED: Duration = Duration::from_secs(300 * 24 * 3600);
 
+/// What a graceful close waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WaitFor {
+    /// Only the revocation callback.
+    Callback,
+    /// The records being processed, the revocation callback and the acknowledgements.
+    RecordsAndCallback,
+}
+
 impl Consumer {
     /// Starts a graceful stop and returns immediately. It can be called from a handler or from the body of a loop.
     ///
@@ -32,7 +41,7 @@ impl Consumer {
     /// # Ok(()) }
     /// ```
     pub fn stop(&self, timeout: Option<Duration>) {
-        close_gracefully(self, timeout, true);
+        close_gracefully(self, timeout, WaitFor::RecordsAndCallback);
     }
 }
 
@@ -50,21 +59,23 @@ pub(super) async fn finish_handlers(consumer: &Consumer, timeout: Option<Duratio
 /// applies, because a handler may be waiting for that close through another thread or task.
 pub(super) fn limit(consumer: &Consumer, timeout: Option<Duration>) {
     consumer.stop(timeout);
-    if consumer.shared().delivery.stop.deadline().is_some_and(|deadline| deadline > Instant::now() + UNLIMITED) {
+    let deadline = consumer.shared().delivery.stop.deadline();
+    let is_unlimited = deadline.is_some_and(|deadline| deadline > Instant::now() + UNLIMITED);
+    if is_unlimited {
         consumer.stop(None);
     }
 }
 
-/// Ends delivery, and closes the consumer in the background once the revocation callback has returned. With `drains`,
-/// it also waits for the records being processed and for their acknowledgements.
-pub(super) fn close_gracefully(consumer: &Consumer, timeout: Option<Duration>, drains: bool) {
-    let (shared, deadline) = (consumer.shared(), close_deadline(timeout));
-    let is_first = shared.delivery.stop.begin(deadline);
-    if !drains {
-        shared.delivery.stop.report_revocation();
+/// Ends delivery, and closes the consumer in the background once the work in `wait_for` has finished.
+pub(super) fn close_gracefully(consumer: &Consumer, timeout: Option<Duration>, wait_for: WaitFor) {
+    let stop = &consumer.shared().delivery.stop;
+    let deadline = close_deadline(timeout);
+    let is_first = stop.begin(deadline);
+    if wait_for == WaitFor::Callback {
+        stop.report_revocation();
     }
     if is_first {
-        close_when_settled(consumer, deadline, timeout, drains);
+        close_when_settled(consumer, deadline, timeout, wait_for);
     }
 }
 
@@ -80,10 +91,9 @@ pub(super) fn late_commit_error(consumer: &Consumer) -> Error {
             if settings.effective_commit_mode() == CommitMode::Ack {
                 remedy += &format!(". Acknowledge records before the loop ends. {}", sink_remedy(settings.spelling()));
             }
-            (
-                format!("the application did not finish within three quarters of the stop's timeout of {timeout:?}"),
-                remedy,
-            )
+            let cause =
+                format!("the application did not finish within three quarters of the stop's timeout of {timeout:?}");
+            (cause, remedy)
         }
         None => ("a stop closes it before its loop ends".to_owned(), sink_remedy(settings.spelling()).to_owned()),
     };
@@ -93,40 +103,53 @@ pub(super) fn late_commit_error(consumer: &Consumer) -> Error {
 }
 
 /// Completes, in the background, a stop that has begun. `timeout` is the one that gave its deadline.
-pub(super) fn close_when_settled(consumer: &Consumer, deadline: Instant, timeout: Option<Duration>, drains: bool) {
-    let shared = consumer.shared();
-    let (consumer, close_at) = (consumer.clone(), stop_work_at(deadline, Instant::now()));
-    shared.environment.runtime.spawn(async move {
-        let (stop, end) = (&consumer.shared().delivery.stop, &consumer.shared().delivery.end);
-        let finished = async {
-            if drains {
-                stop.idle().await;
-                stop.report_revocation();
-            }
-            // Without a group, no record can be acknowledged.
-            stop.settled(drains && consumer.settings().group_id().is_some()).await;
-        };
-        let is_flushed = timeout_at(close_at, finished).await.is_ok();
+pub(super) fn close_when_settled(consumer: &Consumer, deadline: Instant, timeout: Option<Duration>, wait_for: WaitFor) {
+    let runtime = &consumer.shared().environment.runtime;
+    let consumer = consumer.clone();
+    let close_at = stop_work_at(deadline, Instant::now());
+    runtime.spawn(async move {
+        let is_flushed = timeout_at(close_at, application_finished(&consumer, wait_for)).await.is_ok();
         if !is_flushed {
             consumer.0.expired_stop.get_or_init(|| timeout.unwrap_or(CLOSE_TIMEOUT));
         }
+
+        let end = &consumer.shared().delivery.end;
         if end.is_finishing() {
             end.report(if is_flushed { Event::Flushed } else { Event::FlushTimedOut });
             let _ = timeout_at(close_at, await_last_commits(&consumer)).await;
             // A job's long timeout is for its last records, and not for leaving the group.
-            return consumer.begin_close(deadline.min(close_deadline(None)));
+            consumer.begin_close(deadline.min(close_deadline(None)));
+            return;
         }
+
         if !is_flushed {
-            let advice = match consumer.shared().health.coordinator_failure() {
-                Some(reason) => format!("check the coordinator, for which a commit may be waiting: {reason}"),
-                None => "pass a longer timeout to avoid that".to_owned(),
-            };
-            tracing::warn!(
-                target: "cursus_consumer::stalled",
-                "closing before the application has finished its records or callbacks, because the stop or close \
-                 timeout is nearly over. Uncommitted records will be redelivered; {advice}"
-            );
+            warn_of_unfinished_work(&consumer);
         }
         consumer.begin_close(deadline);
     });
+}
+
+async fn application_finished(consumer: &Consumer, wait_for: WaitFor) {
+    let stop = &consumer.shared().delivery.stop;
+    let awaits_records = wait_for == WaitFor::RecordsAndCallback;
+    if awaits_records {
+        stop.idle().await;
+        stop.report_revocation();
+    }
+
+    // Without a group, no record can be acknowledged.
+    let awaits_acks = awaits_records && consumer.settings().group_id().is_some();
+    stop.settled(awaits_acks).await;
+}
+
+fn warn_of_unfinished_work(consumer: &Consumer) {
+    let advice = match consumer.shared().health.coordinator_failure() {
+        Some(reason) => format!("check the coordinator, for which a commit may be waiting: {reason}"),
+        None => "pass a longer timeout to avoid that".to_owned(),
+    };
+    tracing::warn!(
+        target: "cursus_consumer::stalled",
+        "closing before the application has finished its records or callbacks, because the stop or close \
+         timeout is nearly over. Uncommitted records will be redelivered; {advice}"
+    );
 }

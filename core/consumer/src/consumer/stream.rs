@@ -53,11 +53,13 @@ impl Consumer {
     pub fn stream(&self) -> Result<RecordStream> {
         let settings = self.settings();
         if settings.group_id().is_some() && settings.effective_commit_mode() != CommitMode::Ack {
-            let (name, mode) = (settings.spelled("commit_mode"), settings.commit_mode().unwrap_or("not set"));
+            let name = settings.spelled("commit_mode");
+            let mode = settings.commit_mode().unwrap_or("not set");
             let message =
                 format!("a stream commits only acknowledged records, but {name} is {mode}: set {name} to ack");
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
+
         self.count_streams(|count| count + 1);
         let records = stream::unfold(Some(self.records().ending_at_stop()), next).fuse().boxed();
         Ok(RecordStream { consumer: self.clone(), records })
@@ -75,7 +77,10 @@ impl Consumer {
 async fn next(records: Option<Records>) -> Option<(Result<Record>, Option<Records>)> {
     let mut records = records?;
     let item = records.next().await.transpose()?;
-    let continues = item.as_ref().err().is_none_or(Error::is_retryable);
+    let continues = match &item {
+        Ok(_) => true,
+        Err(error) => error.is_retryable(),
+    };
     Some((item, continues.then_some(records)))
 }
 

@@ -51,9 +51,13 @@ impl Consumer {
             let message = format!("topic {:?} contains a wildcard: use {other} for patterns", pattern.as_str());
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         }
+
         self.check_dead_letter_topic(|topic| topics.contains(topic))?;
         self.0.shared.check_subscription(Some(&topics))?;
-        topics.iter().try_for_each(|topic| settings.group_of(topic).map(drop))?;
+        for topic in &topics {
+            settings.group_of(topic)?;
+        }
+
         self.0.shared.delivery.subscription.set(&topics);
         self.subscribed()
     }
@@ -78,6 +82,7 @@ impl Consumer {
         let pattern = Pattern::new(pattern).map_err(invalid)?;
         self.check_dead_letter_topic(|topic| pattern.matches(topic.as_str()))?;
         self.0.shared.check_subscription(None)?;
+
         self.0.shared.delivery.subscription.set_pattern(pattern);
         self.subscribed()
     }

@@ -29,8 +29,12 @@ impl TimeSlice {
     /// is always cancelled while it yields still makes progress.
     pub(super) fn is_over(&self, now: Instant) -> bool {
         let mut start = self.start();
-        start.get_or_insert(now);
-        start.take_if(|start| now >= *start + LENGTH).is_some()
+        let began = *start.get_or_insert(now);
+        let is_over = now >= began + LENGTH;
+        if is_over {
+            *start = None;
+        }
+        is_over
     }
 
     pub(super) async fn yield_now(&self, environment: &Environment) {
@@ -89,11 +93,12 @@ impl Stride {
 
     /// Chooses the next reading of the clock. Returns true if this one is a check.
     fn read_clock(&mut self, now: Instant) -> bool {
-        let elapsed = self.last_reading.replace(now).map(|last| now - last);
-        let Some(elapsed) = elapsed else {
+        let Some(last) = self.last_reading.replace(now) else {
             self.length = 1;
             return true;
         };
+
+        let elapsed = now - last;
         if elapsed >= FAST {
             let follows_pause = self.length == 1;
             self.length = 1;
@@ -104,6 +109,7 @@ impl Stride {
         if self.awaits_pause_until > Some(now) {
             return false;
         }
+
         self.length = (self.length * 2).min(MAX_STRIDE);
         self.to_skip = self.length - 1;
         true

@@ -22,6 +22,12 @@ const DENIAL_GRACE: Duration = Duration::from_secs(30);
 /// How long the partial result of probes that have run out of time may take to arrive.
 const RESULT_MARGIN: Duration = Duration::from_secs(1);
 
+/// The position at which a high watermark holds a partition, and since when.
+struct Hold {
+    position: u64,
+    since: Instant,
+}
+
 /// The obstacles that earlier probes have found.
 #[derive(Default)]
 pub(super) struct EndProbe {
@@ -29,9 +35,9 @@ pub(super) struct EndProbe {
     short_since: BTreeMap<TopicPartition, Instant>,
     /// The partitions that consecutive probes did not find.
     denials: BTreeMap<TopicPartition, Absence>,
-    /// The positions at which high watermarks have held these partitions, and since when. Only progress restarts that
-    /// time, so that outages and rebalances cannot extend the wait.
-    held_at: BTreeMap<TopicPartition, (u64, Instant)>,
+    /// The partitions that high watermarks have held. Only progress restarts their time, so that outages and
+    /// rebalances cannot extend the wait.
+    holds: BTreeMap<TopicPartition, Hold>,
 }
 
 impl EndProbe {
@@ -43,13 +49,16 @@ impl EndProbe {
 
     /// Finishes the partitions that have nothing left to fetch from these positions.
     pub(super) async fn run(&mut self, consumer: &Consumer, positions: &OffsetMap, timeout: Duration) -> Result<()> {
-        let (shared, requested) = (consumer.shared(), Instant::now());
+        let shared = consumer.shared();
+        let requested = Instant::now();
         let query = |responder| Query::Exhausted(positions.clone(), requested + timeout, responder);
         let limit = timeout + RESULT_MARGIN;
         let result = consumer.query(query, Some(limit), "the leaders did not return their end offsets").await;
+
         let cause_of = |partition: &TopicPartition| result.as_ref().ok()?.get(partition);
         self.short_since.retain(|partition, _| cause_of(partition) == Some(&Exhausted::Missing));
         self.denials.retain(|partition, _| cause_of(partition) == Some(&Exhausted::Denied));
+
         for (partition, cause) in result? {
             let position = positions[&partition];
             let obstacle = match cause {
@@ -67,6 +76,7 @@ impl EndProbe {
                     continue;
                 }
             };
+
             if let Some(obstacle) = obstacle {
                 let end = shared.delivery.end.offset(&partition).unwrap_or(position);
                 let reason = Reason::OutOfReach { partition: partition.clone(), position, end, obstacle };
@@ -79,21 +89,23 @@ impl EndProbe {
     }
 
     fn stays_held(&mut self, partition: &TopicPartition, position: u64) -> bool {
-        let (held_at, since) = self.held_at.entry(partition.clone()).or_insert((position, Instant::now()));
-        if position > *held_at {
-            (*held_at, *since) = (position, Instant::now());
+        let hold = self.holds.entry(partition.clone()).or_insert(Hold { position, since: Instant::now() });
+        if position > hold.position {
+            *hold = Hold { position, since: Instant::now() };
         }
-        since.elapsed() >= WATERMARK_TIMEOUT
+        hold.since.elapsed() >= WATERMARK_TIMEOUT
     }
 
     fn stays_short(&mut self, shared: &Shared, partition: &TopicPartition) -> bool {
-        self.short_since.entry(partition.clone()).or_insert_with(Instant::now).elapsed() >= missing_timeout(shared)
+        let since = self.short_since.entry(partition.clone()).or_insert_with(Instant::now);
+        since.elapsed() >= missing_timeout(shared)
     }
 
     fn stays_denied(&mut self, shared: &Shared, partition: &TopicPartition, requested: Instant) -> bool {
         let subject = Subject::Topic(partition.topic.clone());
         let absence = self.denials.entry(partition.clone()).or_insert_with(|| Absence::of(subject));
-        absence.on_denial(shared, requested) && absence.duration() >= Some(denial_timeout(shared))
+        let counts_as_missing = absence.on_denial(shared, requested);
+        counts_as_missing && absence.duration() >= Some(denial_timeout(shared))
     }
 }
 
@@ -101,7 +113,8 @@ impl EndProbe {
 pub(super) fn denial_timeout(shared: &Shared) -> Duration {
     let may_recover = shared.health.sightings.may_have_been_replaying(Instant::now());
     let next_refresh = Duration::from_millis(shared.settings.metadata_refresh_ms());
-    next_refresh + missing_timeout(shared) + DENIAL_GRACE + if may_recover { REPLAY_TIME } else { Duration::ZERO }
+    let replay_time = if may_recover { REPLAY_TIME } else { Duration::ZERO };
+    next_refresh + missing_timeout(shared) + DENIAL_GRACE + replay_time
 }
 
 fn missing_timeout(shared: &Shared) -> Duration {

@@ -9,7 +9,8 @@ use tokio::time::{Duration, Instant, sleep};
 use super::end_probe::{EndProbe, denial_timeout};
 use super::last_commits::{commit_finished, has_pending_commits};
 use super::peer_wait::{PeerWait, log_unfinished, unassigned};
-use crate::consumer::{CLOSE_TIMEOUT, Consumer, close_deadline, stop::close_when_settled};
+use crate::consumer::stop::{WaitFor, close_when_settled};
+use crate::consumer::{CLOSE_TIMEOUT, Consumer, close_deadline};
 use crate::delivery::EndStatus;
 use crate::engine::{Message, Query};
 use crate::error::{Error, ErrorKind, Result};
@@ -35,8 +36,10 @@ impl Consumer {
 
 /// Returns the task. Between checks it does not keep a dropped consumer alive.
 pub(in crate::consumer) fn stop_at_end(consumer: &Consumer) -> impl Future<Output = ()> + use<> {
-    let (shared, weak) = (Arc::clone(consumer.shared()), consumer.downgrade());
+    let shared = Arc::clone(consumer.shared());
+    let weak = consumer.downgrade();
     shared.delivery.end.begin(shared.settings.group_id().is_some());
+
     let mut watch = EndWatch::new(consumer);
     let checks = async move {
         loop {
@@ -101,7 +104,8 @@ impl EndWatch {
     /// outage or a rebalance, or whose topic may have been deleted.
     fn is_fatal(&mut self, consumer: &Consumer, error: &Error) -> bool {
         if error.broker().is_some_and(is_denial) {
-            return self.denied_since.get_or_insert_with(Instant::now).elapsed() >= denial_timeout(consumer.shared());
+            let since = self.denied_since.get_or_insert_with(Instant::now);
+            return since.elapsed() >= denial_timeout(consumer.shared());
         }
         matches!(error.kind(), ErrorKind::Broker | ErrorKind::Authentication | ErrorKind::Authorization)
     }
@@ -114,6 +118,7 @@ impl EndWatch {
         if Instant::now() < self.next_request {
             return Ok(());
         }
+
         let result = match status {
             EndStatus::Fetching(positions) if !positions.is_empty() => {
                 self.probe.run(consumer, &positions, query_timeout(consumer)).await
@@ -125,12 +130,17 @@ impl EndWatch {
             }
             EndStatus::Finished { version } => self.commit_and_stop(consumer, version).await,
         };
+
         self.next_request = Instant::now() + self.backoff.next();
-        result.inspect(|()| self.denied_since = None)
+        if result.is_ok() {
+            self.denied_since = None;
+        }
+        result
     }
 
     fn warn_of_acks(&mut self, consumer: &Consumer, count: u64) {
-        if !std::mem::replace(&mut self.has_warned_of_acks, true) {
+        if !self.has_warned_of_acks {
+            self.has_warned_of_acks = true;
             tracing::warn!(
                 target: "cursus_consumer::stalled",
                 "the job has delivered its last record, and its loop ends only when all are acknowledged \
@@ -141,21 +151,25 @@ impl EndWatch {
     }
 
     async fn commit_and_stop(&mut self, consumer: &Consumer, version: u64) -> Result<()> {
-        let (end, settings) = (&consumer.shared().delivery.end, consumer.settings());
+        let end = &consumer.shared().delivery.end;
+        let settings = consumer.settings();
+
         // The wait for these commits has no limit, unlike that of a stop. If a rebalance fails them, reading continues.
         commit_finished(consumer, Some(settings.request_timeout())).await?;
         if has_pending_commits(consumer).await? || !consumer.shared().delivery.subscription.is_complete() {
             return Ok(());
         }
         let Some(peers) = self.settled_peers(consumer, version).await? else { return Ok(()) };
+
         // The application gets three quarters of a stop's timeout.
         let flush_timeout = (settings.max_poll_interval() / 3 * 4).max(CLOSE_TIMEOUT);
         let timeout = end.may_flush_in_stop().then_some(flush_timeout);
         let deadline = close_deadline(timeout);
-        if end.begin_stop(&self.status, unassigned(&peers), deadline) {
+        let has_begun = end.begin_stop(&self.status, unassigned(&peers), deadline);
+        if has_begun {
             log_unfinished(&peers);
             tracing::info!(target: "cursus_consumer::reading", "stopping, because every partition has reached its end");
-            close_when_settled(consumer, deadline, timeout, true);
+            close_when_settled(consumer, deadline, timeout, WaitFor::RecordsAndCallback);
         }
         Ok(())
     }
@@ -164,11 +178,12 @@ impl EndWatch {
     async fn settled_peers(&mut self, consumer: &Consumer, version: u64) -> Result<Option<Peers>> {
         // After a failed query the wait starts again, because no member expires while the coordinator is down.
         let wait = self.peer_wait.take().filter(|wait| wait.version == version);
-        let peers = consumer
-            .query(Query::Peers, Some(query_timeout(consumer)), "the coordinator did not list the members")
-            .await?;
+        let timeout = Some(query_timeout(consumer));
+        let peers = consumer.query(Query::Peers, timeout, "the coordinator did not list the members").await?;
+
         let wait = self.peer_wait.insert(wait.unwrap_or_else(|| PeerWait::new(version)));
-        Ok(wait.is_over(consumer.shared(), &peers).then_some(peers))
+        let is_over = wait.is_over(consumer.shared(), &peers);
+        Ok(is_over.then_some(peers))
     }
 }
 

@@ -37,10 +37,17 @@ impl PeerWait {
 
     /// Returns true if none of these partitions is going to be assigned to this member.
     pub(super) fn is_over(&mut self, shared: &Shared, peers: &Peers) -> bool {
-        let awaited =
-            Vec::from_iter(peers.iter().filter(|(_, holder)| !self.will_stay(shared, holder)).map(|(name, _)| name));
-        if !awaited.is_empty() && !std::mem::replace(&mut self.has_logged, true) {
-            let (group, names) = (shared.settings.group_id().unwrap_or_default(), listed(awaited.iter().copied()));
+        let mut awaited = Vec::new();
+        for (name, holder) in peers {
+            if !self.will_stay(shared, holder) {
+                awaited.push(name);
+            }
+        }
+
+        if !awaited.is_empty() && !self.has_logged {
+            self.has_logged = true;
+            let group = shared.settings.group_id().unwrap_or_default();
+            let names = listed(awaited.iter().copied());
             tracing::info!(
                 target: "cursus_consumer::end",
                 "waiting for other members of group {group} to release partitions, or to show that they are alive: {names}"
@@ -70,10 +77,12 @@ impl PeerWait {
     /// Whether a dead member would have expired by now, and a live one would have released this member's share.
     fn has_outlasted_a_session(&self, Shared { settings, health, .. }: &Shared) -> bool {
         let expiry = Duration::from_millis(settings.expected_session_timeout_ms()) + EXPIRY_CHECK;
-        let wait =
-            expiry.max(settings.revocation_timeout()) + 2 * Duration::from_millis(settings.heartbeat_interval_ms());
+        let heartbeat_interval = Duration::from_millis(settings.heartbeat_interval_ms());
+        let wait = expiry.max(settings.revocation_timeout()) + 2 * heartbeat_interval;
+
         // A coordinator's restart renews the sessions. Idle connections end too, so that extends the wait only once.
-        health.sightings.since_last_disconnect(self.since).min(self.since + wait).elapsed() >= wait
+        let start = health.sightings.since_last_disconnect(self.since).min(self.since + wait);
+        start.elapsed() >= wait
     }
 }
 
