@@ -40,8 +40,8 @@ impl Caller {
 
     /// Returns true if `id` is this caller's, or that of a caller from whose callback this call was made, at any depth.
     fn is_inside(&self, id: u64) -> bool {
-        let each = std::iter::successors(Some(self), |caller| caller.outer.as_deref());
-        each.into_iter().any(|caller| caller.id == id)
+        let mut callers = std::iter::successors(Some(self), |caller| caller.outer.as_deref());
+        callers.any(|caller| caller.id == id)
     }
 
     /// Returns the identity of the current thread.
@@ -93,7 +93,8 @@ struct ActiveCallback {
 impl RebalanceEvent {
     /// Returns the rebalance, or [`ErrorKind::Forked`](cursus_consumer::ErrorKind::Forked) in a forked child.
     pub fn rebalance(&self) -> Result<&Rebalance> {
-        self.0.get().map(|active| active.event.as_ref().expect("only `done` and `drop` take the event").rebalance())
+        let event = self.0.get()?.event.as_ref().expect("only `done` and `drop` take the event");
+        Ok(event.rebalance())
     }
 
     /// Returns true for a revocation whose partitions can no longer be committed.
@@ -110,8 +111,9 @@ impl RebalanceEvent {
 
     /// Marks the event as delivered. Call this even if the callback failed: a dropped event is delivered again.
     pub fn done(self) {
-        if let Ok(mut active) = self.0.into_inner() {
-            active.event.take().map(driver::RebalanceEvent::done);
+        let Ok(mut active) = self.0.into_inner() else { return };
+        if let Some(event) = active.event.take() {
+            event.done();
         }
     }
 }
@@ -150,6 +152,7 @@ impl CallbackDispatcher {
         if !self.0.listening.load(Ordering::Acquire) {
             return Dispatch::Ready(take());
         }
+
         // Hold the lock across the check and the dequeue, so that no callback can start between them.
         let mut active_caller = self.lock();
         match *active_caller {
@@ -168,10 +171,8 @@ impl CallbackDispatcher {
                 }
                 Some(event) => {
                     *active_caller = Some(caller.id);
-                    Dispatch::Callback(RebalanceEvent(ForkGuard::new(ActiveCallback {
-                        dispatcher: self.clone(),
-                        event: Some(event),
-                    })))
+                    let active = ActiveCallback { dispatcher: self.clone(), event: Some(event) };
+                    Dispatch::Callback(RebalanceEvent(ForkGuard::new(active)))
                 }
                 None => Dispatch::Ready(take()),
             },

@@ -124,9 +124,10 @@ impl Client {
 
     /// Formats the subscribed topics for display. In a forked child, returns the `topic` setting.
     pub fn topics(&self) -> String {
-        let topics = self
-            .consumer()
-            .map_or_else(|_| self.topic.iter().map(ToString::to_string).collect(), Consumer::subscription);
+        let topics = match self.consumer() {
+            Ok(consumer) => consumer.subscription(),
+            Err(_) => self.topic.iter().map(ToString::to_string).collect(),
+        };
         if topics.is_empty() { "nothing".to_owned() } else { topics.join(", ") }
     }
 
@@ -137,8 +138,12 @@ impl Client {
 
     /// Warns, once, if the settings have run options. Polls and loops call it, because they do not use those.
     pub(crate) fn warn_of_unused_run_options(&self) -> Result<()> {
-        let warns = &self.warns_of_run_options;
-        if warns.load(Ordering::Relaxed) && warns.swap(false, Ordering::Relaxed) {
+        // This runs for every poll, and a load is cheaper than a swap.
+        if !self.warns_of_run_options.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let is_first = self.warns_of_run_options.swap(false, Ordering::Relaxed);
+        if is_first {
             let names = self.consumer()?.settings().run_option_names().join(", ");
             tracing::warn!(
                 target: "cursus_consumer::handlers",
@@ -176,7 +181,8 @@ impl Client {
 
     /// Like [`open`](Self::open), but the error tells how to commit before a stop closes the consumer.
     fn open_for_commit(&self) -> Result<&Consumer> {
-        self.driver()?.check_open_for_commit().and(self.consumer())
+        self.driver()?.check_open_for_commit()?;
+        self.consumer()
     }
 
     /// Waits until the consumer's lifecycle state differs from `known`, and returns the new state. A short-lived state
@@ -186,10 +192,11 @@ impl Client {
         Ok(async move {
             loop {
                 let changed = driver.changed();
-                match driver.consumer().state() {
-                    state if state != known => return state,
-                    _ => changed.await,
+                let state = driver.consumer().state();
+                if state != known {
+                    return state;
                 }
+                changed.await;
             }
         })
     }
@@ -209,7 +216,10 @@ impl Client {
 
     /// Starts a graceful stop; see [`Consumer::stop`].
     pub fn stop(&self, timeout: Timeout) -> Result<()> {
-        guard(|| self.consumer().map(|consumer| consumer.stop(Some(timeout.or_forever()))))
+        guard(|| {
+            self.consumer()?.stop(Some(timeout.or_forever()));
+            Ok(())
+        })
     }
 
     /// Call this before [`close`](Self::close). If it returns true, follow [`Client::next_callback`] in between.
@@ -219,7 +229,8 @@ impl Client {
     /// the revocation of all partitions, so that the callback can still commit their offsets.
     pub fn revoke_before_close(&self, timeout: Timeout, may_wait: bool) -> Result<bool> {
         guard(|| {
-            let (driver, timeout) = (self.driver()?, Some(timeout.or_forever()));
+            let driver = self.driver()?;
+            let timeout = Some(timeout.or_forever());
             if may_wait && driver.is_run_stopping() {
                 driver.limit_stop(timeout);
                 return Ok(true);
@@ -231,7 +242,8 @@ impl Client {
     /// Checks that an iteration may start. Fails like [`open`](Self::open), except after `stop`: an iteration that is
     /// started after `stop` ends normally instead of failing.
     pub fn check_iterable(&self) -> Result<()> {
-        self.open().map(drop).or_else(|error| if self.driver()?.was_stopped() { Ok(()) } else { Err(error) })
+        let Err(error) = self.open() else { return Ok(()) };
+        if self.driver()?.was_stopped() { Ok(()) } else { Err(error) }
     }
 
     /// Returns true if the application closed the consumer, and false if it is open or a fatal error closed it.
@@ -251,7 +263,8 @@ impl Client {
     /// assignment too.
     pub fn listen_for_assignments(&self) -> Result<()> {
         self.listen()?;
-        self.driver().map(Driver::listen)
+        self.driver()?.listen();
+        Ok(())
     }
 
     /// Calls `handle_signals`, which runs the language's signal handlers, after [`Client::step`] has dequeued `item` (a
@@ -263,7 +276,9 @@ impl Client {
         UNDELIVERED.with(|undelivered| {
             let outer = undelivered.take().map(Box::new);
             undelivered.set(Some(UndeliveredEntry { client: self.id, item: S::into_undelivered(item), outer }));
+
             let result = handle_signals();
+
             let UndeliveredEntry { item, outer, .. } = undelivered.take().expect("nested calls restore the entry");
             if let Some(outer) = outer {
                 undelivered.set(Some(*outer));
@@ -295,8 +310,10 @@ impl Client {
             let consumer = self.open_for_commit()?;
             let undelivered = if matches!(target, CommitTarget::All) { self.undelivered() } else { Vec::new() };
             if !undelivered.is_empty() {
-                return Ok(Either::Left(self.driver()?.commit_async_except(&undelivered, timeout.limit())?));
+                let commit = self.driver()?.commit_async_except(&undelivered, timeout.limit())?;
+                return Ok(Either::Left(commit));
             }
+
             let offsets;
             let target = match target {
                 CommitTarget::All => Commit::All,
@@ -321,7 +338,13 @@ impl Client {
     /// Marks a record as processed.
     pub fn ack(&self, record: &Record) -> Result<()> {
         // `open` locks the delivery state, which most acknowledgements do not need.
-        guard(|| self.consumer()?.ack(record).or_else(|error| self.open_for_commit().and(Err(error))))
+        guard(|| {
+            let result = self.consumer()?.ack(record);
+            if result.is_err() {
+                self.open_for_commit()?;
+            }
+            result
+        })
     }
 
     /// Acknowledges every record of a batch.
@@ -332,12 +355,24 @@ impl Client {
     /// Marks a record as failed, so that it and all later records of its batch are delivered again.
     pub fn nack(&self, record: &Record) -> Result<()> {
         // The consumer must see a late call too, because it shows that a job is incomplete.
-        guard(|| self.consumer()?.nack(record).or_else(|error| self.open().and(Err(error))))
+        guard(|| {
+            let result = self.consumer()?.nack(record);
+            if result.is_err() {
+                self.open()?;
+            }
+            result
+        })
     }
 
     /// Marks every record of a batch as failed, so that the whole batch is delivered again.
     pub fn nack_batch(&self, batch: &Batch) -> Result<()> {
-        guard(|| self.consumer()?.nack_batch(batch).or_else(|error| self.open().and(Err(error))))
+        guard(|| {
+            let result = self.consumer()?.nack_batch(batch);
+            if result.is_err() {
+                self.open()?;
+            }
+            result
+        })
     }
 
     /// Returns the records of a batch that can still be committed, because their partitions have not been revoked.
@@ -379,7 +414,8 @@ impl Client {
         topic: &str,
         timeout: Timeout,
     ) -> Result<impl Future<Output = Result<Vec<TopicPartition>>> + Send + 'static + use<>> {
-        let (consumer, topic) = (self.open()?.clone(), Topic::new(topic)?);
+        let consumer = self.open()?.clone();
+        let topic = Topic::new(topic)?;
         Ok(async move { consumer.partitions_for(&topic, timeout.limit()).await })
     }
 
@@ -491,7 +527,10 @@ impl Client {
         consumer: &Consumer,
         partitions: Option<Vec<PartitionRef>>,
     ) -> Result<Vec<TopicPartition>> {
-        partitions.map_or_else(|| Ok(consumer.assignment()), |partitions| self.resolve_all(partitions))
+        match partitions {
+            Some(partitions) => self.resolve_all(partitions),
+            None => Ok(consumer.assignment()),
+        }
     }
 }
 

@@ -66,7 +66,10 @@ macro_rules! fields {
             name: stringify!($name),
             doc: $doc,
             getter: Getter::$kind(|details| details.$name),
-            setter: |details, bytes| FieldValue::parse(bytes).map(|value| details.$name = Some(value)),
+            setter: |details, bytes| {
+                details.$name = Some(FieldValue::parse(bytes)?);
+                Ok(())
+            },
         }),*]
     };
 }
@@ -115,8 +118,10 @@ pub fn with_details(
     }
     let mut details = RecordDetails::default();
     for (name, value) in fields {
-        let (name, value) = (name.as_ref(), value.as_ref());
-        (field(name, spelling)?.setter)(&mut details, value).map_err(|expected| {
+        let name = name.as_ref();
+        let value = value.as_ref();
+        let set = field(name, spelling)?.setter;
+        set(&mut details, value).map_err(|expected| {
             let message = format!("{name}={} is not accepted: it must be {expected}", value.escape_ascii());
             Error::new(ErrorKind::InvalidArgument, message)
         })?;

@@ -34,11 +34,8 @@ impl LogMessage {
     /// Returns true for the warnings that are shown even if the application has configured no logger: that no broker is
     /// usable, an unacknowledged record blocks commits, a handler is stuck, or a shutdown left work unfinished.
     pub fn is_shown_by_default(&self) -> bool {
-        self.level == "warn"
-            && matches!(
-                self.target,
-                "cursus_consumer::outage" | "cursus_consumer::stalled" | "cursus_consumer::handlers"
-            )
+        const TARGETS: [&str; 3] = ["cursus_consumer::outage", "cursus_consumer::stalled", "cursus_consumer::handlers"];
+        self.level == "warn" && TARGETS.contains(&self.target)
     }
 }
 
@@ -85,11 +82,13 @@ pub fn listen(level: &str, callback: impl Fn(LogMessage) + Send + Sync + 'static
         let message = format!("invalid log level {level:?}: use one of {}", names.join(", "));
         return Err(Error::new(ErrorKind::InvalidArgument, message));
     };
+
     static INSTALLED: Once = Once::new();
     INSTALLED.call_once(|| {
         // This fails if the process already has a subscriber, which then receives the events instead.
         let _ = tracing::subscriber::set_global_default(Registry::default().with(ForwardingLayer));
     });
+
     static NEXT_ID: AtomicU64 = AtomicU64::new(0);
     let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
     let listener = Listener { id, level: *level, callback: Arc::new(callback) };
@@ -158,18 +157,24 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for ForwardingLayer {
         event.record(&mut text);
         let Formatter { mut message, fields } = text;
         message.push_str(&fields);
+
         let scope = if IS_EXITING.get() { None } else { context.event_scope(event) };
         ThreadExit::watch();
-        for span in scope.into_iter().flatten() {
-            if let Some(SpanFields(fields)) = span.extensions().get() {
-                message.push_str(fields);
+        if let Some(scope) = scope {
+            for span in scope {
+                if let Some(SpanFields(fields)) = span.extensions().get() {
+                    message.push_str(fields);
+                }
             }
         }
-        let (level, target) = (event.metadata().level(), event.metadata().target());
+
+        let level = event.metadata().level();
+        let target = event.metadata().target();
         let name = LEVELS.iter().find(|(_, known)| known == level).map_or("debug", |(name, _)| name);
         let line = LogMessage { level: name, target, text: message };
-        let listeners = LISTENERS.load_full();
-        for listener in listeners.iter().flat_map(|all| all.iter()).filter(|listener| *level <= listener.level) {
+
+        let Some(listeners) = LISTENERS.load_full() else { return };
+        for listener in listeners.iter().filter(|listener| *level <= listener.level) {
             (listener.callback)(line.clone());
         }
     }

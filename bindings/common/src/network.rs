@@ -35,9 +35,13 @@ impl Network for SystemNetwork {
 async fn on_own_thread<T: Send + 'static>(lookup: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     let (sender, receiver) = oneshot::channel();
     let builder = thread::Builder::new().name("cursus-lookup".to_owned());
-    with_signals_blocked(|| builder.spawn(move || drop(sender.send(lookup())))).map_err(|error| {
-        io::Error::new(io::ErrorKind::WouldBlock, resource_exhausted("threads", &error).to_string())
-    })?;
+    let run = move || {
+        let _ = sender.send(lookup());
+    };
+    if let Err(error) = with_signals_blocked(|| builder.spawn(run)) {
+        let message = resource_exhausted("threads", &error).to_string();
+        return Err(io::Error::new(io::ErrorKind::WouldBlock, message));
+    }
     receiver.await.map_err(io::Error::other)?
 }
 

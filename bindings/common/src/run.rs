@@ -38,11 +38,13 @@ impl Runner {
     /// end the run, run a rebalance callback, or wait for a future. Cancellations are returned before the callback for
     /// lost partitions, because that callback may wait for the cancelled handlers.
     pub fn step(&self, caller: &Caller) -> Result<Step<RunEvent>> {
-        let (driver, run) = (self.client.driver()?, self.run.get()?);
+        let driver = self.client.driver()?;
+        let run = self.run.get()?;
         let changed = driver.changed();
         if let Some(job) = guard(|| Ok(run.next_cancellation()))? {
             return Ok(Step::Done(RunEvent::Cancel(job)));
         }
+
         // Check for rebalance callbacks before new jobs. Otherwise a thread that executes the jobs itself would always
         // find another job and never run a callback.
         let finished = match self.client.dispatcher().next(driver, caller, || ()) {
@@ -51,11 +53,15 @@ impl Runner {
             Dispatch::Wait(finished) => Some(finished),
             Dispatch::Ready(()) => None,
         };
+
         let event = guard(|| run.try_next());
         if matches!(event, Ok(Some(RunEvent::End)) | Err(_)) {
             self.has_ended.store(true, Relaxed);
         }
-        Ok(event?.map_or_else(|| Step::Wait(WaitFuture::either(changed, finished)), Step::Done))
+        Ok(match event? {
+            Some(event) => Step::Done(event),
+            None => Step::Wait(WaitFuture::either(changed, finished)),
+        })
     }
 
     /// Whether `step` has returned the run's result. Its other errors concern only their caller.
@@ -65,11 +71,15 @@ impl Runner {
 
     /// See [`Run::watch_event_loop`].
     pub fn watch_event_loop(&self) {
-        self.run.get().into_iter().for_each(Run::watch_event_loop);
+        if let Ok(run) = self.run.get() {
+            run.watch_event_loop();
+        }
     }
 
     /// Ends the run immediately; see [`Run::abort`]. Does nothing in a forked child.
     pub fn abort(&self) {
-        self.run.get().into_iter().for_each(Run::abort);
+        if let Ok(run) = self.run.get() {
+            run.abort();
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use std::{io, mem, thread};
+use std::{mem, thread};
 
 use arc_swap::ArcSwapOption;
 use cursus_consumer::{Environment, Result};
@@ -29,9 +29,12 @@ static SLOT: ArcSwapOption<ProcessRuntime> = ArcSwapOption::const_empty();
 pub fn handle() -> Result<Handle> {
     loop {
         let found = SLOT.load();
-        if let Some(slot) = found.as_ref().filter(|slot| slot.process == fork::process_id()) {
+        if let Some(slot) = found.as_ref()
+            && slot.process == fork::process_id()
+        {
             return Ok(slot.runtime.handle().clone());
         }
+
         let created = Arc::new(ProcessRuntime { process: fork::process_id(), runtime: with_signals_blocked(build)? });
         let before = SLOT.compare_and_swap(&found, Some(Arc::clone(&created)));
         let installed = match (before.as_ref(), found.as_ref()) {
@@ -74,16 +77,24 @@ fn build() -> Result<Runtime> {
 /// Checks that the worker threads can be spawned, because Tokio panics if they cannot.
 fn check_threads() -> Result<()> {
     let gate = Mutex::new(());
-    thread::scope(|threads| {
+    let outcome = thread::scope(|threads| {
         let closed = gate.lock();
         let wait = || drop(gate.lock());
         let spawned = [(); WORKERS].map(|()| thread::Builder::new().spawn_scoped(threads, wait));
         drop(closed);
+
         // Join them all here. The scope would park this thread instead, which aborts a forked child on macOS.
-        let joined = spawned.map(|thread| thread.map(|thread| drop(thread.join())));
-        joined.into_iter().collect::<io::Result<()>>()
-    })
-    .map_err(|error| resource_exhausted("threads", &error))
+        let mut outcome = Ok(());
+        for thread in spawned {
+            match thread {
+                Ok(thread) => drop(thread.join()),
+                Err(error) if outcome.is_ok() => outcome = Err(error),
+                Err(_) => {}
+            }
+        }
+        outcome
+    });
+    outcome.map_err(|error| resource_exhausted("threads", &error))
 }
 
 #[cfg(test)]

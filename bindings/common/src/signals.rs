@@ -30,7 +30,8 @@ mod unix {
     pub(super) fn block() -> sigset_t {
         // SAFETY: a signal set is plain data, and the pointers refer to local variables.
         unsafe {
-            let (mut blocked, mut previous) = (mem::zeroed(), mem::zeroed());
+            let mut blocked = mem::zeroed();
+            let mut previous = mem::zeroed();
             libc::sigfillset(&raw mut blocked);
             for signal in UNBLOCKED {
                 libc::sigdelset(&raw mut blocked, signal);

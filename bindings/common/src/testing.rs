@@ -122,8 +122,13 @@ pub fn set_option(options: &mut ClusterConfig, name: &str, value: u64) -> Result
         "cooperative_groups" => options.cooperative_groups = value == 1,
         "strict_cooperative_groups" => options.strict_cooperative_groups = value == 1,
         "min_in_sync_replicas" => options.min_in_sync_replicas = value.try_into().unwrap_or(usize::MAX),
-        _ if options.set_time(name, value) => {}
-        _ => return Err(invalid(format!("there is no option {name:?}: choose from {}", numeric_options().join(", ")))),
+        _ => {
+            let is_known = options.set_time(name, value);
+            if !is_known {
+                let names = numeric_options().join(", ");
+                return Err(invalid(format!("there is no option {name:?}: choose from {names}")));
+            }
+        }
     }
     Ok(())
 }
@@ -172,26 +177,38 @@ impl TestCluster {
         let count = cluster.end_offsets(topic).len().max(1);
         let mut round_robin = self.round_robin.lock().unwrap_or_else(PoisonError::into_inner);
         let counter = round_robin.entry(topic.to_owned()).or_default();
-        let mut batches: BTreeMap<u32, (Vec<usize>, Vec<NewRecord>)> = BTreeMap::new();
+
+        let mut batches: BTreeMap<u32, PartitionRecords> = BTreeMap::new();
         for (i, record) in records.into_iter().enumerate() {
-            let target = partition.unwrap_or_else(|| {
-                if !record.key.is_empty() {
-                    return partition_of(&record.key, count as u32);
+            let target = match partition {
+                Some(partition) => partition,
+                None if !record.key.is_empty() => partition_of(&record.key, count as u32),
+                None => {
+                    let turn = *counter;
+                    *counter += 1;
+                    (turn % count) as u32
                 }
-                *counter += 1;
-                ((*counter - 1) % count) as u32
-            });
+            };
             let batch = batches.entry(target).or_default();
-            batch.0.push(i);
-            batch.1.push(record);
+            batch.indices.push(i);
+            batch.records.push(record);
         }
+
         let mut ends = BTreeMap::new();
-        for (target, (indices, batch)) in batches {
-            let end = cluster.produce(topic, target, batch).map_err(|error| with_original_index(error, &indices))?;
+        for (target, PartitionRecords { indices, records }) in batches {
+            let end = cluster.produce(topic, target, records).map_err(|error| with_original_index(error, &indices))?;
             ends.insert(target, end);
         }
         Ok(ends)
     }
+}
+
+/// The records that one call of `produce` writes to one partition.
+#[derive(Default)]
+struct PartitionRecords {
+    /// Each record's position in the caller's list.
+    indices: Vec<usize>,
+    records: Vec<NewRecord>,
 }
 
 /// Converts a transaction's offsets to a map by partition number. All must belong to the group's topic.

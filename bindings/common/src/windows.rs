@@ -16,7 +16,8 @@ pub struct Event(OwnedHandle);
 impl Event {
     /// Creates an event that is not signalled.
     pub fn new() -> io::Result<Self> {
-        let (is_manual, is_signalled) = (1, 0);
+        let is_manual = 1;
+        let is_signalled = 0;
         // SAFETY: the attributes and the name may be null. The result is null, or a handle that nothing else owns.
         let handle =
             unsafe { HandleOrNull::from_raw_handle(CreateEventW(ptr::null(), is_manual, is_signalled, ptr::null())) };

@@ -29,12 +29,16 @@ pub fn block_for<F: Future + ?Sized>(mut future: Pin<&mut F>, time: Duration) ->
     let parker = Arc::new(Parker::new());
     let waker = Waker::from(Arc::clone(&parker));
     let mut context = Context::from_waker(&waker);
+
     let started = Instant::now();
     loop {
         if let Poll::Ready(output) = future.as_mut().poll(&mut context) {
             return Some(output);
         }
-        let remaining = time.checked_sub(started.elapsed()).filter(|remaining| !remaining.is_zero())?;
+        let remaining = time.saturating_sub(started.elapsed());
+        if remaining.is_zero() {
+            return None;
+        }
         // A spurious wakeup only polls the future once more.
         if !parker.sleep(remaining) {
             return None;

@@ -62,8 +62,10 @@ impl<T: Send + 'static> FdFuture<T> {
 
     /// Takes the result. Returns [`ErrorKind::InvalidState`] before completion and on a second call.
     pub fn result(&self) -> Result<T> {
-        let early = || Err(Error::new(ErrorKind::InvalidState, "the result is not ready or was already taken"));
-        self.result.lock().unwrap_or_else(PoisonError::into_inner).take().unwrap_or_else(early)
+        match self.result.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            Some(result) => result,
+            None => Err(Error::new(ErrorKind::InvalidState, "the result is not ready or was already taken")),
+        }
     }
 }
 

@@ -55,7 +55,8 @@ impl Poller {
     /// Starts a poll for at most `max_records` records.
     pub fn poll(client: &Arc<Client>, max_records: Option<usize>, timeout: Timeout) -> Self {
         let caller = Caller::new();
-        Self::new(client, caller.clone(), Operation::Poll(Some(PollState::poll(caller, max_records, timeout))))
+        let state = PollState::poll(caller.clone(), max_records, timeout);
+        Self::new(client, caller, Operation::Poll(Some(state)))
     }
 
     /// Starts an iteration over records.
@@ -70,7 +71,8 @@ impl Poller {
 
     /// Starts an iteration over batches that are collected by size or time.
     pub fn batches_of(client: &Arc<Client>, batching: Batching) -> Self {
-        Self::new(client, Caller::new(), Operation::NextBatch(Arc::new(IteratorState::batching(batching)), None))
+        let iteration = Arc::new(IteratorState::batching(batching));
+        Self::new(client, Caller::new(), Operation::NextBatch(iteration, None))
     }
 
     /// Returns a lease: the iteration's next buffered records, which the binding can take one by one without calling

@@ -76,6 +76,11 @@ impl WaitFuture {
         }))
     }
 
+    /// Waits until another caller's rebalance callback ends.
+    fn callback_finished(finished: Pin<Box<OwnedNotified>>) -> Self {
+        Self(ForkGuard::new(WaitFor::CallbackFinished(finished)))
+    }
+
     /// Waits until this future resolves or the deadline passes.
     pub async fn until(self, deadline: Deadline) {
         match deadline.remaining() {
@@ -154,10 +159,12 @@ impl Client {
         let driver = self.driver()?;
         self.warn_of_unused_run_options()?;
         let PollState { source, caller, deadline, changed, ran_callback } = state;
+
         // If the consumer is still running, the last callback did not close it.
         if *ran_callback && self.open().is_ok() && !driver.was_stopped() {
             *ran_callback = false;
         }
+
         loop {
             // Once the consumer is closed, the caller of `close` runs the remaining callbacks.
             let mut has_skipped = false;
@@ -165,8 +172,10 @@ impl Client {
                 has_skipped = !*ran_callback && matches!(self.was_closed(), Ok(true));
                 has_skipped
             };
+
             // Records are usually available, so try to dequeue before preparing a wait.
-            match self.dispatcher().next_unless(driver, caller, skips_callbacks, || guard(|| source.try_next(driver))) {
+            let dequeue = || guard(|| source.try_next(driver));
+            match self.dispatcher().next_unless(driver, caller, skips_callbacks, dequeue) {
                 Dispatch::Ready(found) if has_skipped => return Ok(Step::Done(found?.unwrap_or_default())),
                 Dispatch::Ready(found) => match (found?, changed.take()) {
                     (Some(item), _) => return Ok(Step::Done(item)),
@@ -187,7 +196,7 @@ impl Client {
                     if deadline.has_passed() {
                         return Ok(Step::Done(S::Item::default()));
                     }
-                    return Ok(Step::Wait(WaitFuture(ForkGuard::new(WaitFor::CallbackFinished(finished)))));
+                    return Ok(Step::Wait(WaitFuture::callback_finished(finished)));
                 }
                 Dispatch::Reentrant => return Err(reentrancy_error(S::NAME)),
             }
@@ -217,14 +226,14 @@ impl Client {
         let awaits_stop = follows_stop && driver.is_run_stopping();
         if follows_stop && !awaits_stop {
             // The run may have failed before the stop reached its revocation, so revoke as a close without a stop does.
-            guard(|| Ok(driver.revoke_before_close(Some(deadline.slice(Duration::MAX)))))?;
+            let remaining = deadline.slice(Duration::MAX);
+            guard(|| Ok(driver.revoke_before_close(Some(remaining))))?;
         }
+
         Ok(match self.dispatcher().next(driver, caller, || ()) {
             Dispatch::Ready(()) if awaits_stop => Step::Wait(WaitFuture::either(changed, None)),
             Dispatch::Callback(event) => Step::Callback(event),
-            Dispatch::Wait(finished) if !deadline.has_passed() => {
-                Step::Wait(WaitFuture(ForkGuard::new(WaitFor::CallbackFinished(finished))))
-            }
+            Dispatch::Wait(finished) if !deadline.has_passed() => Step::Wait(WaitFuture::callback_finished(finished)),
             Dispatch::Ready(()) | Dispatch::Wait(_) | Dispatch::Reentrant => Step::Done(()),
         })
     }

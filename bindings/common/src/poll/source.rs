@@ -64,10 +64,14 @@ impl PollSource for PollCall {
     const NAME: &'static str = "poll";
 
     fn try_next(&mut self, driver: &Driver) -> Result<Option<Batch>> {
-        match &self.open {
-            Some(open) => open.get()?.try_next(),
-            None => self.open.insert(ForkGuard::new(driver.begin_poll(self.max_records)?)).get()?.try_next(),
-        }
+        let open = match &self.open {
+            Some(open) => open,
+            None => {
+                let poll = driver.begin_poll(self.max_records)?;
+                self.open.insert(ForkGuard::new(poll))
+            }
+        };
+        open.get()?.try_next()
     }
 
     fn before_callback(&mut self, _: &Driver) {
@@ -110,7 +114,9 @@ impl<I: Deref<Target = IteratorState>> PollSource for NextRecord<I> {
     }
 
     fn requeue(driver: &Driver, record: &Option<Record>) {
-        record.iter().for_each(|record| driver.requeue_record(record));
+        if let Some(record) = record {
+            driver.requeue_record(record);
+        }
     }
 
     fn into_undelivered(record: Option<Record>) -> Undelivered {
@@ -141,7 +147,9 @@ impl<I: Deref<Target = IteratorState>> PollSource for NextBatch<I> {
     }
 
     fn requeue(driver: &Driver, batch: &Option<Batch>) {
-        batch.iter().for_each(|batch| driver.requeue(batch));
+        if let Some(batch) = batch {
+            driver.requeue(batch);
+        }
     }
 
     fn into_undelivered(batch: Option<Batch>) -> Undelivered {
