@@ -29,7 +29,8 @@ impl Admin {
     #[new]
     fn new(py: Python<'_>, settings: &Bound<'_, PyDict>, timeout_ms: u64) -> PyResult<Self> {
         let settings = crate::convert::settings::settings(py, Some(settings))?;
-        enter(py, || Ok(Self(admin::Admin::new(settings, environment()?, Duration::from_millis(timeout_ms)))))
+        let timeout = Duration::from_millis(timeout_ms);
+        enter(py, || Ok(Self(admin::Admin::new(settings, environment()?, timeout))))
     }
 
     /// Return the configured group's name after applying `group_template`, or an empty string without a group.
@@ -70,7 +71,8 @@ impl Admin {
 
     /// Return an existing group's members, and its lag in one topic.
     fn describe_group<'py>(&self, py: Python<'py>, group: &str, topic: &str) -> PyResult<Bound<'py, PyAny>> {
-        crate::convert::group::description(py, &wait(py, self.0.describe_group(group, topic))?)
+        let description = wait(py, self.0.describe_group(group, topic))?;
+        crate::convert::group::description(py, &description)
     }
 
     /// Return an existing group's committed offsets in partition order.
@@ -92,8 +94,11 @@ impl Admin {
     ///
     /// `target` is the address, group or topic that the step checked.
     fn check(&self, py: Python<'_>, topic: Option<&str>) -> PyResult<Vec<CheckRow>> {
-        let rows = wait(py, self.0.check(topic))?.into_iter().map(|result| {
-            (result.outcome.is_ok(), result.step, result.target, result.outcome.unwrap_or_else(|reason| reason))
+        let results = wait(py, self.0.check(topic))?;
+        let rows = results.into_iter().map(|result| {
+            let succeeded = result.outcome.is_ok();
+            let (Ok(description) | Err(description)) = result.outcome;
+            (succeeded, result.step, result.target, description)
         });
         Ok(rows.collect())
     }

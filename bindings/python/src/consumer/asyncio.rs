@@ -103,7 +103,11 @@ impl AsyncCalls {
         // the event loop before `on_revoked` starts. If the task were cancelled during that yield, the callback would
         // be skipped.
         self.0.time_slice.reset();
-        Ok(is_revoking.then(|| Poller::new(&self.0, CommonPoller::closing(&self.0.client, timeout.0.deadline()))))
+        if !is_revoking {
+            return Ok(None);
+        }
+        let poller = CommonPoller::closing(&self.0.client, timeout.0.deadline());
+        Ok(Some(Poller::new(&self.0, poller)))
     }
 
     /// Start closing the consumer, and return an `AsyncResult` and a `Poller`.
@@ -112,12 +116,14 @@ impl AsyncCalls {
     #[pyo3(signature = (timeout=CLOSE), text_signature = "($self, timeout=10.0)")]
     fn close(&self, py: Python<'_>, timeout: Seconds) -> PyResult<(AsyncResult, Poller)> {
         let poller = CommonPoller::closing(&self.0.client, timeout.0.deadline());
-        Ok((AsyncResult::spawn(py, || self.0.close(timeout.0), to_none)?, Poller::new(&self.0, poller)))
+        let closed = AsyncResult::spawn(py, || self.0.close(timeout.0), to_none)?;
+        Ok((closed, Poller::new(&self.0, poller)))
     }
 
     #[pyo3(signature = (timeout, max_records))]
     fn poll(&self, timeout: Seconds, max_records: Option<MaxRecords>) -> Poller {
-        Poller::new(&self.0, CommonPoller::poll(&self.0.client, max_records.map(|limit| limit.0), timeout.0))
+        let max_records = max_records.map(|limit| limit.0);
+        Poller::new(&self.0, CommonPoller::poll(&self.0.client, max_records, timeout.0))
     }
 
     fn records(&self, py: Python<'_>) -> PyResult<Poller> {
@@ -131,6 +137,7 @@ impl AsyncCalls {
 
     fn batches(&self, py: Python<'_>, max_records: Option<MaxRecords>, max_wait: Seconds) -> PyResult<Poller> {
         self.0.client.check_iterable().or_raise(py)?;
-        Ok(Poller::new(&self.0, CommonPoller::batches_of(&self.0.client, self.0.batching(py, max_records, max_wait)?)))
+        let batching = self.0.batching(py, max_records, max_wait)?;
+        Ok(Poller::new(&self.0, CommonPoller::batches_of(&self.0.client, batching)))
     }
 }

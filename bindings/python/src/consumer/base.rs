@@ -23,7 +23,7 @@ use crate::interop::interpreter::{call_python, type_name};
 use crate::interop::logging;
 use crate::interop::runtime::{enter, is_finalizing};
 use crate::records::{Batch, DeserializersRef};
-use crate::state::{Callback, Shared};
+use crate::state::{Callback, Shared, TimeSlice};
 
 /// The non-blocking methods of `Consumer` and `AsyncConsumer`. Instantiate one of those instead.
 #[pyclass(frozen, weakref, subclass, generic, module = "cursus_consumer")]
@@ -109,11 +109,18 @@ impl BaseConsumer {
         logging::start(py)?;
         // Import this now, because the process may have no descriptor left when a callback returns.
         py.import("cursus_consumer._callbacks")?;
+
         let client = Arc::new(Client::new(self::settings(py, settings)?).or_raise(py)?);
         let handler_timeout = handler_timeout(settings)?;
-        let (on_assigned, on_revoked, on_lost, time_slice) = Default::default();
-        let shared =
-            Arc::new(Shared { client, on_assigned, on_revoked, on_lost, deserializers, time_slice, handler_timeout });
+        let shared = Arc::new(Shared {
+            client,
+            on_assigned: Callback::default(),
+            on_revoked: Callback::default(),
+            on_lost: Callback::default(),
+            deserializers,
+            time_slice: TimeSlice::default(),
+            handler_timeout,
+        });
         Ok(Self { shared, entered: AtomicBool::new(false) })
     }
 
@@ -341,19 +348,22 @@ impl BaseConsumer {
     /// Return a snapshot of the consumer's statistics. Also available after close.
     fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let consumer = self.client().consumer().or_raise(py)?;
-        statistics::statistics(py, &enter(py, || Ok(consumer.statistics()))?)
+        let snapshot = enter(py, || Ok(consumer.statistics()))?;
+        statistics::statistics(py, &snapshot)
     }
 
     /// Return the consumer's liveness and readiness. Sends no request, and is also available after close.
     fn health<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let consumer = self.client().consumer().or_raise(py)?;
-        monitoring::health(py, enter(py, || Ok(consumer.health()))?)
+        let report = enter(py, || Ok(consumer.health()))?;
+        monitoring::health(py, report)
     }
 
     /// Return the statistics and health as labelled metrics, for exporters. Also available after close.
     fn metrics<'py>(&self, py: Python<'py>) -> PyResult<Vec<Bound<'py, PyAny>>> {
         let consumer = self.client().consumer().or_raise(py)?;
-        monitoring::metrics(py, enter(py, || Ok(consumer.metrics()))?)
+        let families = enter(py, || Ok(consumer.metrics()))?;
+        monitoring::metrics(py, families)
     }
 
     /// Enter a `with` block, and start joining the group if there is a subscription.
@@ -361,12 +371,14 @@ impl BaseConsumer {
     pub(crate) fn enter(&self, py: Python<'_>) -> PyResult<()> {
         let consumer = self.client().open().or_raise(py)?;
         enter(py, || {
-            if self.entered.swap(true, Ordering::Relaxed) {
+            let was_entered = self.entered.swap(true, Ordering::Relaxed);
+            if was_entered {
                 return Err(Error::new(
                     ErrorKind::InvalidState,
                     "the consumer is already in a `with` block: use only one, because leaving it closes the consumer",
                 ));
             }
+
             // Start only if there is both a group and a subscription. Otherwise the application may still call
             // `subscribe` or `assign` inside the block.
             let is_subscribed = self.client().group().is_some() && !consumer.subscription().is_empty();

@@ -51,29 +51,42 @@ fn client<'a>(consumer: &'a Bound<'_, Consumer>) -> &'a Client {
     &shared(consumer).client
 }
 
-/// Blocks until an engine call completes. The engine enforces the timeout, so that its error can name the cause.
-fn block_on<T: Send>(py: Python<'_>, call: impl Future<Output = Result<T>> + Send) -> PyResult<T> {
+/// Blocks until an engine call completes, or raises the error that kept it from starting. The engine enforces the
+/// timeout, so that its error can name the cause.
+fn block_on<T: Send>(py: Python<'_>, call: Result<impl Future<Output = Result<T>> + Send>) -> PyResult<T> {
+    let call = call.or_raise(py)?;
     wait_forever(py, call)?.or_raise(py)
 }
 
+/// The application's code for a run: its handler, its failure callback and the exception types that it classifies.
+#[derive(Clone, Copy)]
+struct RunCallbacks<'a, 'py> {
+    handler: &'a Bound<'py, PyAny>,
+    on_failure: Option<&'a Bound<'py, PyAny>>,
+    unavailable_on: Option<&'a Bound<'py, PyAny>>,
+    permanent_on: Option<&'a Bound<'py, PyAny>>,
+}
+
 /// Implements `run` and `run_batches` with the Python package's `ThreadRun`, which calls the handler on its
-/// threads. Blocks until the run ends.
+/// threads. Blocks until the run ends. `batching` is the tuple `(max_records, max_wait)` that `ThreadRun` takes.
 fn run_on_threads<'py>(
     consumer: &Bound<'py, Consumer>,
-    handler: &Bound<'py, PyAny>,
-    on_failure: Option<&Bound<'py, PyAny>>,
-    [unavailable_on, permanent_on]: [Option<&Bound<'py, PyAny>>; 2],
+    callbacks: RunCallbacks<'_, 'py>,
     batching: Option<(Option<usize>, Option<f64>)>,
     options: Option<Bound<'py, PyDict>>,
 ) -> PyResult<()> {
     let py = consumer.py();
+    let RunCallbacks { handler, on_failure, unavailable_on, permanent_on } = callbacks;
     let options = options.unwrap_or_else(|| PyDict::new(py));
     let arguments =
         (consumer, handler, on_failure, unavailable_on, permanent_on, batching, options).into_pyobject(py)?;
+
     let run = call_python(|| {
-        py.import("cursus_consumer._handlers.threads")?.getattr("ThreadRun")?.call1(&arguments)?.getattr("run")
+        let class = py.import("cursus_consumer._handlers.threads")?.getattr("ThreadRun")?;
+        class.call1(&arguments)?.getattr("run")
     })?;
-    call_python(|| run.call0()).map(drop)
+    call_python(|| run.call0())?;
+    Ok(())
 }
 
 #[pymethods]
@@ -98,7 +111,7 @@ impl Consumer {
     /// in the background, and you can call `start` again.
     #[pyo3(signature = (timeout=Seconds::NEVER), text_signature = "($self, timeout=None)")]
     fn start(slf: &Bound<'_, Self>, timeout: Seconds) -> PyResult<()> {
-        block_on(slf.py(), client(slf).start(timeout.0).or_raise(slf.py())?)
+        block_on(slf.py(), client(slf).start(timeout.0))
     }
 
     /// Wait for records from the assigned partitions and return them as a batch.
@@ -118,7 +131,8 @@ impl Consumer {
     fn poll(slf: &Bound<'_, Self>, timeout: Seconds, max_records: Option<MaxRecords>) -> PyResult<Batch> {
         let shared = shared(slf);
         let poll = PollState::poll(Caller::this_thread(), max_records.map(|limit| limit.0), timeout.0);
-        Ok(shared.batch(slf.py(), shared.poll(slf, poll)?))
+        let batch = shared.poll(slf, poll)?;
+        Ok(shared.batch(slf.py(), batch))
     }
 
     /// Commit a batch, a list of records, a record and its predecessors, offsets, or all polled records.
@@ -137,7 +151,8 @@ impl Consumer {
         text_signature = "($self, what=..., timeout=None)"
     )]
     fn commit(slf: &Bound<'_, Self>, what: CommitArg<'_>, timeout: Seconds) -> PyResult<()> {
-        enter(slf.py(), || what.begin(client(slf), timeout))?.result(slf.py(), Seconds::NEVER)
+        let commit = enter(slf.py(), || what.begin(client(slf), timeout))?;
+        commit.result(slf.py(), Seconds::NEVER)
     }
 
     /// Fetch the earliest retained offset of the given partitions, or of all assigned ones.
@@ -153,7 +168,8 @@ impl Consumer {
         timeout: Seconds,
     ) -> PyResult<Bound<'py, PyDict>> {
         let partitions = partitions.map(|partitions| partitions.0);
-        offset_dict(slf.py(), block_on(slf.py(), client(slf).begin_offsets(partitions, timeout.0).or_raise(slf.py())?)?)
+        let offsets = block_on(slf.py(), client(slf).begin_offsets(partitions, timeout.0))?;
+        offset_dict(slf.py(), offsets)
     }
 
     /// Fetch the end offset (the last offset plus one) of the given partitions, or of all assigned ones.
@@ -170,7 +186,8 @@ impl Consumer {
         timeout: Seconds,
     ) -> PyResult<Bound<'py, PyDict>> {
         let partitions = partitions.map(|partitions| partitions.0);
-        offset_dict(slf.py(), block_on(slf.py(), client(slf).end_offsets(partitions, timeout.0).or_raise(slf.py())?)?)
+        let offsets = block_on(slf.py(), client(slf).end_offsets(partitions, timeout.0))?;
+        offset_dict(slf.py(), offsets)
     }
 
     /// Seek the given partitions, or all assigned ones, to their earliest retained record.
@@ -182,7 +199,7 @@ impl Consumer {
     )]
     fn seek_to_beginning(slf: &Bound<'_, Self>, partitions: Option<PartitionsArg>, timeout: Seconds) -> PyResult<()> {
         let partitions = partitions.map(|partitions| partitions.0);
-        block_on(slf.py(), client(slf).seek_to_beginning(partitions, timeout.0).or_raise(slf.py())?)
+        block_on(slf.py(), client(slf).seek_to_beginning(partitions, timeout.0))
     }
 
     /// Seek the given partitions, or all assigned ones, to their end, so that only new records are delivered.
@@ -194,14 +211,15 @@ impl Consumer {
     )]
     fn seek_to_end(slf: &Bound<'_, Self>, partitions: Option<PartitionsArg>, timeout: Seconds) -> PyResult<()> {
         let partitions = partitions.map(|partitions| partitions.0);
-        block_on(slf.py(), client(slf).seek_to_end(partitions, timeout.0).or_raise(slf.py())?)
+        block_on(slf.py(), client(slf).seek_to_end(partitions, timeout.0))
     }
 
     /// List the partitions of any topic. Raises `BrokerResponseError` if the topic does not exist.
     #[pyo3(signature = (topic, timeout=Seconds::NEVER), text_signature = "($self, topic, timeout=None)")]
     fn partitions_for<'py>(slf: &Bound<'py, Self>, topic: &str, timeout: Seconds) -> PyResult<Bound<'py, PyList>> {
         let py = slf.py();
-        TopicPartition::list(py, &block_on(py, client(slf).partitions_for(topic, timeout.0).or_raise(py)?)?)
+        let partitions = block_on(py, client(slf).partitions_for(topic, timeout.0))?;
+        TopicPartition::list(py, &partitions)
     }
 
     /// Fetch the lag of each assigned partition: the number of offsets between its position and the log end.
@@ -210,7 +228,8 @@ impl Consumer {
     /// the number of offsets by which the log must grow before a record is delivered.
     #[pyo3(signature = (timeout=Seconds::NEVER), text_signature = "($self, timeout=None)")]
     fn lag<'py>(slf: &Bound<'py, Self>, timeout: Seconds) -> PyResult<Bound<'py, PyDict>> {
-        offset_dict(slf.py(), block_on(slf.py(), client(slf).lag(timeout.0).or_raise(slf.py())?)?)
+        let lag = block_on(slf.py(), client(slf).lag(timeout.0))?;
+        offset_dict(slf.py(), lag)
     }
 
     /// Fetch the group's members, their assignments, and the committed offset and lag of each partition.
@@ -218,13 +237,14 @@ impl Consumer {
     /// Raises `InvalidStateError` without a group.
     #[pyo3(signature = (timeout=Seconds::NEVER), text_signature = "($self, timeout=None)")]
     fn describe_group<'py>(slf: &Bound<'py, Self>, timeout: Seconds) -> PyResult<Bound<'py, PyAny>> {
-        group::description(slf.py(), &block_on(slf.py(), client(slf).describe_group(timeout.0).or_raise(slf.py())?)?)
+        let description = block_on(slf.py(), client(slf).describe_group(timeout.0))?;
+        group::description(slf.py(), &description)
     }
 
     /// Fetch the group's committed offset for a partition, or None if there is none.
     #[pyo3(signature = (partition, timeout=Seconds::NEVER), text_signature = "($self, partition, timeout=None)")]
     fn committed(slf: &Bound<'_, Self>, partition: PartitionArg, timeout: Seconds) -> PyResult<Option<u64>> {
-        block_on(slf.py(), client(slf).committed(partition.0, timeout.0).or_raise(slf.py())?)
+        block_on(slf.py(), client(slf).committed(partition.0, timeout.0))
     }
 
     /// Flush pending commits, commit processed records, leave the group and stop all background work.
@@ -238,17 +258,25 @@ impl Consumer {
     /// so first, and the callback can still commit. If `close` is interrupted, closing continues in the background.
     #[pyo3(signature = (timeout=CLOSE), text_signature = "($self, timeout=10.0)")]
     fn close(slf: &Bound<'_, Self>, timeout: Seconds) -> PyResult<()> {
-        let (py, shared) = (slf.py(), shared(slf));
+        let py = slf.py();
+        let shared = shared(slf);
         let deadline = timeout.0.deadline();
+
         let is_revoking = shared.revoke_before_close(py, timeout.0)?;
         let revoked = if is_revoking { shared.drain_callbacks(slf, deadline) } else { Ok(()) };
+
         // The engine enforces the timeout, and keeps closing after an interrupt.
-        let closed = shared.close(deadline.remaining().map_or(Timeout::NEVER, Timeout::from_duration)).or_raise(py)?;
-        if revoked.as_ref().is_err_and(|error| !error.is_instance_of::<PyException>(py)) {
+        let remaining = deadline.remaining().map_or(Timeout::NEVER, Timeout::from_duration);
+        let closed = shared.close(remaining).or_raise(py)?;
+        let is_interrupted = revoked.as_ref().is_err_and(|error| !error.is_instance_of::<PyException>(py));
+        if is_interrupted {
             return revoked;
         }
-        block_on(py, closed)?;
-        revoked.and(shared.drain_callbacks(slf, deadline))
+        wait_forever(py, closed)?.or_raise(py)?;
+
+        // The remaining callbacks run even if the revocation callback has raised, but its exception comes first.
+        let drained = shared.drain_callbacks(slf, deadline);
+        revoked.and(drained)
     }
 
     /// Call `handler(record)` for each record on a pool of threads, until the consumer is stopped or closed.
@@ -279,7 +307,8 @@ impl Consumer {
         permanent_on: Option<&Bound<'py, PyAny>>,
         options: Option<Bound<'py, PyDict>>,
     ) -> PyResult<()> {
-        run_on_threads(slf, handler, on_failure, [unavailable_on, permanent_on], None, options)
+        let callbacks = RunCallbacks { handler, on_failure, unavailable_on, permanent_on };
+        run_on_threads(slf, callbacks, None, options)
     }
 
     /// Like `run`, but call `handler(batch)` and `on_failure(batch, cause)`. A batch succeeds or fails as a whole.
@@ -300,8 +329,10 @@ impl Consumer {
         permanent_on: Option<&Bound<'py, PyAny>>,
         options: Option<Bound<'py, PyDict>>,
     ) -> PyResult<()> {
-        let batching = (max_records.map(|limit| limit.0), max_wait.0.limit().map(|wait| wait.as_secs_f64()));
-        run_on_threads(slf, handler, on_failure, [unavailable_on, permanent_on], Some(batching), options)
+        let max_records = max_records.map(|limit| limit.0);
+        let max_wait = max_wait.0.limit().map(|wait| wait.as_secs_f64());
+        let callbacks = RunCallbacks { handler, on_failure, unavailable_on, permanent_on };
+        run_on_threads(slf, callbacks, Some((max_records, max_wait)), options)
     }
 
     /// Iterate over batches until the consumer is closed, continuing across rebalances.

@@ -40,13 +40,13 @@ impl<'py> RecordsArg<'py> {
         if is_text || call_python(|| value.cast::<PyMapping>().is_ok() || value.len().is_err()) {
             return Ok(None);
         }
+
         let items = call_python(|| value.try_iter()?.collect::<PyResult<Vec<_>>>())?;
         let records: Option<Vec<_>> =
             items.iter().map(|item| Some(item.cast::<Record>().ok()?.get().record())).collect();
-        records
-            .map(|records| cursus_consumer::Batch::from_records(records.iter().map(AsRef::as_ref)).map(Self::Many))
-            .transpose()
-            .or_raise(value.py())
+        let Some(records) = records else { return Ok(None) };
+        let batch = cursus_consumer::Batch::from_records(records.iter().map(AsRef::as_ref));
+        Ok(Some(Self::Many(batch.or_raise(value.py())?)))
     }
 }
 
@@ -119,7 +119,9 @@ impl Outcome {
 
 impl Drop for Outcome {
     fn drop(&mut self) {
-        if let (false, Ok(Err(error))) = (*self.retrieved.get_mut(), self.result.get()) {
+        if !*self.retrieved.get_mut()
+            && let Ok(Err(error)) = self.result.get()
+        {
             tracing::warn!(target: "cursus_consumer::group", "a commit failed and its result was never retrieved: {error}");
         }
     }
@@ -137,13 +139,17 @@ pub(crate) struct PendingCommit {
 
 impl PendingCommit {
     fn spawn(commit: impl Future<Output = Result<()>> + Send + 'static, poll_timer: PollTimer) -> Result<Self> {
-        let outcome = async { Ok(Arc::new(Outcome { result: ForkGuard::new(commit.await), retrieved: false.into() })) };
+        let outcome = async {
+            let result = ForkGuard::new(commit.await);
+            Ok(Arc::new(Outcome { result, retrieved: AtomicBool::new(false) }))
+        };
         Ok(Self { outcome: ForkGuard::new(SharedFuture::spawn(outcome)?), poll_timer })
     }
 
     /// Waits for the outcome, with the poll-interval timer paused.
     fn completion(&self) -> Result<impl Future<Output = Result<Arc<Outcome>>> + Send + use<>> {
-        let (done, pause) = (self.outcome.get()?.done(), ForkGuard::new(self.poll_timer.pause()));
+        let done = self.outcome.get()?.done();
+        let pause = ForkGuard::new(self.poll_timer.pause());
         Ok(async move {
             let _pause = pause;
             done.await
@@ -156,7 +162,10 @@ impl PendingCommit {
         begin: impl FnOnce() -> Result<P>,
     ) -> PyResult<AsyncResult> {
         let done = || begin()?.borrow().completion();
-        AsyncResult::spawn(py, done, |py, outcome| outcome.retrieve().map(|()| py.None()).or_raise(py))
+        AsyncResult::spawn(py, done, |py, outcome| {
+            outcome.retrieve().or_raise(py)?;
+            Ok(py.None())
+        })
     }
 }
 
@@ -173,7 +182,8 @@ impl PendingCommit {
     /// from several threads.
     #[pyo3(signature = (timeout=Seconds::NEVER), text_signature = "($self, timeout=None)")]
     pub(crate) fn result(&self, py: Python<'_>, timeout: Seconds) -> PyResult<()> {
-        match wait(py, self.completion().or_raise(py)?, timeout.0.deadline())? {
+        let completion = self.completion().or_raise(py)?;
+        match wait(py, completion, timeout.0.deadline())? {
             Some(outcome) => outcome.and_then(|outcome| outcome.retrieve()).or_raise(py),
             None => {
                 let message = "the wait timed out, and the commit is still in progress: call result() again";
@@ -185,17 +195,17 @@ impl PendingCommit {
     /// Await the commit. This is the asyncio form of `result`.
     fn __await__<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let awaited = Self::awaitable(py, || Ok(self))?;
-        call_python(|| py.import("cursus_consumer._asyncio")?.getattr("await_result")?.call1((awaited,)))?
-            .call_method0("__await__")
+        let coroutine =
+            call_python(|| py.import("cursus_consumer._asyncio")?.getattr("await_result")?.call1((awaited,)))?;
+        coroutine.call_method0("__await__")
     }
 
     fn __repr__(&self) -> String {
-        let result = self.outcome.get().map(|pending| pending.result().map(|outcome| outcome?.result.get()?.clone()));
-        match result {
-            Err(_) => "<PendingCommit of another process>".to_owned(),
-            Ok(None) => "<PendingCommit, in progress>".to_owned(),
-            Ok(Some(Ok(()))) => "<PendingCommit, done>".to_owned(),
-            Ok(Some(Err(error))) => format!("<PendingCommit, failed with {}>", error.kind().row().name),
+        let Ok(pending) = self.outcome.get() else { return "<PendingCommit of another process>".to_owned() };
+        let Some(outcome) = pending.result() else { return "<PendingCommit, in progress>".to_owned() };
+        match outcome.and_then(|outcome| outcome.result.get()?.clone()) {
+            Ok(()) => "<PendingCommit, done>".to_owned(),
+            Err(error) => format!("<PendingCommit, failed with {}>", error.kind().row().name),
         }
     }
 }

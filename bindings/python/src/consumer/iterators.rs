@@ -33,8 +33,10 @@ impl Records {
         // Free the previous fetch response before a possibly long wait.
         self.lease.with(py, Option::take);
         self.pool.clear(py);
+
         let next = PollState::record(Caller::this_thread(), &self.iteration);
         let Some(record) = self.shared.poll(self.consumer.bind(py), next)? else { return Ok(None) };
+
         if let Some(lease) = self.shared.client.driver().or_raise(py)?.lease(&self.iteration) {
             let lease = LoopLease::new(py, lease)?;
             self.lease.with(py, |current| current.replace(lease));
@@ -102,6 +104,7 @@ impl Batches {
 
     fn __next__(&self, py: Python<'_>) -> PyResult<Option<Batch>> {
         let next = PollState::batch(Caller::this_thread(), &self.iteration);
-        Ok(self.shared.poll(self.consumer.bind(py), next)?.map(|batch| self.shared.batch(py, batch)))
+        let batch = self.shared.poll(self.consumer.bind(py), next)?;
+        Ok(batch.map(|batch| self.shared.batch(py, batch)))
     }
 }

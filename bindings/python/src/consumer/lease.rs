@@ -21,7 +21,8 @@ impl LoopLease {
     #[inline(always)]
     pub(crate) fn claim(&self, py: Python<'_>) -> Option<Source> {
         let lease = self.0.get().ok()?;
-        lease.get().0.claim().map(|index| Source::Leased(lease.clone_ref(py), index))
+        let index = lease.get().0.claim()?;
+        Some(Source::Leased(lease.clone_ref(py), index))
     }
 }
 
@@ -45,6 +46,7 @@ impl LeasedRecords {
         if self.shared.time_slice.is_exhausted(1) {
             return Ok(None);
         }
-        self.lease.claim(py).map(|source| self.pool.wrap(py, source, &self.shared.deserializers)).transpose()
+        let Some(source) = self.lease.claim(py) else { return Ok(None) };
+        self.pool.wrap(py, source, &self.shared.deserializers).map(Some)
     }
 }

@@ -53,8 +53,9 @@ impl Poller {
             shared.time_slice.reset();
             return Ok(Some(PyEllipsis::get(py).to_owned().into_any()));
         }
+
         loop {
-            let found = match &self.operation {
+            let event = match &self.operation {
                 Operation::Poll(poller) => enter(py, || lock(poller).step())?,
                 Operation::Run { runner, caller } => match enter(py, || runner.get().runner.step(&lock(caller)))? {
                     Step::Done(RunEvent::Start(job)) => {
@@ -66,7 +67,8 @@ impl Poller {
                     Step::Wait(change) => PollEvent::Wait(change, Timeout::NEVER.deadline()),
                 },
             };
-            return Ok(Some(match found {
+
+            let item = match event {
                 PollEvent::End => return Ok(None),
                 PollEvent::Record(record) => shared.record(py, record)?.into_any(),
                 PollEvent::Batch(batch) => Bound::new(py, shared.batch(py, batch))?.into_any(),
@@ -76,7 +78,8 @@ impl Poller {
                         waiting.until(deadline).await;
                         Ok(())
                     };
-                    Bound::new(py, AsyncResult::spawn(py, || Ok(waited), to_none)?)?.into_any()
+                    let result = AsyncResult::spawn(py, || Ok(waited), to_none)?;
+                    Bound::new(py, result)?.into_any()
                 }
                 PollEvent::Callback(event) => {
                     let Some((callback, partitions)) = shared.callback(py, &event)? else {
@@ -84,9 +87,11 @@ impl Poller {
                         continue;
                     };
                     let partitions = TopicPartition::list(py, partitions)?.unbind();
-                    Bound::new(py, RebalanceEvent { callback, partitions, event: Mutex::new(Some(event)) })?.into_any()
+                    let event = Mutex::new(Some(event));
+                    Bound::new(py, RebalanceEvent { callback, partitions, event })?.into_any()
                 }
-            }));
+            };
+            return Ok(Some(item));
         }
     }
 

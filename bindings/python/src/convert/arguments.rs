@@ -19,7 +19,8 @@ pub(crate) static CONSUMER_TYPE: OnceLock<Py<PyType>> = OnceLock::new();
 /// Returns true if the value is a consumer. Arguments that take an iterable reject one, because reading it into a list
 /// would block forever.
 pub(crate) fn is_consumer(value: &Bound<'_, PyAny>) -> bool {
-    CONSUMER_TYPE.get().is_some_and(|class| value.get_type().is_subclass(class.bind(value.py())).unwrap_or(false))
+    let Some(class) = CONSUMER_TYPE.get() else { return false };
+    value.get_type().is_subclass(class.bind(value.py())).unwrap_or(false)
 }
 
 /// Returns the value as an `int` if it is one or has `__index__`, as numpy's integers do. A `bool` does not count.
@@ -27,8 +28,10 @@ pub(crate) fn integer<'py>(value: &Bound<'py, PyAny>) -> Option<Bound<'py, PyInt
     if value.is_instance_of::<PyBool>() {
         return None;
     }
-    let index = || call_python(|| value.call_method0("__index__").ok()?.cast_into().ok());
-    value.cast::<PyInt>().ok().cloned().or_else(index)
+    if let Ok(number) = value.cast::<PyInt>() {
+        return Some(number.clone());
+    }
+    call_python(|| value.call_method0("__index__").ok()?.cast_into().ok())
 }
 
 /// A timeout argument: seconds, a `timedelta`, or `None` for no limit.
@@ -100,11 +103,14 @@ impl<'py, T: TryFrom<u64>> FromPyObject<'_, 'py> for Unsigned<T> {
             }
             other => other.ok().and_then(|number| T::try_from(number).ok()),
         };
+        if let Some(number) = number {
+            return Ok(Self(number));
+        }
+
         let bits = 8 * size_of::<T>();
-        number.map(Self).ok_or_else(|| {
-            let shown = value.repr().map_or_else(|_| "the number".to_owned(), |shown| shown.to_string());
-            invalid_argument(py, format!("{shown} is not accepted: it must be a whole number from 0 to 2**{bits} - 1"))
-        })
+        let shown = value.repr().map_or_else(|_| "the number".to_owned(), |shown| shown.to_string());
+        let message = format!("{shown} is not accepted: it must be a whole number from 0 to 2**{bits} - 1");
+        Err(invalid_argument(py, message))
     }
 }
 

@@ -29,16 +29,21 @@ pub(crate) fn description<'py>(py: Python<'py>, source: &GroupDescription) -> Py
 
 fn describe<'py>(py: Python<'py>, source: &GroupDescription) -> PyResult<Bound<'py, PyAny>> {
     let module = py.import(MODULE)?;
-    let (member, partition) = (module.getattr("GroupMember")?, module.getattr("PartitionDescription")?);
+    let member_class = module.getattr("GroupMember")?;
+    let partition_class = module.getattr("PartitionDescription")?;
+
     let members = PyList::empty(py);
     for found in &source.members {
-        members.append(member.call1((&found.member, TopicPartition::list(py, &found.partitions)?))?)?;
+        let assigned = TopicPartition::list(py, &found.partitions)?;
+        members.append(member_class.call1((&found.member, assigned))?)?;
     }
+
     let partitions = PyDict::new(py);
     for (name, found) in &source.partitions {
-        let description = partition.call1((&found.member, found.committed, found.lag))?;
+        let description = partition_class.call1((&found.member, found.committed, found.lag))?;
         partitions.set_item(TopicPartition(name.clone()), description)?;
     }
+
     let description = (&source.group, &source.topic, &source.state, source.generation, members, partitions);
     module.getattr("GroupDescription")?.call1(description)
 }

@@ -23,7 +23,9 @@ pub(crate) fn histogram<'py>(py: Python<'py>, histogram: &Histogram) -> PyResult
 
 pub(crate) fn metrics(py: Python<'_>, families: Vec<MetricFamily>) -> PyResult<Vec<Bound<'_, PyAny>>> {
     let module = call_python(|| py.import(MODULE))?;
-    let (family_class, sample_class) = (module.getattr("MetricFamily")?, module.getattr("Sample")?);
+    let family_class = module.getattr("MetricFamily")?;
+    let sample_class = module.getattr("Sample")?;
+
     let sample = |Sample { labels, value, .. }| {
         let value = match value {
             SampleValue::Number(value) => value.into_pyobject(py)?.into_any(),
@@ -33,7 +35,8 @@ pub(crate) fn metrics(py: Python<'_>, families: Vec<MetricFamily>) -> PyResult<V
     };
     let family = |MetricFamily { metric, samples, .. }| {
         let samples = samples.into_iter().map(sample).collect::<PyResult<Vec<_>>>()?;
-        let (kind, labels) = (metric.kind().name(), metric.label_names());
+        let kind = metric.kind().name();
+        let labels = metric.label_names();
         call_python(|| {
             family_class.call1((metric.name, kind, metric.help, metric.otel_name, metric.unit, labels, samples))
         })

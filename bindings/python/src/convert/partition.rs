@@ -115,18 +115,19 @@ impl<'py> FromPyObject<'_, 'py> for PartitionsArg {
         };
         // Reject iterables that are not collections of partitions: bytes yield ints, a str yields characters, and
         // iterating over a consumer would block.
-        if value.is_instance_of::<PyBytes>()
+        let is_string = value.is_instance_of::<PyBytes>()
             || value.is_instance_of::<PyByteArray>()
-            || value.is_instance_of::<PyString>()
-            || is_consumer(&value)
-        {
+            || value.is_instance_of::<PyString>();
+        if is_string || is_consumer(&value) {
             return Err(rejection());
         }
+
         call_python(|| {
             let entries = match value.try_iter() {
                 // Try `__index__` only now, because arrays have that method too.
                 Err(error) if error.is_instance_of::<PyTypeError>(value.py()) => {
-                    return Ok(Self(vec![integer(&value).ok_or_else(rejection)?.extract::<PartitionArg>()?.0]));
+                    let number = integer(&value).ok_or_else(rejection)?;
+                    return Ok(Self(vec![number.extract::<PartitionArg>()?.0]));
                 }
                 other => other?,
             };
@@ -186,10 +187,12 @@ impl<'py> FromPyObject<'_, 'py> for AssignmentArg {
 /// Converts a mapping from partitions to offsets. Returns `None` if the value is not a mapping.
 pub(crate) fn offsets(value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<(PartitionRef, u64)>>> {
     let Ok(offsets) = value.cast::<PyMapping>() else { return Ok(None) };
-    entries(offsets, |(partition, offset)| {
-        Ok((partition.extract::<PartitionArg>()?.0, offset.extract::<Unsigned<u64>>()?.0))
-    })
-    .map(Some)
+    let offsets = entries(offsets, |(partition, offset)| {
+        let PartitionArg(partition) = partition.extract()?;
+        let Unsigned(offset) = offset.extract()?;
+        Ok((partition, offset))
+    })?;
+    Ok(Some(offsets))
 }
 
 fn entries<'py, T>(

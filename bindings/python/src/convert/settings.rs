@@ -20,9 +20,12 @@ fn builder() -> SettingsBuilder {
 
 pub(crate) fn settings(py: Python<'_>, keywords: Option<&Bound<'_, PyDict>>) -> PyResult<Settings> {
     let mut settings = builder();
-    for (name, object) in keywords.into_iter().flatten() {
-        let (name, object) = (name.extract::<String>()?, convert(&object)?);
-        enter(py, || settings.set(&name, object).map(drop))?;
+    if let Some(keywords) = keywords {
+        for (name, object) in keywords {
+            let name = name.extract::<String>()?;
+            let value = convert(&object)?;
+            enter(py, || settings.set(&name, value).map(drop))?;
+        }
     }
     enter(py, || settings.build())
 }
@@ -59,9 +62,10 @@ fn convert(object: &Bound<'_, PyAny>) -> PyResult<Value> {
         return Ok(Value::Boolean(flag.is_true()));
     }
     if let Some(number) = integer(object) {
-        return Ok(number
-            .extract()
-            .map_or_else(|_| Value::Other("a number of over 127 bits".to_owned()), Value::Integer));
+        return Ok(match number.extract() {
+            Ok(number) => Value::Integer(number),
+            Err(_) => Value::Other("a number of over 127 bits".to_owned()),
+        });
     }
     if object.is_instance_of::<PyList>() || object.is_instance_of::<PyTuple>() {
         let mut texts = Vec::new();
@@ -78,10 +82,10 @@ fn convert(object: &Bound<'_, PyAny>) -> PyResult<Value> {
         return Ok(Value::List(texts));
     }
     if let Ok(path) = object.extract::<PathBuf>() {
-        return Ok(path
-            .into_os_string()
-            .into_string()
-            .map_or_else(|_| Value::Other(INVALID_TEXT.to_owned()), Value::Text));
+        return Ok(match path.into_os_string().into_string() {
+            Ok(path) => Value::Text(path),
+            Err(_) => Value::Other(INVALID_TEXT.to_owned()),
+        });
     }
     // Error messages show a float's value. Other objects can have a long `repr`, so only their type is shown.
     if object.is_instance_of::<PyFloat>() {
@@ -96,8 +100,10 @@ fn convert(object: &Bound<'_, PyAny>) -> PyResult<Value> {
 pub(crate) fn read_setting<'py>(py: Python<'py>, name: &str, object: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
     let value = convert(&object)?;
     enter(py, || builder().set(name, value.clone()).map(drop))?;
+
     let is_text = object.is_instance_of::<PyString>();
-    match builder().rows().find(|row| row.name == name).map(|row| row.normalize(value)) {
+    let row = builder().rows().find(|row| row.name == name);
+    match row.map(|row| row.normalize(value)) {
         Some(Value::Unset) => Ok(py.None().into_bound(py)),
         Some(Value::Integer(number)) => number.into_bound_py_any(py),
         Some(Value::Number(number)) => number.into_bound_py_any(py),
@@ -118,7 +124,8 @@ pub(crate) fn read_variable(
     variable: &Bound<'_, PyString>,
     object: &Bound<'_, PyAny>,
 ) -> PyResult<Option<Cow<'static, str>>> {
-    let (name, value) = (variable.to_string_lossy(), convert(object)?);
+    let name = variable.to_string_lossy();
+    let value = convert(object)?;
     enter(variable.py(), || builder().set_variable(&name, value))
 }
 

@@ -19,7 +19,8 @@ pub(crate) struct FailureArg<'py> {
 impl From<FailureArg<'_>> for Failure {
     fn from(given: FailureArg<'_>) -> Self {
         let cause = given.cause.to_string_lossy();
-        let failure = match (given.kind.as_str(), given.delay.map(|delay| delay.0.or_forever())) {
+        let delay = given.delay.map(|delay| delay.0.or_forever());
+        let failure = match (given.kind.as_str(), delay) {
             ("permanent", _) => Self::permanent(cause),
             ("unavailable", Some(delay)) => Self::unavailable_for(delay, cause),
             ("unavailable", None) => Self::unavailable(cause),

@@ -32,26 +32,35 @@ pub(crate) struct LoopBudget {
     slice: TimeSlice,
 }
 
+/// How much of a time slice a task may use.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Share {
+    /// The slice is divided among the live jobs.
+    Divided,
+    Whole,
+}
+
 impl LoopBudget {
     fn must_yield(self: &Arc<Self>, job: u64) -> bool {
         // If another job has called `must_yield` since this job last did, this job's handler must have yielded to the
         // event loop in between, so start a new time slice.
         if self.last_job.load(Relaxed) != job {
-            self.start_slice(job, false);
+            self.start_slice(job, Share::Divided);
         }
+
         // Divide the time slice by the number of live jobs. That is the reference count minus one, because each job and
         // the `Runner` hold one reference to this budget.
         let tasks = if self.is_undivided.load(Relaxed) { 1 } else { Arc::strong_count(self) - 1 };
         let must_yield = self.slice.is_exhausted(tasks);
         if must_yield {
-            self.start_slice(job, false);
+            self.start_slice(job, Share::Divided);
         }
         must_yield
     }
 
-    fn start_slice(&self, job: u64, is_undivided: bool) {
+    fn start_slice(&self, job: u64, share: Share) {
         self.last_job.store(job, Relaxed);
-        self.is_undivided.store(is_undivided, Relaxed);
+        self.is_undivided.store(share == Share::Whole, Relaxed);
         self.slice.reset();
     }
 }
@@ -81,12 +90,14 @@ struct Active {
 impl Active {
     #[inline]
     fn item(&mut self, py: Python<'_>, is_batched: bool) -> Item {
-        let leased = self.job.leased().filter(|_| !is_batched);
-        if let (Some((lease, index)), Some(shared)) = (leased, &self.lease)
+        let leased = if is_batched { None } else { self.job.leased() };
+        if let Some((lease, index)) = leased
+            && let Some(shared) = &self.lease
             && shared.get().0.is_same(lease)
         {
             return Item::Leased(shared.clone_ref(py), index);
         }
+
         self.lease = None;
         match leased {
             Some((lease, index)) => Item::NewLease(Box::new(lease.clone()), index),
@@ -109,8 +120,13 @@ impl Active {
         } else {
             self.job.begin();
         }
-        self.in_call = self.job.action() == Action::Handle
-            && !self.budget.as_ref().is_some_and(|budget| budget.must_yield(self.job.id()));
+
+        self.in_call = self.job.action() == Action::Handle;
+        if self.in_call
+            && let Some(budget) = &self.budget
+        {
+            self.in_call = !budget.must_yield(self.job.id());
+        }
         if !self.in_call {
             self.job.suspend();
         }
@@ -174,15 +190,29 @@ impl Job {
         })
     }
 
+    /// Like `with_active`, for a change that has no result.
+    fn update(&self, py: Python<'_>, change: impl FnOnce(&mut Active)) -> PyResult<()> {
+        self.with_active(py, |active| {
+            change(active);
+            Some(())
+        })?;
+        Ok(())
+    }
+
     #[inline]
     fn item_if<'py>(
         &self,
         py: Python<'py>,
         condition: impl FnOnce(&mut Active) -> bool,
     ) -> PyResult<Option<Bound<'py, PyAny>>> {
-        match self.with_active(py, |active| condition(active).then(|| active.item(py, self.is_batched)))? {
+        let item = self.with_active(py, |active| {
+            let has_item = condition(active);
+            has_item.then(|| active.item(py, self.is_batched))
+        })?;
+        match item {
             Some(Item::Leased(lease, index)) => {
-                Ok(Some(self.pool.wrap(py, Source::Leased(lease, index), &self.shared.deserializers)?.into_any()))
+                let record = self.pool.wrap(py, Source::Leased(lease, index), &self.shared.deserializers)?;
+                Ok(Some(record.into_any()))
             }
             item => self.wrap_without_pool(py, item),
         }
@@ -263,10 +293,11 @@ impl Job {
 
     #[getter]
     fn cancelled(&self) -> bool {
-        self.state.get().ok().is_none_or(|state| match &*lock(state) {
+        let Ok(state) = self.state.get() else { return true };
+        match &*lock(state) {
             State::Active(active) => active.job.is_cancelled(),
             State::Released { cancelled, .. } => *cancelled,
-        })
+        }
     }
 
     fn wait_cancelled(&self, py: Python<'_>, timeout: Seconds) -> PyResult<bool> {
@@ -278,27 +309,23 @@ impl Job {
 
     /// Let the job's task run for a whole time slice, because no other task resumes with it.
     fn take_whole_slice(&self, py: Python<'_>) -> PyResult<()> {
-        self.with_active(py, |active| active.budget.as_ref().map(|budget| budget.start_slice(self.id, true))).map(drop)
+        self.update(py, |active| {
+            if let Some(budget) = &active.budget {
+                budget.start_slice(self.id, Share::Whole);
+            }
+        })
     }
 
     /// Pause or resume the timeout of the running handler call.
     fn set_timeout_paused(&self, py: Python<'_>, is_paused: bool) -> PyResult<()> {
-        let set = |active: &mut Active| {
-            active.job.set_timeout_paused(is_paused);
-            Some(())
-        };
-        self.with_active(py, set).map(drop)
+        self.update(py, |active| active.job.set_timeout_paused(is_paused))
     }
 
     /// Report that the current action is done.
     ///
     /// If `action` is `fail`, calling this ends the run with `HandlerFailedError`.
     fn finish(&self, py: Python<'_>) -> PyResult<()> {
-        let finish = |active: &mut Active| {
-            active.finish();
-            Some(())
-        };
-        self.with_active(py, finish).map(drop)
+        self.update(py, Active::finish)
     }
 
     /// Report that the current handler or `on_failure` call failed, and keep `errors` for `take_errors`.
@@ -306,14 +333,19 @@ impl Job {
     /// Returns True if they must wait for earlier records.
     fn fail(&self, failure: FailureArg<'_>, errors: &Bound<'_, PyAny>) -> PyResult<bool> {
         let py = errors.py();
-        let (kept, failure) = (self.errors.get().or_raise(py)?, failure.into());
+        let kept = self.errors.get().or_raise(py)?;
+        let failure = failure.into();
         let fail = |active: &mut Active| {
             active.in_call = false;
             let unused = kept.fail(&mut active.job, &failure, errors.clone().unbind());
             Some((unused, active.job.is_failure_waiting()))
         };
+
         let reported = logging::with_error(&errors.getattr("cause")?, || self.with_active(py, fail))?;
-        Ok(reported.is_some_and(|(_, is_waiting)| is_waiting))
+        let Some((unused, is_waiting)) = reported else { return Ok(false) };
+        // Dropping an exception can run Python code, so do it outside the lock.
+        drop(unused);
+        Ok(is_waiting)
     }
 
     /// Remove and return the errors for the action `report` or `fail`, whichever job's call raised them.
@@ -329,7 +361,10 @@ impl Job {
     /// If the job is not cancelled and its `action` is not yet `exit`, this ends the run with an error.
     fn release(&self, py: Python<'_>) {
         self.pool.clear(py);
-        drop(self.errors.get().map(|errors| errors.take_unused()));
+        if let Ok(errors) = self.errors.get() {
+            drop(errors.take_unused());
+        }
+
         let Ok(mut state) = self.state.get().map(lock) else { return };
         if let State::Active(active) = &*state {
             let cancelled = active.job.is_cancelled() || active.job.action() != Action::Exit;

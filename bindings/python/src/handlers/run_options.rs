@@ -12,7 +12,8 @@ use crate::convert::arguments::{Seconds, Unsigned};
 use crate::interop::errors::{OrRaise, invalid_argument};
 
 pub(crate) fn run_options(arguments: &Bound<'_, PyDict>) -> PyResult<RunOptions> {
-    let (py, mut options) = (arguments.py(), RunOptions::default());
+    let py = arguments.py();
+    let mut options = RunOptions::default();
     for (name, value) in arguments {
         apply(&mut options, &name.extract::<String>()?, &value).map_err(|error| {
             let message = format!("argument '{name}': {}", error.value(py));

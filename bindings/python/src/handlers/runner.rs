@@ -42,6 +42,7 @@ impl Runner {
         };
         let batching =
             batching.map(|(max_records, max_wait)| shared.batching(py, max_records, max_wait)).transpose()?;
+
         let runner = enter(py, || shared.client.run(&options, batching, has_failure_callback))?;
         let errors = Arc::new(ForkGuard::new(KeptErrors::default()));
         Ok(Self { runner, shared, is_batched: batching.is_some(), handler_timeout, budget: Arc::default(), errors })
@@ -96,7 +97,9 @@ impl Runner {
     /// End the run: cancel all jobs, and rewind each partition to its first unfinished record.
     fn abort(&self) {
         self.runner.abort();
-        // Their tracebacks refer to this object, in a cycle that the garbage collector cannot see.
-        drop(self.errors.get().map(KeptErrors::take_all));
+        // The errors' tracebacks refer to this object, in a cycle that the garbage collector cannot see.
+        if let Ok(errors) = self.errors.get() {
+            drop(errors.take_all());
+        }
     }
 }

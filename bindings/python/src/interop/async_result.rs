@@ -34,7 +34,8 @@ impl AsyncResult {
                 Ok(Box::new(|py: Python<'_>| convert(py, output)) as Converter)
             })
         };
-        enter(py, || FdFuture::spawn(begin)).map(|future| Self(Mutex::new(Some(future))))
+        let future = enter(py, || FdFuture::spawn(begin))?;
+        Ok(Self(Mutex::new(Some(future))))
     }
 
     fn with_future<T>(&self, py: Python<'_>, query: impl FnOnce(&FdFuture<Converter>) -> Result<T>) -> PyResult<T> {
@@ -65,7 +66,8 @@ impl AsyncResult {
 
     /// Return the result or raise the error. Can be called only once.
     fn result(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        self.with_future(py, FdFuture::result)?(py)
+        let convert = self.with_future(py, FdFuture::result)?;
+        convert(py)
     }
 }
 

@@ -24,7 +24,10 @@ impl<T> OrRaise<T> for Result<T> {
 }
 
 pub(crate) fn exception(py: Python<'_>, error: &Error) -> PyErr {
-    call_python(|| build(py, error, error.broker())).map_or_else(|failure| failure, PyErr::from_value)
+    match call_python(|| build(py, error, error.broker())) {
+        Ok(object) => PyErr::from_value(object),
+        Err(failure) => failure,
+    }
 }
 
 /// Builds the exception for an argument that has the right type but an invalid value.
@@ -44,7 +47,10 @@ pub(crate) fn cluster_exception(py: Python<'_>, failed: ClusterError) -> PyErr {
             class.and_then(|class| class.call1((message,)))
         }
     };
-    object.map_or_else(|failure| failure, PyErr::from_value)
+    match object {
+        Ok(object) => PyErr::from_value(object),
+        Err(failure) => failure,
+    }
 }
 
 fn build<'py>(py: Python<'py>, error: &Error, broker: Option<&BrokerError>) -> PyResult<Bound<'py, PyAny>> {
@@ -59,10 +65,13 @@ fn build<'py>(py: Python<'py>, error: &Error, broker: Option<&BrokerError>) -> P
     if error.kind() == ErrorKind::Rebalancing {
         more.set_item("owned", partitions(py, error.still_owned())?)?;
     }
-    let object = module.getattr(error.kind().row().class)?.call((error.to_string(),), Some(&more))?;
+
+    let class = module.getattr(error.kind().row().class)?;
+    let object = class.call((error.to_string(),), Some(&more))?;
     if error.is_fatal() {
         object.setattr("fatal", true)?;
     }
+
     // Python does not link an exception that is raised from Rust to the exception that is being handled, so set
     // `__context__` explicitly.
     let handled = py.import("sys")?.call_method0("exc_info")?.get_item(1)?;

@@ -87,8 +87,10 @@ pub(crate) fn call_python<T>(call: impl FnOnce() -> T) -> T {
     }
 
     let _call = CallGuard::enter();
-    let (mut call, mut returned) = (Some(call), None);
+    let mut call = Some(call);
+    let mut returned = None;
     let mut run = || returned = call.take().map(|call| call());
+
     // Rust assumes that C calls do not unwind, and would optimize away the code that drops `guard` during unwinding.
     // Calling through `black_box` prevents that.
     let run: &mut dyn FnMut() = &mut run;
@@ -124,6 +126,7 @@ pub(crate) fn shutdown(py: Python<'_>) {
     if PROCESS.load(Ordering::Relaxed) != fork::process_id() {
         return;
     }
+
     let until = Instant::now() + SHUTDOWN_TIMEOUT;
     while ACTIVE_CALLS.load(Ordering::SeqCst) > 0 && Instant::now() < until {
         py.detach(|| thread::sleep(Duration::from_micros(200)));

@@ -24,14 +24,21 @@ const MAX_QUEUED: usize = 1000;
 /// How long interpreter shutdown waits for log handlers.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
-type Forwarder = (ListenerGuard, JoinHandle<()>);
+/// The logging thread, and the listener that feeds it. The thread ends once the listener is dropped.
+struct Forwarder {
+    listening: ListenerGuard,
+    worker: JoinHandle<()>,
+}
 
 /// The id of the process in which the logging thread was started.
 static STARTED_IN: AtomicU32 = AtomicU32::new(0);
 static FORWARDER: Mutex<Option<ForkGuard<Forwarder>>> = Mutex::new(None);
 
-/// A message, and the exception that it reports.
-type Line = (LogMessage, Option<Py<PyAny>>);
+struct Line {
+    message: LogMessage,
+    /// The exception that the message reports.
+    error: Option<Py<PyAny>>,
+}
 
 thread_local! {
     static REPORTED_ERROR: Cell<Option<Py<PyAny>>> = const { Cell::new(None) };
@@ -55,19 +62,22 @@ pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
     // Before Python 3.13, the thread that first imports `threading` counts as the main one, and the interpreter waits for
     // it at exit. That must not be the logging thread.
     py.import("threading")?;
-    if STARTED_IN.swap(fork::process_id(), Ordering::Relaxed) == fork::process_id() {
+    let started_in = STARTED_IN.swap(fork::process_id(), Ordering::Relaxed);
+    if started_in == fork::process_id() {
         return Ok(());
     }
+
     let (sender, lines) = sync_channel(MAX_QUEUED);
     // A forked child inherits the log listener but not the thread that empties the channel. `ForkGuard` makes the
     // listener discard messages there.
     let sender = ForkGuard::new(sender);
-    let enqueue = move |line: LogMessage| {
+    let enqueue = move |message: LogMessage| {
         if let Ok(sender) = sender.get() {
-            let error = if is_failed_call(&line) { REPORTED_ERROR.take() } else { None };
-            let _ = sender.try_send((line, error));
+            let error = if is_failed_call(&message) { REPORTED_ERROR.take() } else { None };
+            let _ = sender.try_send(Line { message, error });
         }
     };
+
     // A channel would park this thread, which aborts a forked child on macOS.
     let started = Arc::new(Barrier::new(2));
     let starting = Arc::clone(&started);
@@ -76,15 +86,20 @@ pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
         thread::Builder::new().name("cursus-logs".to_owned()).spawn(move || run(&starting, lines))
     });
     let Ok(worker) = worker else { return Ok(()) };
+
     // Keep the GIL while registering the listener, so that no other Python thread can fork in the meantime.
     let listening = enter(py, || listen("debug", enqueue))?;
-    let before = FORWARDER.lock().unwrap_or_else(PoisonError::into_inner).replace(ForkGuard::new((listening, worker)));
+    let forwarder = ForkGuard::new(Forwarder { listening, worker });
+    let before = FORWARDER.lock().unwrap_or_else(PoisonError::into_inner).replace(forwarder);
     drop(before);
+
     // Return only once the thread has its Python thread state, because the caller may fork next.
     py.detach(move || started.wait());
+
     // Stop the thread at exit, so that no handler runs while the interpreter shuts down.
     let end = py.import("cursus_consumer._native")?.getattr("_stop_logging")?;
-    py.import("atexit")?.call_method1("register", (end,)).map(drop)
+    py.import("atexit")?.call_method1("register", (end,))?;
+    Ok(())
 }
 
 /// The body of the logging thread. It creates its Python thread state once, and then passes `starting`.
@@ -104,9 +119,9 @@ fn run(starting: &Barrier, lines: Receiver<Line>) {
 }
 
 fn forward(lines: Receiver<Line>) {
-    for (line, reported) in lines {
+    for Line { message, error: reported } in lines {
         let emitted = Python::try_attach(|py| {
-            if let Err(error) = call_python(|| emit(py, &line, reported)) {
+            if let Err(error) = call_python(|| emit(py, &message, reported)) {
                 error.write_unraisable(py, None);
             }
         });
@@ -122,6 +137,7 @@ fn emit(py: Python<'_>, line: &LogMessage, error: Option<Py<PyAny>>) -> PyResult
     if !line.is_shown_by_default() && !modules.contains("logging")? {
         return Ok(());
     }
+
     // Import `logging` even if it is in `sys.modules`: the import waits if another thread is still initializing it.
     let logging = match py.import("logging") {
         Ok(logging) => logging,
@@ -136,6 +152,7 @@ fn emit(py: Python<'_>, line: &LogMessage, error: Option<Py<PyAny>>) -> PyResult
         _ => 10,
     };
     let logger = logging.call_method1("getLogger", (line.target.replace("::", "."),))?;
+
     // Without a handler, `logging` prints every warning to stderr. Allow that only for the few warnings that are meant
     // to be shown by default.
     let is_wanted = line.is_shown_by_default() || logger.call_method0("hasHandlers")?.is_truthy()?;
@@ -167,7 +184,7 @@ fn print_without_logging(py: Python<'_>, line: &LogMessage) -> PyResult<()> {
 pub(crate) fn stop_logging(py: Python<'_>) -> PyResult<()> {
     let forwarder = FORWARDER.lock().unwrap_or_else(PoisonError::into_inner).take();
     // Do nothing if the logging thread is not running, or if it belongs to the parent of this forked process.
-    let Some(Ok((listening, worker))) = forwarder.map(ForkGuard::into_inner) else { return Ok(()) };
+    let Some(Ok(Forwarder { listening, worker })) = forwarder.map(ForkGuard::into_inner) else { return Ok(()) };
     detached(py, || {
         drop(listening);
         // Bound the wait, because a handler may block indefinitely.

@@ -25,10 +25,17 @@ static IS_FINALIZING: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
 /// `SIGINT` is 2 on every platform.
 const SIGINT: i32 = 2;
 
+/// Whether a thread handles signals. It holds for one process, because a thread that forks becomes the child's main
+/// thread.
+#[derive(Clone, Copy)]
+struct ThreadRole {
+    process: u32,
+    is_main: bool,
+}
+
 thread_local! {
-    /// Caches whether this thread handles signals. Keyed by process id, because a thread that forks becomes the child's
-    /// main thread.
-    static HANDLES_SIGNALS: Cell<Option<(u32, bool)>> = const { Cell::new(None) };
+    /// The cache of [`handles_signals`].
+    static THREAD_ROLE: Cell<Option<ThreadRole>> = const { Cell::new(None) };
 }
 
 /// Looks up and caches `_signal.signal` and `sys.is_finalizing`. Called when the module is imported.
@@ -41,22 +48,26 @@ pub(crate) fn prepare(py: Python<'_>) -> PyResult<()> {
 
 /// Returns true if the interpreter is shutting down.
 pub(crate) fn is_finalizing(py: Python<'_>) -> bool {
-    let result = IS_FINALIZING.get(py).and_then(|function| function.call0(py).ok());
-    result.is_none_or(|result| result.is_truthy(py).unwrap_or(true))
+    let Some(function) = IS_FINALIZING.get(py) else { return true };
+    let Ok(result) = function.call0(py) else { return true };
+    result.is_truthy(py).unwrap_or(true)
 }
 
 /// Returns true on the main thread. Other threads never handle signals, so they need no periodic wakeup.
 fn handles_signals(py: Python<'_>) -> bool {
     let process = fork::process_id();
-    if let Some((_, is_main)) = HANDLES_SIGNALS.get().filter(|(cached_in, _)| *cached_in == process) {
-        return is_main;
+    if let Some(role) = THREAD_ROLE.get()
+        && role.process == process
+    {
+        return role.is_main;
     }
+
     // `threading.main_thread` is wrong under gevent, or if another thread imported `threading` first. Instead, try to
     // install an invalid signal handler, which changes nothing: the main thread gets a TypeError and other threads get
     // a ValueError.
     let rejection = SET_HANDLER.get(py).and_then(|set| set.call1(py, (SIGINT, py.None())).err());
     let is_main = !rejection.is_some_and(|rejection| rejection.is_instance_of::<PyValueError>(py));
-    HANDLES_SIGNALS.set(Some((process, is_main)));
+    THREAD_ROLE.set(Some(ThreadRole { process, is_main }));
     is_main
 }
 

@@ -68,11 +68,15 @@ pub(crate) fn array<'py>(
     data: ExportMode,
     details: &DetailColumns,
 ) -> PyResult<(Bound<'py, PyCapsule>, Bound<'py, PyCapsule>)> {
-    let (array, schema): (FFI_ArrowArray, _) = py
-        .detach(|| to_ffi(&StructArray::from(columns(batch, data, details)?).into_data()))
-        .map_err(|error| too_large(&error))?;
+    let exported = py.detach(|| {
+        let columns = columns(batch, data, details)?;
+        to_ffi(&StructArray::from(columns).into_data())
+    });
+    let (array, schema): (FFI_ArrowArray, _) = exported.map_err(|error| too_large(&error))?;
+
     let schema = PyCapsule::new_with_value(py, schema, c"arrow_schema")?;
-    Ok((schema, PyCapsule::new_with_value(py, array, c"arrow_array")?))
+    let array = PyCapsule::new_with_value(py, array, c"arrow_array")?;
+    Ok((schema, array))
 }
 
 /// Exports the batch as a stream that contains one record batch.
@@ -96,7 +100,7 @@ fn too_large(error: &ArrowError) -> PyErr {
 
 fn columns(batch: &Batch, data: ExportMode, details: &DetailColumns) -> Result<RecordBatch, ArrowError> {
     let parts: Vec<_> = parts(batch).collect();
-    let (offsets, key, value) = match data {
+    let RecordColumns { offsets, keys, values } = match data {
         ExportMode::Copied => copied(&parts, batch.len())?,
         ExportMode::Viewed => viewed(&parts, batch.len())?,
     };
@@ -104,12 +108,13 @@ fn columns(batch: &Batch, data: ExportMode, details: &DetailColumns) -> Result<R
     for part in &parts {
         partitions.extend(std::iter::repeat_n(part.partition().partition.cast_signed(), part.len()));
     }
+
     let columns: Vec<ArrayRef> = vec![
         Arc::new(topics(&parts)),
         Arc::new(Int32Array::from(partitions)),
         Arc::new(Int64Array::from(offsets)),
-        key,
-        value,
+        keys,
+        values,
     ];
     details.append_to(RecordBatch::try_new(schema(data), columns)?, batch)
 }
@@ -176,20 +181,33 @@ impl Column {
     }
 }
 
+/// The columns whose values differ from record to record.
+struct RecordColumns {
+    offsets: Vec<i64>,
+    keys: ArrayRef,
+    values: ArrayRef,
+}
+
+/// Estimates the total size of the keys and values in a part (consecutive records of one fetch response), assuming
+/// that each record has the same encoding overhead as the first one.
+fn estimate_bytes(part: &FramePart) -> usize {
+    let first = part.encoded(0);
+    let last = part.encoded(part.len() - 1);
+    let encoded_bytes = last.as_ptr_range().end.addr() - first.as_ptr().addr();
+
+    let layout = part.layout(0);
+    let overhead = first.len() - layout.key.len() - layout.value.len();
+    encoded_bytes.saturating_sub(overhead.saturating_mul(part.len()))
+}
+
 /// Copies offsets, keys and values in a single pass, because cache misses dominate the cost.
-fn copied(parts: &[FramePart], records: usize) -> Result<(Vec<i64>, ArrayRef, ArrayRef), ArrowError> {
-    // Estimates the total size of the keys and values in a part (consecutive records of one fetch response), assuming
-    // that each record has the same encoding overhead as the first one.
-    let estimate = |part: &FramePart| {
-        let (first, last, layout) = (part.encoded(0), part.encoded(part.len() - 1), part.layout(0));
-        let overhead = first.len() - layout.key.len() - layout.value.len();
-        (last.as_ptr_range().end.addr() - first.as_ptr().addr()).saturating_sub(overhead.saturating_mul(part.len()))
-    };
-    let key = parts.first().map_or(0, |part| part.layout(0).key.len());
-    let estimate = parts.iter().map(estimate).sum();
-    let mut keys = Column::with_capacity(records, (key * records).min(estimate));
+fn copied(parts: &[FramePart], records: usize) -> Result<RecordColumns, ArrowError> {
+    let first_key_bytes = parts.first().map_or(0, |part| part.layout(0).key.len());
+    let estimate = parts.iter().map(estimate_bytes).sum();
+    let mut keys = Column::with_capacity(records, (first_key_bytes * records).min(estimate));
     let mut values = Column::with_capacity(records, estimate);
     let mut offsets = Vec::with_capacity(records);
+
     for part in parts {
         for record in part.records() {
             offsets.push(signed(record.offset())?);
@@ -197,7 +215,7 @@ fn copied(parts: &[FramePart], records: usize) -> Result<(Vec<i64>, ArrayRef, Ar
             values.push(record.value());
         }
     }
-    Ok((offsets, keys.finish()?, values.finish()?))
+    Ok(RecordColumns { offsets, keys: keys.finish()?, values: values.finish()? })
 }
 
 /// Converts an offset to a signed integer, so that subtracting offsets in a data frame cannot wrap around.
@@ -228,10 +246,12 @@ fn make_view(bytes: &[u8], buffer: u32, offset: u32) -> u128 {
     u128::from_le_bytes(view)
 }
 
-fn viewed(parts: &[FramePart], records: usize) -> Result<(Vec<i64>, ArrayRef, ArrayRef), ArrowError> {
+fn viewed(parts: &[FramePart], records: usize) -> Result<RecordColumns, ArrowError> {
     let mut frames: Vec<Buffer> = Vec::new();
-    let (mut keys, mut values) = (Vec::with_capacity(records), Vec::with_capacity(records));
+    let mut keys = Vec::with_capacity(records);
+    let mut values = Vec::with_capacity(records);
     let mut offsets = Vec::with_capacity(records);
+
     for part in parts {
         let memory = part.memory();
         // Consecutive parts often come from the same fetch response, which then needs only one Arrow buffer.
@@ -247,6 +267,7 @@ fn viewed(parts: &[FramePart], records: usize) -> Result<(Vec<i64>, ArrayRef, Ar
             values.push(view(layout.value));
         }
     }
+
     let array = |views: Vec<u128>| BinaryViewArray::try_new(ScalarBuffer::from(views), frames.clone(), None);
-    Ok((offsets, Arc::new(array(keys)?), Arc::new(array(values)?)))
+    Ok(RecordColumns { offsets, keys: Arc::new(array(keys)?), values: Arc::new(array(values)?) })
 }

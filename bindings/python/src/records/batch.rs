@@ -70,9 +70,12 @@ impl Batch {
         let mut records = self.batch.iter();
         if self.deserializers.get(part).is_some() {
             let all = PyList::empty(py);
-            records.try_for_each(|record| all.append(self.deserializers.apply(py, part, field(record))?))?;
+            for record in records {
+                all.append(self.deserializers.apply(py, part, field(record))?)?;
+            }
             return Ok(all);
         }
+
         // `PyList::new` needs an iterator of known length.
         let all = (0..self.batch.len()).map(|_| records.next().map_or(&[][..], &field));
         PyList::new(py, all.map(|bytes| PyBytes::new(py, bytes)))
@@ -97,6 +100,7 @@ impl Batch {
                 "cannot build a batch from a consumer: pass an iterable of records, or call the consumer's poll() to get a batch",
             ));
         }
+
         let all = call_python(|| records.try_iter()?.collect::<PyResult<Vec<_>>>())?;
         let record = |entry: Bound<'_, PyAny>| {
             let rejection = |_| PyTypeError::new_err("records must be an iterable of Record");
@@ -105,6 +109,7 @@ impl Batch {
         let all = all.into_iter().map(record).collect::<PyResult<Vec<_>>>()?;
         let records: Vec<_> = all.iter().map(|record| record.get().record()).collect();
         let batch = cursus_consumer::Batch::from_records(records.iter().map(AsRef::as_ref));
+
         let mut deserializers = all.iter().map(|record| Record::deserializers(record.bind(py)));
         let first = deserializers.next().unwrap_or(DeserializersRef::NONE);
         if !deserializers.all(|other| other.is_same(&first)) {
@@ -127,8 +132,10 @@ impl Batch {
         if let Ok(slice) = index.cast::<PySlice>() {
             let range = slice.indices(len.cast_signed())?;
             let indices = (0..range.slicelength).map(|i| (range.start + i.cast_signed() * range.step).cast_unsigned());
-            return Ok(Bound::new(py, self.subset(py, self.batch.select(indices)))?.into_any());
+            let selected = self.subset(py, self.batch.select(indices));
+            return Ok(Bound::new(py, selected)?.into_any());
         }
+
         let index: isize = call_python(|| index.extract()).map_err(|error: PyErr| {
             if error.is_instance_of::<PyTypeError>(py) {
                 PyTypeError::new_err(format!("batch indices must be ints or slices, not {}", type_name(index)))
@@ -139,9 +146,12 @@ impl Batch {
             }
         })?;
         let index = if index < 0 { index + len.cast_signed() } else { index };
-        let record = usize::try_from(index).map_or(Ok(None), |index| self.record(py, index))?;
-        let none = || PyIndexError::new_err(format!("index out of range: the batch has {len} records"));
-        Ok(record.ok_or_else(none)?.into_any())
+        if let Ok(index) = usize::try_from(index)
+            && let Some(record) = self.record(py, index)?
+        {
+            return Ok(record.into_any());
+        }
+        Err(PyIndexError::new_err(format!("index out of range: the batch has {len} records")))
     }
 
     fn __iter__(slf: Bound<'_, Self>) -> BatchIterator {
@@ -188,9 +198,11 @@ impl Batch {
     fn offsets<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let offsets = PyBytes::new_with(py, self.batch.len() * 8, |to| {
             for (record, to) in self.batch.iter().zip(to.as_chunks_mut::<8>().0) {
-                let offset = i64::try_from(record.offset());
-                let offset =
-                    offset.map_err(|_| PyOverflowError::new_err("an offset of 2**63 or more does not fit a signed 64-bit column: read each Record.offset instead"))?;
+                let Ok(offset) = i64::try_from(record.offset()) else {
+                    return Err(PyOverflowError::new_err(
+                        "an offset of 2**63 or more does not fit a signed 64-bit column: read each Record.offset instead",
+                    ));
+                };
                 to.copy_from_slice(&offset.to_ne_bytes());
             }
             Ok(())
@@ -220,7 +232,8 @@ impl Batch {
         text_signature = "($self, *, copy=True, details=False)"
     )]
     fn columns(&self, copy: bool, details: DetailColumns) -> Columns {
-        Columns { batch: self.batch.clone(), data: if copy { ExportMode::Copied } else { ExportMode::Viewed }, details }
+        let data = if copy { ExportMode::Copied } else { ExportMode::Viewed };
+        Columns { batch: self.batch.clone(), data, details }
     }
 
     /// Export the batch as an Arrow array, for example to `pyarrow.record_batch(batch)`.
@@ -258,7 +271,8 @@ impl Batch {
     /// After a rebalance, the broker rejects a commit with this membership. Returns None if the batch is empty, was
     /// read without a group, or was built with `Batch(records)`.
     fn group_metadata<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
-        self.batch.group_metadata().map(|metadata| group::metadata(py, metadata, self.batch.ownership())).transpose()
+        let Some(metadata) = self.batch.group_metadata() else { return Ok(None) };
+        group::metadata(py, metadata, self.batch.ownership()).map(Some)
     }
 
     /// Return the records that can still be committed, because their partitions have not been revoked.
@@ -278,15 +292,18 @@ impl Batch {
 
     fn __reduce__<'py>(&self, py: Python<'py>) -> PyResult<(Bound<'py, PyAny>, Bound<'py, PyTuple>)> {
         let unpack = py.import("cursus_consumer._native")?.getattr("_unpack_batch")?;
-        Ok((unpack, self.deserializers.pickled(PyBytes::new(py, &pack_batch(&self.batch)))?))
+        let packed = PyBytes::new(py, &pack_batch(&self.batch));
+        Ok((unpack, self.deserializers.pickled(packed)?))
     }
 
     fn __repr__(&self) -> String {
         let partitions: Vec<_> = self.batch.partitions().iter().map(ToString::to_string).collect();
-        match (self.batch.len(), partitions.is_empty()) {
-            (_, true) => "<Batch, empty>".to_owned(),
-            (1, _) => format!("<Batch of 1 record from {}>", partitions.join(", ")),
-            (len, _) => format!("<Batch of {len} records from {}>", partitions.join(", ")),
+        if partitions.is_empty() {
+            return "<Batch, empty>".to_owned();
+        }
+        match self.batch.len() {
+            1 => format!("<Batch of 1 record from {}>", partitions.join(", ")),
+            len => format!("<Batch of {len} records from {}>", partitions.join(", ")),
         }
     }
 }
@@ -321,7 +338,8 @@ impl BatchIterator {
     }
 
     fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, Record>>> {
-        self.batch.get().record(py, self.next.fetch_add(1, Ordering::Relaxed))
+        let index = self.next.fetch_add(1, Ordering::Relaxed);
+        self.batch.get().record(py, index)
     }
 
     fn __length_hint__(&self) -> usize {

@@ -18,7 +18,8 @@ pub(crate) struct Deserializers {
 #[pymethods]
 impl Deserializers {
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
-        self.key.iter().chain(&self.value).try_for_each(|function| visit.call(function))
+        visit.call(self.key.as_ref())?;
+        visit.call(self.value.as_ref())
     }
 }
 
@@ -38,13 +39,16 @@ impl DeserializersRef {
     pub(crate) fn new(key: Option<Bound<'_, PyAny>>, value: Option<Bound<'_, PyAny>>) -> PyResult<Self> {
         let Some(py) = key.as_ref().or(value.as_ref()).map(Bound::py) else { return Ok(Self::NONE) };
         for (name, item) in [("key_deserializer", &key), ("value_deserializer", &value)] {
-            if let Some(item) = item.as_ref().filter(|item| !item.is_callable()) {
+            if let Some(item) = item
+                && !item.is_callable()
+            {
                 let message = format!("{name} must be a callable that takes bytes, not {}", type_name(item));
                 return Err(PyTypeError::new_err(message));
             }
         }
-        let (key, value) = (key.map(Bound::unbind), value.map(Bound::unbind));
-        Ok(Self(Some(Py::new(py, Deserializers { key, value })?)))
+
+        let deserializers = Deserializers { key: key.map(Bound::unbind), value: value.map(Bound::unbind) };
+        Ok(Self(Some(Py::new(py, deserializers)?)))
     }
 
     pub(crate) fn is_none(&self) -> bool {
@@ -96,6 +100,6 @@ impl DeserializersRef {
 
     /// Reports the `Deserializers` object, if any, to Python's garbage collector.
     pub(crate) fn traverse(&self, visit: &PyVisit<'_>) -> Result<(), PyTraverseError> {
-        self.0.as_ref().map_or(Ok(()), |all| visit.call(all))
+        visit.call(self.0.as_ref())
     }
 }

@@ -23,7 +23,11 @@ impl<'py> FromPyObject<'_, 'py> for DetailColumns {
         if let Ok(all) = value.extract::<bool>() {
             return Ok(if all { Self(FIELDS.iter().collect()) } else { Self::default() });
         }
-        let names = value.extract::<String>().map(|name| vec![name]).or_else(|_| value.extract::<Vec<String>>())?;
+        let names = match value.extract::<String>() {
+            Ok(name) => vec![name],
+            Err(_) => value.extract::<Vec<String>>()?,
+        };
+
         let mut selected: Vec<&Field> = Vec::new();
         for name in names {
             let Some(field) = FIELDS.iter().find(|field| field.name == name) else {
@@ -46,7 +50,8 @@ impl DetailColumns {
             return Ok(default);
         }
         let details: Vec<_> = batch.iter().map(|record| record.details()).collect();
-        let (mut fields, mut columns) = (default.schema().fields().to_vec(), default.columns().to_vec());
+        let mut fields = default.schema().fields().to_vec();
+        let mut columns = default.columns().to_vec();
         for field in &self.0 {
             let column = column(field.getter, &details);
             fields.push(Arc::new(arrow_schema::Field::new(field.name, column.data_type().clone(), true)));

@@ -29,26 +29,35 @@ pub(crate) fn from_python(details: &Bound<'_, PyAny>) -> PyResult<Vec<(&'static 
             Getter::Bytes(_) => ("bytes", value.cast::<PyBytes>().ok().map(|bytes| bytes.as_bytes().to_vec())),
             _ => ("an int", integer(&value).map(|number| number.to_string().into_bytes())),
         };
-        let wrong_type =
-            || PyTypeError::new_err(format!("{} must be {expected}, not {}", field.name, type_name(&value)));
-        fields.push((field.name, bytes.ok_or_else(wrong_type)?));
+        let Some(bytes) = bytes else {
+            let message = format!("{} must be {expected}, not {}", field.name, type_name(&value));
+            return Err(PyTypeError::new_err(message));
+        };
+        fields.push((field.name, bytes));
     }
     Ok(fields)
 }
 
 pub(crate) fn to_python<'py>(py: Python<'py>, details: &RecordDetails<'_>) -> PyResult<Bound<'py, PyAny>> {
-    let (class, fields) = (class(py)?, PyDict::new(py));
+    let class = class(py)?;
+    let fields = PyDict::new(py);
     for field in FIELDS {
         let name = field.name;
-        let written = match field.getter {
-            Getter::Text(get) => get(details).map(|text| fields.set_item(name, String::from_utf8_lossy(text))),
-            Getter::Bytes(get) => get(details).map(|bytes| fields.set_item(name, bytes)),
-            Getter::I16(get) => get(details).map(|number| fields.set_item(name, number)),
-            Getter::U32(get) => get(details).map(|number| fields.set_item(name, number)),
-            Getter::I64(get) => get(details).map(|number| fields.set_item(name, number)),
-            Getter::U64(get) => get(details).map(|number| fields.set_item(name, number)),
-        };
-        written.transpose()?;
+        match field.getter {
+            Getter::Text(get) => set_if_present(&fields, name, get(details).map(String::from_utf8_lossy))?,
+            Getter::Bytes(get) => set_if_present(&fields, name, get(details))?,
+            Getter::I16(get) => set_if_present(&fields, name, get(details))?,
+            Getter::U32(get) => set_if_present(&fields, name, get(details))?,
+            Getter::I64(get) => set_if_present(&fields, name, get(details))?,
+            Getter::U64(get) => set_if_present(&fields, name, get(details))?,
+        }
     }
     call_python(|| class.call((), Some(&fields)))
+}
+
+fn set_if_present<'py>(fields: &Bound<'py, PyDict>, name: &str, value: Option<impl IntoPyObject<'py>>) -> PyResult<()> {
+    match value {
+        Some(value) => fields.set_item(name, value),
+        None => Ok(()),
+    }
 }

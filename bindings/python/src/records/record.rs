@@ -121,8 +121,8 @@ impl Record {
         if deserializers.is_none() {
             return Bound::new(py, Self::new(record));
         }
-        let (key, value) = (Lazy::empty(), Lazy::empty());
-        let more = Deserialized { deserializers: deserializers.clone_ref(py), key, value };
+        let more =
+            Deserialized { deserializers: deserializers.clone_ref(py), key: Lazy::empty(), value: Lazy::empty() };
         let object = Bound::new(py, PyClassInitializer::from(Self::new(record)).add_subclass(more))?;
         Ok(object.into_super())
     }
@@ -136,7 +136,8 @@ impl Record {
 
 impl PartialEq for Record {
     fn eq(&self, other: &Self) -> bool {
-        let (this, other) = (self.record(), other.record());
+        let this = self.record();
+        let other = other.record();
         (this.offset(), this.partition(), this.key(), this.value())
             == (other.offset(), other.partition(), other.key(), other.value())
     }
@@ -203,11 +204,15 @@ impl Record {
     ) -> PyResult<Bound<'py, Self>> {
         let topic = Topic::new(topic).map_err(|problem| invalid_argument(py, problem.to_string()))?;
         let partition = cursus_consumer::TopicPartition::new(topic, partition.0);
-        let (Payload(key), Payload(value)) = (key, value);
+        let Payload(key) = key;
+        let Payload(value) = value;
         let record = enter(py, || cursus_consumer::Record::new(partition, offset.0, &key, &value))?;
+
         let details = details.map(super::details::from_python).transpose()?.unwrap_or_default();
         let record = enter(py, || with_details(record, &details, Spelling::Snake))?;
-        Self::wrap(py, record, &DeserializersRef::new(key_deserializer, value_deserializer)?)
+
+        let deserializers = DeserializersRef::new(key_deserializer, value_deserializer)?;
+        Self::wrap(py, record, &deserializers)
     }
 
     /// The topic's name.
@@ -303,7 +308,8 @@ impl Record {
 
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
         let record = self.record();
-        let (key, value) = (preview(py, record.key())?, preview(py, record.value())?);
+        let key = preview(py, record.key())?;
+        let value = preview(py, record.value())?;
         Ok(format!("<Record {}@{}, key={key}, value={value}>", record.partition(), record.offset()))
     }
 
@@ -318,13 +324,17 @@ impl Record {
 impl Deserialized {
     #[getter]
     fn key<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
-        let (py, this, record) = (slf.py(), slf.get(), slf.as_super().get());
+        let py = slf.py();
+        let this = slf.get();
+        let record = slf.as_super().get();
         this.key.get(py, || this.deserializers.apply(py, Part::Key, record.bytes(Part::Key)))
     }
 
     #[getter]
     fn value<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
-        let (py, this, record) = (slf.py(), slf.get(), slf.as_super().get());
+        let py = slf.py();
+        let this = slf.get();
+        let record = slf.as_super().get();
         this.value.get(py, || this.deserializers.apply(py, Part::Value, record.bytes(Part::Value)))
     }
 
@@ -349,5 +359,7 @@ pub(crate) fn unpack_record<'py>(
     key_deserializer: Option<Bound<'py, PyAny>>,
     value_deserializer: Option<Bound<'py, PyAny>>,
 ) -> PyResult<Bound<'py, Record>> {
-    Record::wrap(py, unpack(packed).or_raise(py)?, &DeserializersRef::new(key_deserializer, value_deserializer)?)
+    let record = unpack(packed).or_raise(py)?;
+    let deserializers = DeserializersRef::new(key_deserializer, value_deserializer)?;
+    Record::wrap(py, record, &deserializers)
 }

@@ -42,7 +42,9 @@ impl RecordPool {
         if !CAN_REUSE || !deserializers.is_none() {
             return Record::wrap(py, source, deserializers);
         }
-        let older = self.older.replace(self.newer.take()).map(|record| record.into_bound(py));
+
+        let newer = self.newer.take();
+        let older = self.older.replace(newer).map(|record| record.into_bound(py));
         let record = match older.filter(is_reusable) {
             Some(record) => {
                 // SAFETY: `record` is the only reference, and `Record::replace` runs no Python code, so the garbage
@@ -59,7 +61,10 @@ impl RecordPool {
     /// Drops the pooled records, so that they do not keep their fetch response in memory.
     pub(crate) fn clear(&self, _: Python<'_>) {
         if CAN_REUSE {
-            drop((self.older.take(), self.newer.take()));
+            let older = self.older.take();
+            let newer = self.newer.take();
+            drop(older);
+            drop(newer);
         }
     }
 }

@@ -41,7 +41,7 @@ impl Callback {
     /// Reports the callback to the garbage collector, because it often refers back to its consumer.
     pub(crate) fn traverse(&self, visit: &PyVisit<'_>) -> Result<(), PyTraverseError> {
         match self.0.try_lock() {
-            Ok(callback) => callback.as_ref().map_or(Ok(()), |callback| visit.call(callback)),
+            Ok(callback) => visit.call(callback.as_ref()),
             // Another thread holds the lock, so it still refers to the consumer. The callback is then not garbage, and
             // need not be reported.
             Err(_) => Ok(()),

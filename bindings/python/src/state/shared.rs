@@ -68,7 +68,8 @@ impl Shared {
         let is_inside_run =
             || py.import("cursus_consumer._handlers")?.call_method1("is_inside_run", (self.id(),))?.is_truthy();
         // Import only if necessary, because imports fail while the interpreter exits.
-        let may_wait = self.client.driver().or_raise(py)?.is_run_stopping() && !call_python(is_inside_run)?;
+        let is_run_stopping = self.client.driver().or_raise(py)?.is_run_stopping();
+        let may_wait = if is_run_stopping { !call_python(is_inside_run)? } else { false };
         self.client.revoke_before_close(timeout, may_wait).or_raise(py)
     }
 
@@ -95,7 +96,10 @@ impl Shared {
 
     /// Runs a rebalance callback without holding a lock. The event counts as delivered even if the callback raises.
     pub(crate) fn dispatch(&self, consumer: &Bound<'_, PyAny>, event: RebalanceEvent) -> PyResult<()> {
-        let result = self.run_callback(consumer, &event).inspect_err(|_| event.set_failed());
+        let result = self.run_callback(consumer, &event);
+        if result.is_err() {
+            event.set_failed();
+        }
         event.done();
         result
     }
@@ -142,7 +146,8 @@ impl Shared {
         max_wait: Seconds,
     ) -> PyResult<Batching> {
         let default = self.client.consumer().or_raise(py)?.settings().max_poll_records() as usize;
-        Batching::new(max_records.map_or(default, |limit| limit.0), max_wait.0.or_forever()).or_raise(py)
+        let max_records = max_records.map_or(default, |limit| limit.0);
+        Batching::new(max_records, max_wait.0.or_forever()).or_raise(py)
     }
 
     pub(crate) fn batch(&self, py: Python<'_>, batch: cursus_consumer::Batch) -> Batch {

@@ -35,6 +35,7 @@ impl TimeSlice {
         static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
         let now = EPOCH.elapsed().as_micros() as u64 + 1;
         let elapsed = |since| now.saturating_sub(since);
+
         match self.started.load(Relaxed) {
             0 => self.started.store(now, Relaxed),
             started if elapsed(started).saturating_mul(tasks as u64) >= SLICE_MICROS => return true,

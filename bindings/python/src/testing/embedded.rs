@@ -55,12 +55,12 @@ impl EmbeddedCluster {
         operation: impl FnOnce(&TestCluster) -> Result<T, ClusterError> + Send,
     ) -> PyResult<T> {
         self.cluster(py)?;
-        detached(py, || {
+        let outcome = detached(py, || {
             let runtime = process::handle()?;
             let _entered = runtime.enter();
             Ok(operation(&self.test))
-        })?
-        .map_err(|error| cluster_exception(py, error))
+        })?;
+        outcome.map_err(|error| cluster_exception(py, error))
     }
 }
 
@@ -95,31 +95,21 @@ impl EmbeddedCluster {
         advertised: Option<BTreeMap<Unsigned<usize>, String>>,
         numeric_options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Self> {
+        let defaults = if realistic { Options::realistic() } else { Options::default() };
         let mut options = ClusterConfig::from(Options {
             brokers: brokers.0,
             subscription_groups: subscription_groups.then(SubscriptionGroups::default),
             port: port.map(|port| port.0),
             advertised_host,
             advertised: advertised.unwrap_or_default().into_iter().map(|(broker, it)| (broker.0, it)).collect(),
-            ..if realistic { Options::realistic() } else { Options::default() }
+            ..defaults
         });
         options.cooperative_groups = cooperative_groups;
         options.strict_cooperative_groups = strict_cooperative_groups;
-        let names = testing::numeric_options();
-        for (name, value) in numeric_options.into_iter().flatten() {
-            let name: String = name.extract()?;
-            if names.contains(&name.as_str()) {
-                let number = value.extract::<Unsigned<u64>>().map_err(|error| argument_error(&value, &name, &error))?;
-                testing::set_option(&mut options, &name, number.0).or_raise(py)?;
-            } else {
-                let message = format!(
-                    "EmbeddedCluster has no option '{name}'; choose from brokers, realistic, subscription_groups, port, \
-                     advertised_host, advertised, {}",
-                    names.join(", ")
-                );
-                return Err(PyTypeError::new_err(message));
-            }
+        if let Some(numeric_options) = numeric_options {
+            set_numeric_options(&mut options, numeric_options)?;
         }
+
         enter(py, process::handle)?;
         let test = wait_forever(py, TestCluster::start(options))?.map_err(|error| cluster_exception(py, error))?;
         Ok(Self { test, is_stopped: AtomicBool::new(false) })
@@ -141,10 +131,9 @@ impl EmbeddedCluster {
     ) -> PyResult<Bound<'py, PyAny>> {
         self.cluster(py)?;
         let arguments = command_arguments(command, arguments)?;
-        to_python(
-            py,
-            &wait_forever(py, self.test.call(command, arguments))?.map_err(|error| cluster_exception(py, error))?,
-        )
+        let outcome = wait_forever(py, self.test.call(command, arguments))?;
+        let result = outcome.map_err(|error| cluster_exception(py, error))?;
+        to_python(py, &result)
     }
 
     /// Append records and return the new end offset of each partition written to.
@@ -206,6 +195,7 @@ impl EmbeddedCluster {
                 })
             })
         };
+
         let held = wait(py, testing::until(holds), timeout.0.deadline())?;
         match failure.into_inner().unwrap_or_else(PoisonError::into_inner) {
             Some(error) => Err(error),
@@ -243,15 +233,35 @@ impl EmbeddedCluster {
     }
 }
 
+/// Applies the constructor's keyword arguments that have no parameter of their own.
+fn set_numeric_options(options: &mut ClusterConfig, keywords: &Bound<'_, PyDict>) -> PyResult<()> {
+    let names = testing::numeric_options();
+    for (name, value) in keywords {
+        let name: String = name.extract()?;
+        if !names.contains(&name.as_str()) {
+            let message = format!(
+                "EmbeddedCluster has no option '{name}'; choose from brokers, realistic, subscription_groups, port, \
+                 advertised_host, advertised, {}",
+                names.join(", ")
+            );
+            return Err(PyTypeError::new_err(message));
+        }
+        let number = value.extract::<Unsigned<u64>>().map_err(|error| argument_error(&value, &name, &error))?;
+        testing::set_option(options, &name, number.0).or_raise(keywords.py())?;
+    }
+    Ok(())
+}
+
 /// Converts keyword arguments to JSON, using the argument types in the command table.
 fn command_arguments(command: &str, arguments: Option<&Bound<'_, PyDict>>) -> PyResult<Map<String, Value>> {
-    let (Some(arguments), Some(row)) = (arguments, TABLE.iter().find(|row| row.name == command)) else {
-        return Ok(Map::new());
-    };
+    let Some(arguments) = arguments else { return Ok(Map::new()) };
+    let Some(row) = TABLE.iter().find(|row| row.name == command) else { return Ok(Map::new()) };
+
     let mut converted = Map::new();
     for argument in row.arguments {
         let Some(value) = arguments.get_item(argument.name)? else { continue };
-        if value.is_none() && argument.is_optional() && argument.default().is_none() {
+        let accepts_none = argument.is_optional() && argument.default().is_none();
+        if value.is_none() && accepts_none {
             continue;
         }
         let read = match argument.kind {
@@ -318,7 +328,10 @@ fn new_record(i: usize, record: &Bound<'_, PyAny>) -> PyResult<NewRecord> {
     }
     if let Ok((key, value)) = record.extract::<(Bound<'_, PyAny>, Bound<'_, PyAny>)>() {
         let key = if key.is_none() { Some(Bytes::new()) } else { payload(&key)? };
-        if let (Some(key), Some(value)) = (key, payload(&value)?) {
+        let value = payload(&value)?;
+        if let Some(key) = key
+            && let Some(value) = value
+        {
             return Ok(NewRecord { key, value });
         }
     }
@@ -350,7 +363,8 @@ impl Hold {
 
     /// Unblock the request, or cancel the hold if no request has arrived.
     fn release(&self, py: Python<'_>) -> PyResult<()> {
-        drop(self.0.get().or_raise(py)?.lock().unwrap_or_else(PoisonError::into_inner).take());
+        let mut hold = self.0.get().or_raise(py)?.lock().unwrap_or_else(PoisonError::into_inner);
+        *hold = None;
         Ok(())
     }
 

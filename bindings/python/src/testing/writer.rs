@@ -78,11 +78,11 @@ impl TransactionalWriter {
         key: Option<&Bound<'_, PyAny>>,
         partition: Option<Unsigned<u32>>,
     ) -> PyResult<u32> {
-        let (value, key) = (text("value", value)?, key.map(|key| text("key", key)).transpose()?.unwrap_or_default());
+        let value = text("value", value)?;
+        let key = key.map(|key| text("key", key)).transpose()?.unwrap_or_default();
         let topic = topic.to_owned();
-        self.call(py, |core| {
-            Box::pin(async move { core.publish(&topic, &key, &value, partition.map(|partition| partition.0)).await })
-        })
+        let partition = partition.map(|partition| partition.0);
+        self.call(py, |core| Box::pin(async move { core.publish(&topic, &key, &value, partition).await }))
     }
 
     /// Write one record immediately, outside any transaction, and return its partition.
@@ -98,8 +98,11 @@ impl TransactionalWriter {
         key: Option<&Bound<'_, PyAny>>,
         partition: Option<Unsigned<u32>>,
     ) -> PyResult<u32> {
-        let (value, key) = (bytes("value", value)?, key.map(|key| bytes("key", key)).transpose()?.unwrap_or_default());
-        let (core, partition) = (self.0.get().or_raise(py)?, partition.map(|partition| partition.0));
+        let value = bytes("value", value)?;
+        let key = key.map(|key| bytes("key", key)).transpose()?.unwrap_or_default();
+        let partition = partition.map(|partition| partition.0);
+
+        let core = self.0.get().or_raise(py)?;
         let sent = wait_forever(py, async { core.lock().await.send(topic, key, value, partition).await })?;
         sent.map_err(|error| cluster_exception(py, error.into()))
     }
@@ -109,13 +112,17 @@ impl TransactionalWriter {
     /// `metadata` identifies the member by `group`, `topic`, `member` and `generation`. Raises `BrokerResponseError` if
     /// that member does not own the partitions. Abort the transaction in that case.
     fn send_offsets(&self, py: Python<'_>, metadata: &Bound<'_, PyAny>, offsets: &Bound<'_, PyAny>) -> PyResult<()> {
-        let ownership: Option<String> = metadata.getattr_opt("ownership")?.map_or(Ok(None), |text| text.extract())?;
+        let ownership: Option<String> = match metadata.getattr_opt("ownership")? {
+            Some(text) => text.extract()?,
+            None => None,
+        };
         let metadata = GroupMetadata {
             group: metadata.getattr("group")?.extract()?,
             topic: metadata.getattr("topic")?.extract()?,
             member: metadata.getattr("member")?.extract()?,
             generation: metadata.getattr("generation")?.extract::<Unsigned<u64>>()?.0,
         };
+
         let Ok(Some(offsets)) = partition::offsets(offsets) else {
             let name = type_name(offsets);
             return Err(PyTypeError::new_err(format!("offsets must be a mapping from partitions to ints, not {name}")));
@@ -214,6 +221,7 @@ impl Transaction {
         if ended && committed.is_ok() {
             return Ok(());
         }
+
         match writer.abort(py) {
             // Report the error of the commit or the `with` block instead of the failed abort. The next transaction
             // discards whatever the abort left behind.
