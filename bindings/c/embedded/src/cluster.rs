@@ -144,11 +144,15 @@ pub extern "C" fn cursus_embedded_new_with(
 ) -> Option<Box<cursus_embedded_error_t>> {
     ffi_result(async {
         let cluster = cluster.cleared("cluster")?;
-        let options = options.map_or_else(|| Ok(Options::default()), cursus_embedded_options_t::options)?;
+        let options = match options {
+            Some(options) => options.options()?,
+            None => Options::default(),
+        };
         let mut options = ClusterConfig::from(options);
         for option in named.required(count, "named")? {
             set_option(&mut options, option.name.required("name")?, option.value)?;
         }
+
         let started = TestCluster::start(options).await?;
         let brokers = text(&started.cluster()?.brokers().join(","));
         cluster.put(Some(Box::new(cursus_embedded_t { cluster: started, brokers })));
@@ -188,16 +192,19 @@ pub extern "C" fn cursus_embedded_produce(
 ) -> Option<Box<cursus_embedded_error_t>> {
     ffi_result(async {
         let records = records.required(count, "records")?.iter().map(|record| -> Result<NewRecord> {
-            let (key, value) =
-                (record.key.required(record.key_length, "key")?, record.value.required(record.value_length, "value")?);
+            let key = record.key.required(record.key_length, "key")?;
+            let value = record.value.required(record.value_length, "value")?;
             Ok((key.to_vec(), value.to_vec()).into())
         });
-        let (topic, records) = (topic.required("topic")?, records.collect::<Result<Vec<_>>>()?);
+        let topic = topic.required("topic")?;
+        let records = records.collect::<Result<Vec<_>>>()?;
         let test = &cluster.required("cluster")?.cluster;
+
         if partition == CURSUS_EMBEDDED_ALL {
             test.produce(topic, records, None)?;
         } else {
-            end.put_some(Some(test.cluster()?.produce(topic, partition, records)?));
+            let end_offset = test.cluster()?.produce(topic, partition, records)?;
+            end.put_some(Some(end_offset));
         }
         Ok(())
     })
@@ -230,12 +237,17 @@ pub extern "C" fn cursus_embedded_call(
     answer: Out<'_, Option<Box<cursus_embedded_text_t>>>,
 ) -> Option<Box<cursus_embedded_error_t>> {
     ffi_result(async {
-        let argument = arguments.optional("arguments")?.map_or(Ok(Map::new()), serde_json::from_str);
-        let argument = argument.map_err(|problem| {
-            Error::new(ErrorKind::InvalidArgument, format!("arguments is not a JSON object: {problem}"))
-        })?;
-        let result = cluster.required("cluster")?.cluster.call(command.required("command")?, argument).await?;
-        answer.put_some(Some(Some(Box::new(cursus_embedded_text_t(text(&result.to_string()))))));
+        let arguments = match arguments.optional("arguments")? {
+            Some(json) => serde_json::from_str(json).map_err(|problem| {
+                Error::new(ErrorKind::InvalidArgument, format!("arguments is not a JSON object: {problem}"))
+            })?,
+            None => Map::new(),
+        };
+        let test = &cluster.required("cluster")?.cluster;
+
+        let result = test.call(command.required("command")?, arguments).await?;
+        let json = Box::new(cursus_embedded_text_t(text(&result.to_string())));
+        answer.put_some(Some(Some(json)));
         Ok(())
     })
 }
@@ -294,14 +306,14 @@ async fn call<const N: usize>(
     for (name, argument) in argument {
         let value = match argument {
             Argument::Text(text) => text.optional(name)?.map(Value::from),
-            Argument::Number(number)
-                if number == u64::from(CURSUS_EMBEDDED_ALL) && defaults_to_all_brokers(command, name) =>
-            {
-                None
+            Argument::Number(number) => {
+                let means_all = number == u64::from(CURSUS_EMBEDDED_ALL) && defaults_to_all_brokers(command, name);
+                if means_all { None } else { Some(number.into()) }
             }
-            Argument::Number(number) => Some(number.into()),
         };
-        arguments.extend(value.map(|value| (name.to_owned(), value)));
+        if let Some(value) = value {
+            arguments.insert(name.to_owned(), value);
+        }
     }
     cluster.required("cluster")?.cluster.call(command, arguments).await
 }

@@ -43,7 +43,12 @@ pub(crate) fn ffi_result(
         runtime::handle()?;
         Ok(block_until(run, Timeout::NEVER.deadline()).expect("a wait without a deadline cannot time out"))
     });
-    done.map_err(ClusterError::from).flatten().err().map(|failed| Box::new(failed.into()))
+    let failed = match done {
+        Ok(Ok(())) => return None,
+        Ok(Err(failed)) => failed,
+        Err(error) => ClusterError::from(error),
+    };
+    Some(Box::new(failed.into()))
 }
 
 /// Return the error's stable name, like `cursus_error_name`. It is "ERR_FENCED" if a newer writer has the same

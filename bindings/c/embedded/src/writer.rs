@@ -61,8 +61,9 @@ pub extern "C" fn cursus_embedded_writer_publish(
     value: Text<'_>,
 ) -> Option<Box<cursus_embedded_error_t>> {
     ffi_result(async {
-        let (topic, key, value) =
-            (topic.required("topic")?, key.optional("key")?.unwrap_or_default(), value.required("value")?);
+        let topic = topic.required("topic")?;
+        let key = key.optional("key")?.unwrap_or_default();
+        let value = value.required("value")?;
         let partition = (partition != CURSUS_EMBEDDED_ALL).then_some(partition);
         lock(writer).await?.publish(topic, key, value, partition).await?;
         Ok(())
@@ -82,7 +83,8 @@ pub extern "C" fn cursus_embedded_writer_send(
     value_length: usize,
 ) -> Option<Box<cursus_embedded_error_t>> {
     ffi_result(async {
-        let (key, value) = (key.required(key_length, "key")?, value.required(value_length, "value")?);
+        let key = key.required(key_length, "key")?;
+        let value = value.required(value_length, "value")?;
         let partition = (partition != CURSUS_EMBEDDED_ALL).then_some(partition);
         lock(writer).await?.send(topic.required("topic")?, key, value, partition).await?;
         Ok(())
@@ -140,12 +142,13 @@ pub extern "C" fn cursus_embedded_writer_send_offsets_with_ownership(
             member: member.required("member")?.to_owned(),
             generation,
         };
-        let (partitions, offsets) = (partitions.required(count, "partitions")?, offsets.required(count, "offsets")?);
+        let partitions = partitions.required(count, "partitions")?;
+        let offsets = offsets.required(count, "offsets")?;
         let offsets: BTreeMap<_, _> = partitions.iter().copied().zip(offsets.iter().copied()).collect();
-        Ok(lock(writer)
-            .await?
-            .send_offsets_with_ownership(&metadata, offsets, ownership.optional("ownership")?)
-            .await?)
+
+        let mut writer = lock(writer).await?;
+        let ownership = ownership.optional("ownership")?;
+        Ok(writer.send_offsets_with_ownership(&metadata, offsets, ownership).await?)
     })
 }
 

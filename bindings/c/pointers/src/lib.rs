@@ -45,7 +45,10 @@ impl<'a> Text<'a> {
     /// Returns the string, `None` if it is NULL, or an error if it is not UTF-8.
     pub fn optional(self, name: &str) -> Result<Option<&'a str>> {
         let Some(text) = self.get() else { return Ok(None) };
-        text.to_str().map(Some).or_else(|_| invalid(format!("{name} is not UTF-8: {}", text.to_string_lossy())))
+        match text.to_str() {
+            Ok(text) => Ok(Some(text)),
+            Err(_) => invalid(format!("{name} is not UTF-8: {}", text.to_string_lossy())),
+        }
     }
 
     /// Returns the string with invalid UTF-8 replaced, or `None` if it is NULL.
@@ -117,7 +120,8 @@ impl<'a, T> Array<'a, T> {
         if self.0.is_null() {
             return invalid(format!("{name} is NULL, but its count is {count}"));
         }
-        if !self.0.is_aligned() || count > isize::MAX as usize / size_of::<T>().max(1) {
+        let max_count = isize::MAX as usize / size_of::<T>().max(1);
+        if !self.0.is_aligned() || count > max_count {
             return invalid(format!("{name} is misaligned or too long: {count} values at {:p}", self.0));
         }
         // SAFETY: the pointer and the size were checked above. The C caller guarantees `count` values that do not
@@ -185,11 +189,11 @@ impl<T> Out<'_, T> {
     /// Writes `value` to the output parameter, unless it is `None` or the pointer is null or misaligned. Returns true
     /// if `value` is `Some`, even if it was not written.
     pub fn put_some(self, value: Option<T>) -> bool {
-        let is_present = value.is_some();
-        if let (Some(value), Ok(out)) = (value, self.required("")) {
+        let Some(value) = value else { return false };
+        if let Ok(out) = self.required("") {
             out.put(value);
         }
-        is_present
+        true
     }
 }
 

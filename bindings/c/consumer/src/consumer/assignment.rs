@@ -23,7 +23,8 @@ pub extern "C" fn cursus_consumer_seek(
     offset: u64,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        consumer.required("consumer")?.client().seek(partition_ref(topic, partition)?, checked_offset(offset)?)
+        let client = consumer.required("consumer")?.client();
+        client.seek(partition_ref(topic, partition)?, checked_offset(offset)?)
     })
 }
 
@@ -39,7 +40,8 @@ pub extern "C" fn cursus_consumer_seek_to_beginning(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let partitions = partitions_or_assigned(partitions, count)?;
-        block_on(consumer.required("consumer")?.client().seek_to_beginning(partitions, timeout(timeout_ms)?)?)
+        let client = consumer.required("consumer")?.client();
+        block_on(client.seek_to_beginning(partitions, timeout(timeout_ms)?)?)
     })
 }
 
@@ -56,7 +58,8 @@ pub extern "C" fn cursus_consumer_seek_to_end(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let partitions = partitions_or_assigned(partitions, count)?;
-        block_on(consumer.required("consumer")?.client().seek_to_end(partitions, timeout(timeout_ms)?)?)
+        let client = consumer.required("consumer")?.client();
+        block_on(client.seek_to_end(partitions, timeout(timeout_ms)?)?)
     })
 }
 
@@ -92,7 +95,8 @@ pub extern "C" fn cursus_consumer_paused(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let partitions = partitions.cleared("partitions")?;
-        partitions.put(cursus_partitions_t::new(&consumer.required("consumer")?.client().consumer()?.paused()));
+        let paused = consumer.required("consumer")?.client().consumer()?.paused();
+        partitions.put(cursus_partitions_t::new(&paused));
         Ok(())
     })
 }
@@ -112,12 +116,12 @@ pub extern "C" fn cursus_consumer_assign(
     count: usize,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        let entry = offsets(partitions, count)?.into_iter();
-        let begin = |offset| (offset != CURSUS_NO_OFFSET).then_some(offset);
-        consumer
-            .required("consumer")?
-            .client()
-            .assign(entry.map(|(partition, offset)| (partition, begin(offset))).collect())
+        let entries = offsets(partitions, count)?;
+        let client = consumer.required("consumer")?.client();
+
+        let start = |offset| (offset != CURSUS_NO_OFFSET).then_some(offset);
+        let starts = entries.into_iter().map(|(partition, offset)| (partition, start(offset)));
+        client.assign(starts.collect())
     })
 }
 
@@ -139,8 +143,11 @@ pub extern "C" fn cursus_consumer_subscribe(
     count: usize,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        let topics = topics.required(count, "topics")?.iter().map(|topic| Ok(topic.required("a topic")?.to_owned()));
-        consumer.required("consumer")?.client().subscribe(topics.collect::<cursus_consumer::Result<_>>()?)
+        let topics = topics.required(count, "topics")?;
+        let client = consumer.required("consumer")?.client();
+
+        let names = topics.iter().map(|topic| Ok(topic.required("a topic")?.to_owned()));
+        client.subscribe(names.collect::<cursus_consumer::Result<_>>()?)
     })
 }
 
@@ -174,8 +181,9 @@ pub extern "C" fn cursus_consumer_subscribe_pattern(
 /// Return subscribed topic `i`, or NULL if `i` is out of range. The string is valid for the lifetime of the process.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_subscription(consumer: Option<&cursus_consumer_t>, i: usize) -> Text<'static> {
-    let topics = consumer.and_then(|consumer| Some(consumer.client().consumer().ok()?.topics()));
-    topics.and_then(|topics| topics.get(i).map(intern_topic)).unwrap_or(Text::NULL)
+    let Some(consumer) = consumer else { return Text::NULL };
+    let Ok(consumer) = consumer.client().consumer() else { return Text::NULL };
+    consumer.topics().get(i).map_or(Text::NULL, intern_topic)
 }
 
 /// Get the currently assigned partitions. The caller must free the list.
@@ -186,7 +194,8 @@ pub extern "C" fn cursus_consumer_assignment(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let partitions = partitions.cleared("partitions")?;
-        partitions.put(cursus_partitions_t::new(&consumer.required("consumer")?.client().consumer()?.assignment()));
+        let assignment = consumer.required("consumer")?.client().consumer()?.assignment();
+        partitions.put(cursus_partitions_t::new(&assignment));
         Ok(())
     })
 }

@@ -2,7 +2,6 @@
 //! closes, never on an engine thread.
 
 use std::ffi::c_void;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use cursus_bindings_common::Timeout;
@@ -22,8 +21,7 @@ fn listen(
     ffi_result(|| {
         let consumer = consumer.required("consumer")?;
         consumer.client().open()?;
-        *slot(&consumer.shared().callbacks).lock().unwrap_or_else(PoisonError::into_inner) =
-            Some((callback, user_data));
+        slot(&consumer.shared().callbacks).set(callback, user_data);
         consumer.client().listen()
     })
 }

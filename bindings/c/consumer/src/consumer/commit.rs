@@ -10,9 +10,15 @@ use crate::values::errors::{cursus_error_t, ffi_result};
 use crate::values::partitions::{cursus_partition_t, offsets};
 use crate::values::record::cursus_batch_t;
 
+fn batch_target(batch: Option<&cursus_batch_t>) -> Result<CommitTarget<'_>> {
+    Ok(CommitTarget::Batch(batch.required("batch")?.batch()))
+}
+
 /// Starts a commit and blocks until it completes.
 fn commit(consumer: Option<&cursus_consumer_t>, target: Result<CommitTarget<'_>>, timeout_ms: i64) -> Result<()> {
-    let (consumer, timeout) = (consumer.required("consumer")?, timeout(timeout_ms)?);
+    let consumer = consumer.required("consumer")?;
+    let timeout = timeout(timeout_ms)?;
+
     let _pause = consumer.client().driver()?.poll_timer().pause();
     block_on(consumer.client().commit(target?, timeout)?)
 }
@@ -45,7 +51,7 @@ pub extern "C" fn cursus_consumer_commit(
     batch: Option<&cursus_batch_t>,
     timeout_ms: i64,
 ) -> Option<Box<cursus_error_t>> {
-    ffi_result(|| commit(consumer, batch.required("batch").map(|batch| CommitTarget::Batch(batch.batch())), timeout_ms))
+    ffi_result(|| commit(consumer, batch_target(batch), timeout_ms))
 }
 
 /// Commit all polled records or, when using acknowledgements, each partition up to its first unacknowledged record. May
@@ -84,15 +90,7 @@ pub extern "C" fn cursus_consumer_commit_async(
     callback: cursus_commit_callback_t,
     user_data: UserData,
 ) -> Option<Box<cursus_error_t>> {
-    ffi_result(|| {
-        commit_async(
-            consumer,
-            batch.required("batch").map(|batch| CommitTarget::Batch(batch.batch())),
-            timeout_ms,
-            callback,
-            user_data,
-        )
-    })
+    ffi_result(|| commit_async(consumer, batch_target(batch), timeout_ms, callback, user_data))
 }
 
 /// Start committing all polled records. Otherwise like `cursus_consumer_commit_async`.
@@ -117,7 +115,8 @@ pub extern "C" fn cursus_consumer_commit_offsets_async(
     user_data: UserData,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        commit_async(consumer, offsets(partitions, count).map(CommitTarget::Offsets), timeout_ms, callback, user_data)
+        let target = offsets(partitions, count).map(CommitTarget::Offsets);
+        commit_async(consumer, target, timeout_ms, callback, user_data)
     })
 }
 

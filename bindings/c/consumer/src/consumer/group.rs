@@ -22,8 +22,13 @@ pub struct cursus_group_metadata_t {
 
 impl cursus_group_metadata_t {
     fn boxed(source: &GroupMetadata, ownership: Option<&str>) -> Box<Self> {
-        let (group, topic, member) = (text(&source.group), text(&source.topic), text(&source.member));
-        Box::new(Self { group, topic, member, ownership: ownership.map(text), generation: source.generation })
+        Box::new(Self {
+            group: text(&source.group),
+            topic: text(&source.topic),
+            member: text(&source.member),
+            ownership: ownership.map(text),
+            generation: source.generation,
+        })
     }
 }
 
@@ -131,6 +136,7 @@ impl From<&GroupDescription> for cursus_group_t {
     fn from(source: &GroupDescription) -> Self {
         let names: Vec<_> = source.members.iter().map(|found| text(&found.member)).collect();
         let assigned: Vec<_> = source.members.iter().map(|found| cursus_partition_t::all(&found.partitions)).collect();
+
         let member = |(name, assigned): (&CString, &Vec<cursus_partition_t<'static>>)| cursus_group_member_t {
             member: Address::from(name.as_c_str()),
             partitions: Address::new(assigned),
@@ -143,6 +149,7 @@ impl From<&GroupDescription> for cursus_group_t {
             member: found.member.as_deref().and_then(owner).unwrap_or(Address::NULL),
             lag: found.lag.unwrap_or(CURSUS_NO_OFFSET),
         });
+
         Self {
             state: text(&source.state),
             generation: source.generation,
@@ -165,7 +172,8 @@ pub extern "C" fn cursus_consumer_describe_group(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let group = group.cleared("group")?;
-        let found = block_on(consumer.required("consumer")?.client().describe_group(timeout(timeout_ms)?)?)?;
+        let client = consumer.required("consumer")?.client();
+        let found = block_on(client.describe_group(timeout(timeout_ms)?)?)?;
         group.put(Some(Box::new((&found).into())));
         Ok(())
     })

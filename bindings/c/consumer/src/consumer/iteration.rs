@@ -25,8 +25,20 @@ use crate::values::record::{cursus_batch_t, cursus_record_t};
 pub struct cursus_iteration_t {
     shared: Arc<Shared>,
     state: IteratorState,
-    /// The record that was returned last, and the C struct that points into it.
-    last: Mutex<Option<(Record, cursus_record_t)>>,
+    last: Mutex<Option<LastRecord>>,
+}
+
+/// The record that was returned last, and the C struct that points into it.
+struct LastRecord {
+    record: Record,
+    view: cursus_record_t,
+}
+
+impl LastRecord {
+    fn new(record: Record) -> Self {
+        let view = cursus_record_t::new(intern_topic(&record.partition().topic), &record.view());
+        Self { record, view }
+    }
 }
 
 impl Drop for cursus_iteration_t {
@@ -60,7 +72,8 @@ pub extern "C" fn cursus_iteration_new_batches(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let iteration = iteration.cleared("iteration")?;
-        let batching = Batching::new(max_records, named_timeout("max_wait_ms", max_wait_ms)?.or_forever())?;
+        let max_wait = named_timeout("max_wait_ms", max_wait_ms)?.or_forever();
+        let batching = Batching::new(max_records, max_wait)?;
         iteration.put(Some(cursus_iteration_t::new(consumer, IteratorState::batching(batching))?));
         Ok(())
     })
@@ -78,8 +91,10 @@ impl cursus_iteration_t {
     fn check_timeout<T>(&self, next: Option<T>, deadline: Deadline) -> Result<Option<T>> {
         let is_timed_out =
             next.is_none() && deadline.has_passed() && self.shared.client.consumer()?.state() != State::Closed;
-        let timed_out = || Error::new(ErrorKind::TimedOut, "no record arrived before the timeout");
-        if is_timed_out { Err(timed_out()) } else { Ok(next) }
+        if is_timed_out {
+            return Err(Error::new(ErrorKind::TimedOut, "no record arrived before the timeout"));
+        }
+        Ok(next)
     }
 }
 
@@ -101,12 +116,14 @@ pub extern "C" fn cursus_iteration_next_record(
         let step = PollState::record(Caller::this_thread(), &iteration.state).with_timeout(timeout(timeout_ms)?);
         let deadline = step.deadline();
         let next = iteration.shared.poll(step).and_then(|next| iteration.check_timeout(next, deadline));
+
+        // A failed call also releases the previous record, and writes NULL.
         let mut last = iteration.last.lock().unwrap_or_else(PoisonError::into_inner);
-        *last = next.as_ref().ok().cloned().flatten().map(|next| {
-            let view = cursus_record_t::new(intern_topic(&next.partition().topic), &next.view());
-            (next, view)
-        });
-        record.put(last.as_ref().map_or(Address::NULL, |(_, view)| Address::new(slice::from_ref(view))));
+        *last = match &next {
+            Ok(Some(next)) => Some(LastRecord::new(next.clone())),
+            Ok(None) | Err(_) => None,
+        };
+        record.put(last.as_ref().map_or(Address::NULL, |last| Address::new(slice::from_ref(&last.view))));
         next.map(drop)
     })
 }
@@ -121,7 +138,8 @@ pub extern "C" fn cursus_iteration_last(
     ffi_result(|| {
         let batch = batch.cleared("batch")?;
         let last = iteration.required("iteration")?.last.lock().unwrap_or_else(PoisonError::into_inner);
-        batch.put(Some(Box::new(Batch::from_records(last.iter().map(|(record, _)| record))?.into())));
+        let records = Batch::from_records(last.as_ref().map(|last| &last.record))?;
+        batch.put(Some(Box::new(records.into())));
         Ok(())
     })
 }
@@ -139,7 +157,8 @@ pub extern "C" fn cursus_iteration_next_batch(
         let iteration = iteration.required("iteration")?;
         let step = PollState::batch(Caller::this_thread(), &iteration.state).with_timeout(timeout(timeout_ms)?);
         let deadline = step.deadline();
-        let next = iteration.check_timeout(iteration.shared.poll(step)?, deadline)?;
+        let next = iteration.shared.poll(step)?;
+        let next = iteration.check_timeout(next, deadline)?;
         batch.put(next.map(|next| Box::new(next.into())));
         Ok(())
     })

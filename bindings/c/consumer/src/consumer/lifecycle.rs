@@ -63,14 +63,14 @@ pub(crate) fn timeout(milliseconds: i64) -> Result<Timeout> {
 }
 
 pub(crate) fn named_timeout(name: &str, milliseconds: i64) -> Result<Timeout> {
-    match (milliseconds, u64::try_from(milliseconds)) {
-        (CURSUS_WAIT_FOREVER, _) => Ok(Timeout::NEVER),
-        (_, Ok(milliseconds)) => Ok(Timeout::from_duration(Duration::from_millis(milliseconds))),
-        _ => {
-            let message = format!("invalid {name}={milliseconds}: use 0 or more, or CURSUS_WAIT_FOREVER");
-            Err(Error::new(ErrorKind::InvalidArgument, message))
-        }
+    if milliseconds == CURSUS_WAIT_FOREVER {
+        return Ok(Timeout::NEVER);
     }
+    let Ok(milliseconds) = u64::try_from(milliseconds) else {
+        let message = format!("invalid {name}={milliseconds}: use 0 or more, or CURSUS_WAIT_FOREVER");
+        return Err(Error::new(ErrorKind::InvalidArgument, message));
+    };
+    Ok(Timeout::from_duration(Duration::from_millis(milliseconds)))
 }
 
 impl cursus_consumer_t {
@@ -96,7 +96,8 @@ pub extern "C" fn cursus_consumer_new(
         let consumer = consumer.cleared("consumer")?;
         crate::dispatch::logging::install_default();
         let client = Client::new(settings.required("settings")?.build()?)?;
-        consumer.put(Some(Box::new(cursus_consumer_t(Arc::new(Shared::new(client)?)))));
+        let shared = Arc::new(Shared::new(client)?);
+        consumer.put(Some(Box::new(cursus_consumer_t(shared))));
         Ok(())
     })
 }
@@ -126,7 +127,13 @@ pub extern "C" fn cursus_consumer_reached_end(consumer: Option<&cursus_consumer_
 /// Return the fatal error that closed the consumer, or NULL. The caller must free it.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_fatal_error(consumer: Option<&cursus_consumer_t>) -> Option<Box<cursus_error_t>> {
-    ffi_result(|| consumer.required("consumer")?.client().consumer()?.fatal_error().map_or(Ok(()), Err))
+    ffi_result(|| {
+        let consumer = consumer.required("consumer")?.client().consumer()?;
+        if let Some(error) = consumer.fatal_error() {
+            return Err(error);
+        }
+        Ok(())
+    })
 }
 
 /// Join the group and wait for the first assignment, which may be empty. May block. Calling this is optional, because
@@ -139,7 +146,10 @@ pub extern "C" fn cursus_consumer_start(
     consumer: Option<&cursus_consumer_t>,
     timeout_ms: i64,
 ) -> Option<Box<cursus_error_t>> {
-    ffi_result(|| block_on(consumer.required("consumer")?.client().start(timeout(timeout_ms)?)?))
+    ffi_result(|| {
+        let client = consumer.required("consumer")?.client();
+        block_on(client.start(timeout(timeout_ms)?)?)
+    })
 }
 
 /// Blocks until an engine call completes. This wait has no deadline, because the engine enforces the timeout itself and
@@ -189,6 +199,7 @@ fn poll(
     let batch = batch.cleared("batch")?;
     let poll = PollState::poll(Caller::this_thread(), max_records, timeout(timeout_ms)?);
     let shared = consumer.required("consumer")?.shared();
+
     let polled = shared.poll(poll);
     match &polled {
         Ok(polled) if polled.is_empty() => shared.rearm(),
@@ -212,9 +223,12 @@ fn poll(
 /// the timeout. Returns false, and does nothing, for NULL, for an invalid timeout and in a forked child.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_stop(consumer: Option<&cursus_consumer_t>, timeout_ms: i64) -> bool {
+    let Some(consumer) = consumer else { return false };
+    if timeout_ms < CURSUS_WAIT_FOREVER {
+        return false;
+    }
     // `CURSUS_WAIT_FOREVER` is -1, which the cast turns into `u64::MAX`, the longest timeout.
-    timeout_ms >= CURSUS_WAIT_FOREVER
-        && consumer.is_some_and(|consumer| consumer.0.stop.request(timeout_ms.cast_unsigned()))
+    consumer.0.stop.request(timeout_ms.cast_unsigned())
 }
 
 /// Flush pending commits, commit processed records, leave the group and stop all background work. Blocks for at most
@@ -232,14 +246,21 @@ pub extern "C" fn cursus_consumer_close(
     timeout_ms: i64,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        let (consumer, timeout) = (consumer.required("consumer")?, timeout(timeout_ms)?);
-        let (shared, deadline) = (consumer.shared(), timeout.deadline());
+        let shared = consumer.required("consumer")?.shared();
+        let timeout = timeout(timeout_ms)?;
+        let deadline = timeout.deadline();
+
         shared.apply_stop()?;
-        if shared.client.revoke_before_close(timeout, !shared.is_inside_run())? {
+        let may_wait = !shared.is_inside_run();
+        let is_revoking = shared.client.revoke_before_close(timeout, may_wait)?;
+        if is_revoking {
             shared.run_callbacks(deadline)?;
         }
+
         let remaining = deadline.remaining().map_or(Timeout::NEVER, Timeout::from_duration);
-        let _ = wait(shared.client.close(remaining)?, Timeout::NEVER.deadline());
+        let closed = shared.client.close(remaining)?;
+        wait(closed, Timeout::NEVER.deadline());
+
         shared.commit_callbacks.wait_for_all(Timeout::CLOSE.deadline());
         shared.run_callbacks(deadline)
     })

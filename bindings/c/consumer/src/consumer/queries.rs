@@ -33,9 +33,12 @@ pub extern "C" fn cursus_consumer_committed(
     offset: Out<'_, u64>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        let (offset, partition) = (offset.required("offset")?, partition_ref(topic, partition)?);
-        let committed = consumer.required("consumer")?.client().committed(partition, timeout(timeout_ms)?)?;
-        offset.put(block_on(committed)?.unwrap_or(CURSUS_NO_OFFSET));
+        let offset = offset.required("offset")?;
+        let partition = partition_ref(topic, partition)?;
+        let client = consumer.required("consumer")?.client();
+
+        let committed = block_on(client.committed(partition, timeout(timeout_ms)?)?)?;
+        offset.put(committed.unwrap_or(CURSUS_NO_OFFSET));
         Ok(())
     })
 }
@@ -53,7 +56,8 @@ pub extern "C" fn cursus_consumer_begin_offsets(
 ) -> Option<Box<cursus_error_t>> {
     write_offsets(offsets, || {
         let partitions = partitions_or_assigned(partitions, count)?;
-        block_on(consumer.required("consumer")?.client().begin_offsets(partitions, timeout(timeout_ms)?)?)
+        let client = consumer.required("consumer")?.client();
+        block_on(client.begin_offsets(partitions, timeout(timeout_ms)?)?)
     })
 }
 
@@ -73,7 +77,8 @@ pub extern "C" fn cursus_consumer_end_offsets(
 ) -> Option<Box<cursus_error_t>> {
     write_offsets(offsets, || {
         let partitions = partitions_or_assigned(partitions, count)?;
-        block_on(consumer.required("consumer")?.client().end_offsets(partitions, timeout(timeout_ms)?)?)
+        let client = consumer.required("consumer")?.client();
+        block_on(client.end_offsets(partitions, timeout(timeout_ms)?)?)
     })
 }
 
@@ -88,7 +93,10 @@ pub extern "C" fn cursus_consumer_lag(
     timeout_ms: i64,
     lag: Out<'_, Option<Box<cursus_partitions_t>>>,
 ) -> Option<Box<cursus_error_t>> {
-    write_offsets(lag, || block_on(consumer.required("consumer")?.client().lag(timeout(timeout_ms)?)?))
+    write_offsets(lag, || {
+        let client = consumer.required("consumer")?.client();
+        block_on(client.lag(timeout(timeout_ms)?)?)
+    })
 }
 
 /// List the partitions of any topic. May block. The caller must free the list. Fails with `CURSUS_ERR_BROKER` if the
@@ -102,8 +110,8 @@ pub extern "C" fn cursus_consumer_partitions_for(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let partitions = partitions.cleared("partitions")?;
-        let query =
-            consumer.required("consumer")?.client().partitions_for(topic.required("topic")?, timeout(timeout_ms)?)?;
+        let client = consumer.required("consumer")?.client();
+        let query = client.partitions_for(topic.required("topic")?, timeout(timeout_ms)?)?;
         partitions.put(cursus_partitions_t::new(&block_on(query)?));
         Ok(())
     })

@@ -75,6 +75,7 @@ impl CommitCallbacks {
         if callback.is_none() {
             return Ok(());
         }
+
         let runtime = runtime::handle()?;
         self.in_flight.fetch_add(1, Ordering::AcqRel);
         let commit_callbacks = Arc::downgrade(self);
@@ -85,7 +86,9 @@ impl CommitCallbacks {
             commit_callbacks.queue().push_back(CompletedCommit { callback, user_data, error });
             commit_callbacks.in_flight.fetch_sub(1, Ordering::AcqRel);
             commit_callbacks.completed.notify_waiters();
-            commit_callbacks.event.get().into_iter().for_each(EventFd::signal);
+            if let Some(event) = commit_callbacks.event.get() {
+                event.signal();
+            }
         });
         Ok(())
     }
@@ -94,7 +97,11 @@ impl CommitCallbacks {
     pub(crate) fn wait_for_all(&self, deadline: Deadline) {
         loop {
             let completed = pin!(self.completed());
-            if self.in_flight.load(Ordering::Acquire) == 0 || wait(completed, deadline).is_none() {
+            if self.in_flight.load(Ordering::Acquire) == 0 {
+                return;
+            }
+            let has_timed_out = wait(completed, deadline).is_none();
+            if has_timed_out {
                 return;
             }
         }

@@ -17,9 +17,10 @@ pub(crate) struct EventFd {
 
 impl EventFd {
     pub(crate) fn new() -> Result<Self> {
-        descriptors().map(|(read, write)| Self { process: fork::process_id(), read, write }).map_err(|problem| {
+        let (read, write) = descriptors().map_err(|problem| {
             Error::new(ErrorKind::Internal, format!("cannot create the event file descriptor: {problem}"))
-        })
+        })?;
+        Ok(Self { process: fork::process_id(), read, write })
     }
 
     /// Makes the descriptor readable. This is async-signal-safe.
@@ -36,7 +37,11 @@ impl EventFd {
             return;
         }
         let mut bytes = [0; 4096];
-        while read(&self.read, &mut bytes).is_ok_and(|length| length == bytes.len()) {}
+        while let Ok(length) = read(&self.read, &mut bytes) {
+            if length < bytes.len() {
+                break;
+            }
+        }
     }
 }
 

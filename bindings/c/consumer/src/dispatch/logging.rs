@@ -34,7 +34,7 @@ pub(crate) struct Log {
     listening: Arc<ListenerGuard>,
     callback: extern "C" fn(Text<'_>, Text<'_>, UserData),
     user_data: UserData,
-    lines: Mutex<VecDeque<(&'static str, String)>>,
+    lines: Mutex<VecDeque<LogMessage>>,
     /// The queue length, which each poll checks without taking the lock.
     count: AtomicUsize,
     /// Set while a thread delivers messages. It prevents concurrent and reentrant delivery, which would reorder them.
@@ -80,6 +80,7 @@ pub(crate) fn current() -> Option<Arc<Log>> {
     if found.process == fork::process_id() {
         return Some(Arc::clone(found));
     }
+
     // This is a forked child. Use a new queue, because a parent thread may have held the old one's lock at the fork.
     let own = Log::new(found.id, Arc::clone(&found.listening), found.callback, found.user_data);
     LOG.compare_and_swap(&log, Some(Arc::new(own)));
@@ -106,7 +107,7 @@ impl Log {
         }
     }
 
-    fn lines(&self) -> MutexGuard<'_, VecDeque<(&'static str, String)>> {
+    fn lines(&self) -> MutexGuard<'_, VecDeque<LogMessage>> {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -123,29 +124,40 @@ impl Log {
 
     /// Passes the queued messages to the callback without holding a lock.
     pub(crate) fn flush(&self) {
-        while self.count.load(Ordering::Acquire) > 0 && !self.flushing.swap(true, Ordering::AcqRel) {
+        while self.count.load(Ordering::Acquire) > 0 {
+            let was_flushing = self.flushing.swap(true, Ordering::AcqRel);
+            if was_flushing {
+                return;
+            }
+
             loop {
-                let Some((level, message)) = self.lines().pop_front() else { break };
+                let Some(LogMessage { level, text: message, .. }) = self.lines().pop_front() else { break };
                 self.count.fetch_sub(1, Ordering::AcqRel);
                 (self.callback)(Text::new(&text(level)), Text::new(&text(&message)), self.user_data);
             }
+
             // Another thread may have queued a message just now and left it undelivered, because `flushing` was set.
             // The outer loop therefore checks the queue again.
             self.flushing.store(false, Ordering::Release);
         }
     }
 
-    fn enqueue(&self, level: &'static str, message: String) {
+    fn enqueue(&self, message: LogMessage) {
         let mut lines = self.lines();
         if lines.len() >= MAX_QUEUED {
             return;
         }
-        lines.push_back((level, message));
+        lines.push_back(message);
         self.count.fetch_add(1, Ordering::AcqRel);
         drop(lines);
+
         self.arrived.notify_waiters();
-        for event in EVENTS.load().iter().flat_map(|events| events.iter()).filter_map(Weak::upgrade) {
-            event.get().into_iter().for_each(EventFd::signal);
+        let events = EVENTS.load();
+        let Some(events) = events.as_deref() else { return };
+        for event in events.iter().filter_map(Weak::upgrade) {
+            if let Some(event) = event.get() {
+                event.signal();
+            }
         }
     }
 }
@@ -179,14 +191,18 @@ pub extern "C" fn cursus_log(
             IS_CONFIGURED.store(true, Ordering::Relaxed);
             return Ok(());
         };
+
         static NEXT_ID: AtomicUsize = AtomicUsize::new(0);
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-        let enqueue = move |LogMessage { level, text, .. }: LogMessage| {
-            if let Some(log) = current().filter(|log| log.id == id) {
-                log.enqueue(level, text);
+        let enqueue = move |message: LogMessage| {
+            if let Some(log) = current()
+                && log.id == id
+            {
+                log.enqueue(message);
             }
         };
         let listening = Arc::new(listen(level.required("level")?, enqueue)?);
+
         LOG.store(Some(Arc::new(Log::new(id, listening, callback, user_data))));
         IS_CONFIGURED.store(true, Ordering::Relaxed);
         IS_ENABLED.store(true, Ordering::Release);

@@ -22,21 +22,39 @@ pub(crate) struct RebalanceCallbacks {
     pub(crate) lost: CallbackSlot,
 }
 
-pub(crate) type CallbackSlot = Mutex<Option<(cursus_rebalance_callback_t, UserData)>>;
+/// One rebalance callback, which a thread may replace while another calls it.
+#[derive(Default)]
+pub(crate) struct CallbackSlot(Mutex<Option<Registered>>);
+
+#[derive(Clone, Copy)]
+struct Registered {
+    callback: extern "C" fn(*const cursus_partition_t<'static>, usize, UserData),
+    user_data: UserData,
+}
+
+impl CallbackSlot {
+    /// Replaces the callback. NULL removes it.
+    pub(crate) fn set(&self, callback: cursus_rebalance_callback_t, user_data: UserData) {
+        let registered = callback.map(|callback| Registered { callback, user_data });
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = registered;
+    }
+
+    fn get(&self) -> Option<Registered> {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 impl RebalanceCallbacks {
     /// Runs the callback for a rebalance without holding a lock.
     pub(crate) fn call(&self, rebalance: &Rebalance, is_lost: bool) {
-        let get =
-            |slot: &CallbackSlot| slot.lock().unwrap_or_else(PoisonError::into_inner).filter(|set| set.0.is_some());
-        let (set, partitions) = match rebalance {
-            Rebalance::Revoked(partitions) if is_lost => (get(&self.lost).or_else(|| get(&self.revoked)), partitions),
-            Rebalance::Revoked(partitions) => (get(&self.revoked), partitions),
-            Rebalance::Assigned(partitions) => (get(&self.assigned), partitions),
+        let (registered, partitions) = match rebalance {
+            Rebalance::Revoked(partitions) if is_lost => (self.lost.get().or_else(|| self.revoked.get()), partitions),
+            Rebalance::Revoked(partitions) => (self.revoked.get(), partitions),
+            Rebalance::Assigned(partitions) => (self.assigned.get(), partitions),
             // Ignore any kind of event that is added to the non-exhaustive `Rebalance` enum later.
             _ => return,
         };
-        if let Some((Some(callback), user_data)) = set {
+        if let Some(Registered { callback, user_data }) = registered {
             let partitions = cursus_partition_t::all(partitions);
             callback(partitions.as_ptr(), partitions.len(), user_data);
         }

@@ -53,7 +53,8 @@ pub extern "C" fn cursus_return_early() {
 /// Runs callbacks, and also returns whether one of them called [`cursus_return_early`].
 pub(crate) fn returns_early<T>(callbacks: impl FnOnce() -> T) -> (T, bool) {
     RETURN_EARLY.set(false);
-    (callbacks(), RETURN_EARLY.take())
+    let result = callbacks();
+    (result, RETURN_EARLY.take())
 }
 
 impl Shared {
@@ -100,13 +101,19 @@ impl Shared {
         if let Some(log) = logging::current() {
             log.flush();
         }
-        while !RETURN_EARLY.get() && self.commit_callbacks.run_next() {}
+        while !RETURN_EARLY.get() {
+            let has_run = self.commit_callbacks.run_next();
+            if !has_run {
+                break;
+            }
+        }
     }
 
     /// Blocks until the poll completes, running log, commit and rebalance callbacks meanwhile.
     pub(crate) fn poll<S: PollSource>(&self, mut state: PollState<S>) -> Result<S::Item> {
         self.client.driver()?;
         self.commit_callbacks.reject_reentrant(S::NAME)?;
+
         RETURN_EARLY.set(false);
         loop {
             let completed = pin!(self.commit_callbacks.completed());
@@ -114,6 +121,7 @@ impl Shared {
             if RETURN_EARLY.take() {
                 return Ok(S::Item::default());
             }
+
             self.apply_stop()?;
             match self.client.step(&mut state)? {
                 Step::Done(item) => return Ok(item),
@@ -125,7 +133,8 @@ impl Shared {
 
     /// Calls a rebalance callback without holding a lock. It has failed if it calls [`cursus_return_early`].
     pub(crate) fn call_rebalance_callback(&self, event: &RebalanceEvent) -> Result<()> {
-        let (rebalance, was_set) = (event.rebalance()?, RETURN_EARLY.get());
+        let rebalance = event.rebalance()?;
+        let was_set = RETURN_EARLY.get();
         let ((), has_failed) = returns_early(|| self.callbacks.call(rebalance, event.is_lost()));
         RETURN_EARLY.set(was_set || has_failed);
         if has_failed {
@@ -159,28 +168,42 @@ impl Shared {
         self.client.open()?.start_nowait()?;
         if self.event.get().is_none() {
             // If two threads get here at once, only one stores its descriptor. The other's is dropped, which closes it.
-            if self.event.set(EventFd::new()?).is_ok() {
-                logging::register_event(&self.event);
-                let event = Arc::clone(&self.event);
-                let wake_up = self.client.driver()?.wake_up(move || event.get().into_iter().for_each(EventFd::signal));
-                let _ = self.wake_up.set(ForkGuard::new(wake_up));
-                self.rearm();
+            let is_first = self.event.set(EventFd::new()?).is_ok();
+            if is_first {
+                self.connect_event()?;
             }
         }
         Ok(self.event.get().expect("the descriptor was set above"))
     }
 
+    /// Makes the log and the engine signal the new event descriptor.
+    fn connect_event(&self) -> Result<()> {
+        logging::register_event(&self.event);
+
+        let event = Arc::clone(&self.event);
+        let wake_up = self.client.driver()?.wake_up(move || {
+            if let Some(event) = event.get() {
+                event.signal();
+            }
+        });
+        let _ = self.wake_up.set(ForkGuard::new(wake_up));
+        self.rearm();
+        Ok(())
+    }
+
     /// Makes the event descriptor readable, if there is one.
     pub(crate) fn signal(&self) {
-        self.event.get().into_iter().for_each(EventFd::signal);
+        if let Some(event) = self.event.get() {
+            event.signal();
+        }
     }
 
     /// Makes the event descriptor unreadable, and asks the engine to make it readable again when a poll would make
     /// progress. Called after an empty poll or a dispatch, and when the descriptor is created.
     pub(crate) fn rearm(&self) {
-        let (Some(event), Some(Ok(wake_up))) = (self.event.get(), self.wake_up.get().map(ForkGuard::get)) else {
-            return;
-        };
+        let Some(event) = self.event.get() else { return };
+        let Some(Ok(wake_up)) = self.wake_up.get().map(ForkGuard::get) else { return };
+
         event.clear();
         wake_up.arm();
         // A commit callback or log message may have been queued just before `clear`, which erased its signal. If so,

@@ -48,10 +48,13 @@ impl StopSignal {
     pub(crate) fn new(client: &Arc<Client>) -> Result<Self> {
         let timeouts = Arc::new(Timeouts { requested: NOT_REQUESTED.into(), applied: NOT_REQUESTED.into() });
         let (event, receiver) = channel()?;
-        let (client, pending) = (Arc::downgrade(client), Arc::clone(&timeouts));
+
+        let client = Arc::downgrade(client);
+        let pending = Arc::clone(&timeouts);
         let task = runtime::handle()?.spawn(async move {
             while receiver.signalled().await {
-                if client.upgrade().is_none_or(|client| pending.apply(&client).is_err()) {
+                let Some(client) = client.upgrade() else { return };
+                if pending.apply(&client).is_err() {
                     return;
                 }
             }
@@ -68,7 +71,8 @@ impl StopSignal {
         }
         let timeout_ms = timeout_ms.min(NOT_REQUESTED - 1);
         self.callers.fetch_add(1, SeqCst);
-        if timeout_ms < self.timeouts.requested.fetch_min(timeout_ms, SeqCst) {
+        let shortest_before = self.timeouts.requested.fetch_min(timeout_ms, SeqCst);
+        if timeout_ms < shortest_before {
             self.event.signal();
         }
         self.callers.fetch_sub(1, SeqCst);
@@ -85,11 +89,14 @@ impl StopSignal {
 impl Drop for StopSignal {
     fn drop(&mut self) {
         if self.process != fork::process_id() {
-            return std::mem::forget(self.task.take());
+            std::mem::forget(self.task.take());
+            return;
         }
         while self.callers.load(SeqCst) > 0 {
             std::thread::yield_now();
         }
-        self.task.iter().for_each(JoinHandle::abort);
+        if let Some(task) = &self.task {
+            task.abort();
+        }
     }
 }

@@ -18,10 +18,10 @@ mod platform {
         let event = Sender::new()?;
         // Registering the descriptor with Tokio must happen inside the runtime, so do it in a future.
         let register = async { pipe::Receiver::from_owned_fd_unchecked(event.read.try_clone()?) };
-        let receiver =
-            block_until(register, Timeout::NEVER.deadline()).expect("there is no deadline").map_err(|error| {
-                Error::new(ErrorKind::Internal, format!("cannot register the stop file descriptor: {error}"))
-            })?;
+        let registered = block_until(register, Timeout::NEVER.deadline()).expect("there is no deadline");
+        let receiver = registered.map_err(|error| {
+            Error::new(ErrorKind::Internal, format!("cannot register the stop file descriptor: {error}"))
+        })?;
         Ok((event, Receiver(receiver)))
     }
 
@@ -29,7 +29,11 @@ mod platform {
         /// Waits for a signal. Returns false if no more can arrive.
         pub(crate) async fn signalled(&self) -> bool {
             let is_open = self.0.readable().await.is_ok();
-            while self.0.try_read(&mut [0; 64]).is_ok_and(|length| length > 0) {}
+            while let Ok(length) = self.0.try_read(&mut [0; 64]) {
+                if length == 0 {
+                    break;
+                }
+            }
             is_open
         }
     }

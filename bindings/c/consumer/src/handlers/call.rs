@@ -76,7 +76,8 @@ impl GivenFailure {
 }
 
 fn update<T>(call: Option<&cursus_call_t>, change: impl FnOnce(&mut GivenFailure) -> T) -> Option<T> {
-    Some(change(&mut call?.given.lock().unwrap_or_else(PoisonError::into_inner)))
+    let mut given = call?.given.lock().unwrap_or_else(PoisonError::into_inner);
+    Some(change(&mut given))
 }
 
 /// Return the number of this attempt to handle the record or batch, starting at 1. In a failure callback, this is the
@@ -113,7 +114,10 @@ pub extern "C" fn cursus_call_cancellation_reason(call: Option<&cursus_call_t>) 
 /// sleeping. An invalid timeout counts as 0.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_wait_for_cancellation(call: Option<&cursus_call_t>, timeout_ms: i64) -> bool {
-    if let (Some(call), Ok(timeout)) = (call.filter(|call| !call.source.is_cancelled()), timeout(timeout_ms)) {
+    if let Some(call) = call
+        && !call.source.is_cancelled()
+        && let Ok(timeout) = timeout(timeout_ms)
+    {
         or_on_panic(None, || block_until(call.source.cancellation(), timeout.deadline()));
     }
     cursus_call_is_cancelled(call)
@@ -131,7 +135,11 @@ pub extern "C" fn cursus_call_batch(
         let batch = batch.cleared("batch")?;
         let call = call.required("call")?;
         let original = call.original.lock().unwrap_or_else(PoisonError::into_inner).as_deref().cloned();
-        batch.put(Some(Box::new(original.map_or_else(|| call.source.batch(), Ok)?.into())));
+        let records = match original {
+            Some(original) => original,
+            None => call.source.batch()?,
+        };
+        batch.put(Some(Box::new(records.into())));
         Ok(())
     })
 }
@@ -148,7 +156,8 @@ pub extern "C" fn cursus_call_redrive<'a>(
     original: Option<&'a cursus_batch_t>,
 ) -> Option<&'a cursus_record_t> {
     or_on_panic(None, || {
-        let (call, original) = (call?, original?);
+        let call = call?;
+        let original = original?;
         let first = original.records().first()?;
         *call.original.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(original.batch().clone()));
         Some(first)
@@ -174,7 +183,7 @@ pub extern "C" fn cursus_call_fail_permanently(call: Option<&cursus_call_t>, mes
 /// negative delay selects the backoff. To attach a payload too, call `cursus_call_fail_with` afterwards.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_retry_after(call: Option<&cursus_call_t>, delay_ms: i64, message: Text<'_>) -> bool {
-    set_retry(call, delay_ms.try_into().map(Duration::from_millis).map_or(Retry::AfterBackoff, Retry::After));
+    set_retry(call, delay(delay_ms).map_or(Retry::AfterBackoff, Retry::After));
     cursus_call_fail(call, message)
 }
 
@@ -186,8 +195,13 @@ pub extern "C" fn cursus_call_retry_after(call: Option<&cursus_call_t>, delay_ms
 /// use this function too.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_call_fail_unavailable(call: Option<&cursus_call_t>, delay_ms: i64, message: Text<'_>) -> bool {
-    set_retry(call, Retry::WhenAvailable(delay_ms.try_into().ok().map(Duration::from_millis)));
+    set_retry(call, Retry::WhenAvailable(delay(delay_ms)));
     cursus_call_fail(call, message)
+}
+
+/// Converts a `delay_ms` argument. A negative one selects the backoff.
+fn delay(milliseconds: i64) -> Option<Duration> {
+    milliseconds.try_into().ok().map(Duration::from_millis)
 }
 
 fn set_retry(call: Option<&cursus_call_t>, retry: Retry) {

@@ -88,10 +88,19 @@ impl cursus_run_t {
         };
         let options = options.build()?;
         let concurrency = options.effective_concurrency(shared.client.consumer()?.settings());
+
         let runner = shared.client.run(&options, batching, on_failure.is_some())?;
-        let (waiter, failure) = Default::default();
-        let errors = ForkGuard::new(KeptErrors::default());
-        Ok(Box::new(Self { runner, shared, concurrency, handler, on_failure, user_data, waiter, failure, errors }))
+        Ok(Box::new(Self {
+            runner,
+            shared,
+            concurrency,
+            handler,
+            on_failure,
+            user_data,
+            waiter: Mutex::default(),
+            failure: OnceLock::new(),
+            errors: ForkGuard::new(KeptErrors::default()),
+        }))
     }
 
     fn work(&self) -> Result<()> {
@@ -103,11 +112,14 @@ impl cursus_run_t {
     }
 
     fn take_steps(&self) -> Result<()> {
-        let (shared, caller) = (&self.shared, Caller::this_thread());
+        let shared = &self.shared;
+        let caller = Caller::this_thread();
         shared.client.driver()?;
         shared.commit_callbacks.reject_reentrant("run")?;
+
         loop {
             self.run_callback(|| shared.run_queued_callbacks());
+
             let waiter = self.waiter.lock().unwrap_or_else(PoisonError::into_inner);
             let completed = pin!(shared.commit_callbacks.completed());
             shared.apply_stop()?;
@@ -142,7 +154,8 @@ impl cursus_run_t {
     }
 
     fn execute(&self, mut job: Job) -> Result<()> {
-        let (mut action, mut call) = (job.begin(), cursus_call_t::new(job));
+        let mut action = job.begin();
+        let mut call = cursus_call_t::new(job);
         loop {
             let mut handler_cause = None;
             let succeeded = match action {
@@ -150,31 +163,41 @@ impl cursus_run_t {
                 Action::Report => {
                     let job = call.source.job()?;
                     let Some(CallErrors { cause, .. }) = self.take_errors(job)? else { return Ok(()) };
-                    let (cause, records) = (handler_cause.insert(cause), job.batch().into());
-                    self.on_failure.is_some_and(|callback| callback(&records, cause, &call, self.user_data))
+                    let cause = handler_cause.insert(cause);
+                    let records = job.batch().into();
+                    match self.on_failure {
+                        Some(callback) => callback(&records, cause, &call, self.user_data),
+                        None => false,
+                    }
                 }
                 Action::Fail => {
                     let job = call.source.job()?;
                     let Some(CallErrors { cause, handler_cause }) = self.take_errors(job)? else { return Ok(()) };
-                    let (records, attempts) = (job.batch().into(), job.attempt());
+                    let records = job.batch().into();
+                    let attempts = job.attempt();
                     let failure = HandlerFailure { records, attempts, cause, handler_cause };
                     self.failure.get_or_init(|| Arc::new(failure));
                     false
                 }
                 Action::Exit => return Ok(()),
             };
+
             self.shared.apply_stop()?;
-            let (given, job) = (call.take_given(), call.source.job_mut()?);
+            let given = call.take_given();
+            let job = call.source.job_mut()?;
             action = if succeeded {
                 job.finish(true)
             } else {
                 let (failure, cause) = given.into_parts();
-                drop(self.errors.get()?.fail(job, &failure, CallErrors { cause, handler_cause }));
+                let unused = self.errors.get()?.fail(job, &failure, CallErrors { cause, handler_cause });
+                drop(unused);
                 job.action()
             };
+
             // Run log and commit callbacks between handler calls too. A job keeps its thread for as long as records are
             // waiting, so there may be no idle thread to run them.
-            if matches!(action, Action::Handle | Action::Report) && self.shared.has_queued_callbacks() {
+            let has_next_call = matches!(action, Action::Handle | Action::Report);
+            if has_next_call && self.shared.has_queued_callbacks() {
                 job.suspend();
                 self.run_callback(|| self.shared.run_queued_callbacks());
                 self.shared.apply_stop()?;
@@ -202,7 +225,8 @@ impl cursus_run_t {
             }
         };
         // A child that the handler has forked must not continue the run.
-        call.source.job().map(|_| succeeded)
+        call.source.job()?;
+        Ok(succeeded)
     }
 }
 
@@ -221,7 +245,8 @@ pub extern "C" fn cursus_run_new(
     run: Out<'_, Option<Box<cursus_run_t>>>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        let (run, handler) = (run.cleared("run")?, Handler::Record(*handler.as_ref().required("handler")?));
+        let run = run.cleared("run")?;
+        let handler = Handler::Record(*handler.as_ref().required("handler")?);
         run.put(Some(cursus_run_t::start(consumer, options, handler, on_failure, user_data)?));
         Ok(())
     })
@@ -239,7 +264,8 @@ pub extern "C" fn cursus_run_new_batches(
     run: Out<'_, Option<Box<cursus_run_t>>>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        let (run, handler) = (run.cleared("run")?, Handler::Batch(*handler.as_ref().required("handler")?));
+        let run = run.cleared("run")?;
+        let handler = Handler::Batch(*handler.as_ref().required("handler")?);
         run.put(Some(cursus_run_t::start(consumer, options, handler, on_failure, user_data)?));
         Ok(())
     })
@@ -276,7 +302,9 @@ pub extern "C" fn cursus_run_work(run: Option<&cursus_run_t>) -> Option<Box<curs
 /// records. To let the handlers finish instead, use `cursus_consumer_stop`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_run_abort(run: Option<&cursus_run_t>) {
-    or_on_panic((), || run.into_iter().for_each(|run| run.runner.abort()));
+    if let Some(run) = run {
+        or_on_panic((), || run.runner.abort());
+    }
 }
 
 /// Free a run, and abort it if it has not ended. Every call of `cursus_run_work` must have returned. NULL is allowed.

@@ -52,18 +52,25 @@ fn update(options: Option<&cursus_run_options_t>, change: impl FnOnce(&mut Optio
 }
 
 pub(crate) fn set(options: Option<&cursus_run_options_t>, name: &'static str, value: impl Into<OptionValue>) {
-    update(options, |values| drop(values.given.insert(name, Ok(value.into()))));
+    update(options, |values| {
+        values.given.insert(name, Ok(value.into()));
+    });
 }
 
 pub(crate) fn set_milliseconds(options: Option<&cursus_run_options_t>, name: &'static str, milliseconds: i64) {
-    let time = named_timeout(&format!("{name}_ms"), milliseconds).map(|time| time.limit().unwrap_or(Duration::MAX));
-    update(options, |values| drop(values.given.insert(name, time.map(Into::into))));
+    let time = named_timeout(&format!("{name}_ms"), milliseconds);
+    let value = time.map(|time| time.limit().unwrap_or(Duration::MAX).into());
+    update(options, |values| {
+        values.given.insert(name, value);
+    });
 }
 
 pub(crate) fn set_text(options: Option<&cursus_run_options_t>, name: &'static str, text: Text<'_>) {
     match text.lossy() {
         Some(text) => set(options, name, String::from(text)),
-        None => update(options, |values| drop(values.given.remove(name))),
+        None => update(options, |values| {
+            values.given.remove(name);
+        }),
     }
 }
 

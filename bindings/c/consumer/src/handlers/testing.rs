@@ -38,7 +38,10 @@ pub extern "C" fn cursus_test_record_new(
         let batch = batch.cleared("batch")?;
         let topic = Topic::new(topic.required("topic")?)
             .map_err(|problem| Error::new(ErrorKind::InvalidArgument, problem.to_string()))?;
-        let (mut key, mut value, mut details) = (&[][..], &[][..], Vec::new());
+
+        let mut key: &[u8] = &[];
+        let mut value: &[u8] = &[];
+        let mut details = Vec::new();
         for field in fields.required(count, "fields")? {
             let data = field.data.required(field.length, "a field's data")?;
             match field.name.required("a field's name")? {
@@ -47,6 +50,7 @@ pub extern "C" fn cursus_test_record_new(
                 name => details.push((name, data)),
             }
         }
+
         let record = Record::new(TopicPartition::new(topic, partition), offset, key, value)?;
         let record = with_details(record, &details, Spelling::Snake)?;
         batch.put(Some(Box::new(Batch::from_records(&[record])?.into())));
@@ -64,7 +68,8 @@ pub extern "C" fn cursus_test_call_new(
     call: Out<'_, Option<Box<cursus_call_t>>>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        let (call, batch) = (call.cleared("call")?, batch.required("batch")?.batch().clone());
+        let call = call.cleared("call")?;
+        let batch = batch.required("batch")?.batch().clone();
         if attempt == 0 {
             return Err(Error::new(ErrorKind::InvalidArgument, "attempt=0 is not accepted: it must be 1 or more"));
         }
@@ -85,10 +90,11 @@ pub extern "C" fn cursus_test_call_set_waited_ms(
             let message = "the call belongs to a run: pass one from cursus_test_call_new";
             return Err(Error::new(ErrorKind::InvalidArgument, message));
         };
-        let negative = |_| {
-            Error::new(ErrorKind::InvalidArgument, format!("waited_ms={value} is not accepted: it must be 0 or more"))
+        let Ok(value) = u64::try_from(value) else {
+            let message = format!("waited_ms={value} is not accepted: it must be 0 or more");
+            return Err(Error::new(ErrorKind::InvalidArgument, message));
         };
-        waited_ms.store(value.try_into().map_err(negative)?, Relaxed);
+        waited_ms.store(value, Relaxed);
         Ok(())
     })
 }

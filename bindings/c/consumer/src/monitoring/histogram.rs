@@ -28,5 +28,8 @@ pub extern "C" fn cursus_histogram_bucket(
     count: Out<'_, u64>,
 ) -> bool {
     let bucket = histogram.and_then(|histogram| histogram.0.buckets().nth(i));
-    bound.put_some(bucket.map(|(bound, _)| bound)) && count.put_some(bucket.map(|(_, count)| count))
+    let Some((upper_bound, observations)) = bucket else { return false };
+    bound.put_some(Some(upper_bound));
+    count.put_some(Some(observations));
+    true
 }

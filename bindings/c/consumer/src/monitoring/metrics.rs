@@ -21,9 +21,11 @@ pub extern "C" fn cursus_metrics_collect(
     metrics: Out<'_, Option<Box<cursus_metrics_t>>>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        let (metrics, mut families) = (metrics.cleared("metrics")?, Vec::new());
+        let metrics = metrics.cleared("metrics")?;
+        let mut families = Vec::new();
         for (i, consumer) in consumers.required(count, "consumers")?.iter().enumerate() {
-            families.extend(consumer.required(&format!("consumers[{i}]"))?.client().consumer()?.metrics());
+            let consumer = consumer.required(&format!("consumers[{i}]"))?;
+            families.extend(consumer.client().consumer()?.metrics());
         }
         metrics.put(Some(Box::new(cursus_metrics_t { text: text(&exposition(&families)) })));
         Ok(())

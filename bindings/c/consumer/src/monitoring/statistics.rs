@@ -32,8 +32,13 @@ struct Values {
     numbers: BTreeMap<&'static str, f64>,
     texts: BTreeMap<&'static str, Vec<CString>>,
     histograms: BTreeMap<&'static str, cursus_histogram_t>,
-    /// Names and formatted values, for `cursus_stats_item`.
-    formatted: Vec<(CString, Option<CString>)>,
+    formatted: Vec<Formatted>,
+}
+
+/// A statistic as `cursus_stats_item` returns it.
+struct Formatted {
+    name: CString,
+    value: Option<CString>,
 }
 
 impl Values {
@@ -51,13 +56,24 @@ impl Values {
                 // Partition statistics are stored separately.
                 _ => continue,
             };
-            values.formatted.push((text(name), formatted.as_deref().map(text)));
+            values.formatted.push(Formatted { name: text(name), value: formatted.as_deref().map(text) });
+
             match value {
-                Measure::Integer(value) => drop(values.integers.insert(name, value)),
-                Measure::Number(value) => drop(values.numbers.insert(name, value)),
-                Measure::Text(value) => drop(values.texts.insert(name, vec![text(value)])),
-                Measure::Texts(all) => drop(values.texts.insert(name, all.iter().map(|it| text(it)).collect())),
-                Measure::Histogram(value) => _ = values.histograms.insert(name, cursus_histogram_t(value.clone())),
+                Measure::Integer(value) => {
+                    values.integers.insert(name, value);
+                }
+                Measure::Number(value) => {
+                    values.numbers.insert(name, value);
+                }
+                Measure::Text(value) => {
+                    values.texts.insert(name, vec![text(value)]);
+                }
+                Measure::Texts(all) => {
+                    values.texts.insert(name, all.iter().map(|it| text(it)).collect());
+                }
+                Measure::Histogram(value) => {
+                    values.histograms.insert(name, cursus_histogram_t(value.clone()));
+                }
                 _ => {}
             }
         }
@@ -65,9 +81,10 @@ impl Values {
     }
 
     fn item<'a>(&'a self, i: usize, name: Out<'_, Text<'a>>, value: Out<'_, Text<'a>>) -> bool {
-        let formatted = self.formatted.get(i);
-        name.put_some(formatted.map(|(name, _)| Text::new(name)))
-            && value.put_some(formatted.map(|(_, value)| value.as_deref().map_or(Text::NULL, Text::new)))
+        let Some(formatted) = self.formatted.get(i) else { return false };
+        name.put_some(Some(Text::new(&formatted.name)));
+        value.put_some(Some(formatted.value.as_deref().map_or(Text::NULL, Text::new)));
+        true
     }
 
     fn nth(&self, name: &str, i: usize) -> Text<'_> {
@@ -147,7 +164,8 @@ pub extern "C" fn cursus_stats_item<'a>(
     name: Out<'_, Text<'a>>,
     value: Out<'_, Text<'a>>,
 ) -> bool {
-    stats.is_some_and(|stats| stats.values.item(i, name, value))
+    let Some(stats) = stats else { return false };
+    stats.values.item(i, name, value)
 }
 
 /// Like `cursus_stats_item`, for the statistics of a partition.
@@ -158,7 +176,8 @@ pub extern "C" fn cursus_partition_stats_item<'a>(
     name: Out<'_, Text<'a>>,
     value: Out<'_, Text<'a>>,
 ) -> bool {
-    stats.is_some_and(|stats| stats.values.item(i, name, value))
+    let Some(stats) = stats else { return false };
+    stats.values.item(i, name, value)
 }
 
 /// Free statistics. NULL is allowed.

@@ -14,7 +14,10 @@ pub(crate) fn detail<'a, F, T: From<F>>(
     value: Out<'_, T>,
     field: impl FnOnce(RecordDetails<'a>) -> Option<F>,
 ) -> bool {
-    or_on_panic(false, || value.put_some(batch.and_then(|batch| field(batch.batch().view(i)?.details())).map(T::from)))
+    or_on_panic(false, || {
+        let found = batch.and_then(|batch| field(batch.batch().view(i)?.details()));
+        value.put_some(found.map(T::from))
+    })
 }
 
 /// Return the array of records and store its length in `count`. Returns NULL for an empty batch. The array is valid
@@ -42,7 +45,8 @@ pub extern "C" fn cursus_batch_next_offsets(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let offsets = offsets.cleared("offsets")?;
-        offsets.put(cursus_partitions_t::with_offsets(&batch.required("batch")?.batch().next_offsets()));
+        let next_offsets = batch.required("batch")?.batch().next_offsets();
+        offsets.put(cursus_partitions_t::with_offsets(&next_offsets));
         Ok(())
     })
 }
@@ -59,7 +63,8 @@ pub extern "C" fn cursus_batch_slice(
     slice: Out<'_, Option<Box<cursus_batch_t>>>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        let (slice, batch) = (slice.cleared("slice")?, batch.required("batch")?.batch());
+        let slice = slice.cleared("slice")?;
+        let batch = batch.required("batch")?.batch();
         if begin > end || end > batch.len() {
             let message = format!("slice {begin} to {end} is out of range for a batch of {} records", batch.len());
             return Err(Error::new(ErrorKind::InvalidArgument, message));
@@ -80,9 +85,14 @@ pub extern "C" fn cursus_batch_select(
     selected: Out<'_, Option<Box<cursus_batch_t>>>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        let (selected, batch) = (selected.cleared("selected")?, batch.required("batch")?);
+        let selected = selected.cleared("selected")?;
+        let batch = batch.required("batch")?;
         let places = places.required(count, "places")?;
-        places.iter().try_for_each(|place| batch.record(*place).map(drop))?;
+        for place in places {
+            // Fails if the index is out of range.
+            batch.record(*place)?;
+        }
+
         selected.put(Some(Box::new(batch.batch().select(places.iter().copied()).into())));
         Ok(())
     })
@@ -118,7 +128,8 @@ pub extern "C" fn cursus_batch_detach(
     detached: Out<'_, Option<Box<cursus_batch_t>>>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
-        let (detached, batch) = (detached.cleared("detached")?, batch.required("batch")?.batch());
+        let detached = detached.cleared("detached")?;
+        let batch = batch.required("batch")?.batch();
         let records: Vec<_> = (0..batch.len()).filter_map(|i| batch.get(i)).map(|record| record.detach()).collect();
         detached.put(Some(Box::new(Batch::from_records(&records)?.into())));
         Ok(())

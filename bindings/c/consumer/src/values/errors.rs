@@ -45,7 +45,9 @@ pub(crate) struct Payload {
 
 impl Drop for Payload {
     fn drop(&mut self) {
-        self.free.inspect(|free| free(self.data));
+        if let Some(free) = self.free {
+            free(self.data);
+        }
     }
 }
 
@@ -64,16 +66,18 @@ impl cursus_error_t {
 struct Broker {
     code: CString,
     class: Option<CString>,
-    fields: Vec<(CString, CString)>,
+    fields: Vec<BrokerField>,
+}
+
+struct BrokerField {
+    name: CString,
+    value: CString,
 }
 
 impl From<&BrokerError> for Broker {
     fn from(source: &BrokerError) -> Self {
-        Self {
-            code: text(&source.code),
-            class: source.class.map(ErrorClass::name).map(text),
-            fields: source.fields.iter().map(|(name, value)| (text(name), text(value))).collect(),
-        }
+        let fields = source.fields.iter().map(|(name, value)| BrokerField { name: text(name), value: text(value) });
+        Self { code: text(&source.code), class: source.class.map(ErrorClass::name).map(text), fields: fields.collect() }
     }
 }
 
@@ -179,8 +183,10 @@ pub extern "C" fn cursus_error_broker_field<'a>(
     name: Out<'_, Text<'a>>,
     value: Out<'_, Text<'a>>,
 ) -> bool {
-    let field = broker(error).and_then(|broker| broker.fields.get(i));
-    name.put_some(field.map(|(name, _)| Text::new(name))) && value.put_some(field.map(|(_, value)| Text::new(value)))
+    let Some(field) = broker(error).and_then(|broker| broker.fields.get(i)) else { return false };
+    name.put_some(Some(Text::new(&field.name)));
+    value.put_some(Some(Text::new(&field.value)));
+    true
 }
 
 fn broker(error: Option<&cursus_error_t>) -> Option<&Broker> {

@@ -85,21 +85,18 @@ pub(crate) fn checked_offset(offset: u64) -> Result<u64> {
 /// little, because applications use few topics.
 pub(crate) fn intern_topic(topic: &Topic) -> Text<'static> {
     static NAMES: ArcSwapOption<Vec<&'static CStr>> = ArcSwapOption::const_empty();
-    let known = || {
-        NAMES
-            .load()
-            .iter()
-            .flat_map(|names| names.iter())
-            .copied()
-            .find(|name| name.to_bytes() == topic.as_str().as_bytes())
-    };
-    if let Some(name) = known() {
+    if let Some(names) = NAMES.load().as_deref()
+        && let Some(name) = names.iter().copied().find(|name| name.to_bytes() == topic.as_str().as_bytes())
+    {
         return Text::new(name);
     }
+
     let name: &'static CStr = Box::leak(text(topic.as_str()).into_boxed_c_str());
     // If two threads race, the name is interned twice, which is harmless.
     NAMES.rcu(|names| {
-        Some(Arc::new(names.iter().flat_map(|names| names.iter()).copied().chain([name]).collect::<Vec<_>>()))
+        let mut names = names.as_deref().cloned().unwrap_or_default();
+        names.push(name);
+        Some(Arc::new(names))
     });
     Text::new(name)
 }

@@ -16,8 +16,13 @@ pub struct cursus_settings_t(Mutex<Builder>);
 
 struct Builder {
     settings: SettingsBuilder,
-    /// The errors of the typed setters, by setting name. They are reported when a consumer is created.
-    errors: Vec<(String, Error)>,
+    /// The errors of the typed setters. They are reported when a consumer is created.
+    errors: Vec<DeferredError>,
+}
+
+struct DeferredError {
+    setting: String,
+    error: Error,
 }
 
 impl Default for Builder {
@@ -57,7 +62,7 @@ impl Builder {
     /// Sets a value. A valid value clears earlier errors for the same setting.
     fn set(&mut self, name: &str, value: impl IntoValue) -> Result<()> {
         self.settings.set(name, value.value())?;
-        self.errors.retain(|(setting, _)| setting != name);
+        self.errors.retain(|deferred| deferred.setting != name);
         Ok(())
     }
 }
@@ -72,14 +77,17 @@ impl cursus_settings_t {
         let Some(settings) = settings else { return };
         let mut builder = settings.lock();
         if let Err(error) = builder.set(name, value) {
-            builder.errors.push((name.to_owned(), error));
+            builder.errors.push(DeferredError { setting: name.to_owned(), error });
         }
     }
 
     /// Returns the validated settings. Fails with the first error that a typed setter has stored, if there is one.
     pub(crate) fn build(&self) -> Result<Settings> {
         let builder = self.lock();
-        builder.errors.first().map_or_else(|| builder.settings.clone().build(), |(_, error)| Err(error.clone()))
+        if let Some(deferred) = builder.errors.first() {
+            return Err(deferred.error.clone());
+        }
+        builder.settings.clone().build()
     }
 }
 
