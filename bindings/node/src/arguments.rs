@@ -33,16 +33,23 @@ impl PartitionArg {
     }
 }
 
+/// Converts an optional list of partitions, whose absence selects all assigned ones.
+pub(crate) fn optional_partition_refs(partitions: Option<&[PartitionArg]>) -> Result<Option<Vec<PartitionRef>>> {
+    partitions.map(partition_refs).transpose()
+}
+
 pub(crate) fn partition_refs(partitions: &[PartitionArg]) -> Result<Vec<PartitionRef>> {
     partitions.iter().map(PartitionArg::resolve).collect()
 }
 
 /// Converts partitions with optional start offsets.
 pub(crate) fn starts(partitions: &[PartitionArg]) -> Result<Vec<(PartitionRef, Option<u64>)>> {
-    partitions
-        .iter()
-        .map(|argument| Ok((argument.resolve()?, argument.offset.as_ref().map(offset).transpose()?)))
-        .collect()
+    let start = |argument: &PartitionArg| {
+        let partition = argument.resolve()?;
+        let offset = argument.offset.as_ref().map(offset).transpose()?;
+        Ok((partition, offset))
+    };
+    partitions.iter().map(start).collect()
 }
 
 pub(crate) fn offsets(partitions: &[PartitionArg]) -> Result<Vec<(PartitionRef, u64)>> {
@@ -85,7 +92,9 @@ pub struct BatchingArg {
 impl BatchingArg {
     pub(crate) fn resolve(&self, client: &Client) -> Result<Batching> {
         let default = client.consumer()?.settings().max_poll_records() as usize;
-        Batching::new(self.max_records.map_or(default, |max| max as usize), duration(self.max_wait_ms.unwrap_or(0.0))?)
+        let max_records = self.max_records.map_or(default, |max| max as usize);
+        let max_wait = duration(self.max_wait_ms.unwrap_or(0.0))?;
+        Batching::new(max_records, max_wait)
     }
 }
 

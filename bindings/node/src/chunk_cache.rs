@@ -75,14 +75,20 @@ impl ChunkCache {
         let (key, index) = self.find(record, hint)?;
         *hint = Hint(key);
         let frame = &mut self.frames[key];
-        let (window, index) = (index / frame.window_len, index % frame.window_len);
+        let window = index / frame.window_len;
+        let index = index % frame.window_len;
         let slot = frame.slots[window]?;
-        let chunk = Some(&mut self.chunks[slot]).filter(|chunk| index < chunk.len)?;
+        let chunk = &mut self.chunks[slot];
+        if index >= chunk.len {
+            return None;
+        }
+
         chunk.undelivered -= 1;
         if chunk.undelivered == 0 {
             self.chunks.remove(slot);
             frame.slots[window] = None;
         }
+
         self.bytes_since_sweep += frame.mean_record_bytes;
         frame.used_since_sweep = true;
         frame.undelivered -= 1;
@@ -101,12 +107,16 @@ impl ChunkCache {
         env: &'env Env,
         record: &Record,
     ) -> napi::Result<Option<(u32, Vec<BufferSlice<'env>>)>> {
-        let (key, index) = self.find(record.into(), &Hint::default()).unwrap_or_else(|| (self.insert(record), 0));
+        let (key, index) = match self.find(record.into(), &Hint::default()) {
+            Some(found) => found,
+            None => (self.insert(record), 0),
+        };
         let frame = &mut self.frames[key];
         let window = index / frame.window_len;
         if frame.slots[window].is_some() {
             return Ok(None);
         }
+
         let start = window * frame.window_len;
         let end = frame.len.min(start + frame.window_len);
         let (buffers, len) = records::chunk(env, &frame.part, start..end)?;
@@ -119,6 +129,7 @@ impl ChunkCache {
     fn insert(&mut self, record: &Record) -> usize {
         let part = FramePart::from_on(record);
         self.evict(&part);
+
         let first = RecordId::from(record);
         let next = self.starts.range(first..).next();
         let len = next.and_then(|(next, _)| next.distance_from(first)).unwrap_or(part.len());
@@ -128,6 +139,7 @@ impl ChunkCache {
         // chunk.
         let window_len = (MAX_CHUNK_BYTES / 2 / mean_record_bytes).clamp(1, READ_AHEAD);
         let slots = vec![None; len.div_ceil(window_len)];
+
         let frame = CachedFrame {
             part,
             first,
@@ -151,7 +163,12 @@ impl ChunkCache {
         self.bytes_since_sweep %= SWEEP_BYTES;
         self.frames.retain(|_, frame| {
             let is_stale = frame.part.origin() != current.origin() && frame.part.partition() == current.partition();
-            let evict = is_stale || (sweep && !std::mem::take(&mut frame.used_since_sweep));
+            let is_unused = sweep && !frame.used_since_sweep;
+            if sweep {
+                frame.used_since_sweep = false;
+            }
+
+            let evict = is_stale || is_unused;
             if evict {
                 release(&mut self.chunks, frame);
                 self.starts.remove(&frame.first);

@@ -14,7 +14,9 @@ use napi::bindgen_prelude::{BigInt, Object};
 use napi_derive::napi;
 use tokio::sync::oneshot;
 
-use crate::arguments::{BatchingArg, PartitionArg, offset, offsets, partition_refs, starts, timeout};
+use crate::arguments::{
+    BatchingArg, PartitionArg, offset, offsets, optional_partition_refs, partition_refs, starts, timeout,
+};
 use crate::hooks::{close_with_environment, enter, promise};
 use crate::poller::Poller;
 use crate::records::{RecordRef, Span, position, positions};
@@ -40,7 +42,8 @@ impl Consumer {
         F: Future<Output = Result<T>> + Send + 'static,
         T: Into<OwnedValue> + Send + 'static,
     {
-        promise(env, enter(env, || call(&self.client))?)
+        let future = enter(env, || call(&self.client))?;
+        promise(env, future)
     }
 }
 
@@ -150,7 +153,10 @@ impl Consumer {
     /// Tells `stopAtEnd` whether to stop without waiting for acknowledgements first.
     #[napi]
     pub fn set_acks_follow_stop(&self, env: &Env, follow: bool) -> napi::Result<()> {
-        enter(env, || self.client.driver().map(|driver| driver.set_acks_follow_stop(follow)))
+        enter(env, || {
+            self.client.driver()?.set_acks_follow_stop(follow);
+            Ok(())
+        })
     }
 
     /// Returns true if the `revoked` listeners must run before `close` is called, so that they can still commit. Run
@@ -231,7 +237,8 @@ impl Consumer {
     /// Pauses the `maxPollIntervalMs` timer until a matching call of `resume_poll_timer`.
     #[napi]
     pub fn pause_poll_timer(&mut self, env: &Env) -> napi::Result<()> {
-        self.pauses.push(enter(env, || Ok(self.client.driver()?.poll_timer().pause()))?);
+        let pause = enter(env, || Ok(self.client.driver()?.poll_timer().pause()))?;
+        self.pauses.push(pause);
         Ok(())
     }
 
@@ -243,8 +250,11 @@ impl Consumer {
     /// Returns, for each record, whether it can still be committed.
     #[napi]
     pub fn owned(&self, env: &Env, records: Vec<RecordRef>) -> napi::Result<Vec<bool>> {
-        let owned = |record: &RecordRef| Ok(!self.client.owned(&Batch::from_records([&record.record()?])?)?.is_empty());
-        enter(env, || records.iter().map(owned).collect())
+        let is_owned = |record: &RecordRef| {
+            let batch = Batch::from_records([&record.record()?])?;
+            Ok(!self.client.owned(&batch)?.is_empty())
+        };
+        enter(env, || records.iter().map(is_owned).collect())
     }
 
     #[napi]
@@ -275,7 +285,8 @@ impl Consumer {
         timeout_ms: Option<f64>,
     ) -> napi::Result<f64> {
         self.spawn(env, |client| {
-            client.seek_to_beginning(partitions.as_deref().map(partition_refs).transpose()?, timeout(timeout_ms)?)
+            let partitions = optional_partition_refs(partitions.as_deref())?;
+            client.seek_to_beginning(partitions, timeout(timeout_ms)?)
         })
     }
 
@@ -287,7 +298,8 @@ impl Consumer {
         timeout_ms: Option<f64>,
     ) -> napi::Result<f64> {
         self.spawn(env, |client| {
-            client.seek_to_end(partitions.as_deref().map(partition_refs).transpose()?, timeout(timeout_ms)?)
+            let partitions = optional_partition_refs(partitions.as_deref())?;
+            client.seek_to_end(partitions, timeout(timeout_ms)?)
         })
     }
 
@@ -368,7 +380,8 @@ impl Consumer {
         timeout_ms: Option<f64>,
     ) -> napi::Result<f64> {
         self.spawn(env, |client| {
-            client.begin_offsets(partitions.as_deref().map(partition_refs).transpose()?, timeout(timeout_ms)?)
+            let partitions = optional_partition_refs(partitions.as_deref())?;
+            client.begin_offsets(partitions, timeout(timeout_ms)?)
         })
     }
 
@@ -381,7 +394,8 @@ impl Consumer {
         timeout_ms: Option<f64>,
     ) -> napi::Result<f64> {
         self.spawn(env, |client| {
-            client.end_offsets(partitions.as_deref().map(partition_refs).transpose()?, timeout(timeout_ms)?)
+            let partitions = optional_partition_refs(partitions.as_deref())?;
+            client.end_offsets(partitions, timeout(timeout_ms)?)
         })
     }
 

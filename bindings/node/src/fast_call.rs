@@ -16,7 +16,9 @@ pub(crate) type FastFunction<'env> = Function<'env, u32, i32>;
 
 /// Wraps a closure in a JavaScript function. An omitted argument is passed as 0, and a panic becomes an exception.
 pub(crate) fn fast_function<F: Fn(u32) -> i32 + 'static>(env: &Env, closure: F) -> napi::Result<FastFunction<'_>> {
-    let (env, data, mut function) = (env.raw(), Box::into_raw(Box::new(closure)).cast(), null_mut());
+    let env = env.raw();
+    let data = Box::into_raw(Box::new(closure)).cast();
+    let mut function = null_mut();
     // SAFETY: `data` points to an `F`, which only the function's finalizer frees. It leaks if one of these calls fails.
     unsafe {
         check_status!(sys::napi_create_function(env, null(), 0, Some(call::<F>), data, &mut function))?;
@@ -26,17 +28,25 @@ pub(crate) fn fast_function<F: Fn(u32) -> i32 + 'static>(env: &Env, closure: F) 
 }
 
 unsafe extern "C" fn call<F: Fn(u32) -> i32>(env: sys::napi_env, info: sys::napi_callback_info) -> sys::napi_value {
-    let (mut count, mut value, mut data, mut argument, mut result) = (1, null_mut(), null_mut(), 0, null_mut());
+    let mut count = 1;
+    let mut value = null_mut();
+    let mut data = null_mut();
+    let mut argument = 0;
+    let mut result = null_mut();
+
     // SAFETY: Node calls this on the thread that created the function, with its `data`, and never after its finalizer.
     unsafe {
-        if sys::napi_get_cb_info(env, info, &mut count, &mut value, null_mut(), &mut data) != sys::Status::napi_ok {
+        let status = sys::napi_get_cb_info(env, info, &mut count, &mut value, null_mut(), &mut data);
+        if status != sys::Status::napi_ok {
             return result;
         }
         if count > 0 {
             sys::napi_get_value_uint32(env, value, &mut argument);
         }
         match guard(|| Ok((*data.cast::<F>())(argument))) {
-            Ok(number) => _ = sys::napi_create_int32(env, number, &mut result),
+            Ok(number) => {
+                sys::napi_create_int32(env, number, &mut result);
+            }
             Err(error) => JsError::from(js_error(&Env::from_raw(env), error)).throw_into(env),
         }
     }

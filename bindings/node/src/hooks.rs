@@ -20,7 +20,10 @@ use crate::errors::error_by_number;
 use crate::value::OwnedValue;
 
 /// A promise id, and the value to fulfill or reject it with.
-type Settled = (f64, std::result::Result<OwnedValue, OwnedValue>);
+struct Settled {
+    promise: f64,
+    result: std::result::Result<OwnedValue, OwnedValue>,
+}
 
 /// The JavaScript callback that resolves or rejects a promise, callable from any thread. It is weak, so it does not
 /// keep the process alive: the TypeScript layer decides that.
@@ -46,14 +49,14 @@ pub fn connect(
     settle: Function<'_, FnArgs<(f64, bool, OwnedValue)>, ()>,
     allocate: Function<'_, u32, BufferSlice<'static>>,
 ) -> napi::Result<()> {
-    let settle =
-        settle.build_threadsafe_function::<Settled>().weak::<true>().callee_handled::<false>().build_callback(
-            |call| {
-                let (promise, result) = call.value;
-                let ok = result.is_ok();
-                Ok(FnArgs::from((promise, ok, result.unwrap_or_else(|error| error))))
-            },
-        )?;
+    let builder = settle.build_threadsafe_function::<Settled>().weak::<true>().callee_handled::<false>();
+    let settle = builder.build_callback(|call| {
+        let Settled { promise, result } = call.value;
+        let ok = result.is_ok();
+        let (Ok(value) | Err(value)) = result;
+        Ok(FnArgs::from((promise, ok, value)))
+    })?;
+
     let hooks = Hooks {
         error: error.create_ref()?,
         settle: Arc::new(settle),
@@ -70,13 +73,17 @@ fn hooks(env: &Env) -> napi::Result<&'static mut Hooks> {
 
 /// Arranges for the consumer to close when its thread's JavaScript environment ends.
 pub(crate) fn close_with_environment(env: &Env, client: &Arc<Client>) -> napi::Result<()> {
-    hooks(env).map(|hooks| hooks.cleanup.add(client))
+    hooks(env)?.cleanup.add(client);
+    Ok(())
 }
 
 /// Converts an engine error to the matching error class of the package.
 pub(crate) fn js_error(env: &Env, error: impl Into<OwnedValue>) -> napi::Error {
     let built = hooks(env).and_then(|hooks| hooks.error.borrow_back(env)?.call(error.into()));
-    built.map_or_else(|failure| failure, Into::into)
+    match built {
+        Ok(error) => error.into(),
+        Err(failure) => failure,
+    }
 }
 
 /// Returns a new JavaScript buffer with unspecified contents, all of which the caller must overwrite.
@@ -112,6 +119,7 @@ fn spawn_promise(
     let promise = NEXT_ID.fetch_add(1, Ordering::Relaxed);
     let settle = Arc::clone(&hooks(env)?.settle);
     let runtime = runtime::handle().map_err(|error| js_error(env, error))?;
+
     let (cancel, cancelled) = oneshot::channel();
     running().insert(promise, cancel);
     runtime.spawn(async move {
@@ -120,7 +128,7 @@ fn spawn_promise(
         let Either::Left((result, _)) = select(future, cancelled).await else { return };
         running().remove(&promise);
         // The call fails harmlessly if the JavaScript environment has shut down.
-        settle.call((promise as f64, result), ThreadsafeFunctionCallMode::NonBlocking);
+        settle.call(Settled { promise: promise as f64, result }, ThreadsafeFunctionCallMode::NonBlocking);
     });
     Ok(promise as f64)
 }

@@ -12,22 +12,36 @@ use crate::hooks::enter;
 
 /// A registered JavaScript log callback.
 #[napi]
-pub struct LogListener(Option<(ListenerGuard, Registration)>);
+pub struct LogListener(Option<Listening>);
 
-/// The log listeners of all worker threads, oldest first, as `(is_default, id)`. A default listener stands in on a
-/// thread that has set no logger. Each listener receives the log messages of the whole process.
-fn listeners() -> MutexGuard<'static, Vec<(bool, u64)>> {
-    static LISTENERS: Mutex<Vec<(bool, u64)>> = Mutex::new(Vec::new());
+/// Dropping this unregisters a callback.
+struct Listening {
+    _guard: ListenerGuard,
+    _registration: Registration,
+}
+
+/// Identifies a listener. Those that the application has set are ordered before the default ones, and then by age.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Entry {
+    /// A default listener stands in on a thread that has set no logger.
+    is_default: bool,
+    id: u64,
+}
+
+/// The log listeners of all worker threads, oldest first. Each receives the log messages of the whole process.
+fn listeners() -> MutexGuard<'static, Vec<Entry>> {
+    static LISTENERS: Mutex<Vec<Entry>> = Mutex::new(Vec::new());
     LISTENERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// An entry of [`listeners`], removed on drop.
-struct Registration((bool, u64));
+struct Registration(Entry);
 
 impl Registration {
     fn new(is_default: bool) -> Self {
         let mut listeners = listeners();
-        let entry = (is_default, listeners.last().map_or(0, |(_, id)| id + 1));
+        let id = listeners.last().map_or(0, |last| last.id + 1);
+        let entry = Entry { is_default, id };
         listeners.push(entry);
         Self(entry)
     }
@@ -54,23 +68,27 @@ impl LogListener {
             .weak::<true>()
             .callee_handled::<false>()
             .build_callback(|call| {
-                let LogMessage { level, text, target } = call.value;
+                let LogMessage { level, text, target, .. } = call.value;
                 Ok(FnArgs::from((level.to_owned(), text, target.to_owned())))
             })?;
+
         let registration = Registration::new(level.is_none());
-        let entry @ (is_default, _) = registration.0;
+        let entry = registration.0;
         let callback = move |line: LogMessage| {
             // Every worker thread's listener receives each message, but a thread without a logger has only a default
             // listener. To avoid duplicates, only the oldest default listener emits the warnings that are shown by
             // default, and only if no thread has set a logger.
-            if is_default && (!line.is_shown_by_default() || listeners().iter().min() != Some(&entry)) {
+            let is_first = || listeners().iter().min() == Some(&entry);
+            let is_wanted = !entry.is_default || (line.is_shown_by_default() && is_first());
+            if !is_wanted {
                 return;
             }
             // The call fails harmlessly if the JavaScript environment has shut down.
             let _ = callback.call(line, ThreadsafeFunctionCallMode::NonBlocking);
         };
-        enter(env, || listen(level.as_deref().unwrap_or("warn"), callback))
-            .map(|listening| Self(Some((listening, registration))))
+
+        let guard = enter(env, || listen(level.as_deref().unwrap_or("warn"), callback))?;
+        Ok(Self(Some(Listening { _guard: guard, _registration: registration })))
     }
 
     /// Unregisters the callback.

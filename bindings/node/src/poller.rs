@@ -22,10 +22,17 @@ use crate::value::OwnedValue;
 pub struct Poller {
     poller: CommonPoller,
     step: StepState,
-    /// When iterating record by record: the records of a fetch response from the start of the last chunk (the group of
-    /// records that was last copied to JavaScript), and how many of them that chunk contains.
-    last_chunk: Rc<RefCell<Option<(FramePart, usize)>>>,
+    /// Set only when iterating record by record.
+    last_chunk: Rc<RefCell<Option<LastChunk>>>,
     lease: Rc<RefCell<Option<ChunkLease>>>,
+}
+
+/// The group of records that was last copied to JavaScript.
+struct LastChunk {
+    /// The records of a fetch response, from the start of the chunk.
+    part: FramePart,
+    /// How many of them the chunk contains.
+    count: usize,
 }
 
 /// Permission to dequeue buffered records without a full poll step, for records that were already copied to JavaScript
@@ -40,7 +47,8 @@ struct ChunkLease {
 impl ChunkLease {
     fn claim(&mut self) -> Option<usize> {
         let index = self.indexes.next()?;
-        self.lease.claim().map(|_| index)
+        self.lease.claim()?;
+        Some(index)
     }
 }
 
@@ -55,8 +63,9 @@ impl Poller {
     /// end of the chunk.
     fn indexes_from(&self, record: &Record) -> Option<Range<usize>> {
         let last_chunk = self.last_chunk.borrow();
-        let (part, count) = last_chunk.as_ref()?;
-        Some(part.find(record)?..*count).filter(|indexes| !indexes.is_empty())
+        let LastChunk { part, count } = last_chunk.as_ref()?;
+        let indexes = part.find(record)?..*count;
+        if indexes.is_empty() { None } else { Some(indexes) }
     }
 
     fn renew_lease(&self) {
@@ -76,6 +85,7 @@ impl Poller {
         // so that this step returns the event again.
         self.step.result = None;
         self.lease.take();
+
         let result = enter(env, || self.poller.step())?;
         if let PollEvent::Record(record) = &result
             && let Some(indexes) = self.indexes_from(record)
@@ -91,7 +101,11 @@ impl Poller {
     #[napi(ts_return_type = "() => number")]
     pub fn claim_function<'env>(&self, env: &'env Env) -> napi::Result<FastFunction<'env>> {
         let lease = Rc::clone(&self.lease);
-        fast_function(env, move |_| lease.borrow_mut().as_mut().and_then(ChunkLease::claim).map_or(-1, |i| i as i32))
+        fast_function(env, move |_| {
+            let mut lease = lease.borrow_mut();
+            let Some(lease) = lease.as_mut() else { return -1 };
+            lease.claim().map_or(-1, |index| index as i32)
+        })
     }
 
     /// Creates the fast path of `Consumer.ack`: a function that acknowledges the record with a given index in the chunk
@@ -102,7 +116,10 @@ impl Poller {
         let last_chunk = Rc::downgrade(&self.last_chunk);
         fast_function(env, move |index| {
             let Some(last_chunk) = last_chunk.upgrade() else { return 0 };
-            last_chunk.borrow().as_ref().is_some_and(|(part, _)| part.try_ack(index as usize)).into()
+            match &*last_chunk.borrow() {
+                Some(chunk) => chunk.part.try_ack(index as usize).into(),
+                None => 0,
+            }
         })
     }
 
@@ -114,12 +131,22 @@ impl Poller {
         // Get the driver, which can fail, before taking the records. It is needed to requeue them if copying fails.
         let driver = enter(env, || self.poller.client().driver())?;
         match self.step.result.take() {
-            Some(PollEvent::Batch(batch)) => records::buffers(env, &batch).inspect_err(|_| driver.requeue(&batch)),
+            Some(PollEvent::Batch(batch)) => {
+                let copied = records::buffers(env, &batch);
+                if copied.is_err() {
+                    driver.requeue(&batch);
+                }
+                copied
+            }
             Some(PollEvent::Record(record)) => {
                 let part = FramePart::from_on(&record);
-                let last_chunk = records::chunk(env, &part, 0..READ_AHEAD);
-                let (buffers, count) = last_chunk.inspect_err(|_| driver.requeue_record(&record))?;
-                self.last_chunk.replace(Some((part, count)));
+                let copied = records::chunk(env, &part, 0..READ_AHEAD);
+                if copied.is_err() {
+                    driver.requeue_record(&record);
+                }
+                let (buffers, count) = copied?;
+
+                self.last_chunk.replace(Some(LastChunk { part, count }));
                 self.renew_lease();
                 Ok(buffers)
             }

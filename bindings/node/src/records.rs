@@ -27,7 +27,7 @@ use cursus_consumer::driver::{FramePart, Origin, RecordLayout, pack, unpack};
 use cursus_consumer::settings::Spelling;
 use cursus_consumer::{Batch, Error, ErrorKind, Record, Result, TopicPartition};
 use napi::Env;
-use napi::bindgen_prelude::{BigInt, Buffer, BufferSlice, Object};
+use napi::bindgen_prelude::{BigInt, Buffer, BufferSlice, Object, ToNapiValue};
 use napi_derive::napi;
 
 use crate::arguments::{self, PartitionArg};
@@ -51,10 +51,15 @@ const CONTROL: u32 = 1 << 31;
 /// `buffers` can copy each byte straight to its place.
 struct Chunk<'a> {
     parts: Vec<Part<'a>>,
-    /// Each record's layout and end in its frame.
-    records: Vec<(RecordLayout, usize)>,
+    records: Vec<Measured>,
     data_bytes: usize,
     envelope_bytes: usize,
+}
+
+/// A record's layout and end in its frame.
+struct Measured {
+    layout: RecordLayout,
+    end: usize,
 }
 
 /// Consecutive records of a chunk that come from one frame.
@@ -68,7 +73,7 @@ struct Part<'a> {
 
 thread_local! {
     /// The allocation of `Chunk::records`, which each conversion on this thread reuses because it is still in the cache.
-    static SCRATCH: Cell<Vec<(RecordLayout, usize)>> = Cell::default();
+    static SCRATCH: Cell<Vec<Measured>> = Cell::default();
 }
 
 impl<'a> Chunk<'a> {
@@ -76,27 +81,34 @@ impl<'a> Chunk<'a> {
         Self { parts: Vec::new(), records: SCRATCH.take(), data_bytes: 0, envelope_bytes: 0 }
     }
 
+    /// Returns false if the chunk has records of another topic or wire version.
+    fn accepts(&self, source: &FramePart) -> bool {
+        let Some(Part { source: first, .. }) = self.parts.first() else { return true };
+        first.partition().topic == source.partition().topic && first.wire_version() == source.wire_version()
+    }
+
     /// Appends up to `limit` records of `source`, starting at index `from`, and returns how many it appended. Returns 0
     /// if the chunk is full or has another topic or wire version.
     fn add(&mut self, source: &'a FramePart, from: usize, limit: usize) -> usize {
-        if self.parts.first().is_some_and(|first| {
-            first.source.partition().topic != source.partition().topic
-                || first.source.wire_version() != source.wire_version()
-        }) {
+        if !self.accepts(source) {
             return 0;
         }
+
         let start = source.encoded(from).as_ptr().addr() - source.memory().as_ptr().addr();
-        let (first, mut end) = (self.records.len(), start);
+        let first = self.records.len();
+        let mut end = start;
         for i in (from..source.len()).take(limit) {
             if self.data_bytes + self.envelope_bytes >= MAX_CHUNK_BYTES {
                 break;
             }
-            let (layout, encoded_bytes) = (source.layout(i), source.encoded(i).len());
+            let layout = source.layout(i);
+            let encoded_bytes = source.encoded(i).len();
             self.data_bytes += layout.key.len() + layout.value.len();
             self.envelope_bytes += encoded_bytes - layout.value.len();
             end += encoded_bytes;
-            self.records.push((layout, end));
+            self.records.push(Measured { layout, end });
         }
+
         let records = first..self.records.len();
         if !records.is_empty() {
             self.parts.push(Part { source, start, records: records.clone() });
@@ -108,10 +120,13 @@ impl<'a> Chunk<'a> {
     fn buffers<'env>(mut self, env: &'env Env, batch: Option<&Batch>) -> napi::Result<[BufferSlice<'env>; 2]> {
         let topic = self.parts[0].source.partition().topic.as_str();
         let member = batch.and_then(Batch::group_metadata);
-        let (group, name) = member.map_or(("", ""), |member| (&*member.group, &*member.member));
+        let group = member.map_or("", |member| &member.group);
+        let name = member.map_or("", |member| &member.member);
         let with_tokens = batch.and_then(Batch::ownership).map(|tokens| format!("{name}\n{tokens}"));
         let names = [topic, group, with_tokens.as_deref().unwrap_or(name)];
-        let (head_bytes, entry_bytes) = (HEAD + PART * self.parts.len(), RECORD * self.records.len());
+
+        let head_bytes = HEAD + PART * self.parts.len();
+        let entry_bytes = RECORD * self.records.len();
         let name_bytes = names.iter().map(|name| name.len()).sum();
         let mut index = allocate(env, head_bytes + entry_bytes + name_bytes + self.envelope_bytes)?;
         let mut data = allocate(env, self.data_bytes)?;
@@ -149,14 +164,17 @@ impl<'a> Chunk<'a> {
             let memory = part.source.memory();
             // The bytes after the previous value. They are copied together with the adjacent ones before the next.
             let mut tail = part.start..part.start;
-            for (RecordLayout { offset, key, value, is_control, .. }, end) in &self.records[part.records.clone()] {
+            for Measured { layout, end } in &self.records[part.records.clone()] {
+                let RecordLayout { offset, key, value, is_control, .. } = layout;
                 envelopes.put(&memory[tail.start..value.start]);
                 tail = value.end..*end;
+
                 let key_start = data.written;
                 if !key.is_empty() {
                     data.put(&memory[key.clone()]);
                 }
                 data.put(&memory[value.clone()]);
+
                 let flags = number | if *is_control { CONTROL as usize } else { 0 };
                 let gap = envelopes.written;
                 entries.put(&offset.to_ne_bytes());
@@ -268,12 +286,15 @@ impl<'a> Entry<'a> {
         let read = || {
             let word = |at: usize| Some(u32::from_ne_bytes(index.get(at..at + 4)?.try_into().ok()?) as usize);
             let long = |at: usize| Some(u64::from_ne_bytes(index.get(at..at + 8)?.try_into().ok()?));
+
             let begin = HEAD + PART * word(4)?;
             let at = begin + RECORD * i as usize;
             let part = HEAD + PART * (word(at + 20)? & !CONTROL as usize);
+
             let (topic, rest) = index.get(begin + RECORD * word(0)?..)?.split_at_checked(word(8)?)?;
             let envelopes = rest.get(word(12)? + word(16)?..)?;
-            let (start, gap) = (if i == 0 { 0 } else { word(at - 4)? }, word(at + 24)?);
+            let start = if i == 0 { 0 } else { word(at - 4)? };
+            let gap = word(at + 24)?;
             Some(Self {
                 origin: Origin::from([long(part)?, long(part + 8)?, long(part + 16)?]),
                 partition: arguments::partition(str::from_utf8(topic).ok()?, word(part + 24)? as u32).ok()?,
@@ -312,7 +333,9 @@ fn record(index: &[u8], i: u32, key: &[u8], value: &[u8]) -> Result<Record> {
 
 /// Converts a single record to a chunk.
 fn single_record_chunk<'env>(env: &'env Env, record: Result<Record>) -> napi::Result<Vec<BufferSlice<'env>>> {
-    chunk(env, &FramePart::from(&enter(env, || record)?), 0..1).map(|(buffers, _)| buffers)
+    let record = enter(env, || record)?;
+    let (buffers, _) = chunk(env, &FramePart::from(&record), 0..1)?;
+    Ok(buffers)
 }
 
 /// Constructs a record from its fields.
@@ -325,9 +348,13 @@ pub fn new_record<'env>(
     value: &[u8],
     details: Vec<(String, Buffer)>,
 ) -> napi::Result<Vec<BufferSlice<'env>>> {
-    let partition = || arguments::partition(argument.topic.as_deref().unwrap_or_default(), argument.partition);
-    let record = partition().and_then(|partition| Record::new(partition, arguments::offset(&offset)?, key, value));
-    single_record_chunk(env, record.and_then(|record| with_details(record, &details, Spelling::Camel)))
+    let build = || {
+        let topic = argument.topic.as_deref().unwrap_or_default();
+        let partition = arguments::partition(topic, argument.partition)?;
+        let record = Record::new(partition, arguments::offset(&offset)?, key, value)?;
+        with_details(record, &details, Spelling::Camel)
+    };
+    single_record_chunk(env, build())
 }
 
 /// Copies a record into its own chunk.
@@ -352,20 +379,37 @@ pub fn record_details<'env>(
     value: &[u8],
 ) -> napi::Result<Object<'env>> {
     let record = enter(env, || record(index, i, key, value))?;
-    let (details, mut object) = (record.details(), Object::new(env)?);
+    let details = record.details();
+    let mut object = Object::new(env)?;
     for field in FIELDS {
-        let name = || Spelling::Camel.spell(field.name);
-        let written = match field.getter {
-            Getter::Text(get) => get(&details).map(|text| object.set(name(), &*String::from_utf8_lossy(text))),
-            Getter::Bytes(get) => get(&details).map(|bytes| object.set(name(), Buffer::from(bytes.to_vec()))),
-            Getter::I16(get) => get(&details).map(|number| object.set(name(), number)),
-            Getter::U32(get) => get(&details).map(|number| object.set(name(), number)),
-            Getter::I64(get) => get(&details).map(|number| object.set(name(), BigInt::from(i128::from(number)))),
-            Getter::U64(get) => get(&details).map(|number| object.set(name(), BigInt::from(number))),
-        };
-        written.transpose()?;
+        let name = field.name;
+        match field.getter {
+            Getter::Text(get) => {
+                let text = get(&details).map(String::from_utf8_lossy);
+                set_if_present(&mut object, name, text.as_deref())?;
+            }
+            Getter::Bytes(get) => {
+                let buffer = get(&details).map(|bytes| Buffer::from(bytes.to_vec()));
+                set_if_present(&mut object, name, buffer)?;
+            }
+            Getter::I16(get) => set_if_present(&mut object, name, get(&details))?,
+            Getter::U32(get) => set_if_present(&mut object, name, get(&details))?,
+            Getter::I64(get) => {
+                let number = get(&details).map(|number| BigInt::from(i128::from(number)));
+                set_if_present(&mut object, name, number)?;
+            }
+            Getter::U64(get) => set_if_present(&mut object, name, get(&details).map(BigInt::from))?,
+        }
     }
     Ok(object)
+}
+
+/// Sets the property that is `name` in camelCase.
+fn set_if_present(object: &mut Object<'_>, name: &'static str, value: Option<impl ToNapiValue>) -> napi::Result<()> {
+    match value {
+        Some(value) => object.set(Spelling::Camel.spell(name), value),
+        None => Ok(()),
+    }
 }
 
 /// A dead letter's fields, apart from those that are read from its original.

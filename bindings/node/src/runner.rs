@@ -51,16 +51,21 @@ pub struct Runner {
 /// `running`.
 #[derive(Default)]
 struct Jobs {
-    running: Slab<(Job, Hint)>,
+    running: Slab<RunningJob>,
     cache: ChunkCache,
     has_batches: bool,
     /// The keys under which the TypeScript layer keeps the errors of failed calls.
     errors: KeptErrors<f64>,
 }
 
+struct RunningJob {
+    job: Job,
+    hint: Hint,
+}
+
 impl Jobs {
     fn advance(&mut self, slot: usize, outcome: u32) -> i32 {
-        let Some((job, hint)) = self.running.get_mut(slot) else { return EXIT };
+        let Some(RunningJob { job, hint }) = self.running.get_mut(slot) else { return EXIT };
         let action = match outcome {
             NOT_CALLED => job.begin(),
             SUCCEEDED | FAILED => job.finish(outcome == SUCCEEDED),
@@ -113,10 +118,11 @@ impl Runner {
             let running = &mut self.jobs.borrow_mut().running;
             match step {
                 Step::Done(RunEvent::Start(job)) => {
-                    return Ok(Either::A(running.insert((job, Hint::default())) as i32));
+                    let slot = running.insert(RunningJob { job, hint: Hint::default() });
+                    return Ok(Either::A(slot as i32));
                 }
                 Step::Done(RunEvent::Cancel(id)) => {
-                    if let Some((slot, _)) = running.iter().find(|(_, (job, _))| job.id() == id) {
+                    if let Some((slot, _)) = running.iter().find(|(_, running)| running.job.id() == id) {
                         return Ok(Either::A(!(slot as i32)));
                     }
                 }
@@ -143,7 +149,7 @@ impl Runner {
     /// Reports that a call succeeded, and suspends the handler timeout while the job yields to the event loop.
     #[napi(catch_unwind)]
     pub fn finish(&self, slot: u32) {
-        if let Some((job, _)) = self.jobs.borrow_mut().running.get_mut(slot as usize) {
+        if let Some(RunningJob { job, .. }) = self.jobs.borrow_mut().running.get_mut(slot as usize) {
             job.finish(true);
             job.suspend();
         }
@@ -153,7 +159,7 @@ impl Runner {
     #[napi(catch_unwind)]
     pub fn fail(&self, slot: u32, failure: FailureArg, key: f64) -> Vec<f64> {
         let Jobs { running, errors, .. } = &mut *self.jobs.borrow_mut();
-        let Some((job, _)) = running.get_mut(slot as usize) else { return vec![key] };
+        let Some(RunningJob { job, .. }) = running.get_mut(slot as usize) else { return vec![key] };
         let unused = errors.fail(job, &failure.into(), key);
         job.suspend();
         unused
@@ -169,7 +175,7 @@ impl Runner {
     #[napi(catch_unwind)]
     pub fn take_error(&self, slot: u32) -> Option<f64> {
         let jobs = self.jobs.borrow();
-        jobs.errors.take(&jobs.running[slot as usize].0)
+        jobs.errors.take(&jobs.running[slot as usize].job)
     }
 
     /// Copies the record that a job handles next, and its neighbours, to a new chunk in the cache. Returns the chunk's
@@ -178,41 +184,42 @@ impl Runner {
     #[napi(catch_unwind)]
     pub fn load<'env>(&self, env: &'env Env, slot: u32) -> napi::Result<Option<(u32, Vec<BufferSlice<'env>>)>> {
         let Jobs { running, cache, .. } = &mut *self.jobs.borrow_mut();
-        cache.load(env, &running[slot as usize].0.record())
+        cache.load(env, &running[slot as usize].job.record())
     }
 
     /// Copies a job's record or batch to new JavaScript buffers, bypassing the chunk cache.
     #[napi(catch_unwind)]
     pub fn copy<'env>(&self, env: &'env Env, slot: u32) -> napi::Result<Vec<BufferSlice<'env>>> {
         let jobs = self.jobs.borrow();
-        let (job, _) = &jobs.running[slot as usize];
+        let job = &jobs.running[slot as usize].job;
         if jobs.has_batches {
             return records::buffers(env, &job.batch());
         }
-        records::chunk(env, &FramePart::from(&job.record()), 0..1).map(|(buffers, _)| buffers)
+        let (buffers, _) = records::chunk(env, &FramePart::from(&job.record()), 0..1)?;
+        Ok(buffers)
     }
 
     #[napi(catch_unwind)]
     pub fn attempt(&self, slot: u32) -> u32 {
-        self.jobs.borrow().running[slot as usize].0.attempt()
+        self.jobs.borrow().running[slot as usize].job.attempt()
     }
 
     #[napi(catch_unwind)]
     pub fn waited_ms(&self, slot: u32) -> f64 {
-        self.jobs.borrow().running[slot as usize].0.waited().as_millis() as f64
+        self.jobs.borrow().running[slot as usize].job.waited().as_millis() as f64
     }
 
     /// If the job's last handler call timed out, returns the error as a plain object for the TypeScript layer's
     /// `toError`. Otherwise returns `undefined`.
     #[napi(catch_unwind, ts_return_type = "any")]
     pub fn timeout_error(&self, slot: u32) -> OwnedValue {
-        self.jobs.borrow().running[slot as usize].0.timeout_error().into()
+        self.jobs.borrow().running[slot as usize].job.timeout_error().into()
     }
 
     /// Like `timeoutError`, but returns why the job was cancelled.
     #[napi(catch_unwind, ts_return_type = "any")]
     pub fn cancellation_error(&self, slot: u32) -> OwnedValue {
-        self.jobs.borrow().running.get(slot as usize).and_then(|(job, _)| job.cancellation_error()).into()
+        self.jobs.borrow().running.get(slot as usize).and_then(|running| running.job.cancellation_error()).into()
     }
 
     #[napi(ts_return_type = "['assigned' | 'revoked' | 'lost', [string, number][]]")]

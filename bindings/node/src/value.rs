@@ -91,10 +91,16 @@ impl<K: Into<OwnedValue>, V: Into<OwnedValue>> FromIterator<(K, V)> for OwnedVal
 /// if there are tokens.
 impl From<&(GroupMetadata, Option<String>)> for OwnedValue {
     fn from((source, ownership): &(GroupMetadata, Option<String>)) -> Self {
-        let texts = [("group", &source.group), ("topic", &source.topic), ("member", &source.member)];
-        let texts = texts.into_iter().chain(ownership.iter().map(|tokens| ("ownership", tokens)));
-        let generation = ("generation".to_owned(), Self::Number(source.generation as f64));
-        Self::Object(texts.map(|(name, text)| (name.to_owned(), text.into())).chain([generation]).collect())
+        let mut fields = vec![
+            ("group".to_owned(), (&source.group).into()),
+            ("topic".to_owned(), (&source.topic).into()),
+            ("member".to_owned(), (&source.member).into()),
+        ];
+        if let Some(tokens) = ownership {
+            fields.push(("ownership".to_owned(), tokens.into()));
+        }
+        fields.push(("generation".to_owned(), Self::Number(source.generation as f64)));
+        Self::Object(fields)
     }
 }
 

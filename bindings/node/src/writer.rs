@@ -34,7 +34,10 @@ impl Writer {
         run: impl for<'a> FnOnce(&'a mut Core) -> BoxFuture<'a, Result<T, WriterError>> + Send + 'static,
     ) -> napi::Result<f64> {
         let core = Arc::clone(&self.0);
-        promise(env, async move { run(&mut *core.lock().await).await.map_err(ClusterError::from) })
+        promise(env, async move {
+            let mut core = core.lock().await;
+            run(&mut core).await.map_err(ClusterError::from)
+        })
     }
 }
 
@@ -78,7 +81,8 @@ impl Writer {
         value: &[u8],
         partition: Option<u32>,
     ) -> napi::Result<f64> {
-        let (key, value) = (key.to_vec(), value.to_vec());
+        let key = key.to_vec();
+        let value = value.to_vec();
         self.call(env, move |core| Box::pin(async move { core.send(&topic, &key, &value, partition).await }))
     }
 
