@@ -60,14 +60,8 @@ pub(crate) fn setters() -> String {
         let docs: Vec<_> = lines(row.doc).chain(["", &accepted]).collect();
         let name = format!("cursus_settings_set_{}", row.name);
         let arguments = ["settings: Option<&cursus_settings_t>", &format!("value: {argument}")];
-        function(
-            &mut module,
-            &docs,
-            &name,
-            &arguments,
-            "",
-            &format!("cursus_settings_t::set_deferred(settings, \"{}\", value);", row.name),
-        );
+        let body = format!("cursus_settings_t::set_deferred(settings, \"{}\", value);", row.name);
+        function(&mut module, &docs, &name, &arguments, "", &body);
     }
     module
 }
@@ -132,8 +126,15 @@ fn getter(module: &mut String, owner: &str, row: &Statistic) {
         }
         other => unreachable!("no C type for {name}: {other:?}"),
     };
-    let docs: Vec<_> = lines(row.doc).chain(note.into_iter().flat_map(|note| ["", note])).collect();
+
+    let mut docs: Vec<_> = lines(row.doc).collect();
+    if let Some(note) = note {
+        docs.extend(["", note]);
+    }
     let stats = format!("stats: Option<&cursus_{owner}_t>");
-    let arguments: Vec<_> = [stats.as_str()].into_iter().chain(argument).collect();
+    let mut arguments = vec![stats.as_str()];
+    if let Some(argument) = argument {
+        arguments.push(argument);
+    }
     function(module, &docs, &format!("cursus_{owner}_{name}"), &arguments, returns, &body);
 }

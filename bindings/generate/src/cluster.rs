@@ -35,10 +35,13 @@ fn method(module: &mut String, Command { name, arguments, about, answer, .. }: &
     let mut signature = vec!["self".to_owned()];
     let mut call = vec![format!("\"{name}\"")];
     for (i, argument) in arguments.iter().enumerate() {
-        signature.push(parameter(argument, arguments[i..].iter().all(Argument::is_optional)));
+        let is_optional = arguments[i..].iter().all(Argument::is_optional);
+        signature.push(parameter(argument, is_optional));
         call.push(format!("{0}={0}", argument.name));
     }
-    let (signature, call) = (signature.join(", "), format!("self._call({})", call.join(", ")));
+    let signature = signature.join(", ");
+    let call = format!("self._call({})", call.join(", "));
+
     let (kind, body) = match answer {
         Answer::Nothing => ("None", call),
         Answer::Truth => ("bool", format!("result: bool = {call}\n        return result")),
@@ -95,7 +98,8 @@ pub(crate) fn node() -> String {
 }
 
 fn method_in_node(module: &mut String, Command { name, arguments, about, answer, .. }: &Command) {
-    let (mut signature, mut passed) = (Vec::new(), Vec::new());
+    let mut signature = Vec::new();
+    let mut passed = Vec::new();
     for (i, argument) in arguments.iter().enumerate() {
         let parameter = Spelling::Camel.spell(argument.name);
         let kind = match argument.kind {
@@ -116,8 +120,9 @@ fn method_in_node(module: &mut String, Command { name, arguments, about, answer,
             format!("{}: {parameter}", argument.name)
         });
     }
+
     let passed = if passed.is_empty() { "{}".to_owned() } else { format!("{{ {} }}", passed.join(", ")) };
-    let (kind, call) = (Spelling::Camel.spell(name), format!("this._call('{name}', {passed})"));
+    let call = format!("this._call('{name}', {passed})");
     let (return_type, body) = match answer {
         Answer::Nothing => ("void", format!("await {call}")),
         Answer::Truth => ("boolean", format!("return (await {call}) as boolean")),
@@ -126,9 +131,11 @@ fn method_in_node(module: &mut String, Command { name, arguments, about, answer,
         Answer::Offsets => ("Map<number, bigint>", format!("return offsets(await {call})")),
         Answer::Other => unreachable!("no TypeScript type for the result of {name}: write the method by hand"),
     };
+
+    let method = Spelling::Camel.spell(name);
     let about = crate::node::to_camel_case(about);
     let signature = signature.join(", ");
-    let _ = write!(module, "\n  /** {about} */\n  async {kind}({signature}): Promise<{return_type}> {{\n");
+    let _ = write!(module, "\n  /** {about} */\n  async {method}({signature}): Promise<{return_type}> {{\n");
     let _ = write!(module, "    {body}\n  }}\n");
 }
 
@@ -158,6 +165,7 @@ pub(crate) fn c() -> String {
                 docs.push(format!("`{}` may be {left_out}: {}.", argument.name, argument.otherwise));
             }
         }
+
         let (call, out) = match answer {
             Answer::Nothing => ("execute", None),
             Answer::Truth => ("query", Some("bool")),
@@ -165,8 +173,11 @@ pub(crate) fn c() -> String {
             Answer::Offset => ("query", Some("u64")),
             _ => unreachable!("no C type for the result of {name}: write the function by hand"),
         };
-        signature.extend(out.map(|kind| format!("answer: Out<'_, {kind}>")));
+        if let Some(kind) = out {
+            signature.push(format!("answer: Out<'_, {kind}>"));
+        }
         let out = if out.is_some() { ", answer" } else { "" };
+
         let docs: Vec<_> = docs.iter().flat_map(|doc| ["", doc]).skip(1).collect();
         let body = format!("{call}(cluster, \"{name}\", arguments![{}]{out})", passed.join(", "));
         let arguments: Vec<_> = signature.iter().map(String::as_str).collect();

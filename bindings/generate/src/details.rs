@@ -9,17 +9,25 @@ use crate::NOTICE;
 
 const ABOUT: &str = "The optional fields of a record.";
 
-/// Returns the type of a record's optional field in four languages: Python, TypeScript, Rust (for the C library) and
-/// C++.
-fn types(getter: Getter) -> [&'static str; 4] {
-    match getter {
+/// The type of a record's optional field in each language.
+struct Types {
+    python: &'static str,
+    typescript: &'static str,
+    /// For the C library.
+    rust: &'static str,
+    cpp: &'static str,
+}
+
+fn types(getter: Getter) -> Types {
+    let [python, typescript, rust, cpp] = match getter {
         Getter::Text(_) => ["str", "string", "cursus_bytes_t", "std::string_view"],
         Getter::Bytes(_) => ["bytes", "Buffer", "cursus_bytes_t", "std::string_view"],
         Getter::I16(_) => ["int", "number", "i16", "std::int16_t"],
         Getter::U32(_) => ["int", "number", "u32", "std::uint32_t"],
         Getter::I64(_) => ["int", "bigint", "i64", "std::int64_t"],
         Getter::U64(_) => ["int", "bigint", "u64", "std::uint64_t"],
-    }
+    };
+    Types { python, typescript, rust, cpp }
 }
 
 pub(crate) fn python() -> String {
@@ -36,7 +44,7 @@ class RecordDetails:
 "#
     );
     for Field { name, doc, getter, .. } in FIELDS {
-        let [kind, ..] = types(*getter);
+        let kind = types(*getter).python;
         let _ = writeln!(module, "    {name}: {kind} | None = None\n    \"\"\"{doc}\"\"\"");
     }
     module
@@ -48,7 +56,7 @@ pub(crate) fn node() -> String {
          /** {ABOUT} A field is absent if the broker did not send it. */\nexport interface RecordDetails {{\n"
     );
     for Field { name, doc, getter, .. } in FIELDS {
-        let [_, kind, ..] = types(*getter);
+        let kind = types(*getter).typescript;
         let _ = writeln!(module, "  /** {doc} */\n  readonly {}?: {kind}", Spelling::Camel.spell(name));
     }
     module + "}\n"
@@ -59,7 +67,7 @@ pub(crate) fn c() -> String {
         "//! {ABOUT} {NOTICE}\n\nuse cursus_c_pointers::{{Out, cursus_bytes_t}};\n\nuse crate::values::{{batch::detail, record::cursus_batch_t}};\n"
     );
     for Field { name, doc, getter, .. } in FIELDS {
-        let [_, _, kind, _] = types(*getter);
+        let kind = types(*getter).rust;
         let mut docs = vec![
             *doc,
             "",
@@ -76,9 +84,10 @@ pub(crate) fn c() -> String {
 }
 
 pub(crate) fn cpp() -> String {
-    let (mut members, mut reads) = (String::new(), String::new());
+    let mut members = String::new();
+    let mut reads = String::new();
     for Field { name, doc, getter, .. } in FIELDS {
-        let [.., kind] = types(*getter);
+        let kind = types(*getter).cpp;
         let _ = writeln!(members, "  /** {doc} */\n  std::optional<{kind}> {name};");
         let _ = writeln!(reads, "      optional_field(cursus_record_{name}, batch, i),");
     }

@@ -1,6 +1,7 @@
 //! Generates the C headers from the signatures and documentation of the C libraries' functions.
 
 use std::fmt::Write as _;
+use std::ops::Range;
 use std::path::Path;
 
 use cbindgen::{Builder, Config, DocumentationStyle, Language, Style};
@@ -67,10 +68,13 @@ fn header(root: &Path, library: &str, files: &[&str], about: &str) -> String {
         after_includes: Some(version),
         ..Config::default()
     };
+
     let all = root.join("bindings/c");
-    let builder = Builder::new().with_config(config).with_src(all.join("pointers/src/lib.rs"));
-    let builder =
-        files.iter().fold(builder, |builder, file| builder.with_src(all.join(format!("{library}/src/{file}.rs"))));
+    let mut builder = Builder::new().with_config(config).with_src(all.join("pointers/src/lib.rs"));
+    for file in files {
+        builder = builder.with_src(all.join(format!("{library}/src/{file}.rs")));
+    }
+
     let bindings = builder.generate().unwrap_or_else(|error| panic!("cannot generate the {library} header: {error}"));
     let mut text = Vec::new();
     bindings.write(&mut text);
@@ -95,17 +99,18 @@ const SHARED: [&str; 8] = [
 /// Rewrites cbindgen's output as idiomatic C.
 fn to_idiomatic_c(mut header: String) -> String {
     // Remove `typedef size_t *Out_usize;` and its comment, and turn `Out_usize count` into `size_t *count`.
-    while let Some((begin, end, name, pointer)) = typedef(&header) {
-        header.replace_range(begin..end, "");
+    while let Some(Typedef { range, name, pointer }) = typedef(&header) {
+        header.replace_range(range, "");
         header = inline_typedef(&header, &name, &pointer);
     }
     // For an array of pointers, inlining the typedefs yields `const const T **`. Move the `const` to the pointer.
     let header = header.replace("const const char **", "const char *const *");
     let header = header.replace("const const cursus_consumer_t **", "cursus_consumer_t *const *");
     // Put the -1 of `CURSUS_WAIT_FOREVER` in parentheses, so that it cannot parse as a subtraction.
-    let header = header.replace("_FOREVER -1", "_FOREVER (-1)");
-    let header =
-        SHARED.iter().fold(header, |header, name| header.replace(&format!("const {name} *"), &format!("{name} *")));
+    let mut header = header.replace("_FOREVER -1", "_FOREVER (-1)");
+    for name in SHARED {
+        header = header.replace(&format!("const {name} *"), &format!("{name} *"));
+    }
     rewrite_comments(&header)
 }
 
@@ -122,6 +127,7 @@ fn rewrite_comments(header: &str) -> String {
             all.push('\n');
             continue;
         };
+
         let doc = lines
             .by_ref()
             .map(str::trim)
@@ -129,12 +135,14 @@ fn rewrite_comments(header: &str) -> String {
             .map(|line| line.trim_start_matches('*').trim());
         let paragraphs: Vec<_> =
             doc.collect::<Vec<_>>().split(|line| line.is_empty()).map(|lines| lines.join(" ")).collect();
+
         let one = format!("{indent}/** {} */", paragraphs[0]);
         if paragraphs.len() == 1 && one.len() <= WIDTH {
             all.push_str(&one);
             all.push('\n');
             continue;
         }
+
         let _ = writeln!(all, "{indent}/**");
         for (i, paragraph) in paragraphs.iter().enumerate() {
             if i > 0 {
@@ -165,15 +173,24 @@ fn inline_typedef(text: &str, name: &str, pointer: &str) -> String {
     all + rest
 }
 
+/// The typedef of a pointer wrapper.
+struct Typedef {
+    /// Its bytes in the header, including its comment.
+    range: Range<usize>,
+    name: String,
+    /// The C pointer type.
+    pointer: String,
+}
+
 /// Finds the first typedef whose name is one of the wrappers in [`POINTERS`] or an instance of one, such as `Text` or
-/// `Out_bool`. Returns `(start, end, name, C pointer type)`; the byte range includes the typedef's comment.
-fn typedef(header: &str) -> Option<(usize, usize, String, String)> {
+/// `Out_bool`.
+fn typedef(header: &str) -> Option<Typedef> {
     header.match_indices("typedef ").find_map(|(at, word)| {
         let (definition, _) = header[at + word.len()..].split_once(";\n")?;
         let (pointer, name) = definition.split_at(definition.rfind('*')? + 1);
         let is_pointer = POINTERS.iter().any(|known| name == *known || name.starts_with(&format!("{known}_")));
         let begin = header[..at].rfind("/**")?;
         let end = at + word.len() + definition.len() + 3;
-        is_pointer.then(|| (begin, end, name.to_owned(), pointer.to_owned()))
+        is_pointer.then(|| Typedef { range: begin..end, name: name.to_owned(), pointer: pointer.to_owned() })
     })
 }

@@ -60,7 +60,8 @@ const FILES: [(&str, Generator); 27] = [
 fn main() -> io::Result<()> {
     let root = root();
     for (name, generate) in FILES {
-        let (path, text) = (root.join(name), generate(&root));
+        let path = root.join(name);
+        let text = generate(&root);
         if !is_current(&path, &text)? {
             fs::write(&path, text)?;
             println!("{name}");

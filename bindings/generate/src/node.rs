@@ -32,7 +32,8 @@ pub(crate) fn settings() -> String {
     }
     for row in RUN_OPTIONS {
         comment(&mut module, &describe_setting(row, &row.argument_name(Spelling::Camel)), &limits_and_default(row));
-        let (name, kind) = (Spelling::Camel.spell(row.setting_name), setting_type(&row.setting()));
+        let name = Spelling::Camel.spell(row.setting_name);
+        let kind = setting_type(&row.setting());
         let _ = writeln!(module, "  readonly {name}?: {kind} | null | undefined");
     }
     module.push_str("}\n");
@@ -99,12 +100,14 @@ pub(crate) fn comment(module: &mut String, doc: &str, more: &str) {
 
 /// Converts setting and statistic names between backticks to camelCase.
 pub(crate) fn to_camel_case(text: &str) -> String {
-    let names: Vec<&str> = SETTINGS.iter().map(|row| row.name).collect();
+    let settings = SETTINGS.iter().map(|row| row.name);
     let statistics = STATISTICS.iter().chain(PARTITION_STATISTICS).map(|row| row.name);
-    let names: Vec<&str> = names.into_iter().chain(statistics).collect();
+    let names: Vec<&str> = settings.chain(statistics).collect();
+
     let parts = text.split('`').enumerate().map(|(i, part)| {
         let name = part.split(['=', ' ']).next().unwrap_or_default();
-        if i % 2 == 1 && names.contains(&name) {
+        let is_quoted = i % 2 == 1;
+        if is_quoted && names.contains(&name) {
             part.replacen(name, &Spelling::Camel.spell(name), 1)
         } else {
             part.to_owned()

@@ -79,7 +79,9 @@ pub(crate) fn node() -> String {
             OptionKind::Choice(choices) => ("string", format!(", choices: [{}]", literals(choices, '\'').join(", "))),
             _ => (type_of(row), String::new()),
         };
-        let (name, min, batches) = (row.argument_name(Spelling::Camel), u8::from(row.is_positive), row.is_for_batches);
+        let name = row.argument_name(Spelling::Camel);
+        let min = u8::from(row.is_positive);
+        let batches = row.is_for_batches;
         let _ =
             writeln!(module, "  {{ name: '{name}', kind: '{kind}', min: {min}{choices}, isForBatches: {batches} }},");
     }
@@ -149,15 +151,18 @@ const CPP_PREDICATES: &str = "  /**
 ";
 
 pub(crate) fn cpp() -> String {
-    let (mut enums, mut fields, mut setters) = (String::new(), String::new(), String::new());
+    let mut enums = String::new();
+    let mut fields = String::new();
+    let mut setters = String::new();
     for row in RUN_OPTIONS {
-        let (name, kind) = (row.name, cpp_type(row));
+        let name = row.name;
+        let kind = cpp_type(row);
         if let OptionKind::Choice(choices) = row.kind {
             enums.push_str(&cpp_comment(&paragraph(row.doc), ""));
             let _ = writeln!(enums, "enum class {name} {{ {} }};\n", choices.join(", "));
         }
         fields.push_str(&cpp_comment(&format!("{} {}", paragraph(row.doc), limits_and_default(row)), "  "));
-        let _ = match (row.initial)().filter(|_| !row.is_nullable()) {
+        let _ = match cpp_default(row) {
             None => writeln!(fields, "  std::optional<{kind}> {name}{{}};"),
             Some(OptionValue::Text(choice)) if matches!(row.kind, OptionKind::Choice(_)) => {
                 writeln!(fields, "  {kind} {name} = {kind}::{choice};")
@@ -209,6 +214,11 @@ inline auto to_c(const run_options &source) {{
     )
 }
 
+/// Returns the initial value of an option's field, or `None` if the field is a `std::optional`.
+fn cpp_default(row: &RunOption) -> Option<OptionValue> {
+    if row.is_nullable() { None } else { (row.initial)() }
+}
+
 fn cpp_type(row: &RunOption) -> String {
     match row.kind {
         OptionKind::Size => "std::size_t".to_owned(),
@@ -224,12 +234,11 @@ fn cpp_type(row: &RunOption) -> String {
 
 /// Returns the statements that pass one field of `source` to its C setter, unless it has its default value.
 fn cpp_setter(row: &RunOption) -> String {
-    let (field, setter) = (format!("source.{}", row.name), c_setter(row));
-    let (value, member) = if row.is_nullable() {
-        (format!("*{field}"), format!("{field}->"))
-    } else {
-        (field.clone(), format!("{field}."))
-    };
+    let field = format!("source.{}", row.name);
+    let setter = c_setter(row);
+    let value = if row.is_nullable() { format!("*{field}") } else { field.clone() };
+    let member = if row.is_nullable() { format!("{field}->") } else { format!("{field}.") };
+
     let argument = match row.kind {
         OptionKind::Choice(choices) => {
             let set = |choice| {
@@ -243,7 +252,7 @@ fn cpp_setter(row: &RunOption) -> String {
         _ => value,
     };
     let call = format!("{setter}(options, {argument});");
-    match (row.initial)().filter(|_| !row.is_nullable()) {
+    match cpp_default(row) {
         Some(default) => cpp_if(&format!("{field} != {default}"), &call),
         None => cpp_if(&field, &call),
     }
@@ -266,7 +275,8 @@ fn cpp_comment(text: &str, indent: &str) -> String {
 pub(crate) fn cpp_cases() -> String {
     let mut branches = String::new();
     for row in RUN_OPTIONS {
-        let (name, kind) = (row.name, cpp_type(row));
+        let name = row.name;
+        let kind = cpp_type(row);
         let is_named = format!("name == \"{}\"", row.name_with_unit);
         let mut branch = |condition: &str, value: &str| {
             let _ = write!(branches, "if ({condition}) {{\n    options.{name} = {value};\n  }} else ");
@@ -340,7 +350,8 @@ pub(crate) fn reference() -> String {
          | Option | Setting, and key in a settings file | Environment variable |\n| --- | --- | --- |\n",
     );
     for row in RUN_OPTIONS.iter().filter(|row| row.name != row.setting_name) {
-        let (name, setting) = (row.name, row.setting_name);
+        let name = row.name;
+        let setting = row.setting_name;
         let _ = writeln!(page, "| `{name}` | `{setting}` | `CURSUS_CONSUMER_{}` |", setting.to_uppercase());
     }
     page

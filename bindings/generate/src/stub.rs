@@ -14,7 +14,10 @@ const QUOTES: &str = "\"\"\"";
 pub(crate) fn rewrite_comments(root: &Path) -> String {
     let documentation = documentation(&root.join("bindings/python/src"));
     let stub = read(&root.join(FILE));
-    let (mut all, mut class, mut name) = (String::new(), "", "_native".to_owned());
+    let mut all = String::new();
+    let mut class = "";
+    let mut name = "_native".to_owned();
+
     let mut lines = stub.lines();
     while let Some(line) = lines.next() {
         let text = line.trim_start();
@@ -29,14 +32,21 @@ pub(crate) fn rewrite_comments(root: &Path) -> String {
             let function = if function.starts_with("__") { function } else { function.trim_start_matches('_') };
             name = if indent.is_empty() { function.to_owned() } else { format!("{class}.{function}") };
         }
+
         let Some(old) = text.strip_prefix(QUOTES) else {
             all.push_str(line);
             all.push('\n');
             continue;
         };
         if !old.ends_with(QUOTES) {
-            lines.by_ref().find(|line| line.ends_with(QUOTES));
+            // Skip the rest of the old docstring.
+            for line in lines.by_ref() {
+                if line.ends_with(QUOTES) {
+                    break;
+                }
+            }
         }
+
         let doc = documentation.get(&name).filter(|doc| !doc.is_empty());
         let doc = doc.unwrap_or_else(|| panic!("{name} has a docstring in {FILE} but no doc comment in Rust"));
         let end = if doc.len() > 1 { format!("\n{indent}") } else { String::new() };
@@ -62,9 +72,15 @@ fn documentation(folder: &Path) -> BTreeMap<String, Vec<String>> {
         let code = syn::parse_file(&read(&path)).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         for item in code.items {
             match item {
-                Item::Mod(it) => drop(all.insert(it.ident.to_string(), lines(&it.attrs))),
-                Item::Struct(it) => drop(all.insert(it.ident.to_string(), lines(&it.attrs))),
-                Item::Fn(it) => drop(all.insert(it.sig.ident.to_string(), lines(&it.attrs))),
+                Item::Mod(it) => {
+                    all.insert(it.ident.to_string(), lines(&it.attrs));
+                }
+                Item::Struct(it) => {
+                    all.insert(it.ident.to_string(), lines(&it.attrs));
+                }
+                Item::Fn(it) => {
+                    all.insert(it.sig.ident.to_string(), lines(&it.attrs));
+                }
                 Item::Impl(it) if it.trait_.is_none() => {
                     let Type::Path(class) = *it.self_ty else { continue };
                     let class = &class.path.segments[0].ident;
