@@ -68,10 +68,14 @@ public:
   }
 
   settings &set(const std::string &name, const value &to) {
-    return check(cursus_settings_set(get(), name.c_str(), to.text())), *this;
+    check(cursus_settings_set(get(), name.c_str(), to.text()));
+    return *this;
   }
   /** Applies the `CURSUS_CONSUMER_*` variables. They override earlier values, and a later `set` overrides them. */
-  settings &load_environment() { return check(cursus_settings_load_environment(get())), *this; }
+  settings &load_environment() {
+    check(cursus_settings_load_environment(get()));
+    return *this;
+  }
 
   cursus_settings_t *get() const { return settings_.get(); }
 
@@ -290,8 +294,11 @@ public:
   void on_revoked(rebalance call) { listen(cursus_consumer_on_revoked, &hooks::revoked, std::move(call)); }
   /** Sets the callback for partitions that can no longer be committed. Without one, `on_revoked` receives them. */
   void on_lost(rebalance call) {
-    if (!call) return check(cursus_consumer_on_lost(get(), nullptr, nullptr));
-    listen(cursus_consumer_on_lost, &hooks::lost, std::move(call));
+    if (call) {
+      listen(cursus_consumer_on_lost, &hooks::lost, std::move(call));
+    } else {
+      check(cursus_consumer_on_lost(get(), nullptr, nullptr));
+    }
   }
   void dispatch() { check_with_callbacks(cursus_consumer_dispatch(get())); }
 
@@ -342,7 +349,9 @@ private:
     std::shared_ptr<const rebalance> call_;
   };
   struct hooks {
-    hook assigned, revoked, lost;
+    hook assigned;
+    hook revoked;
+    hook lost;
   };
 
   using handle = unique<cursus_consumer_t, cursus_consumer_free>;
@@ -368,20 +377,27 @@ private:
 
   template <class Call>
   static void start_commit(outcome on_done, Call call) {
-    if (!on_done) return check(call(nullptr, nullptr));
-    // The lambda below frees `stored`, possibly on another thread before `call` returns. After `call`, use `stored`
-    // only if the commit failed to start.
+    if (!on_done) {
+      check(call(nullptr, nullptr));
+      return;
+    }
+
+    const auto complete = [](const cursus_error_t *error, void *data) {
+      const std::unique_ptr<outcome> call_once(static_cast<outcome *>(data));
+      detail::catch_exception([&] {
+        if (error) {
+          const cursus::error copy(cursus_error_copy(error));
+          (*call_once)(&copy);
+        } else {
+          (*call_once)(nullptr);
+        }
+      });
+    };
+
+    // `complete` frees `stored`, possibly on another thread before `call` returns. After `call`, use `stored` only if
+    // the commit failed to start.
     auto *stored = new outcome(std::move(on_done));
-    cursus_error_t *failure = call(
-        [](const cursus_error_t *error, void *data) {
-          const std::unique_ptr<outcome> call_once(static_cast<outcome *>(data));
-          detail::catch_exception([&] {
-            if (!error) return (*call_once)(nullptr);
-            const cursus::error copy(cursus_error_copy(error));
-            (*call_once)(&copy);
-          });
-        },
-        stored);
+    cursus_error_t *failure = call(complete, stored);
     if (failure) delete stored;
     check(failure);
   }
@@ -389,15 +405,18 @@ private:
   template <class Set>
   void listen(Set set, hook hooks::*which, rebalance call) {
     // A moved-from consumer has no callback storage. Call the C function with null, so that it reports the error.
-    if (!hooks_) return check(set(nullptr, nullptr, nullptr));
+    if (!hooks_) {
+      check(set(nullptr, nullptr, nullptr));
+      return;
+    }
+
     hook &place = *hooks_.*which;
     place.set(std::move(call));
-    check(set(
-        get(),
-        [](const cursus_partition_t *all, std::size_t count, void *data) {
-          detail::catch_exception([&] { (*static_cast<hook *>(data))(detail::to_partitions(all, count)); });
-        },
-        &place));
+    const auto forward = [](const cursus_partition_t *all, std::size_t count, void *data) {
+      hook &target = *static_cast<hook *>(data);
+      detail::catch_exception([&] { target(detail::to_partitions(all, count)); });
+    };
+    check(set(get(), forward, &place));
   }
 
   offsets begin_offsets(const cursus_partition_t *source, std::size_t count, timeout limit) const {

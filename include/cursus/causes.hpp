@@ -68,7 +68,8 @@ inline std::string type_name(const std::exception *caught) {
   std::string name = raw_type_name(caught);
   // The classes that `std::throw_with_nested` derives from its argument in libstdc++, libc++ and MSVC's library.
   for (const std::string_view wrapper : {"::_Nested_exception<", "::__nested<", "::_With_nested"}) {
-    if (name.find(wrapper) >= name.find('<')) continue;
+    const bool is_wrapped = name.find(wrapper) < name.find('<');
+    if (!is_wrapped) continue;
     name.erase(0, name.find('<') + 1);
     name.erase(name.find_last_not_of(' ', name.size() - 2) + 1);
   }

@@ -115,7 +115,8 @@ public:
   std::exception_ptr handler_cause() const;
 
 private:
-  std::exception_ptr thrown_, by_handler_;
+  std::exception_ptr thrown_;
+  std::exception_ptr by_handler_;
 };
 using handler_failed_error = error_of<CURSUS_ERR_HANDLER_FAILED>;
 
@@ -218,7 +219,8 @@ inline void rethrow() {
 
 inline std::exception_ptr to_exception(const cursus_error_t *source) {
   try {
-    return check(cursus_error_copy(source)), nullptr;
+    check(cursus_error_copy(source));
+    return nullptr;
   } catch (...) {
     return std::current_exception();
   }

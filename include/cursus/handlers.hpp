@@ -166,6 +166,11 @@ struct with_optional_call : std::function<void(Arguments..., const call &)> {
   }
 };
 
+/** The `delay_ms` argument of `cursus_call_fail_unavailable`. */
+inline std::int64_t delay_ms(const unavailable_error &outage) {
+  return outage.delay() ? outage.delay()->milliseconds() : -1;
+}
+
 /**
  * Fails the call as unavailable if a nested cause of the current exception is an outage. The outermost classified cause
  * decides, so a permanent error hides the outage that it wraps.
@@ -175,7 +180,7 @@ inline void report_nested_outage(cursus_call_t *context, const run_options &opti
     try {
       std::rethrow_exception(cause);
     } catch (const unavailable_error &outage) {
-      cursus_call_fail_unavailable(context, outage.delay() ? outage.delay()->milliseconds() : -1, outage.what());
+      cursus_call_fail_unavailable(context, delay_ms(outage), outage.what());
       return;
     } catch (const located_error &) {
       return;
@@ -199,15 +204,16 @@ template <class Body>
 bool fail_on_exception(cursus_call_t *context, const run_options &options, Body body) {
   const auto fail = [&] {
     const std::string cause = describe(std::current_exception());
-    return cursus_call_fail_with(context, cause.c_str(),
-                                 new (std::nothrow) std::exception_ptr(std::current_exception()),
-                                 [](void *payload) { delete static_cast<std::exception_ptr *>(payload); });
+    auto *thrown = new (std::nothrow) std::exception_ptr(std::current_exception());
+    const auto free_thrown = [](void *payload) { delete static_cast<std::exception_ptr *>(payload); };
+    return cursus_call_fail_with(context, cause.c_str(), thrown, free_thrown);
   };
   try {
-    return body(), true;
+    body();
+    return true;
   } catch (const unavailable_error &exception) {
     call(context).set_location(exception.where());
-    cursus_call_fail_unavailable(context, exception.delay() ? exception.delay()->milliseconds() : -1, exception.what());
+    cursus_call_fail_unavailable(context, delay_ms(exception), exception.what());
     return fail();
   } catch (const permanent_error &exception) {
     call(context).set_location(exception.where());
@@ -307,12 +313,13 @@ private:
     source_ = source;
     options_ = options;
     run_ = detail::take_output<decltype(run_)>([&](auto out) {
+      const auto c_options = detail::to_c(options);
+      const auto on_item = handle_ ? dispatch : nullptr;
       const auto on_failure = on_failure_ ? report : nullptr;
       if constexpr (std::is_same_v<Item, record>) {
-        return cursus_run_new(source, detail::to_c(options).get(), handle_ ? dispatch : nullptr, on_failure, this, out);
+        return cursus_run_new(source, c_options.get(), on_item, on_failure, this, out);
       } else {
-        return cursus_run_new_batches(source, detail::to_c(options).get(), handle_ ? dispatch : nullptr, on_failure,
-                                      this, out);
+        return cursus_run_new_batches(source, c_options.get(), on_item, on_failure, this, out);
       }
     });
   }
@@ -323,9 +330,11 @@ private:
     std::vector<std::thread> threads;
     keep_exception([&] {
       watcher = std::thread([this] { watch(); });
-      while (threads.size() < concurrency()) threads.emplace_back([this] { keep_exception([this] { work(); }); });
+      const auto worker = [this] { keep_exception([this] { work(); }); };
+      while (threads.size() < concurrency()) threads.emplace_back(worker);
       work();
     });
+
     for (auto &thread : threads) thread.join();
     stop_watching();
     if (watcher.joinable()) watcher.join();

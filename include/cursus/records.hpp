@@ -67,8 +67,14 @@ public:
     iterator &operator--() { return *this -= 1; }
     iterator operator++(int) { return iterator(at_++); }
     iterator operator--(int) { return iterator(at_--); }
-    iterator &operator+=(difference_type n) { return at_ += n, *this; }
-    iterator &operator-=(difference_type n) { return at_ -= n, *this; }
+    iterator &operator+=(difference_type n) {
+      at_ += n;
+      return *this;
+    }
+    iterator &operator-=(difference_type n) {
+      at_ -= n;
+      return *this;
+    }
     friend iterator operator+(iterator it, difference_type n) { return it += n; }
     friend iterator operator+(difference_type n, iterator it) { return it += n; }
     friend iterator operator-(iterator it, difference_type n) { return it -= n; }
@@ -92,7 +98,10 @@ public:
   explicit batch(cursus_batch_t *source) : batch_(source) { records_ = cursus_batch_records(source, &count_); }
   batch(const batch &other) : batch(cursus_batch_copy(other.get())) {}
   batch(batch &&other) noexcept { swap(other); }
-  batch &operator=(batch other) noexcept { return swap(other), *this; }
+  batch &operator=(batch other) noexcept {
+    swap(other);
+    return *this;
+  }
 
   void swap(batch &other) noexcept {
     std::swap(batch_, other.batch_);
@@ -193,12 +202,14 @@ struct dead_letter {
 inline std::optional<dead_letter> batch::dead_letter(std::size_t i) const {
   const unique<cursus_dead_letter_t, cursus_dead_letter_free> source(cursus_record_dead_letter(get(), i));
   if (!source) return std::nullopt;
+
   cursus::dead_letter letter;
   letter.original = batch(cursus_batch_copy(cursus_dead_letter_original(source.get())));
   letter.topic = letter.original[0].topic();
   letter.partition = letter.original[0].partition();
   letter.offset = letter.original[0].offset();
   letter.metadata = letter.original.details(0).metadata;
+
   letter.attempts = cursus_dead_letter_attempts(source.get());
   letter.cause = cursus_dead_letter_cause(source.get());
   letter.details_omitted = cursus_dead_letter_details_omitted(source.get());

@@ -164,7 +164,10 @@ public:
 private:
   template <class Range>
   void add(const Range &all) {
-    for (const auto &one : all) all_.push_back(owners_.emplace_back(one).value);
+    for (const auto &one : all) {
+      const partition &owner = owners_.emplace_back(one);
+      all_.push_back(owner.value);
+    }
   }
 
   std::vector<partition> owners_;
