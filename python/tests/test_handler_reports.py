@@ -279,3 +279,22 @@ def test_the_error_of_on_failure_is_logged_with_its_exception_and_a_timeout_has_
         consumer.run(lambda _: handler_context().wait_cancelled(), handler_timeout=0.01, on_failure=on_failure)
     until(lambda: error in map(logged_exception, caplog.records), "the error is logged")
     assert {logged_exception(record) for record in caplog.records if "handler_timeout" in record.getMessage()} == {None}
+
+
+def test_the_failure_that_exceeds_the_limit_is_logged_with_its_exception_and_a_summary_has_none(
+    cluster, consumer, caplog
+):
+    cluster.produce("orders", ["a", "b", "c"], partition=0)
+
+    def process(record):
+        raise Rejected(f"bad order: {record.offset}")
+
+    def exceptions_of(text):
+        return [repr(logged_exception(record)) for record in caplog.records if text in record.getMessage()]
+
+    with pytest.raises(HandlerFailedError):
+        consumer.run(process, on_failure=lambda *_: None, max_consecutive_failures=2)
+    until(lambda: exceptions_of("unlogged failed calls"), "the summary is logged")
+    assert exceptions_of("max_consecutive_failures=2") == ["Rejected('bad order: 2')"]
+    assert exceptions_of("unlogged failed calls") == ["None"]
+    assert "failed_call" not in caplog.text

@@ -28,6 +28,8 @@ pub struct LogMessage {
     pub target: &'static str,
     /// The message, followed by its fields and those of the enclosing spans.
     pub text: String,
+    /// Whether the message reports one failed call of a handler or failure callback, unlike a summary, for example.
+    pub is_failed_call: bool,
 }
 
 impl LogMessage {
@@ -171,7 +173,9 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for ForwardingLayer {
         let level = event.metadata().level();
         let target = event.metadata().target();
         let name = LEVELS.iter().find(|(_, known)| known == level).map_or("debug", |(name, _)| name);
-        let line = LogMessage { level: name, target, text: message };
+        // The engine declares this field without a value, so the text does not show it.
+        let is_failed_call = event.metadata().fields().field("failed_call").is_some();
+        let line = LogMessage { level: name, target, text: message, is_failed_call };
 
         let Some(listeners) = LISTENERS.load_full() else { return };
         for listener in listeners.iter().filter(|listener| *level <= listener.level) {
@@ -224,7 +228,8 @@ mod tests {
             [LogMessage {
                 level: "warn",
                 target: "cursus_consumer::brokers",
-                text: "failing why=no answer topic=t group=g".to_owned()
+                text: "failing why=no answer topic=t group=g".to_owned(),
+                is_failed_call: false,
             }]
         );
         drop(listening);

@@ -52,11 +52,6 @@ pub(crate) fn with_error<T>(error: &Bound<'_, PyAny>, report: impl FnOnce() -> T
     result
 }
 
-/// Tells the message about a failed call from others that the engine logs with it, such as a summary.
-fn is_failed_call(line: &LogMessage) -> bool {
-    ["the handler failed ", "the failure callback failed "].iter().any(|start| line.text.starts_with(start))
-}
-
 /// Starts the logging thread, once per process.
 pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
     // Before Python 3.13, the thread that first imports `threading` counts as the main one, and the interpreter waits for
@@ -73,7 +68,7 @@ pub(crate) fn start(py: Python<'_>) -> PyResult<()> {
     let sender = ForkGuard::new(sender);
     let enqueue = move |message: LogMessage| {
         if let Ok(sender) = sender.get() {
-            let error = if is_failed_call(&message) { REPORTED_ERROR.take() } else { None };
+            let error = if message.is_failed_call { REPORTED_ERROR.take() } else { None };
             let _ = sender.try_send(Line { message, error });
         }
     };

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
+use tracing::field::Empty;
 
-use super::item::Item;
+use super::item::{Ending, Item};
 use super::{Ordering, RunOptions, limits::MINUTE, messages, redaction, waiting::BRIEF};
 use crate::{health::Health, settings::Settings, types::TopicPartition};
 
@@ -46,11 +47,29 @@ struct Summary {
     given_up: usize,
 }
 
+/// Failures are of one kind if they have the same location, and the same words before the first colon, which usually
+/// name the error's type.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Kind {
+    words: String,
+    location: Option<Arc<str>>,
+}
+
+impl Kind {
+    fn of(item: &Item) -> Self {
+        let before_colon = item.cause().chars().take_while(|character| *character != ':');
+        Self {
+            words: before_colon.filter(|character| character.is_alphabetic()).collect(),
+            location: item.failed.as_ref().and_then(|failed| failed.location.clone()),
+        }
+    }
+}
+
 #[derive(Default)]
 pub(super) struct FailureLog {
     pending: Option<Box<FailureReport>>,
     summary: Summary,
-    kinds: BTreeSet<(String, Option<Arc<str>>)>,
+    kinds: BTreeSet<Kind>,
     kinds_period: Period,
     has_logged_waiting: bool,
     waiting_period: Period,
@@ -63,8 +82,16 @@ pub(super) struct FailureLog {
 #[derive(Default)]
 pub(super) struct FailureReport {
     last_error: Option<String>,
-    /// Each message, and the item whose traceback follows it.
-    lines: Vec<(String, Option<Item>)>,
+    lines: Vec<Line>,
+}
+
+/// A warning to log.
+struct Line {
+    message: String,
+    /// Whether the message reports one failed call, unlike a summary, for example.
+    is_failed_call: bool,
+    /// The item whose traceback follows the message.
+    item: Option<Item>,
 }
 
 impl FailureLog {
@@ -76,14 +103,18 @@ impl FailureLog {
         if self.kinds_period.restart_if_over(KIND_MEMORY, now) {
             self.kinds.clear();
         }
+
         let is_brief = item.is_unavailable() && item.waited() < BRIEF;
-        if !is_brief && self.summary.new_kinds < MAX_NEW_KINDS && self.kinds.insert(kind_of(item)) {
-            self.summary.new_kinds += 1;
-            report.lines.push((message, Some(item.clone())));
-        } else {
-            self.summary.unlogged += 1;
-            self.summary.last_unlogged = message;
+        if !is_brief && self.summary.new_kinds < MAX_NEW_KINDS {
+            let is_new = self.kinds.insert(Kind::of(item));
+            if is_new {
+                self.summary.new_kinds += 1;
+                report.lines.push(Line { message, is_failed_call: true, item: Some(item.clone()) });
+                return;
+            }
         }
+        self.summary.unlogged += 1;
+        self.summary.last_unlogged = message;
     }
 
     /// Counts records that the dead-letter topic or the failure callback has finished.
@@ -114,17 +145,23 @@ impl FailureLog {
 
     /// Logs once a minute why records keep waiting, and then that they no longer do.
     pub(super) fn waiting(&mut self, message: Option<&String>, now: Instant) {
-        if let Some(message) = message.filter(|_| self.waiting_period.restart_if_over(MINUTE, now)) {
-            self.has_logged_waiting = true;
-            self.warn(message.clone());
-        } else if message.is_none() && std::mem::take(&mut self.has_logged_waiting) {
+        if let Some(message) = message {
+            if self.waiting_period.restart_if_over(MINUTE, now) {
+                self.has_logged_waiting = true;
+                self.warn(message.clone());
+            }
+        } else if self.has_logged_waiting {
+            self.has_logged_waiting = false;
             self.waiting_period.0 = self.waiting_period.0.min(Some(now + INTERVAL));
             self.warn("records are no longer waiting".to_owned());
         }
     }
 
     pub(super) fn held(&mut self, topic: &Topic, delay: Duration, failure: &str, now: Instant) {
-        if delay >= INTERVAL && self.hold_period.restart_if_over(INTERVAL, now) {
+        if delay < INTERVAL {
+            return;
+        }
+        if self.hold_period.restart_if_over(INTERVAL, now) {
             self.warn(format!(
                 "no handler call starts for {delay:.0?} in the topic {topic}, because an error asks for that delay: {failure}"
             ));
@@ -141,21 +178,35 @@ impl FailureLog {
         }
     }
 
-    /// Notes why a run ends. `is_logged` is for reasons that the run's error does not give in every language.
-    pub(super) fn ended(&mut self, reason: &str, is_logged: bool) {
+    /// Notes why a run ends.
+    pub(super) fn ended(&mut self, reason: &str) {
         self.pending.get_or_insert_default().last_error = Some(reason.to_owned());
-        if is_logged {
-            self.warn(reason.to_owned());
-        }
+    }
+
+    /// Like [`ended`](Self::ended), if a failed item ends the run. Logs the reasons that the run's error does not give
+    /// in every language.
+    pub(super) fn ended_at_item(&mut self, reason: &str, ending: &Ending) {
+        self.ended(reason);
+        let is_failed_call = match ending {
+            Ending::NoRetryLeft => return,
+            Ending::Limit(_) => true,
+            // The message covers two calls, the handler's and the failure callback's.
+            Ending::CallbackFailed { .. } => false,
+        };
+        let line = Line { message: reason.to_owned(), is_failed_call, item: None };
+        self.pending.get_or_insert_default().lines.push(line);
     }
 
     /// Explains, once, why batches are smaller than the application has asked for.
     pub(super) fn batch_cut(&mut self, partition: &TopicPartition, ordering: Ordering, settings: &Settings) {
-        if std::mem::replace(&mut self.has_explained_cut, true) {
+        if self.has_explained_cut {
             return;
         }
-        let [records, pending, bytes] =
-            ["max_records", "max_pending", "max_buffered_bytes"].map(|it| settings.spelled(it));
+        self.has_explained_cut = true;
+
+        let records = settings.spelled("max_records");
+        let pending = settings.spelled("max_pending");
+        let bytes = settings.spelled("max_buffered_bytes");
         let alternative = match ordering {
             Ordering::Key => ", or use partition ordering, which keeps each key in order too and fills its batches",
             Ordering::Partition | Ordering::None => "",
@@ -169,7 +220,8 @@ impl FailureLog {
     }
 
     fn warn(&mut self, message: String) {
-        self.pending.get_or_insert_default().lines.push((message, None));
+        let line = Line { message, is_failed_call: false, item: None };
+        self.pending.get_or_insert_default().lines.push(line);
     }
 
     pub(super) fn take(&mut self) -> Option<Box<FailureReport>> {
@@ -177,18 +229,17 @@ impl FailureLog {
     }
 }
 
-/// Failures are of one kind if they have the same location, and the same words before the first colon, which usually
-/// name the error's type.
-fn kind_of(item: &Item) -> (String, Option<Arc<str>>) {
-    let words = item.cause().chars().take_while(|character| *character != ':').filter(|it| it.is_alphabetic());
-    (words.collect(), item.failed.as_ref().and_then(|failed| failed.location.clone()))
-}
-
 impl FailureReport {
     pub(super) fn publish(self, health: &Health) {
-        for (message, item) in self.lines {
+        for Line { message, is_failed_call, item } in self.lines {
             let traceback = item.as_ref().and_then(traceback_of).unwrap_or_default();
-            tracing::warn!(target: "cursus_consumer::handlers", "{message}{traceback}");
+            if is_failed_call {
+                // The Python binding attaches the call's exception to events that declare this field. It has no value,
+                // so subscribers do not print it.
+                tracing::warn!(target: "cursus_consumer::handlers", failed_call = Empty, "{message}{traceback}");
+            } else {
+                tracing::warn!(target: "cursus_consumer::handlers", "{message}{traceback}");
+            }
         }
         if self.last_error.is_some() {
             health.status().last_error = self.last_error;
@@ -216,7 +267,7 @@ mod tests {
     }
 
     fn lines(log: &mut FailureLog) -> Vec<String> {
-        log.take().unwrap_or_default().lines.into_iter().map(|(message, _)| message).collect()
+        log.take().unwrap_or_default().lines.into_iter().map(|line| line.message).collect()
     }
 
     #[test]

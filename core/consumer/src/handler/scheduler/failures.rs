@@ -161,7 +161,7 @@ impl Scheduler {
         let ending = item.ending.as_deref().unwrap_or(&Ending::NoRetryLeft);
         let error = messages::run_error(item, ending, &self.shared.settings);
         let reason = format!("{error}. Cause: {}", item.cause());
-        self.log.ended(&reason, !matches!(ending, Ending::NoRetryLeft));
+        self.log.ended_at_item(&reason, ending);
         self.failure = Some(reason);
         self.halt(Err(error), view);
     }

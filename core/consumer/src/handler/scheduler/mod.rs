@@ -558,7 +558,7 @@ impl Scheduler {
     /// Like [`halt`](Self::halt), for an error that health checks and `last_error` must show.
     fn fail(&mut self, error: Error, view: &mut HandlerView<'_>) {
         if self.result.is_none() {
-            self.log.ended(error.message(), false);
+            self.log.ended(error.message());
             self.failure = Some(error.to_string());
         }
         self.halt(Err(error), view);
