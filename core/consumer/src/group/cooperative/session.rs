@@ -403,8 +403,9 @@ impl GroupSession {
             self.on_fenced(Some(member));
             member.pending.fenced = None;
         }
-        let (Goal::Member, Some(current)) = (self.goal, &self.current) else {
-            return !member.is_unsubscribed;
+        let current = match &self.current {
+            Some(current) if self.goal == Goal::Member => current,
+            _ => return !member.is_unsubscribed,
         };
 
         // Release no partition while final commits are in flight: acknowledging its revocation would invalidate the

@@ -38,7 +38,7 @@ pub(crate) enum Response {
 
 /// A notification from a `TopicMember` to the topic's other components, which fetch, commit and look up metadata.
 pub(crate) enum Event {
-    /// Check that the topic exists, then call [`TopicMember::on_located`](super::TopicMember::on_located) with this ticket.
+    /// Check that the topic exists, then call [`on_located`](super::TopicMember::on_located) with this ticket.
     Locate(u64),
     /// The coordinator does not know the topic. Find out whether it has been deleted.
     TopicDenied,
@@ -46,7 +46,7 @@ pub(crate) enum Event {
     Assigned(BTreeSet<u32>),
     /// Delivery of these partitions has stopped. Commit and release them by the deadline.
     Revoke(BTreeSet<TopicPartition>, Instant),
-    /// The assignment has ended. Stop its fetchers and call [`TopicMember::await_fetchers`](super::TopicMember::await_fetchers).
+    /// The assignment has ended. Stop its fetchers and call [`await_fetchers`](super::TopicMember::await_fetchers).
     Lost,
     /// The membership has ended, so any pending revocations must be discarded.
     Evicted,

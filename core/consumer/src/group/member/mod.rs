@@ -1,5 +1,8 @@
 //! The consumer's group membership for one topic. Feeds events to the membership state machine, and performs the
 //! actions that it returns, such as sending requests.
+//!
+//! `identity` has the member's group and id, `rules` the differences between the group protocols, `requests` what a
+//! classic member sends, and `messages` the responses and events.
 
 mod identity;
 mod messages;

@@ -222,7 +222,8 @@ impl SubscriptionGroup {
         result: Result<reply::Subscribed, RequestError>,
         members: &mut Members,
     ) -> Result<Option<Change>> {
-        if self.in_flight != Some(sequence) {
+        let is_outdated = self.in_flight != Some(sequence);
+        if is_outdated {
             return Ok(self.check_assigned_topics());
         }
         self.in_flight = None;
