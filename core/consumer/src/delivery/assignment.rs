@@ -34,10 +34,17 @@ impl Assignment {
             inner.ends.report(end_outcome::Event::Committed(partition.clone(), start.committed.unwrap_or(0)));
         }
         let is_replaced = inner.pending_assignment.unreceived > 0;
-        if inner.is_closing() || is_replaced || !inner.topics.install(topic, member) {
+        if inner.is_closing() || is_replaced {
             return;
         }
-        if inner.topics.local_generation() == 1 || is_incremental && !inner.topics.has_had_partitions {
+        let is_subscribed = inner.topics.install(topic, member);
+        if !is_subscribed {
+            return;
+        }
+
+        let is_first = inner.topics.local_generation() == 1;
+        let awaits_first_partitions = is_incremental && !inner.topics.has_had_partitions;
+        if is_first || awaits_first_partitions {
             // Start the `max_poll_interval_ms` timer once there is something to poll. Later rebalances must not restart
             // it.
             inner.polls.restart_timer();
@@ -48,17 +55,24 @@ impl Assignment {
             inner.buffer.insert(partition, *start, end);
         }
         apply_early_requests(&mut inner);
+
+        let is_empty_increment = is_incremental && starts.is_empty();
         if inner.stop_deadline.is_some() {
             // The consumer is stopping and will deliver no records of these partitions, so skip both their assignment
             // callback and their revocation callback.
-            starts.keys().for_each(|partition| _ = inner.buffer.get_mut(partition).map(PartitionState::report));
-        } else if !(is_incremental && starts.is_empty()) {
+            for partition in starts.keys() {
+                if let Some(state) = inner.buffer.get_mut(partition) {
+                    state.is_reported = true;
+                }
+            }
+        } else if !is_empty_increment {
             inner.events.push(Rebalance::Assigned(starts.keys().cloned().collect()));
         }
         if inner.topics.is_stable() {
             inner.set_state(State::Running);
         }
         drop(inner);
+
         log("assigned", starts.keys());
         self.0.notify();
     }
@@ -94,7 +108,9 @@ impl Assignment {
         error: impl FnOnce(Vec<TopicPartition>) -> Error,
     ) -> OffsetMap {
         self.remove(topic, |inner, removed| {
-            removed.keys().for_each(|partition| inner.events.add_stale(partition));
+            for partition in removed.keys() {
+                inner.events.add_stale(partition);
+            }
             inner.events.set_timeout(error);
             inner.events.mark_lost(|partition| removed.contains_key(partition));
         })
@@ -123,7 +139,11 @@ impl Assignment {
 
     /// Tells the handlers when the revocation of these partitions ends even if records are unfinished.
     pub(crate) fn set_release_time(&self, partitions: &BTreeSet<TopicPartition>, time: Instant) {
-        self.0.update(|inner| partitions.iter().for_each(|partition| inner.buffer.set_release_time(partition, time)));
+        self.0.update(|inner| {
+            for partition in partitions {
+                inner.buffer.set_release_time(partition, time);
+            }
+        });
     }
 
     /// Waits until the revocation callback and the handlers have returned, and the application has finished the records
@@ -204,13 +224,18 @@ fn report_stale(inner: &mut Inner, removed: &Removed) {
     inner.events.mark_lost(|partition| removed.contains_key(partition));
     // The application expects to lose the partitions of a topic that it unsubscribed from, so they cause no rebalancing
     // error.
-    let stale = removed.keys().filter(|partition| inner.topics.is_active(&partition.topic));
-    stale.for_each(|partition| inner.events.add_stale(partition));
+    for partition in removed.keys() {
+        if inner.topics.is_active(&partition.topic) {
+            inner.events.add_stale(partition);
+        }
+    }
 }
 
 fn is_in_use(inner: &Inner, partitions: &BTreeSet<TopicPartition>) -> bool {
-    let is_unfinished =
-        |name| inner.buffer.get(name).is_some_and(|it| inner.is_busy(name, it) || inner.awaits_acks(it));
+    let is_unfinished = |partition| {
+        let Some(state) = inner.buffer.get(partition) else { return false };
+        inner.is_busy(partition, state) || inner.awaits_acks(state)
+    };
     inner.events.has_revocation(partitions) || partitions.iter().any(is_unfinished)
 }
 

@@ -31,10 +31,13 @@ impl End {
     /// Sets a partition's end offset, unless it has one. It applies from the partition's next assignment.
     pub(crate) fn set_offset(&self, partition: TopicPartition, offset: u64, is_doubtful: bool) {
         let ends = &mut self.0.lock_keeping_leases().ends;
-        if !ends.offsets.contains_key(&partition) {
-            ends.doubtful.extend(is_doubtful.then(|| partition.clone()));
-            ends.offsets.insert(partition, offset);
+        if ends.offsets.contains_key(&partition) {
+            return;
         }
+        if is_doubtful {
+            ends.doubtful.insert(partition.clone());
+        }
+        ends.offsets.insert(partition, offset);
     }
 
     pub(crate) fn is_doubtful(&self, partition: &TopicPartition) -> bool {
@@ -44,7 +47,11 @@ impl End {
     /// Moves an end offset below `position` to `log_end`, because it came from a leader that was still catching up.
     pub(crate) fn replace_stale(&self, partition: &TopicPartition, position: u64, log_end: u64) {
         let inner = &mut *self.0.lock_keeping_leases();
-        let Some(offset) = inner.ends.offsets.get_mut(partition).filter(|offset| **offset < position) else { return };
+        let Some(offset) = inner.ends.offsets.get_mut(partition) else { return };
+        if *offset >= position {
+            return;
+        }
+
         *offset = log_end.max(position);
         inner.ends.doubtful.remove(partition);
         if let Some(state) = inner.buffer.get_mut(partition) {
@@ -54,7 +61,9 @@ impl End {
 
     pub(crate) fn set_verified(&self, partition: &TopicPartition, epoch: AssignmentEpoch, is_verified: bool) {
         let mut inner = self.0.lock_keeping_leases();
-        if let Some(end) = inner.buffer.current(partition, epoch).and_then(|state| state.end.as_mut()) {
+        if let Some(state) = inner.buffer.current(partition, epoch)
+            && let Some(end) = &mut state.end
+        {
             end.is_verified = is_verified;
         }
     }
@@ -62,15 +71,20 @@ impl End {
     /// Records that a partition has no record between this fetch position and its end.
     pub(crate) fn set_exhausted(&self, partition: &TopicPartition, fetched: u64) {
         self.0.update(|inner| {
-            let state = inner.buffer.get_mut(partition).filter(|state| state.fetched == fetched);
-            if let Some(end) = state.and_then(|state| state.end.as_mut()) {
+            if let Some(state) = inner.buffer.get_mut(partition)
+                && state.fetched == fetched
+                && let Some(end) = &mut state.end
+            {
                 end.set_exhausted(fetched);
             }
         });
     }
 
     pub(crate) fn abandon(&self, partition: &TopicPartition) {
-        if let Some(end) = self.0.lock_keeping_leases().buffer.get_mut(partition).and_then(|state| state.end.as_mut()) {
+        let mut inner = self.0.lock_keeping_leases();
+        if let Some(state) = inner.buffer.get_mut(partition)
+            && let Some(end) = &mut state.end
+        {
             end.is_abandoned = true;
         }
     }
@@ -120,30 +134,35 @@ impl End {
     /// records that the job then leaves unread.
     pub(crate) fn begin_stop(&self, expected: &EndStatus, skipped: Option<Reason>, deadline: Instant) -> bool {
         self.0.update(|inner| {
-            let may_stop = inner.stop_deadline.is_none() && status(inner) == *expected;
-            if may_stop {
-                inner.stop_deadline = Some(deadline);
-                for reason in inner.topics.missing().into_iter().map(Reason::MissingTopic).chain(skipped) {
-                    inner.ends.report(Event::Skipped(reason));
-                }
-                for (_, state) in inner.buffer.iter_mut(None) {
-                    if let Some(end) = &mut state.end {
-                        end.final_position = Some(state.progress.position());
-                    }
-                }
-                inner.ends.report(Event::EndReached);
+            if inner.stop_deadline.is_some() || status(inner) != *expected {
+                return false;
             }
-            may_stop
+            inner.stop_deadline = Some(deadline);
+
+            for topic in inner.topics.missing() {
+                inner.ends.report(Event::Skipped(Reason::MissingTopic(topic)));
+            }
+            if let Some(reason) = skipped {
+                inner.ends.report(Event::Skipped(reason));
+            }
+
+            for (_, state) in inner.buffer.iter_mut(None) {
+                if let Some(end) = &mut state.end {
+                    end.final_position = Some(state.progress.position());
+                }
+            }
+            inner.ends.report(Event::EndReached);
+            true
         })
     }
 }
 
 /// The assigned partitions that the brokers still have. Those of a deleted topic may stay assigned.
 fn existing(inner: &Inner) -> impl Iterator<Item = (&TopicPartition, &PartitionState)> {
-    inner
-        .buffer
-        .iter()
-        .filter(|(name, state)| !inner.topics.is_missing(&name.topic) && !state.end.is_some_and(|end| end.is_abandoned))
+    inner.buffer.iter().filter(|(name, state)| {
+        let is_abandoned = state.end.is_some_and(|end| end.is_abandoned);
+        !inner.topics.is_missing(&name.topic) && !is_abandoned
+    })
 }
 
 /// Whether no partition has anything more to fetch, because of `stop_at_end`.
@@ -156,23 +175,27 @@ fn status(inner: &mut Inner) -> EndStatus {
     if inner.state != State::Running || inner.events.has_callback() || inner.has_poll_error() {
         return EndStatus::Busy;
     }
+
     if !is_fetched_to_end(inner) {
         // A batch loop leaves records in the buffer while it waits for more.
         let is_awaited =
-            |state: &PartitionState| state.queue.is_empty() || inner.polls.found_nothing && !state.is_parked();
+            |state: &PartitionState| state.queue.is_empty() || (inner.polls.found_nothing && !state.is_parked());
         let waiting = existing(inner).filter(|(_, state)| !state.is_fetched_to_end() && is_awaited(state));
         return EndStatus::Fetching(waiting.map(|(name, state)| (name.clone(), state.fetched)).collect());
     }
+
     // Outside a run, only the request for more records shows that the application is done with those it has.
-    let wants_more = inner.run.is_some() || inner.polls.found_nothing && inner.polls.failed_run.is_none();
+    let wants_more = inner.run.is_some() || (inner.polls.found_nothing && inner.polls.failed_run.is_none());
     if !wants_more || inner.buffer.values().any(|state| state.revoking || !state.queue.is_empty()) {
         return EndStatus::Busy;
     }
+
     let is_verified =
         |state: &PartitionState| state.commits.limit.is_none() && state.end.is_some_and(|end| end.is_verified);
     if !existing(inner).all(|(_, state)| is_verified(state)) {
         return EndStatus::Busy;
     }
+
     inner.revoke_all_leases();
     let awaits_open_records = match inner.rule() {
         FinishRule::Handler | FinishRule::NextPoll => true,

@@ -18,7 +18,8 @@ impl Flow {
     /// Sets a partition's position. Returns the partition if its fetcher must restart.
     pub(crate) fn seek(&self, partition: &TopicPartition, offset: u64) -> Result<Refetch> {
         self.0.update(|inner| {
-            if assigned(inner, std::slice::from_ref(partition), "seek")?.is_empty() {
+            let owned = assigned(inner, std::slice::from_ref(partition), "seek")?;
+            if owned.is_empty() {
                 return Ok(Refetch::new());
             }
             if let Some(requests) = inner.pending_assignment.partitions.get_mut(partition) {
@@ -61,15 +62,16 @@ impl Flow {
 
     pub(crate) fn paused(&self) -> Vec<TopicPartition> {
         let inner = self.0.lock();
-        let installed = inner.buffer.iter().filter(|(_, state)| state.paused && !state.revoking).map(|(name, _)| name);
-        let pending = inner.pending_assignment.partitions.iter().filter(|(_, it)| it.is_paused).map(|(name, _)| name);
-        installed.chain(pending).cloned().collect()
+        let installed = inner.buffer.iter().filter(|(_, state)| state.paused && !state.revoking);
+        let pending = inner.pending_assignment.partitions.iter().filter(|(_, requests)| requests.is_paused);
+        installed.map(|(name, _)| name).chain(pending.map(|(name, _)| name)).cloned().collect()
     }
 
     /// Stops or resumes a topic's partitions because of the member's session, independently of `pause`. Returns those
     /// whose evicted records must be fetched again.
     pub(crate) fn set_suspended(&self, topic: &Topic, suspended: bool) -> Refetch {
-        let (mut partitions, mut evicted) = (Vec::new(), Refetch::new());
+        let mut partitions = Vec::new();
+        let mut evicted = Refetch::new();
         self.0.update(|Inner { buffer, .. }| {
             partitions.extend(buffer.range(TopicPartition::all_of(topic)).map(|(name, _)| name.clone()));
             for partition in &partitions {
@@ -78,10 +80,13 @@ impl Flow {
                 }
             }
         });
-        match suspended {
-            _ if partitions.is_empty() => {}
-            true => tracing::warn!(target: "cursus_consumer::group", "{}", self.describe_suspension(topic)),
-            false => tracing::info!(target: "cursus_consumer::group", "delivery of topic {topic} has resumed"),
+
+        if !partitions.is_empty() {
+            if suspended {
+                tracing::warn!(target: "cursus_consumer::group", "{}", self.describe_suspension(topic));
+            } else {
+                tracing::info!(target: "cursus_consumer::group", "delivery of topic {topic} has resumed");
+            }
         }
         evicted
     }
@@ -128,8 +133,11 @@ impl Flow {
         offset: u64,
     ) -> bool {
         let inner = &mut *self.0.lock();
-        let state = inner.buffer.current(partition, epoch);
-        let Some(state) = state.filter(|state| state.fetch_epoch == fetch_epoch) else { return false };
+        let Some(state) = inner.buffer.current(partition, epoch) else { return false };
+        if state.fetch_epoch != fetch_epoch {
+            return false;
+        }
+
         if offset >= state.fetched {
             // A reset to a later offset leaves the buffered and delivered records valid, so only the fetcher skips
             // ahead. Advancing the fetch epoch makes the check above reject a late duplicate of this reset.
@@ -181,25 +189,25 @@ fn assigned(inner: &mut Inner, partitions: &[TopicPartition], action: &str) -> R
     let is_assigned = |name: &TopicPartition| {
         pending.contains_key(name) || inner.buffer.get(name).is_some_and(|state| !state.revoking)
     };
-    let current =
-        partitions.iter().filter(|name| pending.contains_key(name) || !inner.events.is_callback_outdated(name));
-    let (owned, missing): (Vec<_>, Vec<_>) = current.cloned().partition(is_assigned);
+    let is_current = |name: &&TopicPartition| pending.contains_key(name) || !inner.events.is_callback_outdated(name);
+    let (owned, missing): (Vec<_>, Vec<_>) = partitions.iter().filter(is_current).cloned().partition(is_assigned);
     if missing.is_empty() {
         return Ok(owned);
     }
+
     let problem = format!("cannot {action} {}", listed(&missing));
     // If a rebalance has just removed a partition, the caller is not at fault: return the rebalancing error instead of
     // `InvalidState`.
     let is_rebalanced = |name: &TopicPartition| {
-        inner.topics.awaits_reassignment(&name.topic)
-            || inner.events.stale().contains(name)
-            || inner.buffer.contains_key(name) && inner.topics.is_active(&name.topic)
+        let is_being_revoked = inner.buffer.contains_key(name) && inner.topics.is_active(&name.topic);
+        inner.topics.awaits_reassignment(&name.topic) || inner.events.stale().contains(name) || is_being_revoked
     };
     if missing.iter().any(is_rebalanced) {
         inner.events.mark_urgent();
         let message = format!("{problem}: a rebalance ended the assignment. Poll to continue");
         return Err(Error::rebalancing(message, missing, owned));
     }
+
     let owned = listed(inner.buffer.keys().chain(pending.keys()).filter(|name| is_assigned(name)));
     let message = format!(
         "{problem}: not assigned to this consumer now, which owns {owned}. Use an assigned partition; to wait for the first assignment, call start()"

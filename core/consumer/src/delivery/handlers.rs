@@ -23,6 +23,7 @@ impl Handlers {
                 inner.check_pollable()?;
             }
             inner.polls.check_not_polling(self.0.config.spelling)?;
+
             let rule = inner.rule();
             if rule == FinishRule::NextPoll {
                 inner.finish_polled();
@@ -39,6 +40,7 @@ impl Handlers {
                     state.progress.write_off(end);
                 }
             }
+
             inner.run = Some(order);
             inner.dead_letter_topic = dead_letter_topic;
             Ok(rewind(inner))
@@ -162,29 +164,39 @@ impl HandlerView<'_> {
 
     #[cold]
     fn discard_poll_errors(&mut self) {
-        if self.inner.events.take_timeout().is_some() {
+        let timeout = self.inner.events.take_timeout();
+        if timeout.is_some() {
             self.notify();
             // Restart the poll-interval timer, or a handler that ignores its cancellation would exceed the interval
             // again right after the rejoin.
             self.inner.polls.restart_timer();
             self.inner.activity.have_handlers_stalled = true;
-            let setting = self.config.spelling.spell("max_poll_interval_ms");
-            let remedy = if self.inner.events.is_in_callback() {
-                "make the rebalance callback return sooner"
-            } else if self.inner.activity.handlers_in_flight == 0 && !self.inner.activity.is_out_of_threads {
-                "keep the run's event loop or threads free to call the handler"
-            } else if self.inner.activity.has_handler_timeout {
-                "make the handler and the failure callback return when they are cancelled"
-            } else {
-                "set a handler timeout"
-            };
-            tracing::warn!(
-                target: "cursus_consumer::stalled",
-                "no handler returned within {setting}, so the running handlers were cancelled and the consumer \
-                 rejoins its group as soon as it can start a call: {remedy}, or raise that setting"
-            );
+            self.warn_of_poll_timeout();
         }
-        self.notifies |= !self.inner.events.take_stale().is_empty();
+
+        let stale = self.inner.events.take_stale();
+        if !stale.is_empty() {
+            self.notify();
+        }
+    }
+
+    fn warn_of_poll_timeout(&self) {
+        let Inner { events, activity, .. } = &*self.inner;
+        let setting = self.config.spelling.spell("max_poll_interval_ms");
+        let remedy = if events.is_in_callback() {
+            "make the rebalance callback return sooner"
+        } else if activity.handlers_in_flight == 0 && !activity.is_out_of_threads {
+            "keep the run's event loop or threads free to call the handler"
+        } else if activity.has_handler_timeout {
+            "make the handler and the failure callback return when they are cancelled"
+        } else {
+            "set a handler timeout"
+        };
+        tracing::warn!(
+            target: "cursus_consumer::stalled",
+            "no handler returned within {setting}, so the running handlers were cancelled and the consumer \
+             rejoins its group as soon as it can start a call: {remedy}, or raise that setting"
+        );
     }
 
     /// Gives newly assigned partitions to the handlers once the assignment callback has returned. Returns all
@@ -237,8 +249,10 @@ impl HandlerView<'_> {
 
     /// Wakes the scheduler's background task for this partition.
     pub(crate) fn mark_changed(&mut self, partition: &TopicPartition) {
-        let epoch = self.inner.buffer.get(partition).map(|state| state.epoch);
-        self.inner.buffer.changed.extend(epoch);
+        let buffer = &mut self.inner.buffer;
+        if let Some(epoch) = buffer.get(partition).map(|state| state.epoch) {
+            buffer.changed.insert(epoch);
+        }
         self.notify();
     }
 
@@ -316,7 +330,9 @@ impl HandlerView<'_> {
     /// be evicted to free memory for other partitions.
     pub(crate) fn set_throttled(&mut self, partition: &TopicPartition, throttled: bool) {
         let evicted = self.inner.buffer.set_flag(partition, |state| state.throttled = throttled);
-        self.requests.refetch.extend(evicted.map(|epoch| (partition.clone(), epoch)));
+        if let Some(epoch) = evicted {
+            self.requests.refetch.push((partition.clone(), epoch));
+        }
         self.inner.buffer.grant();
         self.notify();
     }
@@ -328,6 +344,7 @@ impl HandlerView<'_> {
         self.requests.refetch.extend(rewind(self.inner));
         self.inner.buffer.release_from_handlers();
         self.inner.buffer.grant();
+
         self.inner.run = None;
         self.inner.dead_letter_topic = None;
         self.inner.polls.failed_run = failure;

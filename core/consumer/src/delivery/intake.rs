@@ -27,34 +27,35 @@ impl Intake {
             let resumed = monitor.resumed.notified();
             {
                 let buffer = &mut monitor.lock().buffer;
-                let state = buffer.current(partition, epoch).filter(|state| state.fetch_epoch == fetch_epoch);
-                if !state.ok_or(Stale)?.is_fetched_to_end() {
+                let state = buffer.current(partition, epoch).ok_or(Stale)?;
+                if state.fetch_epoch != fetch_epoch {
+                    return Err(Stale);
+                }
+                if !state.is_fetched_to_end() {
                     break buffer.request(partition, demand).ok_or(Stale)?;
                 }
             }
             resumed.await;
         };
+
         // The channel's sender is dropped if the fetcher becomes stale or the consumer closes.
-        let Size { records, bytes } = (&mut Queued { monitor, granted }.granted).await.map_err(|_| Stale)?;
-        Ok(Reservation(Arc::new(Reserved {
-            monitor: monitor.clone(),
-            records,
-            bytes: bytes.into(),
-            arriving: 0.into(),
-        })))
+        let Size { records, bytes } = Queued { monitor, granted }.size().await?;
+        let reserved = Reserved { monitor: monitor.clone(), records, bytes: bytes.into(), arriving: 0.into() };
+        Ok(Reservation(Arc::new(reserved)))
     }
 
     /// The size that the frames of a partition's stream should have.
     pub(crate) fn frame_bytes(&self, partition: &TopicPartition) -> u64 {
         let buffer = &self.0.lock_keeping_leases().buffer;
-        buffer.get(partition).map_or(0, |state| buffer.budget.read_ahead.frame_bytes(state, buffer.budget.buffered()))
+        let Some(state) = buffer.get(partition) else { return 0 };
+        buffer.budget.read_ahead.frame_bytes(state, buffer.budget.buffered())
     }
 
     /// Whether a stream's frame is one of several that exceed their partitions' shares.
     pub(crate) fn is_flood(&self, partition: &TopicPartition, bytes: u64) -> bool {
         let buffer = &self.0.lock().buffer;
-        let is_flood = |state| buffer.budget.read_ahead.is_flood(state, bytes, buffer.budget.buffered());
-        buffer.get(partition).is_some_and(is_flood)
+        let Some(state) = buffer.get(partition) else { return false };
+        buffer.budget.read_ahead.is_flood(state, bytes, buffer.budget.buffered())
     }
 
     /// When the partition was last paused or resumed, except by handlers that have stalled.
@@ -78,12 +79,17 @@ impl Intake {
         Reservation(reserved): Reservation,
     ) -> Result<u64, Stale> {
         let mut inner = self.0.lock();
-        inner.buffer.budget.release(reserved.bytes.swap(0, Relaxed), reserved.arriving.swap(0, Relaxed));
+        let bytes = reserved.bytes.swap(0, Relaxed);
+        let arriving = reserved.arriving.swap(0, Relaxed);
+        inner.buffer.budget.release(bytes, arriving);
+
         let result =
             if inner.is_closing() { Err(Stale) } else { inner.buffer.push(partition, epoch, fetch_epoch, batch) };
         inner.buffer.grant();
-        self.0.notify_if(matches!(result, Ok((_, true))), inner);
-        result.map(|(next, _)| next)
+
+        let wakes_polls = result.as_ref().is_ok_and(|pushed| pushed.wakes_polls);
+        self.0.notify_if(wakes_polls, inner);
+        result.map(|pushed| pushed.next_offset)
     }
 
     /// Whether any fetcher waits for memory, or soon may.
@@ -141,7 +147,9 @@ impl Arrival {
         let buffer = &mut monitor.lock().buffer;
         // Grow the reservation to the response's actual size before waiting, so that new fetches cannot take the memory
         // that becomes free.
-        buffer.budget.grow(length.saturating_sub(bytes.fetch_max(length, Relaxed)));
+        let reserved = bytes.fetch_max(length, Relaxed);
+        buffer.budget.grow(length.saturating_sub(reserved));
+
         while !buffer.budget.admit(length, arriving.load(Relaxed)) {
             if !buffer.evict_for(length) {
                 return Some(buffer.budget.freed());
@@ -176,6 +184,12 @@ impl Drop for Reserved {
 struct Queued<'a> {
     monitor: &'a Monitor,
     granted: oneshot::Receiver<Size>,
+}
+
+impl Queued<'_> {
+    async fn size(&mut self) -> Result<Size, Stale> {
+        (&mut self.granted).await.map_err(|_| Stale)
+    }
 }
 
 impl Drop for Queued<'_> {

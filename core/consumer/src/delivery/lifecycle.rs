@@ -30,7 +30,8 @@ impl Lifecycle {
     /// Changes the state. `Closing` can only be followed by `Closed`, which is final.
     pub(crate) fn enter(&self, state: State) {
         self.0.update(|inner| {
-            if inner.state != state && (!inner.is_closing() || state == State::Closed) {
+            let is_allowed = !inner.is_closing() || state == State::Closed;
+            if inner.state != state && is_allowed {
                 change_state(inner, state);
             }
         });

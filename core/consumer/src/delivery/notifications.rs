@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, atomic::Ordering};
 
-use super::state::{Monitor, run_wake_up};
+use super::state::{Inner, Monitor, run_wake_up};
 use crate::end_outcome;
 use crate::types::{Rebalance, State};
 
@@ -24,6 +24,7 @@ impl Notifications {
             if !has_missed_assignment || is_ending || inner.buffer.counts().records > 0 {
                 return;
             }
+
             let queued = inner.events.queued_assignments();
             let missed = inner.buffer.iter().filter(|(name, state)| !state.revoking && !queued.contains(name));
             let missed: Vec<_> = missed.map(|(name, _)| name.clone()).collect();
@@ -48,11 +49,12 @@ impl Notifications {
         if !inner.has_runnable_callback() {
             return None;
         }
-        let (rebalance, is_lost) = inner.events.begin_callback()?;
+
+        let event = inner.events.begin_callback()?;
         if inner.run.is_some() {
             inner.polls.begin_run_callback();
         }
-        Some(RebalanceEvent { monitor: self.0.clone(), rebalance: Some(rebalance), is_lost })
+        Some(RebalanceEvent { monitor: self.0.clone(), rebalance: Some(event.rebalance), is_lost: event.is_lost })
     }
 
     pub(crate) fn is_listening(&self) -> bool {
@@ -63,16 +65,16 @@ impl Notifications {
     /// running, and it has polled since `assign`. Never completes once the consumer is stopping, because assignment
     /// callbacks are then skipped.
     pub(crate) async fn positions_chosen(&self) {
-        self.0
-            .until(|inner| {
-                !inner.events.has_callback() && !inner.polls.is_positioning() && inner.stop_deadline.is_none()
-            })
-            .await;
+        let are_chosen = |inner: &Inner| {
+            !inner.events.has_callback() && !inner.polls.is_positioning() && inner.stop_deadline.is_none()
+        };
+        self.0.until(are_chosen).await;
     }
 
     pub(crate) fn wake_up(&self, callback: impl Fn() + Send + Sync + 'static) -> WakeUp {
         let inner = &mut *self.0.lock();
-        WakeUp { monitor: self.0.clone(), key: inner.wakers.add(Arc::new(callback), inner.state) }
+        let key = inner.wakers.add(Arc::new(callback), inner.state);
+        WakeUp { monitor: self.0.clone(), key }
     }
 }
 
@@ -149,21 +151,27 @@ impl WakeUp {
     /// Requests one call of the wake-up function. Does nothing if already armed, and does not start the consumer.
     pub fn arm(&self) {
         let mut inner = self.monitor.lock();
-        let (state, is_ready) = (inner.state, inner.is_ready());
+        let state = inner.state;
+        let is_ready = inner.is_ready();
         let Some(waker) = inner.wakers.get(self.key).filter(|waker| !waker.is_armed) else { return };
         if let Some(callback) = waker.fire(state, is_ready) {
             drop(inner);
             return run_wake_up(&callback);
         }
+
         waker.is_armed = true;
         self.monitor.armed.fetch_add(1, Ordering::Release);
-        self.monitor.notify_if(inner.polls.begin_wait(), inner);
+        let was_awaited = inner.polls.begin_wait();
+        self.monitor.notify_if(was_awaited, inner);
     }
 
     /// Cancels the call that `arm` requested. A call that has already been triggered may still run.
     pub fn disarm(&self) {
         let mut inner = self.monitor.lock();
-        if inner.wakers.get(self.key).is_some_and(|waker| std::mem::take(&mut waker.is_armed)) {
+        if let Some(waker) = inner.wakers.get(self.key)
+            && waker.is_armed
+        {
+            waker.is_armed = false;
             inner.polls.end_wait();
             self.monitor.armed.fetch_sub(1, Ordering::Release);
         }

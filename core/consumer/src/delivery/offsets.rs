@@ -38,26 +38,12 @@ impl Offsets {
         let inner = self.0.lock();
         inner.check_open()?;
         if let Some(other) = offsets.keys().find(|partition| !inner.topics.was_ever_subscribed(&partition.topic)) {
-            let topics: Vec<_> = inner.topics.subscribed().iter().map(Topic::to_string).collect();
-            let message = match topics.join(", ").as_str() {
-                "" => format!(
-                    "{other} can't be committed: this consumer currently reads no topic. Commit only assigned partitions"
-                ),
-                topics => format!(
-                    "{other} can't be committed: this consumer reads topic {topics}. Commit only assigned partitions"
-                ),
-            };
-            return Err(Error::new(ErrorKind::InvalidArgument, message));
+            return Err(never_subscribed(&inner, other));
         }
+
         let mut fenced = FencedOffsets::new();
         for (partition, offset) in offsets {
-            let Some(state) = inner.buffer.get(partition) else {
-                let (owned, stale) = offsets.keys().cloned().partition(|name| inner.buffer.contains_key(name));
-                let (names, all) = (listed(&stale), listed(inner.buffer.keys()));
-                let message =
-                    format!("{names} can't be committed: not assigned to this consumer now, which owns {all}");
-                return Err(Error::rebalancing(message, stale, owned));
-            };
+            let Some(state) = inner.buffer.get(partition) else { return Err(not_assigned(&inner, offsets)) };
             let read = state.progress.dequeued_end();
             if (read + 1..=state.commits.read_before_reset()).contains(offset) {
                 // The application has not noticed yet that the log has lost these records.
@@ -81,6 +67,7 @@ impl Offsets {
         let inner = self.0.lock();
         inner.check_open()?;
         check_slices(&inner, slices)?;
+
         let mut fenced = FencedOffsets::new();
         for slice in slices {
             let state = &inner.buffer[&slice.partition];
@@ -108,43 +95,43 @@ impl Offsets {
     pub(crate) fn of_all(&self, undelivered: &[FramePart]) -> Result<FencedOffsets> {
         let mut inner = self.0.lock();
         inner.check_open()?;
+
         let stale: Vec<_> = inner.events.stale().iter().cloned().collect();
         let has_lost_all = inner.topics.local_generation() > 0 && inner.buffer.is_empty();
-        if !stale.is_empty() || inner.state == State::Rebalancing && has_lost_all {
-            let cause = match stale.is_empty() {
-                true => "a rebalance is in progress, and nothing is assigned".to_owned(),
-                false => format!("a rebalance ended the assignment of {}", listed(&stale)),
+        let awaits_assignment = inner.state == State::Rebalancing && has_lost_all;
+        if !stale.is_empty() || awaits_assignment {
+            let cause = if stale.is_empty() {
+                "a rebalance is in progress, and nothing is assigned".to_owned()
+            } else {
+                format!("a rebalance ended the assignment of {}", listed(&stale))
             };
             inner.events.mark_urgent();
-            self.0.notify_if(true, inner);
+            self.0.unlock_and_notify(inner);
             let message = format!("nothing was committed: {cause}. Poll to continue");
             return Err(Error::rebalancing(message, stale, Vec::new()));
         }
-        let offset_of = |(partition, state): (&TopicPartition, &PartitionState)| {
-            // The application may be closing because it failed in the middle of its last batch. A commit from the
-            // revocation callback must therefore not cover that batch.
-            let is_interrupted =
-                inner.stop_deadline.is_some() && state.is_reported && inner.polls.is_awaited_for(partition);
-            let progress = &state.progress;
-            let returned = progress.returned().filter(|_| !inner.rule().reports_each_record() && !is_interrupted);
-            let held = undelivered
-                .iter()
-                .filter_map(|part| part.first_offset_in(partition, state.epoch, progress.seek_epoch()));
-            let offset = held.fold(returned.max(progress.processed())?, u64::min);
-            (state.commits.committed().unwrap_or(0) < offset).then(|| (partition.clone(), (state.epoch, offset)))
-        };
-        Ok(inner.buffer.iter().filter_map(offset_of).collect())
+
+        let mut fenced = FencedOffsets::new();
+        for (partition, state) in inner.buffer.iter() {
+            if let Some(offset) = offset_of_all(&inner, partition, state, undelivered) {
+                fenced.insert(partition.clone(), (state.epoch, offset));
+            }
+        }
+        Ok(fenced)
     }
 
     /// Returns a topic's processed but uncommitted offsets for an automatic commit, and records that they are about to
     /// be committed.
     pub(crate) fn uncommitted(&self, topic: &Topic) -> FencedOffsets {
-        let submit = |(partition, state): (&TopicPartition, &mut PartitionState)| {
-            let offset = state.uncommitted()?;
-            state.commits.submit(offset);
-            Some((partition.clone(), (state.epoch, offset)))
-        };
-        self.0.lock().buffer.iter_mut(Some(topic)).filter_map(submit).collect()
+        let mut inner = self.0.lock();
+        let mut fenced = FencedOffsets::new();
+        for (partition, state) in inner.buffer.iter_mut(Some(topic)) {
+            if let Some(offset) = state.uncommitted() {
+                state.commits.submit(offset);
+                fenced.insert(partition.clone(), (state.epoch, offset));
+            }
+        }
+        fenced
     }
 
     /// Keeps commits from passing `limit` while a log may be truncated, or ends that with `None`. A commit
@@ -159,8 +146,8 @@ impl Offsets {
     pub(crate) fn exceeded_ceilings(&self, offsets: &FencedOffsets) -> FencedOffsets {
         let buffer = &mut self.0.lock().buffer;
         let exceeded = offsets.iter().filter_map(|(partition, (epoch, offset))| {
-            let ceiling = buffer.current(partition, *epoch)?.commit_ceiling().filter(|ceiling| ceiling < offset)?;
-            Some((partition.clone(), (*epoch, ceiling)))
+            let ceiling = buffer.current(partition, *epoch)?.commit_ceiling()?;
+            (ceiling < *offset).then(|| (partition.clone(), (*epoch, ceiling)))
         });
         exceeded.collect()
     }
@@ -173,7 +160,8 @@ impl Offsets {
             if let Some(state) = self.0.lock().buffer.current(partition, *epoch)
                 && state.commits.limit.is_some()
             {
-                state.commits.withhold(offsets[partition].1);
+                let (_, offset) = offsets[partition];
+                state.commits.withhold(offset);
             }
         }
         ceilings
@@ -185,7 +173,9 @@ impl Offsets {
         inner.ends.report(end_outcome::Event::Committed(partition.clone(), offset));
         let Some(state) = inner.buffer.current(partition, epoch) else { return };
         state.confirm_commit(offset);
-        self.0.notify_if(inner.is_draining(&inner.buffer[partition]), inner);
+
+        let is_awaited = inner.is_draining(&inner.buffer[partition]);
+        self.0.notify_if(is_awaited, inner);
     }
 
     /// Records the group's committed offset, and skips the records below it unless the application has seeked. Returns true
@@ -195,7 +185,8 @@ impl Offsets {
         ends.report(end_outcome::Event::Committed(partition.clone(), offset));
         let Some(state) = buffer.current(partition, epoch) else { return false };
         state.learn_commit(offset);
-        let must_restart = !state.commits.has_seeked() && buffer.skip_to(partition, offset);
+
+        let must_restart = if state.commits.has_seeked() { false } else { buffer.skip_to(partition, offset) };
         buffer.grant();
         must_restart
     }
@@ -206,20 +197,30 @@ impl Offsets {
         let mut inner = self.0.lock();
         inner.check_open()?;
         if are_failed(&inner, slices) {
-            slices.iter().for_each(|slice| inner.buffer.skip(slice));
+            for slice in slices {
+                inner.buffer.skip(slice);
+            }
             inner.buffer.grant();
-            self.0.notify_if(true, inner);
+            self.0.unlock_and_notify(inner);
             return Ok(slices.iter().map(|slice| (slice.partition.clone(), slice.epoch)).collect());
         }
+
         check_group()?;
         self.check_acknowledgeable(&inner, slices)?;
-        // In a run, only the handler's outcome counts.
-        let Some(last) = slices.last().filter(|_| inner.run.is_none()) else { return Ok(Refetch::new()) };
+        let Some(last) = slices.last() else { return Ok(Refetch::new()) };
+        if inner.run.is_some() {
+            // In a run, only the handler's outcome counts.
+            return Ok(Refetch::new());
+        }
+
         if inner.mode_rule == FinishRule::CommitUntilAck {
             inner.mode_rule = FinishRule::CommitOrAck;
         }
-        slices.iter().for_each(|slice| inner.finish(slice));
+        for slice in slices {
+            inner.finish(slice);
+        }
         inner.lease_acks(last, last.records.end);
+
         let is_awaited = slices.iter().any(|slice| inner.is_draining(&inner.buffer[&slice.partition]));
         self.0.notify_if(is_awaited, inner);
         Ok(Refetch::new())
@@ -229,11 +230,13 @@ impl Offsets {
         check_slices(inner, slices)?;
         let is_auto = inner.rule() == FinishRule::NextPoll;
         if is_auto || inner.mode_rule == FinishRule::Commit {
-            let [mode, auto] = ["commit_mode", "enable_auto_commit"].map(|name| self.0.config.spelling.spell(name));
+            let mode = self.0.config.spelling.spell("commit_mode");
+            let auto = self.0.config.spelling.spell("enable_auto_commit");
             let current = if is_auto { format!("auto-commit ({auto})") } else { format!("{mode}=manual") };
             let message = format!("records can't be acknowledged with {current}: set {mode} to ack");
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
+
         let mut partitions = slices.iter().map(|slice| &slice.partition);
         if let Some(partition) = partitions.find(|partition| inner.buffer[partition].progress.has_overflowed()) {
             let offset = inner.buffer[partition].progress.first_unfinished();
@@ -251,11 +254,55 @@ impl Offsets {
     }
 }
 
+/// A partition's offset for [`Offsets::of_all`], unless it is committed already.
+fn offset_of_all(
+    inner: &Inner,
+    partition: &TopicPartition,
+    state: &PartitionState,
+    undelivered: &[FramePart],
+) -> Option<u64> {
+    let progress = &state.progress;
+    // The application may be closing because it failed in the middle of its last batch. A commit from the revocation
+    // callback must therefore not cover that batch.
+    let is_interrupted = inner.stop_deadline.is_some() && state.is_reported && inner.polls.is_awaited_for(partition);
+    let covers_open_records = !inner.rule().reports_each_record() && !is_interrupted;
+    let returned = if covers_open_records { progress.returned() } else { None };
+
+    let mut offset = returned.max(progress.processed())?;
+    for part in undelivered {
+        if let Some(held) = part.first_offset_in(partition, state.epoch, progress.seek_epoch()) {
+            offset = offset.min(held);
+        }
+    }
+    (state.commits.committed().unwrap_or(0) < offset).then_some(offset)
+}
+
+/// The error for a commit of a partition whose topic this consumer has never subscribed to.
+fn never_subscribed(inner: &Inner, partition: &TopicPartition) -> Error {
+    let topics: Vec<_> = inner.topics.subscribed().iter().map(Topic::to_string).collect();
+    let reads = match topics.join(", ").as_str() {
+        "" => "currently reads no topic".to_owned(),
+        topics => format!("reads topic {topics}"),
+    };
+    let message = format!("{partition} can't be committed: this consumer {reads}. Commit only assigned partitions");
+    Error::new(ErrorKind::InvalidArgument, message)
+}
+
+/// The error for a commit of offsets of which some belong to partitions that are not assigned.
+fn not_assigned(inner: &Inner, offsets: &OffsetMap) -> Error {
+    let (owned, stale) = offsets.keys().cloned().partition(|name| inner.buffer.contains_key(name));
+    let names = listed(&stale);
+    let all = listed(inner.buffer.keys());
+    let message = format!("{names} can't be committed: not assigned to this consumer now, which owns {all}");
+    Error::rebalancing(message, stale, owned)
+}
+
 /// Whether these are all copies that the last run, which has ended, failed on.
 fn are_failed(inner: &Inner, slices: &[Slice]) -> bool {
     let has_failed = |slice: &Slice| {
-        let state = inner.buffer.get(&slice.partition).filter(|state| state.epoch == slice.epoch);
-        state.is_some_and(|state| slice.record_offsets().all(|it| state.progress.has_failed(it, slice.seek_epoch)))
+        let Some(state) = inner.buffer.get(&slice.partition) else { return false };
+        let has_failed_at = |offset| state.progress.has_failed(offset, slice.seek_epoch);
+        state.epoch == slice.epoch && slice.record_offsets().all(has_failed_at)
     };
     !slices.is_empty() && inner.check_pollable().is_ok() && slices.iter().all(has_failed)
 }
@@ -268,16 +315,25 @@ fn commit_limit(inner: &Inner, state: &PartitionState) -> u64 {
 /// Caps an offset at `limit`. Returns `None`, so that the partition is left out of the commit, if the cap lowers it to
 /// 0, or below an offset already submitted for a commit.
 fn capped(state: &PartitionState, offset: u64, limit: u64) -> Option<u64> {
-    if offset <= limit { Some(offset) } else { (limit >= state.commits.submitted() && limit > 0).then_some(limit) }
+    if offset <= limit {
+        return Some(offset);
+    }
+    (limit >= state.commits.submitted() && limit > 0).then_some(limit)
 }
 
 fn check_slices(inner: &Inner, slices: &[Slice]) -> Result<()> {
     let is_current = |slice: &Slice| inner.buffer.get(&slice.partition).is_some_and(|state| state.epoch == slice.epoch);
-    if slices.iter().all(is_current) { Ok(()) } else { check_epochs(inner, &Slice::fenced_offsets(slices)) }
+    if slices.iter().all(is_current) {
+        return Ok(());
+    }
+    check_epochs(inner, &Slice::fenced_offsets(slices))
 }
 
 fn check_epochs(inner: &Inner, offsets: &FencedOffsets) -> Result<()> {
-    let is_current = |name: &TopicPartition| inner.buffer.get(name).is_some_and(|state| state.epoch == offsets[name].0);
+    let is_current = |name: &TopicPartition| {
+        let (epoch, _) = offsets[name];
+        inner.buffer.get(name).is_some_and(|state| state.epoch == epoch)
+    };
     let (owned, stale): (Vec<_>, Vec<_>) = offsets.keys().cloned().partition(is_current);
     if stale.is_empty() {
         return Ok(());

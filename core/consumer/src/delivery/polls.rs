@@ -26,6 +26,7 @@ impl Polls {
         }
         inner.check_pollable()?;
         inner.polls.check_not_polling(self.0.config.spelling)?;
+
         let is_exclusive = inner.rule() == FinishRule::NextPoll;
         inner.polls.is_exclusive = is_exclusive;
         if is_exclusive {
@@ -35,7 +36,9 @@ impl Polls {
         if inner.rule() == FinishRule::Commit {
             inner.polls.overlap.report(self.0.config.spelling);
         }
-        self.0.notify_if(inner.polls.begin_responsive_wait(), inner);
+
+        let was_awaited = inner.polls.begin_responsive_wait();
+        self.0.notify_if(was_awaited, inner);
         Ok(PollGuard { monitor: self.0.clone(), waiter: Waiter::Poll })
     }
 
@@ -46,14 +49,16 @@ impl Polls {
     /// Suspends the poll-interval timer without starting a poll.
     pub(crate) fn begin_wait(&self) -> PollGuard {
         let mut inner = self.0.lock();
-        self.0.notify_if(inner.polls.begin_wait(), inner);
+        let was_awaited = inner.polls.begin_wait();
+        self.0.notify_if(was_awaited, inner);
         PollGuard { monitor: self.0.clone(), waiter: Waiter::Other }
     }
 
     /// Like [`begin_wait`](Self::begin_wait), for an iterator that takes a step after every change.
     pub(crate) fn begin_iterator_wait(&self) -> PollGuard {
         let mut inner = self.0.lock();
-        self.0.notify_if(inner.polls.begin_responsive_wait(), inner);
+        let was_awaited = inner.polls.begin_responsive_wait();
+        self.0.notify_if(was_awaited, inner);
         PollGuard { monitor: self.0.clone(), waiter: Waiter::Iterator }
     }
 
@@ -63,13 +68,16 @@ impl Polls {
         let mut inner = self.0.lock_keeping_leases();
         inner.polls.expect_response();
         // The wait of a binding's iterator ends when it is woken, which starts the timer too.
-        self.0.notify_if(inner.run.is_none() && inner.polls.is_waiting(), inner);
+        let has_waiters = inner.run.is_none() && inner.polls.is_waiting();
+        self.0.notify_if(has_waiters, inner);
     }
 
     /// The time since the last poll. `None` while the application waits for records or has no assignment.
     pub(crate) fn idle_time(&self) -> Option<Duration> {
         let inner = self.0.lock();
-        inner.polls.elapsed().filter(|_| inner.check_open().is_ok() && inner.topics.has_assignment())
+        let elapsed = inner.polls.elapsed()?;
+        let must_poll = inner.check_open().is_ok() && inner.topics.has_assignment();
+        must_poll.then_some(elapsed)
     }
 
     /// Removes and returns the error for an exceeded `max_poll_interval_ms`, which the next poll would otherwise
@@ -86,16 +94,20 @@ impl Polls {
         }
         inner.polls.on_response();
         inner.check_open()?;
+
         let batch = match may_deliver(&mut inner) {
             Ok(true) => self.dequeue(&mut inner, max),
             Ok(false) => None,
             Err(error) => {
                 // An assignment callback on another task may have been waiting for this error to be taken.
-                self.0.notify_if(true, inner);
+                self.0.unlock_and_notify(inner);
                 return Err(error);
             }
         };
-        if let Some(batch) = batch.as_ref().filter(|_| inner.rule() == FinishRule::NextPoll) {
+
+        if let Some(batch) = &batch
+            && inner.rule() == FinishRule::NextPoll
+        {
             inner.polls.set_polled(batch.slices());
         }
         inner.polls.found_nothing = batch.is_none();
@@ -104,21 +116,26 @@ impl Polls {
 
     fn dequeue(&self, inner: &mut Inner, max: usize) -> Option<Batch> {
         let mut slices: Vec<Slice> = Vec::new();
-        let (mut left, mut bytes_left, now) = (max, self.0.config.max_poll_bytes, Instant::now());
+        let mut left = max;
+        let mut bytes_left = self.0.config.max_poll_bytes;
+        let now = Instant::now();
         while left > 0
             && let Some(fitting) = inner.buffer.count_within(bytes_left)
         {
             // The first record is returned whatever its size.
-            let count = left.min(fitting.max(slices.is_empty().into()));
+            let least = if slices.is_empty() { 1 } else { 0 };
+            let count = left.min(fitting.max(least));
             let Some(slice) = inner.buffer.pop(count, inner.rule(), now) else { break };
             left -= slice.records.len();
             bytes_left = bytes_left.saturating_sub(slice.frame.batch.encoded_length(slice.records.clone()));
             slices.push(slice);
         }
+
         let topic = &slices.first()?.partition.topic;
         // Different topics may have different groups, so a mixed batch has no group metadata.
         let is_one_topic = slices.iter().all(|slice| slice.partition.topic == *topic);
-        let member = inner.topics.member_of(topic).filter(|_| is_one_topic).cloned();
+        let member = if is_one_topic { inner.topics.member_of(topic).cloned() } else { None };
+
         inner.polls.on_records();
         inner.buffer.grant();
         inner.batches.record(&slices);
@@ -128,15 +145,16 @@ impl Polls {
     /// Puts back a batch that never reached the application. Records from before a seek or rebalance are dropped
     /// instead.
     pub(crate) fn requeue(&self, batch: &Batch) {
-        if batch.consumer == self.0.config.consumer_id {
-            let mut inner = self.0.lock();
-            for slice in batch.slices().iter().rev() {
-                if inner.buffer.get(&slice.partition).is_some_and(|state| state.is_source_of(slice)) {
-                    inner.buffer.requeue(slice);
-                }
-            }
-            self.0.notify_if(true, inner);
+        if batch.consumer != self.0.config.consumer_id {
+            return;
         }
+        let mut inner = self.0.lock();
+        for slice in batch.slices().iter().rev() {
+            if inner.buffer.get(&slice.partition).is_some_and(|state| state.is_source_of(slice)) {
+                inner.buffer.requeue(slice);
+            }
+        }
+        self.0.unlock_and_notify(inner);
     }
 
     pub(crate) fn next_batch(&self, iterator: &IteratorState, max: usize) -> Result<Iteration<Batch>> {
@@ -146,28 +164,38 @@ impl Polls {
                 max = timer.limits.max_records;
                 let slices = inner.buffer.deliverable().flat_map(|state| &state.queue);
                 let available = slices.map(|slice| slice.records.len()).sum();
-                let bytes: u64 = inner.buffer.deliverable().map(|state| state.buffered).sum();
-                // Treat a half-full buffer as full: prefetching may stop well below the limit, and then the batch could
-                // not grow.
-                let limit = (inner.buffer.budget.unparked_limit() / 2).min(self.0.config.max_poll_bytes as u64);
-                if !timer.is_due(available, bytes >= limit || is_fetched_to_end(inner), now) {
+                if !timer.is_due(available, self.is_batch_at_limit(inner), now) {
                     if available > 0 {
                         inner.buffer.fill_batch();
                     }
                     return None;
                 }
             }
-            self.dequeue(inner, max).inspect(|batch| inner.loops.set_current(iterator.id(), batch.slices()))
+
+            let batch = self.dequeue(inner, max)?;
+            inner.loops.set_current(iterator.id(), batch.slices());
+            Some(batch)
         })
+    }
+
+    /// Whether the buffered records already make the largest batch that waiting could produce.
+    fn is_batch_at_limit(&self, inner: &Inner) -> bool {
+        let bytes: u64 = inner.buffer.deliverable().map(|state| state.buffered).sum();
+        // Treat a half-full buffer as full: prefetching may stop well below the limit, and then the batch could not grow.
+        let limit = (inner.buffer.budget.unparked_limit() / 2).min(self.0.config.max_poll_bytes as u64);
+        bytes >= limit || is_fetched_to_end(inner)
     }
 
     /// Returns a timer task for the caller to spawn, which wakes the iterator when its incomplete batch must be
     /// delivered. Returns `None` if no new timer is needed.
     pub(crate) fn batch_wake_up(&self, iterator: &IteratorState) -> Option<impl Future<Output = ()> + use<>> {
-        let (due, monitor) = (iterator.batch_timer()?.next_wake_up()?, Arc::downgrade(&self.0));
+        let due = iterator.batch_timer()?.next_wake_up()?;
+        let monitor = Arc::downgrade(&self.0);
         Some(async move {
             sleep_until(due).await;
-            monitor.upgrade().into_iter().for_each(|monitor| monitor.notify());
+            if let Some(monitor) = monitor.upgrade() {
+                monitor.notify();
+            }
         })
     }
 
@@ -183,8 +211,11 @@ impl Polls {
         if tracks_loops && (inner.loops.has_leftovers() || inner.loops.current(iterator.id()).is_none()) {
             return None;
         }
+
         let records = inner.buffer.peek(MAX_LEASE)?;
-        if let Some(current) = inner.loops.current(iterator.id()).and_then(|current| current.last().cloned()) {
+        if let Some(step) = inner.loops.current(iterator.id())
+            && let Some(current) = step.last().cloned()
+        {
             inner.lease_acks(&current, current.records.start);
         }
         let (grant, lease) = Grant::new(self.0.config.consumer_id, Holder::Loop(iterator.id()), records);
@@ -210,12 +241,14 @@ impl Polls {
         let Some(last) = inner.loops.end(iterator.id()) else { return };
         if inner.mode_rule == FinishRule::NextPoll {
             // Nothing can finish these records any more, except a commit that names them.
-            last.iter().for_each(|slice| drop(inner.buffer.undeliver(slice)));
+            for slice in last {
+                inner.buffer.undeliver(slice);
+            }
         } else if inner.loops.is_any_waiting() && inner.check_pollable().is_ok() {
             // Without a waiting loop, the application can still acknowledge them before its next loop or poll.
             inner.requeue_ended_loops();
         }
-        self.0.notify_if(true, guard);
+        self.0.unlock_and_notify(guard);
     }
 
     /// With auto-commit, marks the record or batch that an iterator last returned as processed, without dequeuing
@@ -230,11 +263,13 @@ impl Polls {
         if inner.rule() != FinishRule::NextPoll {
             return Ok(());
         }
+
         if iterator.id() == 0 {
             take_over(inner);
             inner.loops.begin(iterator);
         }
-        if !inner.end_step(iterator.id()) {
+        let is_running = inner.end_step(iterator.id());
+        if !is_running {
             let condition = "another poll or iteration of this consumer has taken over this iterator's records";
             return Err(concurrent_use(condition, self.0.config.spelling));
         }
@@ -254,12 +289,14 @@ impl Polls {
             // after the loop.
             Err(_) => return Ok(if inner.state == State::Closed { Iteration::End } else { Iteration::Wait }),
         }
+
         let now = inner.polls.restart_timer();
         // Iterators discard the rebalancing error instead of returning it. An assignment callback may have been waiting
         // for that error to be taken, so `notify_if` below wakes the task that runs the callback.
         let skipped_error = !inner.events.take_stale().is_empty();
         let may_deliver = may_deliver(&mut inner)?;
         let was_awaited = inner.polls.on_poll();
+
         let item = if may_deliver { dequeue(&mut inner, now) } else { None };
         inner.polls.found_nothing = item.is_none();
         self.0.notify_if(was_awaited || skipped_error, inner);
@@ -291,17 +328,19 @@ fn may_deliver(inner: &mut Inner) -> Result<bool> {
 
 #[cold]
 fn take_poll_error(inner: &mut Inner) -> Error {
-    inner.events.take_timeout().unwrap_or_else(|| {
-        let stale = inner.events.take_stale();
-        let message = format!(
-            "a rebalance ended the assignment of {}: records already polled from these partitions can no longer be committed. Poll to continue",
-            listed(&stale)
-        );
-        // The error's list of partitions that are still assigned omits those that were revoked and assigned again,
-        // because their earlier records cannot be committed.
-        let owned = inner.buffer.keys().filter(|partition| !stale.contains(partition)).cloned().collect();
-        Error::rebalancing(message, stale.into_iter().collect(), owned)
-    })
+    if let Some(timeout) = inner.events.take_timeout() {
+        return timeout;
+    }
+
+    let stale = inner.events.take_stale();
+    let message = format!(
+        "a rebalance ended the assignment of {}: records already polled from these partitions can no longer be committed. Poll to continue",
+        listed(&stale)
+    );
+    // The error's list of partitions that are still assigned omits those that were revoked and assigned again, because
+    // their earlier records cannot be committed.
+    let owned = inner.buffer.keys().filter(|partition| !stale.contains(partition)).cloned().collect();
+    Error::rebalancing(message, stale.into_iter().collect(), owned)
 }
 
 /// Suspends the `max_poll_interval_ms` timer until this guard is dropped.

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use super::flow::Refetch;
 use super::state::{Inner, IteratorState, Monitor, Span};
-use crate::{batch::Slice, end_outcome, error::Result, settings::CommitMode};
+use crate::batch::{AssignmentEpoch, Slice};
+use crate::{end_outcome, error::Result, settings::CommitMode, types::TopicPartition};
 
 pub(crate) struct Redelivery(pub(super) Arc<Monitor>);
 
@@ -16,6 +17,7 @@ impl Redelivery {
             inner.ends.report(end_outcome::Event::Rewound);
         }
         inner.check_pollable()?;
+
         let spans = inner.batches.with_successors(slices, &inner.buffer);
         let rewound = rewind(&mut inner, spans);
         let is_awaited = rewound.iter().any(|(partition, _)| inner.is_draining(&inner.buffer[partition]));
@@ -40,36 +42,48 @@ impl Redelivery {
         if !inner.loops.has_leftovers() || inner.check_pollable().is_err() {
             return Refetch::new();
         }
+
         inner.requeue_ended_loops();
         inner.loops.clear_leftovers();
         // Only a loop's last step is kept in memory, so earlier records must be fetched again.
         let abandoned = |state| Some(Span::rest_of(state, inner.loops.first_abandoned(state)?));
         let abandoned = inner.buffer.values().filter_map(abandoned).collect();
         let rewound = rewind(&mut inner, abandoned);
-        self.0.notify_if(true, inner);
+        self.0.unlock_and_notify(inner);
         rewound
     }
+}
+
+/// A partition, and the offset that it goes back to.
+struct Target {
+    partition: TopicPartition,
+    epoch: AssignmentEpoch,
+    offset: u64,
 }
 
 fn rewind(inner: &mut Inner, mut spans: Vec<Span>) -> Refetch {
     spans.sort_by_key(|span| (span.epoch, span.offsets.start));
     spans.dedup_by_key(|span| span.epoch);
+
     let mut targets = Vec::new();
     // A span of a revoked partition matches no entry here, and is ignored. The partition's next owner starts at the
     // committed offset, and so reads those records anyway.
     for (partition, state) in inner.buffer.iter() {
         let Ok(index) = spans.binary_search_by_key(&state.epoch, |span| span.epoch) else { continue };
-        let (offset, progress) = (spans[index].offsets.start, &state.progress);
-        let has_moved = spans[index].seek_epoch != progress.seek_epoch();
-        if offset < progress.dequeued_end() || !has_moved {
-            targets.push((partition.clone(), state.epoch, offset.min(progress.position())));
+        let span = &spans[index];
+        let progress = &state.progress;
+        let has_moved = span.seek_epoch != progress.seek_epoch();
+        if span.offsets.start < progress.dequeued_end() || !has_moved {
+            let offset = span.offsets.start.min(progress.position());
+            targets.push(Target { partition: partition.clone(), epoch: state.epoch, offset });
         }
     }
-    for (partition, _, offset) in &targets {
-        if let Some(state) = inner.buffer.rewind(partition, *offset) {
-            state.progress.void(*offset);
+
+    for target in &targets {
+        if let Some(state) = inner.buffer.rewind(&target.partition, target.offset) {
+            state.progress.void(target.offset);
         }
     }
     inner.buffer.grant();
-    targets.into_iter().map(|(partition, epoch, _)| (partition, epoch)).collect()
+    targets.into_iter().map(|target| (target.partition, target.epoch)).collect()
 }

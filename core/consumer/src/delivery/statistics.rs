@@ -31,7 +31,10 @@ impl Statistics {
         let mut inner = self.0.lock_keeping_leases();
         let Some(state) = inner.buffer.get_mut(partition) else { return };
         match bounds {
-            Some(bounds) => state.log_end.on_report(bounds, requested, state.fetched > fetched),
+            Some(bounds) => {
+                let may_be_outdated = state.fetched > fetched;
+                state.log_end.on_report(bounds, requested, may_be_outdated);
+            }
             None => state.log_end = Default::default(),
         }
     }
@@ -101,17 +104,21 @@ impl Statistics {
         }
         let stalled = self.unfinished().into_iter().filter(|(_, record)| record.age > limit);
         for (partition, UnfinishedRecord { offset, .. }) in stalled {
-            let reported =
-                self.0.lock().buffer.get_mut(&partition).and_then(|state| state.reported_stall.replace(offset));
-            if reported != Some(offset) {
+            if self.replace_reported_stall(&partition, offset) != Some(offset) {
                 let stall = self.describe_stall(&partition, offset, limit);
                 tracing::warn!(target: "cursus_consumer::stalled", "{stall}");
             }
         }
     }
 
+    /// Notes the offset that a warning names, and returns the previous one.
+    fn replace_reported_stall(&self, partition: &TopicPartition, offset: u64) -> Option<u64> {
+        self.0.lock().buffer.get_mut(partition)?.reported_stall.replace(offset)
+    }
+
     fn describe_stall(&self, partition: &TopicPartition, offset: u64, limit: Duration) -> String {
-        let (setting, limit) = (self.0.config.spelling.spell("max_poll_interval_ms"), limit.as_millis());
+        let setting = self.0.config.spelling.spell("max_poll_interval_ms");
+        let limit = limit.as_millis();
         let inner = self.0.lock();
         let (condition, remedy) = match inner.run {
             Some(_) if inner.activity.is_out_of_threads => {
@@ -151,8 +158,9 @@ impl Statistics {
         let busy = inner.polls.elapsed();
         // With handlers, the consumer rejoins automatically after a poll timeout. Stalled handlers stop counting as
         // stuck once the new assignment is installed and none of them is running.
-        inner.activity.have_handlers_stalled && (busy.is_some() || inner.state == State::Rebalancing)
-            || inner.events.has_timeout()
-            || inner.topics.has_assignment() && busy >= Some(limit)
+        let are_handlers_stuck =
+            inner.activity.have_handlers_stalled && (busy.is_some() || inner.state == State::Rebalancing);
+        let is_overdue = busy >= Some(limit) && inner.topics.has_assignment();
+        are_handlers_stuck || inner.events.has_timeout() || is_overdue
     }
 }

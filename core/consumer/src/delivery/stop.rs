@@ -26,7 +26,9 @@ impl Stop {
             }
             inner.stop_deadline = Some(deadline);
             if inner.run.is_none() {
-                inner.buffer.keys().for_each(|partition| inner.polls.await_next_poll(partition));
+                for partition in inner.buffer.keys() {
+                    inner.polls.await_next_poll(partition);
+                }
             }
             true
         })
@@ -53,9 +55,8 @@ impl Stop {
     /// Whether a stop is in progress during a run, and has not begun to close the consumer.
     pub(crate) fn is_run_stopping(&self) -> bool {
         let inner = self.0.lock();
-        inner.run.is_some()
-            && inner.stop_deadline.is_some()
-            && matches!(inner.state, State::Running | State::Rebalancing)
+        let is_open = matches!(inner.state, State::Running | State::Rebalancing);
+        inner.run.is_some() && inner.stop_deadline.is_some() && is_open
     }
 
     /// Waits until the handlers have finished with every partition.
@@ -80,8 +81,14 @@ impl Stop {
     pub(crate) fn report_revocation(&self) {
         self.0.update(|inner| {
             inner.buffer.release_from_handlers();
-            let revoked = inner.buffer.iter_mut(None).filter_map(|(name, state)| state.report().then(|| name.clone()));
-            let revoked: Vec<_> = revoked.collect();
+
+            let mut revoked = Vec::new();
+            for (partition, state) in inner.buffer.iter_mut(None) {
+                if !state.is_reported {
+                    state.is_reported = true;
+                    revoked.push(partition.clone());
+                }
+            }
             if !revoked.is_empty() {
                 inner.events.push(Rebalance::Revoked(revoked));
             }

@@ -38,7 +38,8 @@ impl Subscription {
     pub(crate) fn resolve(&self, pattern: &Pattern, topics: BTreeSet<Topic>, is_complete: bool) {
         self.replace(|inner| match &mut inner.topics.pattern {
             Some(SubscribedPattern { pattern: current, is_resolved }) if current == pattern => {
-                if std::mem::replace(is_resolved, true) {
+                let was_resolved = std::mem::replace(is_resolved, true);
+                if was_resolved {
                     let added = &topics - &inner.topics.subscribed();
                     inner.topics.found_later.extend(added);
                 }
@@ -105,14 +106,18 @@ impl Subscription {
     /// Records whether an incremental rebalance is in progress, which keeps the consumer in `Rebalancing` even if every
     /// topic has an assignment.
     pub(crate) fn set_rebalancing(&self, is_rebalancing: bool) {
-        self.update_if(|inner| std::mem::replace(&mut inner.topics.is_rebalancing, is_rebalancing) != is_rebalancing);
+        self.update_if(|inner| {
+            let has_changed = inner.topics.is_rebalancing != is_rebalancing;
+            inner.topics.is_rebalancing = is_rebalancing;
+            has_changed
+        });
     }
 
     fn update_if(&self, changes: impl FnOnce(&mut Inner) -> bool) {
         let mut inner = self.0.lock();
         if changes(&mut inner) {
             inner.update_state();
-            self.0.notify_if(true, inner);
+            self.0.unlock_and_notify(inner);
         }
     }
 }

@@ -37,7 +37,9 @@ pub(crate) struct Activity {
 impl Activity {
     pub(super) fn on_state(&mut self, state: State) {
         match state {
-            State::Rebalancing if self.has_run => _ = self.rebalancing_since.get_or_insert_with(Instant::now),
+            State::Rebalancing if self.has_run && self.rebalancing_since.is_none() => {
+                self.rebalancing_since = Some(Instant::now());
+            }
             State::Running => {
                 self.has_run = true;
                 if let Some(since) = self.rebalancing_since.take() {

@@ -60,7 +60,8 @@ impl PartitionEnd {
     pub(crate) fn trim(&mut self, batch: &RecordBatch, records: Range<usize>, fetched: u64) -> Range<usize> {
         let kept = records.start..batch.position_of(self.offset).max(records.start);
         if kept.end < records.end {
-            self.set_exhausted(if kept.is_empty() { fetched } else { batch.offset(kept.end - 1) + 1 });
+            let after_kept = if kept.is_empty() { fetched } else { batch.offset(kept.end - 1) + 1 };
+            self.set_exhausted(after_kept);
         }
         kept
     }

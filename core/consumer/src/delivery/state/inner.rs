@@ -130,7 +130,9 @@ impl Inner {
             self.revoke_leases(|_| true);
         }
         // This comes second, because the acknowledged records may have been taken through a lease.
-        if let Some(acknowledged) = self.ack_lease.take().and_then(AckLease::revoke) {
+        if let Some(lease) = self.ack_lease.take()
+            && let Some(acknowledged) = lease.revoke()
+        {
             self.finish(&acknowledged);
         }
     }
@@ -148,7 +150,8 @@ impl Inner {
 
     /// Reports the records claimed from a lease as if each had been taken under the lock.
     fn on_claimed(&mut self, holder: Holder, claimed: &Slice) {
-        let (rule, now) = (self.rule(), self.polls.restart_timer());
+        let rule = self.rule();
+        let now = self.polls.restart_timer();
         let last = claimed.with_records(claimed.records.end - 1..claimed.records.end);
         if let Holder::Loop(id) = holder {
             self.end_step(id);
@@ -157,6 +160,7 @@ impl Inner {
             self.polls.on_records();
             self.buffer.grant();
         }
+
         // Under these rules, claiming a record reports that the previous one is finished.
         if matches!(rule, FinishRule::NextPoll | FinishRule::Handler)
             && let Some(state) = self.buffer.get_mut(&claimed.partition)
@@ -188,47 +192,54 @@ impl Inner {
 
     /// Whether handlers, or the body of a poll loop or iterator, may still be working on this partition's records.
     pub(crate) fn is_busy(&self, partition: &TopicPartition, state: &PartitionState) -> bool {
-        state.is_held || self.polls.is_awaited_for(partition) && state.progress.first_open().is_some()
+        state.is_held || (self.polls.is_awaited_for(partition) && state.progress.has_open())
     }
 
     /// Whether the application still has to acknowledge records of this partition.
     pub(crate) fn awaits_acks(&self, state: &PartitionState) -> bool {
-        self.run.is_none() && self.mode_rule.reports_each_record() && state.progress.first_open().is_some()
+        self.run.is_none() && self.mode_rule.reports_each_record() && state.progress.has_open()
     }
 
     /// Whether a stopping application may still acknowledge records of this partition, or commit them in a callback.
     fn is_flushing(&self, state: &PartitionState) -> bool {
-        self.awaits_acks(state) || self.events.has_callback() && state.progress.first_open().is_some()
+        self.awaits_acks(state) || (self.events.has_callback() && state.progress.has_open())
     }
 
     /// Describes the work on a partition that its next owner will repeat, if there is any.
     pub(crate) fn describe_repeats(&self, partition: &TopicPartition, state: &PartitionState) -> Option<Repeats> {
         let progress = &state.progress;
-        let (open, finished) = (progress.open_count(), progress.uncommittable_count());
-        (self.rule().reports_each_record() && open + finished > 0).then(|| {
-            let first = progress.first_unfinished();
-            let waiting = progress.waiting_count();
-            let counts = [
-                ("in progress:", open - waiting),
-                ("waiting after a failure:", waiting),
-                ("already finished: at most", finished),
-            ];
-            let counts = counts.iter().filter(|(_, count)| *count > 0).map(|(label, count)| format!("{label} {count}"));
-            let extent =
-                format!("{partition} will be redelivered from offset {first} ({})", Vec::from_iter(counts).join(", "));
-            Repeats { extent, reason: progress.reason_left() }
-        })
+        let open = progress.open_count();
+        let finished = progress.uncommittable_count();
+        if !self.rule().reports_each_record() || open + finished == 0 {
+            return None;
+        }
+
+        let waiting = progress.waiting_count();
+        let counts = [
+            ("in progress:", open - waiting),
+            ("waiting after a failure:", waiting),
+            ("already finished: at most", finished),
+        ];
+        let nonzero = counts.iter().filter(|(_, count)| *count > 0);
+        let counts = Vec::from_iter(nonzero.map(|(label, count)| format!("{label} {count}"))).join(", ");
+        let first = progress.first_unfinished();
+        let extent = format!("{partition} will be redelivered from offset {first} ({counts})");
+        Some(Repeats { extent, reason: progress.reason_left() })
     }
 
     /// Whether the next rebalance callback may start. A revocation callback waits until the handlers have finished with
     /// its partitions. An assignment callback waits until a poll has returned the rebalancing error, because the
     /// application's cleanup after that error would otherwise discard the state of the new assignment.
     pub(crate) fn has_runnable_callback(&self) -> bool {
+        let Some(event) = self.events.peek() else { return false };
+        if self.events.is_in_callback() {
+            return false;
+        }
         let is_draining = |name| self.buffer.get(name).is_some_and(|state| state.revoking && state.is_held);
-        self.events.peek().filter(|_| !self.events.is_in_callback()).is_some_and(|event| match event {
+        match event {
             Rebalance::Revoked(partitions) => !partitions.iter().any(is_draining),
             Rebalance::Assigned(_) => !self.has_poll_error() && self.check_open().is_ok(),
-        })
+        }
     }
 
     pub(crate) fn is_closing(&self) -> bool {
@@ -255,7 +266,8 @@ impl Inner {
     }
 
     pub(crate) fn set_state(&mut self, state: State) {
-        if matches!(state, State::Closing | State::Closed) && !self.is_closing() {
+        let begins_close = matches!(state, State::Closing | State::Closed) && !self.is_closing();
+        if begins_close {
             self.report_rewinds();
             let remainders = self.buffer.iter().filter_map(|(name, state)| self.remainder(name, state)).collect();
             self.ends.report(end_outcome::Event::Closing(remainders));
@@ -270,7 +282,8 @@ impl Inner {
     /// Switches between `Running` and `Rebalancing` according to the topics' assignments.
     pub(crate) fn update_state(&mut self) {
         if matches!(self.state, State::Running | State::Rebalancing) {
-            self.set_state(if self.topics.is_stable() { State::Running } else { State::Rebalancing });
+            let state = if self.topics.is_stable() { State::Running } else { State::Rebalancing };
+            self.set_state(state);
         }
     }
 
@@ -279,6 +292,7 @@ impl Inner {
         let Some(PartitionState { progress, .. }) = self.buffer.get_mut(partition) else { return };
         let is_forward = progress.is_forward(offset);
         progress.forget_skipped(offset..u64::MAX);
+
         // In a run, earlier records may still be queued or, out of order, running. Only a forward seek skips them.
         let offset = match self.run {
             Some(RunOrder::ByOffset) if !is_forward => offset.min(progress.position()),
@@ -288,6 +302,7 @@ impl Inner {
             }
             _ => offset,
         };
+
         let rule = self.rule();
         let Some(PartitionState { progress, .. }) = self.buffer.seek(partition, offset) else { return };
         match rule {
@@ -323,11 +338,22 @@ impl Inner {
     pub(crate) fn begin_revocation(&mut self, which: impl Fn(&TopicPartition) -> bool) -> Vec<TopicPartition> {
         let revoked = self.buffer.stop(which);
         if self.run.is_none() {
-            let in_progress = revoked.iter().filter(|partition| self.buffer[partition].progress.first_open().is_some());
-            in_progress.for_each(|partition| self.polls.await_next_poll(partition));
+            for partition in &revoked {
+                if self.buffer[partition].progress.has_open() {
+                    self.polls.await_next_poll(partition);
+                }
+            }
         }
-        let mut unreported = revoked.clone();
-        unreported.retain(|partition| self.buffer.get_mut(partition).is_some_and(PartitionState::report));
+
+        let mut unreported = Vec::new();
+        for partition in &revoked {
+            if let Some(state) = self.buffer.get_mut(partition)
+                && !state.is_reported
+            {
+                state.is_reported = true;
+                unreported.push(partition.clone());
+            }
+        }
         if !unreported.is_empty() {
             self.events.push(Rebalance::Revoked(unreported));
         }
@@ -343,11 +369,13 @@ impl Inner {
         self.report_rewinds();
         let removed = self.buffer.remove(which);
         self.polls.forget(|partition| removed.contains_key(partition));
-        let lost: Vec<_> =
-            removed.iter().filter(|(_, state)| !state.is_reported).map(|(name, _)| name.clone()).collect();
+
+        let unreported = removed.iter().filter(|(_, state)| !state.is_reported);
+        let lost: Vec<_> = unreported.map(|(name, _)| name.clone()).collect();
         if !lost.is_empty() {
             self.events.push(Rebalance::Revoked(lost));
         }
+
         for (partition, state) in &removed {
             if let Some(remainder) = self.remainder(partition, state) {
                 self.ends.report(end_outcome::Event::Revoked(remainder));
@@ -362,10 +390,11 @@ impl Inner {
         if !self.ends.has_group || self.is_closing() || has_left_pattern {
             return None;
         }
+
         let PartitionState { progress, commits, .. } = state;
-        let is_open = progress.first_open().is_some();
-        let requested =
-            Some(commits.submitted()).filter(|offset| is_open && *offset > commits.committed().unwrap_or(0));
+        let is_open = progress.has_open();
+        let has_unconfirmed_commit = commits.submitted() > commits.committed().unwrap_or(0);
+        let requested = (is_open && has_unconfirmed_commit).then_some(commits.submitted());
         Some(Remainder {
             partition: partition.clone(),
             unconfirmed: state.uncommitted().max(requested),
@@ -376,8 +405,10 @@ impl Inner {
 
     /// Tells a job that is finishing if a `nack`, a seek or an abandoned loop has put records back.
     pub(crate) fn report_rewinds(&mut self) {
-        let is_rewound =
-            |state: &PartitionState| state.end.and_then(|end| end.final_position) > Some(state.progress.position());
+        let is_rewound = |state: &PartitionState| {
+            let final_position = state.end.and_then(|end| end.final_position);
+            final_position.is_some_and(|reached| state.progress.position() < reached)
+        };
         if self.ends.is_finishing() && self.buffer.values().any(is_rewound) {
             self.ends.report(end_outcome::Event::Rewound);
         }
@@ -392,26 +423,32 @@ impl Inner {
     /// partitions are still being revoked, so that one error names them all. It is not delayed if a removed partition
     /// has been assigned again, or if a failed call has told the application to poll.
     pub(crate) fn has_poll_error(&self) -> bool {
-        let stale = self.events.stale();
-        if self.events.has_timeout() || stale.is_empty() {
-            return self.events.has_timeout();
+        if self.events.has_timeout() {
+            return true;
         }
+        let stale = self.events.stale();
+        if stale.is_empty() {
+            return false;
+        }
+
         let is_reassigned = |partition| self.buffer.get(partition).is_some_and(|state| !state.revoking);
-        self.events.is_urgent()
-            || stale.iter().any(is_reassigned)
-            || !self.buffer.iter().any(|(name, state)| state.revoking && self.topics.is_active(&name.topic))
+        if self.events.is_urgent() || stale.iter().any(is_reassigned) {
+            return true;
+        }
+        let is_revoking_more =
+            self.buffer.iter().any(|(name, state)| state.revoking && self.topics.is_active(&name.topic));
+        !is_revoking_more
     }
 
     /// Whether a poll would return records or an error, or a rebalance event is queued. It is false during a rebalance
     /// callback. It is also false during a close without a fatal error, so that the application is not woken again
     /// until the lifecycle state changes.
     pub(crate) fn is_ready(&self) -> bool {
-        if self.state == State::Closing && self.fatal.is_none() || self.events.is_in_callback() {
+        let is_closing_normally = self.state == State::Closing && self.fatal.is_none();
+        if is_closing_normally || self.events.is_in_callback() {
             return false;
         }
-        self.check_open().is_err()
-            || self.events.peek().is_some()
-            || self.has_poll_error()
-            || self.buffer.has_records() && self.stop_deadline.is_none()
+        let has_deliverable_records = self.buffer.has_records() && self.stop_deadline.is_none();
+        self.check_open().is_err() || self.events.peek().is_some() || self.has_poll_error() || has_deliverable_records
     }
 }

@@ -56,7 +56,7 @@ impl Monitor {
         let mut inner = self.lock();
         let result = change(&mut inner);
         inner.buffer.grant();
-        self.notify_if(true, inner);
+        self.unlock_and_notify(inner);
         self.resumed.notify_waiters();
         result
     }
@@ -78,6 +78,13 @@ impl Monitor {
         }
     }
 
+    /// Releases the lock, and wakes waiting polls.
+    #[inline]
+    pub(crate) fn unlock_and_notify(&self, inner: MutexGuard<'_, Inner>) {
+        drop(inner);
+        self.notify();
+    }
+
     /// Releases the lock, and wakes waiting polls if the condition holds.
     #[inline]
     pub(crate) fn notify_if(&self, condition: bool, inner: MutexGuard<'_, Inner>) {
@@ -95,13 +102,20 @@ impl Monitor {
         if self.armed.load(Ordering::Acquire) == 0 {
             return;
         }
+
         let mut inner = self.lock();
-        let (state, is_ready) = (inner.state, inner.is_ready());
+        let state = inner.state;
+        let is_ready = inner.is_ready();
         let callbacks = inner.wakers.fire(state, is_ready);
-        callbacks.iter().for_each(|_| inner.polls.end_wait());
+        for _ in &callbacks {
+            inner.polls.end_wait();
+        }
         self.armed.fetch_sub(callbacks.len(), Ordering::Release);
+
         // Release the lock first, because a wake-up callback may call into the consumer.
         drop(inner);
-        callbacks.iter().for_each(run_wake_up);
+        for callback in &callbacks {
+            run_wake_up(callback);
+        }
     }
 }

@@ -50,20 +50,26 @@ impl BatchHistory {
             self.spans.pop_front();
             self.is_incomplete = true;
         }
-        self.spans.extend(slices.iter().enumerate().map(|(i, slice)| Span { starts_batch: i == 0, ..Span::of(slice) }));
+        let span = |(i, slice)| Span { starts_batch: i == 0, ..Span::of(slice) };
+        self.spans.extend(slices.iter().enumerate().map(span));
     }
 
     /// Returns the offset ranges of these records and of all records that follow them in their batches.
     pub(crate) fn with_successors(&self, slices: &[Slice], buffer: &Buffer) -> Vec<Span> {
-        let (mut spans, mut is_unknown) = (BTreeMap::new(), false);
         let key = |span: &Span| (span.epoch, span.seek_epoch, span.offsets.start);
+        let mut spans = BTreeMap::new();
+        let mut is_unknown = false;
         for own in slices.iter().map(Span::of) {
-            if !spans.contains_key(&key(&own)) {
-                let later = self.after(&own);
-                is_unknown |= later.is_none();
-                spans.extend(later.into_iter().flatten().chain([own.clone()]).map(|span| (key(&span), span)));
+            if spans.contains_key(&key(&own)) {
+                continue;
             }
+            match self.after(&own) {
+                Some(later) => spans.extend(later.map(|span| (key(&span), span))),
+                None => is_unknown = true,
+            }
+            spans.insert(key(&own), own);
         }
+
         let mut spans: Vec<_> = spans.into_values().collect();
         if is_unknown && self.is_incomplete {
             // A record's batch was not found and may have been dropped from the history. Any unprocessed record may

@@ -30,7 +30,12 @@ impl BatchTimer {
     /// Returns the time at which to wake the iterator for its incomplete batch, if a new timer is needed. At most one
     /// timer is pending, however many batches fill up before their deadline.
     pub(crate) fn next_wake_up(&mut self) -> Option<Instant> {
-        let is_needed = |due: &Instant| self.scheduled.is_none_or(|at| at != *due && at <= Instant::now());
-        self.due.filter(is_needed).inspect(|due| self.scheduled = Some(*due))
+        let due = self.due?;
+        let is_timer_pending = self.scheduled.is_some_and(|at| at == due || at > Instant::now());
+        if is_timer_pending {
+            return None;
+        }
+        self.scheduled = Some(due);
+        Some(due)
     }
 }

@@ -86,7 +86,8 @@ impl Grant {
 
     /// Ends the lease. Returns the records that were taken from it, if there are any.
     pub(in crate::delivery::state) fn revoke(mut self) -> Option<Slice> {
-        let claimed = self.cursor.next.swap(REVOKED, Ordering::AcqRel).min(self.slice.records.len());
+        let next = self.cursor.next.swap(REVOKED, Ordering::AcqRel);
+        let claimed = next.min(self.slice.records.len());
         self.cursor.claimed.store(claimed, Ordering::Relaxed);
         self.slice.records.end = self.slice.records.start + claimed;
         (claimed > 0).then_some(self.slice)

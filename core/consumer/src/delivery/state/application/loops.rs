@@ -66,8 +66,9 @@ impl Loops {
 
     /// Ends a loop, and returns its last record or batch. Returns `None` if it is not running.
     pub(crate) fn end(&mut self, id: u64) -> Option<&[Slice]> {
+        let last_step = self.running.remove(&id)?;
         let first = self.ended.len();
-        self.ended.extend(self.running.remove(&id)?);
+        self.ended.extend(last_step);
         self.has_leftovers = true;
         Some(&self.ended[first..])
     }

@@ -22,7 +22,8 @@ impl Overlap {
 
     /// Warns, once, if polls have overlapped.
     pub(crate) fn report(&mut self, spelling: Spelling) {
-        if self.has_occurred && !std::mem::replace(&mut self.is_reported, true) {
+        if self.has_occurred && !self.is_reported {
+            self.is_reported = true;
             tracing::warn!(
                 target: "cursus_consumer::stalled",
                 "a poll began while another was in progress, so a manual commit can cover records that were never \

@@ -43,15 +43,21 @@ pub(crate) struct PollState {
     /// No poll, loop or run has begun since `assign`, so the application may still choose its start offsets.
     is_positioning: bool,
     last_activity: Instant,
-    /// The number of the application's calls that wait for a broker, and since when there has been one.
-    pauses: Option<(u32, Instant)>,
+    pause: Option<TimerPause>,
     /// Why the last run failed. The next poll, loop or run clears it.
     pub(crate) failed_run: Option<String>,
 }
 
+/// The timer is paused while calls of the application wait for a broker.
+#[derive(Clone, Copy)]
+struct TimerPause {
+    calls: u32,
+    /// Since when there has been such a call.
+    since: Instant,
+}
+
 impl PollState {
     pub(in crate::delivery::state) fn new() -> Self {
-        let (awaited, last_activity) = (BTreeSet::new(), Instant::now());
         Self {
             is_exclusive: false,
             overlap: Overlap::default(),
@@ -63,10 +69,10 @@ impl PollState {
             is_in_run_callback: false,
             is_idle: false,
             found_nothing: false,
-            awaited,
+            awaited: BTreeSet::new(),
             is_positioning: false,
-            last_activity,
-            pauses: None,
+            last_activity: Instant::now(),
+            pause: None,
             failed_run: None,
         }
     }
@@ -94,7 +100,7 @@ impl PollState {
 
     /// The time since the last poll, or `None` while the timer is suspended.
     pub(crate) fn elapsed(&self) -> Option<Duration> {
-        let until = self.pauses.map_or_else(Instant::now, |(_, since)| since);
+        let until = self.pause.map_or_else(Instant::now, |pause| pause.since);
         let is_running = self.waiting == 0 || self.is_handling() || self.awaits_response;
         is_running.then(|| until.duration_since(self.last_activity))
     }
@@ -105,7 +111,8 @@ impl PollState {
 
     /// Starts the timer if only responsive waits suspend it. The caller must then wake them.
     pub(crate) fn expect_response(&mut self) {
-        if self.responsive > 0 && self.responsive == self.waiting && !self.awaits_response {
+        let are_all_responsive = self.responsive > 0 && self.responsive == self.waiting;
+        if are_all_responsive && !self.awaits_response {
             self.awaits_response = true;
             self.restart_timer();
         }
@@ -117,14 +124,17 @@ impl PollState {
     }
 
     pub(crate) fn pause_timer(&mut self) {
-        self.pauses.get_or_insert((0, Instant::now())).0 += 1;
+        let pause = self.pause.get_or_insert(TimerPause { calls: 0, since: Instant::now() });
+        pause.calls += 1;
     }
 
     /// The timer continues where it was paused. If it restarted, another thread's commits would hide a stuck loop.
     pub(crate) fn resume_timer(&mut self) {
-        match self.pauses.take() {
-            Some((1, since)) => self.last_activity += since.max(self.last_activity).elapsed(),
-            pauses => self.pauses = pauses.map(|(count, since)| (count - 1, since)),
+        let Some(pause) = &mut self.pause else { return };
+        pause.calls -= 1;
+        if pause.calls == 0 {
+            self.last_activity += pause.since.max(self.last_activity).elapsed();
+            self.pause = None;
         }
     }
 
@@ -134,7 +144,8 @@ impl PollState {
         self.is_idle = true;
         self.failed_run = None;
         let was_positioning = std::mem::take(&mut self.is_positioning);
-        !std::mem::take(&mut self.awaited).is_empty() || was_positioning
+        let awaited = std::mem::take(&mut self.awaited);
+        !awaited.is_empty() || was_positioning
     }
 
     pub(crate) fn on_manual_assignment(&mut self) {

@@ -48,10 +48,12 @@ impl Waker {
     /// If a poll would return something (`is_ready`) or the consumer's lifecycle state has changed, disarms the waker
     /// and returns its callback.
     pub(crate) fn fire(&mut self, state: State, is_ready: bool) -> Option<Callback> {
-        (is_ready || self.reported != state).then(|| {
-            (self.is_armed, self.reported) = (false, state);
-            Arc::clone(&self.callback)
-        })
+        if !is_ready && self.reported == state {
+            return None;
+        }
+        self.is_armed = false;
+        self.reported = state;
+        Some(Arc::clone(&self.callback))
     }
 }
 
@@ -71,8 +73,13 @@ impl Wakers {
     }
 
     pub(in crate::delivery::state) fn fire(&mut self, state: State, is_ready: bool) -> Vec<Callback> {
-        let armed = self.wakers.values_mut().filter(|waker| waker.is_armed);
-        armed.filter_map(|waker| waker.fire(state, is_ready)).collect()
+        let mut callbacks = Vec::new();
+        for waker in self.wakers.values_mut().filter(|waker| waker.is_armed) {
+            if let Some(callback) = waker.fire(state, is_ready) {
+                callbacks.push(callback);
+            }
+        }
+        callbacks
     }
 }
 

@@ -34,12 +34,14 @@ impl CutOffs {
         if records.is_empty() {
             return;
         }
+
         let now = Instant::now();
         self.streaks.retain(|_, streak| now < streak.last + RETENTION);
         for (partition, offset) in records {
             let earlier = self.streaks.get(&partition).filter(|streak| streak.offset == offset);
             let count = earlier.map_or(1, |streak| streak.count.saturating_add(1));
-            if count >= SUSPICIOUS_COUNT && self.warned_at.is_none_or(|time| time + WARNING_INTERVAL <= now) {
+            let may_warn = self.warned_at.is_none_or(|time| time + WARNING_INTERVAL <= now);
+            if count >= SUSPICIOUS_COUNT && may_warn {
                 self.warned_at = Some(now);
                 let protocol = spelling.spell("group_protocol");
                 tracing::warn!(

@@ -5,6 +5,13 @@ use std::collections::{BTreeSet, VecDeque};
 use crate::error::Error;
 use crate::types::{Rebalance, TopicPartition};
 
+/// The event for a rebalance callback that is about to run.
+pub(crate) struct CallbackEvent {
+    pub(crate) rebalance: Rebalance,
+    /// The revoked partitions were removed without a chance to commit.
+    pub(crate) is_lost: bool,
+}
+
 #[derive(Default)]
 pub(crate) struct PendingEvents {
     /// The partitions whose assignment has ended, to be named in the next rebalancing error.
@@ -72,7 +79,9 @@ impl PendingEvents {
     /// Returns true if this is the first assignment callback, and an assignment has preceded it.
     pub(crate) fn enable_assignment_callback(&mut self) -> bool {
         self.enable_callbacks();
-        !std::mem::replace(&mut self.has_assignment_callback, true) && self.has_had_assignment
+        let is_first = !self.has_assignment_callback;
+        self.has_assignment_callback = true;
+        is_first && self.has_had_assignment
     }
 
     /// The partitions whose assignment callback is queued.
@@ -107,31 +116,37 @@ impl PendingEvents {
         }
     }
 
-    /// Dequeues the next event for a callback, and returns whether its partitions were lost. A revocation with both
-    /// lost and gracefully revoked partitions is split into two events, the lost ones first.
-    pub(crate) fn begin_callback(&mut self) -> Option<(Rebalance, bool)> {
-        let event = self.rebalances.pop_front().inspect(|_| self.is_in_callback = true)?;
+    /// Dequeues the next event for a callback. A revocation with both lost and gracefully revoked partitions is split
+    /// into two events, the lost ones first.
+    pub(crate) fn begin_callback(&mut self) -> Option<CallbackEvent> {
+        let event = self.rebalances.pop_front()?;
+        self.is_in_callback = true;
         let partitions = match event {
             Rebalance::Revoked(partitions) => partitions,
             Rebalance::Assigned(ref partitions) => {
                 self.assigning = partitions.iter().cloned().collect();
-                return Some((event, false));
+                return Some(CallbackEvent { rebalance: event, is_lost: false });
             }
         };
+
         let (lost, revoked): (Vec<_>, Vec<_>) = partitions.into_iter().partition(|name| self.lost.contains(name));
         if lost.is_empty() {
-            return Some((Rebalance::Revoked(revoked), false));
+            return Some(CallbackEvent { rebalance: Rebalance::Revoked(revoked), is_lost: false });
         }
         if !revoked.is_empty() {
             self.rebalances.push_front(Rebalance::Revoked(revoked));
         }
-        Some((Rebalance::Revoked(lost), true))
+        Some(CallbackEvent { rebalance: Rebalance::Revoked(lost), is_lost: true })
     }
 
     pub(crate) fn end_callback(&mut self, unhandled: Option<Rebalance>) {
         self.is_in_callback = false;
         self.assigning.clear();
-        unhandled.into_iter().for_each(|event| self.rebalances.push_front(event));
+        if let Some(event) = unhandled {
+            self.rebalances.push_front(event);
+        }
+
+        // Keep only the marks of partitions whose revocation callback is still queued.
         let lost = std::mem::take(&mut self.lost);
         self.mark_lost(|partition| lost.contains(partition));
     }

@@ -55,7 +55,11 @@ impl TopicState {
 
 impl Topics {
     pub(in crate::delivery::state) fn new(topic: Option<Topic>) -> Self {
-        Self { topics: topic.into_iter().map(|topic| (topic, TopicState::default())).collect(), ..Self::default() }
+        let mut topics = BTreeMap::new();
+        if let Some(topic) = topic {
+            topics.insert(topic, TopicState::default());
+        }
+        Self { topics, ..Self::default() }
     }
 
     pub(crate) fn set(&mut self, topics: &BTreeSet<Topic>) {
@@ -63,16 +67,20 @@ impl Topics {
         for (topic, state) in &mut self.topics {
             state.is_resubscribed = state.is_dropped && topics.contains(topic);
             if !topics.contains(topic) {
-                (state.is_dropped, state.is_installed) = (true, false);
+                state.is_dropped = true;
+                state.is_installed = false;
             }
         }
-        topics.iter().for_each(|topic| _ = self.topics.entry(topic.clone()).or_default());
+        for topic in topics {
+            self.topics.entry(topic.clone()).or_default();
+        }
     }
 
     /// Removes an unsubscribed topic, or resets its state if it was subscribed to again.
     pub(crate) fn remove(&mut self, topic: &Topic) {
         self.former.insert(topic.clone());
-        if self.topics.remove(topic).is_some_and(|state| state.is_subscribed()) {
+        let Some(removed) = self.topics.remove(topic) else { return };
+        if removed.is_subscribed() {
             self.topics.insert(topic.clone(), TopicState::default());
         }
     }
@@ -108,21 +116,27 @@ impl Topics {
 
     /// Records whether a topic is missing from the cluster. Returns true if that changed.
     pub(crate) fn set_missing(&mut self, topic: &Topic, missing: bool) -> bool {
-        self.topics.get_mut(topic).is_some_and(|state| std::mem::replace(&mut state.is_missing, missing) != missing)
+        let Some(state) = self.topics.get_mut(topic) else { return false };
+        let has_changed = state.is_missing != missing;
+        state.is_missing = missing;
+        has_changed
     }
 
     /// Records an assignment. Returns false if the topic has been unsubscribed.
     pub(crate) fn install(&mut self, topic: &Topic, member: Option<MemberInfo>) -> bool {
         let Some(state) = self.topics.get_mut(topic).filter(|state| !state.is_dropped) else { return false };
-        (state.is_grouped, state.is_missing) = (member.is_some(), false);
-        (state.is_installed, state.member) = (true, member.map(Arc::new));
+        state.is_grouped = member.is_some();
+        state.is_missing = false;
+        state.is_installed = true;
+        state.member = member.map(Arc::new);
         self.local_generation += 1;
         true
     }
 
     pub(crate) fn uninstall(&mut self, which: impl Fn(&Topic) -> bool) {
         for (_, state) in self.topics.iter_mut().filter(|(topic, _)| which(topic)) {
-            (state.is_installed, state.member) = (false, None);
+            state.is_installed = false;
+            state.member = None;
         }
     }
 
@@ -141,9 +155,9 @@ impl Topics {
 
     /// Whether the subscribed topics are known, and each existing one has its assignment.
     pub(crate) fn is_stable(&self) -> bool {
-        self.pattern.as_ref().is_none_or(|subscribed| subscribed.is_resolved)
-            && !self.is_rebalancing
-            && self.topics.values().all(|state| state.is_installed || state.is_missing || !state.is_subscribed())
+        let are_topics_known = self.pattern.as_ref().is_none_or(|subscribed| subscribed.is_resolved);
+        let is_settled = |state: &TopicState| state.is_installed || state.is_missing || !state.is_subscribed();
+        are_topics_known && !self.is_rebalancing && self.topics.values().all(is_settled)
     }
 
     /// The group metadata of a topic's current assignment.
@@ -152,12 +166,13 @@ impl Topics {
     }
 
     pub(crate) fn is_cooperative(&self) -> bool {
-        self.topics.values().filter_map(|state| state.member.as_ref()).any(|member| member.ownership.is_some())
+        let mut members = self.topics.values().filter_map(|state| state.member.as_ref());
+        members.any(|member| member.ownership.is_some())
     }
 
     pub(crate) fn any_member(&self) -> Option<Arc<MemberInfo>> {
-        let mut members =
-            self.topics.values().filter(|state| !state.is_dropped).filter_map(|state| state.member.as_ref());
+        let active = self.topics.values().filter(|state| !state.is_dropped);
+        let mut members = active.filter_map(|state| state.member.as_ref());
         // Skip generation 0, which means that the consumer has left its subscription group and has not joined again.
         members.find(|member| member.metadata.generation > 0).cloned()
     }

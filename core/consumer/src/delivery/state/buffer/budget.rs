@@ -33,10 +33,17 @@ pub(crate) struct Budget {
     freed: Arc<Notify>,
 }
 
+/// Names one of the budget's two queues of fetchers.
+#[derive(Clone, Copy)]
+enum Queue {
+    Starved,
+    Prefetching,
+}
+
 /// The first fetcher of a queue.
 #[derive(Clone, Copy)]
 struct Candidate {
-    is_starved: bool,
+    queue: Queue,
     sequence: u64,
     size: Size,
 }
@@ -75,13 +82,17 @@ impl Budget {
     pub(super) fn add(&mut self, partition: &mut PartitionState, bytes: u64) {
         partition.buffered += bytes;
         self.buffered += bytes;
-        self.parked += if partition.is_parked() { bytes } else { 0 };
+        if partition.is_parked() {
+            self.parked += bytes;
+        }
     }
 
     pub(super) fn subtract(&mut self, partition: &mut PartitionState, bytes: u64) {
         partition.buffered -= bytes;
         self.buffered -= bytes;
-        self.parked -= if partition.is_parked() { bytes } else { 0 };
+        if partition.is_parked() {
+            self.parked -= bytes;
+        }
     }
 
     /// Whether `estimate` more bytes fit. An empty buffer accepts any size, so that a record above the limit is still
@@ -107,8 +118,14 @@ impl Budget {
     ) -> oneshot::Receiver<Size> {
         let (granted, receiver) = oneshot::channel();
         self.last_sequence += 1;
-        let (epochs, sequence) = ((state.epoch, state.fetch_epoch), self.last_sequence);
-        state.deferred.push(Waiter { partition: partition.clone(), epochs, demand, sequence, granted });
+        state.deferred.push(Waiter {
+            partition: partition.clone(),
+            epoch: state.epoch,
+            fetch_epoch: state.fetch_epoch,
+            demand,
+            sequence: self.last_sequence,
+            granted,
+        });
         self.review_deferred(state);
         receiver
     }
@@ -120,19 +137,24 @@ impl Budget {
             if !is_current(waiter, state) {
                 state.deferred.remove(index);
             } else if self.read_ahead.size(waiter.demand, state, self.buffered).is_some() {
-                self.enqueue(state.deferred.remove(index), state.buffered == 0);
+                let queue = if state.buffered == 0 { Queue::Starved } else { Queue::Prefetching };
+                self.enqueue(state.deferred.remove(index), queue);
             }
         }
     }
 
-    fn queue(&mut self, is_starved: bool) -> &mut VecDeque<Waiter> {
-        if is_starved { &mut self.starved } else { &mut self.prefetching }
+    fn waiters(&mut self, queue: Queue) -> &mut VecDeque<Waiter> {
+        match queue {
+            Queue::Starved => &mut self.starved,
+            Queue::Prefetching => &mut self.prefetching,
+        }
     }
 
     /// A fetcher keeps its place in the order, so that pauses cannot starve it.
-    fn enqueue(&mut self, waiter: Waiter, is_starved: bool) {
-        let queue = self.queue(is_starved);
-        queue.insert(queue.partition_point(|other| other.sequence < waiter.sequence), waiter);
+    fn enqueue(&mut self, waiter: Waiter, queue: Queue) {
+        let waiters = self.waiters(queue);
+        let at = waiters.partition_point(|other| other.sequence < waiter.sequence);
+        waiters.insert(at, waiter);
     }
 
     /// Enlarges a reservation, even beyond the limit.
@@ -151,7 +173,9 @@ impl Budget {
     pub(crate) fn admit(&mut self, length: u64, hedged: u64) -> bool {
         let used = self.buffered + self.arriving - hedged;
         let fits = used == 0 || used + length <= self.limit;
-        self.arriving += if fits { length } else { 0 };
+        if fits {
+            self.arriving += length;
+        }
         fits
     }
 
@@ -164,7 +188,8 @@ impl Budget {
     /// Whether a fetcher waits for memory, or may have to once the application has read its partition's records.
     pub(crate) fn is_contended(&self) -> bool {
         let is_tight = self.buffered > self.parked && self.buffered + self.reserved > three_quarters(self.limit);
-        is_tight || self.starved.iter().chain(&self.prefetching).any(|waiter| !waiter.granted.is_closed())
+        let mut waiters = self.starved.iter().chain(&self.prefetching);
+        is_tight || waiters.any(|waiter| !waiter.granted.is_closed())
     }
 
     /// Reserves memory for the queued fetchers, oldest first. Returns the bytes that the next one has to wait for.
@@ -173,36 +198,44 @@ impl Budget {
             self.freed.notify_waiters();
         }
         loop {
-            let (starved, prefetching) = (self.first(true, partitions), self.first(false, partitions));
+            let starved = self.first(Queue::Starved, partitions);
+            let prefetching = self.first(Queue::Prefetching, partitions);
             let allowed = prefetching.filter(|next| self.may_prefetch(next.size.bytes));
-            let Some(next) = starved.into_iter().chain(allowed).min_by_key(|next| next.sequence) else {
+            let oldest = [starved, allowed].into_iter().flatten().min_by_key(|next| next.sequence);
+            let Some(next) = oldest else {
                 return prefetching.map(|next| next.size.bytes);
             };
             if !self.fits(next.size.bytes) {
                 return Some(next.size.bytes);
             }
-            let waiter = self.queue(next.is_starved).pop_front()?;
-            self.reserved += waiter.granted.send(next.size).map_or(0, |()| next.size.bytes);
+
+            let waiter = self.waiters(next.queue).pop_front()?;
+            if waiter.granted.send(next.size).is_ok() {
+                self.reserved += next.size.bytes;
+            }
         }
     }
 
     /// Sizes the fetch of a queue's first fetcher, after removing those that are stale or may no longer read ahead.
-    fn first(&mut self, is_starved: bool, partitions: &mut Partitions) -> Option<Candidate> {
+    fn first(&mut self, queue: Queue, partitions: &mut Partitions) -> Option<Candidate> {
         loop {
-            let waiter = self.queue(is_starved).pop_front()?;
-            let Some(state) = partitions.get_mut(&waiter.partition).filter(|state| is_current(&waiter, state)) else {
+            let waiter = self.waiters(queue).pop_front()?;
+            let Some(state) = partitions.get_mut(&waiter.partition) else { continue };
+            if !is_current(&waiter, state) {
+                continue;
+            }
+            let Some(mut size) = self.read_ahead.size(waiter.demand, state, self.buffered) else {
+                state.deferred.push(waiter);
                 continue;
             };
-            if let Some(mut size) = self.read_ahead.size(waiter.demand, state, self.buffered) {
-                if self.read_ahead.is_batch_filling {
-                    // A batch waits for half of the unparked memory, so `may_prefetch` must allow fetches until then.
-                    size = size.at_most(self.unparked_limit().max(self.limit / 4) / 4);
-                }
-                let sequence = waiter.sequence;
-                self.queue(is_starved).push_front(waiter);
-                return Some(Candidate { is_starved, sequence, size });
+
+            if self.read_ahead.is_batch_filling {
+                // A batch waits for half of the unparked memory, so `may_prefetch` must allow fetches until then.
+                size = size.at_most(self.unparked_limit().max(self.limit / 4) / 4);
             }
-            state.deferred.push(waiter);
+            let sequence = waiter.sequence;
+            self.waiters(queue).push_front(waiter);
+            return Some(Candidate { queue, sequence, size });
         }
     }
 
@@ -211,7 +244,7 @@ impl Budget {
     pub(super) fn mark_starved(&mut self, partition: &TopicPartition) {
         while let Some(index) = self.prefetching.iter().position(|waiter| waiter.partition == *partition) {
             let Some(waiter) = self.prefetching.remove(index) else { break };
-            self.enqueue(waiter, true);
+            self.enqueue(waiter, Queue::Starved);
         }
     }
 
@@ -222,5 +255,5 @@ impl Budget {
 }
 
 fn is_current(waiter: &Waiter, state: &PartitionState) -> bool {
-    waiter.epochs == (state.epoch, state.fetch_epoch) && !waiter.granted.is_closed()
+    waiter.epoch == state.epoch && waiter.fetch_epoch == state.fetch_epoch && !waiter.granted.is_closed()
 }

@@ -19,6 +19,13 @@ use crate::types::TopicPartition;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stale;
 
+/// The result of buffering a fetched batch.
+pub(crate) struct Pushed {
+    /// The next offset to fetch.
+    pub(crate) next_offset: u64,
+    pub(crate) wakes_polls: bool,
+}
+
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Counts {
     pub(crate) records: u64,
@@ -61,7 +68,8 @@ impl Buffer {
     }
 
     pub(crate) fn counts(&self) -> Counts {
-        Counts { buffered_bytes: self.budget.buffered(), held_bytes: self.held.load(Ordering::Relaxed), ..self.counts }
+        let held_bytes = self.held.load(Ordering::Relaxed);
+        Counts { buffered_bytes: self.budget.buffered(), held_bytes, ..self.counts }
     }
 
     pub(crate) fn get_mut(&mut self, partition: &TopicPartition) -> Option<&mut PartitionState> {
@@ -157,7 +165,9 @@ impl Buffer {
     /// instead of waiting for them.
     pub(crate) fn release_from_handlers(&mut self) {
         self.version += 1;
-        self.partitions.values_mut().for_each(|state| state.is_held = false);
+        for state in self.partitions.values_mut() {
+            state.is_held = false;
+        }
     }
 
     /// The partitions that have records and are not paused.
@@ -167,7 +177,8 @@ impl Buffer {
 
     /// Makes a partition the next to deliver. Returns false if it has nothing to deliver.
     pub(crate) fn select(&mut self, partition: &TopicPartition) -> bool {
-        let has_records = self.partitions.get(partition).is_some_and(|it| !it.is_parked() && !it.queue.is_empty());
+        let Some(state) = self.partitions.get(partition) else { return false };
+        let has_records = !state.is_parked() && !state.queue.is_empty();
         if has_records {
             self.order.put_first(partition);
         }
@@ -180,20 +191,24 @@ impl Buffer {
         let (partition, limit) = self.order.next()?;
         let front = self.partitions.get(partition)?.queue.front()?;
         let count = (front.records.len() - 1).min(max).min(limit);
-        (count > 0).then(|| Slice { records: front.records.start..front.records.start + count, ..front.clone() })
+        let records = front.records.start..front.records.start + count;
+        (count > 0).then(|| Slice { records, ..front.clone() })
     }
 
     /// Buffers a fetched batch, except for records below the fetch position and those that the application has
-    /// skipped. Returns the next offset to fetch, and whether to wake waiting polls.
+    /// skipped.
     pub(crate) fn push(
         &mut self,
         partition: &TopicPartition,
         epoch: AssignmentEpoch,
         fetch_epoch: u64,
         batch: RecordBatch,
-    ) -> Result<(u64, bool), Stale> {
-        let state = self.partitions.get_mut(partition);
-        let state = state.filter(|state| (state.epoch, state.fetch_epoch) == (epoch, fetch_epoch)).ok_or(Stale)?;
+    ) -> Result<Pushed, Stale> {
+        let state = self.partitions.get_mut(partition).ok_or(Stale)?;
+        if state.epoch != epoch || state.fetch_epoch != fetch_epoch {
+            return Err(Stale);
+        }
+
         state.usage.last_response_bytes = Some(batch.frame().len() as u64);
         let records = batch.position_of(state.fetched)..batch.len();
         self.counts.dropped += records.start as u64;
@@ -202,8 +217,9 @@ impl Buffer {
             None => records,
         };
         if records.is_empty() {
-            return Ok((state.fetched, state.is_fetched_to_end()));
+            return Ok(Pushed { next_offset: state.fetched, wakes_polls: state.is_fetched_to_end() });
         }
+
         let next = batch.offset(records.end - 1) + 1;
         self.counts.skipped += (next - state.fetched) - records.len() as u64;
         if state.fetched < state.progress.dequeued_end() {
@@ -217,6 +233,7 @@ impl Buffer {
         let wanted = state.progress.unskipped(&(state.fetched..next));
         state.fetched = next;
         state.log_end.on_records(next);
+
         let frame = Arc::new(Frame::new(batch, Arc::clone(&self.held)));
         let seek_epoch = state.progress.seek_epoch();
         for offsets in wanted {
@@ -232,12 +249,13 @@ impl Buffer {
             state.queue.push_back(slice);
         }
         self.changed.insert(epoch);
-        Ok((state.fetched, !state.is_parked()))
+        Ok(Pushed { next_offset: state.fetched, wakes_polls: !state.is_parked() })
     }
 
     /// How many of the records that `pop` would return next fit into `bytes`. `None` if there is nothing to deliver.
     pub(crate) fn count_within(&mut self, bytes: usize) -> Option<usize> {
-        let front = self.partitions.get(self.order.next()?.0)?.queue.front()?;
+        let (partition, _) = self.order.next()?;
+        let front = self.partitions.get(partition)?.queue.front()?;
         Some(front.frame.batch.count_within(front.records.clone(), bytes))
     }
 
@@ -253,6 +271,7 @@ impl Buffer {
         if count == 0 {
             return None;
         }
+
         let mut slice = front.clone();
         slice.records.end = slice.records.start + count;
         front.records.start += count;
@@ -261,6 +280,7 @@ impl Buffer {
             state.queue.pop_front();
         }
         self.order.advance(count, state.queue.is_empty());
+
         // Handlers work through a frame of every partition at once, so their frames count whole until they are done.
         let bytes = share(&slice);
         state.retained += bytes;
@@ -273,10 +293,15 @@ impl Buffer {
             self.budget.mark_starved(&slice.partition);
         }
         self.budget.review_deferred(state);
+
         if rule == FinishRule::Handler {
-            slice.offset_runs().for_each(|offsets| state.progress.enqueue(offsets));
+            for offsets in slice.offset_runs() {
+                state.progress.enqueue(offsets);
+            }
         } else if rule.allows_any_order() {
-            slice.offset_runs().for_each(|offsets| state.progress.deliver(offsets, now));
+            for offsets in slice.offset_runs() {
+                state.progress.deliver(offsets, now);
+            }
         } else {
             // Finishing a record finishes all earlier offsets, so gaps need not be found.
             state.progress.deliver(slice.offsets(), now);
@@ -289,7 +314,9 @@ impl Buffer {
     pub(crate) fn undeliver(&mut self, slice: &Slice) -> Option<Slice> {
         let state = self.partitions.get_mut(&slice.partition)?;
         let slice = state.valid_part(slice).filter(|slice| slice.first_offset() >= state.progress.start())?;
-        slice.offset_runs().for_each(|offsets| state.progress.put_back(offsets));
+        for offsets in slice.offset_runs() {
+            state.progress.put_back(offsets);
+        }
         Some(slice)
     }
 
@@ -301,6 +328,7 @@ impl Buffer {
             // A `nack` has voided later records of this frame, so these must not share its ack cursor with them.
             slice = Slice { seek_epoch: state.progress.seek_epoch(), ..slice.detach() };
         }
+
         // Another thread may have requeued these records too, and after an eviction they may be fetched again anyway.
         let is_missing = |offset| state.progress.is_queued(offset) && !state.will_deliver(offset);
         let missing: Vec<_> = slice.records.clone().filter(|i| is_missing(slice.frame.batch.offset(*i))).collect();
@@ -333,24 +361,32 @@ impl Buffer {
         set: impl FnOnce(&mut PartitionState),
     ) -> Option<AssignmentEpoch> {
         let state = self.partitions.get_mut(partition)?;
-        let (was_parked, bytes) = (state.is_parked(), state.buffered);
+        let was_parked = state.is_parked();
+        let was_paused = state.paused;
+        let was_suspended = state.suspended;
+
+        // The budget counts the bytes of parked partitions separately.
+        let bytes = state.buffered;
         self.budget.subtract(state, bytes);
-        let before = (state.paused, state.suspended);
         set(state);
-        if (state.paused, state.suspended) != before {
+        self.budget.add(state, bytes);
+
+        if state.paused != was_paused || state.suspended != was_suspended {
             self.version += 1;
             state.pause_changed_at = Some(Instant::now());
         }
-        self.budget.add(state, bytes);
         match (was_parked, state.is_parked()) {
             (false, true) => self.order.remove(partition),
             (true, false) if !state.queue.is_empty() => self.order.add(partition),
             _ => {}
         }
-        if !state.is_parked() {
-            self.budget.review_deferred(state);
+        if state.is_parked() {
+            return None;
         }
-        (!state.is_parked() && std::mem::take(&mut state.evicted)).then_some(state.epoch)
+
+        self.budget.review_deferred(state);
+        let was_evicted = std::mem::take(&mut state.evicted);
+        was_evicted.then_some(state.epoch)
     }
 
     /// Sets a partition's position and discards its buffered records. Returns `None` if the partition is not assigned.
@@ -376,7 +412,9 @@ impl Buffer {
     /// Skips the records of a slice, so that they are not delivered again. The partition's fetcher must restart.
     pub(crate) fn skip(&mut self, slice: &Slice) {
         self.reposition(&slice.partition, |state| {
-            slice.record_offsets().for_each(|offset| state.progress.skip(offset));
+            for offset in slice.record_offsets() {
+                state.progress.skip(offset);
+            }
         });
     }
 
@@ -404,6 +442,7 @@ impl Buffer {
         let Some(state) = self.partitions.get_mut(partition) else { return false };
         state.progress.advance_to(offset);
         self.changed.insert(state.epoch);
+
         release_retained(state, &mut self.budget);
         while let Some(front) = state.queue.front_mut() {
             let bytes = share(front);
@@ -418,38 +457,46 @@ impl Buffer {
         if state.buffered == 0 {
             self.budget.mark_starved(partition);
         }
-        let (empty, beyond) = (state.queue.is_empty(), state.fetched < offset);
-        if beyond {
+
+        let is_beyond_fetched = state.fetched < offset;
+        if is_beyond_fetched {
             state.fetched = offset;
             state.fetch_epoch += 1;
         }
-        if empty {
+        if state.queue.is_empty() {
             self.order.remove(partition);
         }
         self.budget.review_deferred(state);
-        beyond
+        is_beyond_fetched
     }
 
     /// Asks for memory for a partition's fetcher. The channel fires once it has been reserved.
     pub(crate) fn request(&mut self, partition: &TopicPartition, demand: Demand) -> Option<oneshot::Receiver<Size>> {
-        let granted = self.budget.request(partition, self.partitions.get_mut(partition)?, demand);
+        let state = self.partitions.get_mut(partition)?;
+        let granted = self.budget.request(partition, state, demand);
         self.grant();
         Some(granted)
     }
 
     /// Lifts the partitions' limits on read-ahead until the next record is taken, so that an iterator's batch can fill.
     pub(crate) fn fill_batch(&mut self) {
-        if !std::mem::replace(&mut self.budget.read_ahead.is_batch_filling, true) {
-            for state in self.partitions.values_mut().filter(|state| !state.is_parked()) {
-                self.budget.review_deferred(state);
-            }
-            self.grant();
+        if self.budget.read_ahead.is_batch_filling {
+            return;
         }
+        self.budget.read_ahead.is_batch_filling = true;
+        for state in self.partitions.values_mut().filter(|state| !state.is_parked()) {
+            self.budget.review_deferred(state);
+        }
+        self.grant();
     }
 
     /// Grants memory to waiting fetchers, evicting the records of paused partitions if necessary.
     pub(crate) fn grant(&mut self) {
-        while self.budget.grant(&mut self.partitions).is_some_and(|bytes| self.evict_for(bytes)) {}
+        while let Some(bytes) = self.budget.grant(&mut self.partitions) {
+            if !self.evict_for(bytes) {
+                break;
+            }
+        }
     }
 
     /// Discards the buffered records of the largest parked partition, if `bytes` that have to wait depend on that.
@@ -490,7 +537,8 @@ fn discard_prefetched(state: &mut PartitionState, budget: &mut Budget) {
 /// The bytes that a slice counts against the memory budget: its share of the fetched frame, in proportion to its number
 /// of records. The shares of all slices of a frame add up to exactly the frame's size.
 pub(crate) fn share(slice: &Slice) -> u64 {
-    let (bytes, all) = (slice.frame.bytes(), slice.frame.batch.len() as u64);
+    let bytes = slice.frame.bytes();
+    let all = slice.frame.batch.len() as u64;
     let from = |index: usize| bytes * (all - index as u64) / all;
     from(slice.records.start) - from(slice.records.end)
 }

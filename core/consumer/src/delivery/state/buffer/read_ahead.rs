@@ -57,7 +57,8 @@ impl ReadAhead {
     /// The bytes that a partition may buffer while all partitions together hold `buffered`.
     pub(super) fn allowance(&self, state: &PartitionState, buffered: u64) -> u64 {
         let is_plentiful = buffered < self.limit / 2;
-        self.share(state).max(if is_plentiful { PLENTIFUL_BYTES.min(self.limit / 2) } else { 0 })
+        let least = if is_plentiful { PLENTIFUL_BYTES.min(self.limit / 2) } else { 0 };
+        self.share(state).max(least)
     }
 
     /// The part of the allowance that fetches may use. A fetch reserves its memory in advance, so hundreds of nearly idle
@@ -90,6 +91,7 @@ impl ReadAhead {
             Demand::Fetch { records, record_bytes } => (u64::from(records), record_bytes),
             Demand::Frame(bytes) => return Some(Size { records: 0, bytes: bytes.min(self.limit) }),
         };
+
         // A fetch takes half of the allowance, so that it can be in flight while the application reads the other half.
         let allowance = self.fetch_allowance(state, buffered);
         let slow_start = self.slow_start(state);

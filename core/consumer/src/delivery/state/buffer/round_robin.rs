@@ -37,8 +37,9 @@ impl RoundRobin {
             return self.partitions.front().map(|only| (only, usize::MAX));
         }
         if self.delivered >= self.turn {
-            let served = self.partitions.pop_front();
-            self.partitions.extend(served);
+            if let Some(served) = self.partitions.pop_front() {
+                self.partitions.push_back(served);
+            }
             self.delivered = 0;
         }
         let limit = self.turn - self.delivered;

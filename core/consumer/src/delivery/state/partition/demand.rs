@@ -36,8 +36,8 @@ impl Size {
 #[derive(Debug)]
 pub(in crate::delivery::state) struct Waiter {
     pub(in crate::delivery::state) partition: TopicPartition,
-    /// The assignment epoch and the fetch epoch.
-    pub(in crate::delivery::state) epochs: (AssignmentEpoch, u64),
+    pub(in crate::delivery::state) epoch: AssignmentEpoch,
+    pub(in crate::delivery::state) fetch_epoch: u64,
     pub(in crate::delivery::state) demand: Demand,
     pub(in crate::delivery::state) sequence: u64,
     pub(in crate::delivery::state) granted: oneshot::Sender<Size>,

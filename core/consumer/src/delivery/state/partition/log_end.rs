@@ -34,14 +34,17 @@ impl LogEnd {
     }
 
     pub(crate) fn on_records(&mut self, next: u64) {
-        (self.fetched, self.empty) = (next, 0..0);
+        self.fetched = next;
+        self.empty = 0..0;
     }
 
     /// Records that a fetch found no record from `offset` on, so that the offsets up to the reported log end do not
     /// count as lag. Does nothing if that end became known after `since`, the earliest time at which the leader may
     /// have served the fetch, because the records up to that end may have been written after the fetch.
     pub(crate) fn on_caught_up(&mut self, offset: u64, since: Instant) {
-        if let Some(report) = self.report.as_ref().filter(|report| report.known_since <= since) {
+        if let Some(report) = &self.report
+            && report.known_since <= since
+        {
             self.empty = offset..report.bounds.end;
         }
     }
@@ -57,7 +60,8 @@ impl LogEnd {
     /// The number of retained offsets from `offset` to the log end, without those known to hold no record. `None` while
     /// the log's bounds are unknown.
     pub(crate) fn lag(&self, offset: u64) -> Option<u64> {
-        let (from, end) = (offset.max(self.report.as_ref()?.bounds.start), self.offset()?);
+        let from = offset.max(self.report.as_ref()?.bounds.start);
+        let end = self.offset()?;
         let empty = self.empty.end.min(end).saturating_sub(self.empty.start.max(from));
         Some(end.saturating_sub(from) - empty)
     }

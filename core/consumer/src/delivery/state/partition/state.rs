@@ -60,7 +60,8 @@ pub(crate) struct PartitionState {
 
 impl PartitionState {
     pub(in crate::delivery::state) fn new(epoch: AssignmentEpoch, Start { position, committed }: Start) -> Self {
-        let (progress, commits) = (Progress::new(position), CommitHistory::new(committed));
+        let progress = Progress::new(position);
+        let commits = CommitHistory::new(committed);
         Self { epoch, progress, commits, fetched: position, ..Self::default() }
     }
 
@@ -92,7 +93,7 @@ impl PartitionState {
 
     /// Whether `stop_at_end` leaves nothing more to fetch.
     pub(crate) fn is_fetched_to_end(&self) -> bool {
-        let committed = self.commits.committed().filter(|_| !self.commits.has_seeked());
+        let committed = if self.commits.has_seeked() { None } else { self.commits.committed() };
         self.end.is_some_and(|end| end.is_reached(self.fetched, committed))
     }
 
@@ -104,31 +105,32 @@ impl PartitionState {
 
     /// Whether the slice was fetched under the current assignment and since the last seek.
     pub(crate) fn is_source_of(&self, slice: &Slice) -> bool {
-        (self.epoch, self.progress.seek_epoch()) == (slice.epoch, slice.seek_epoch)
+        self.epoch == slice.epoch && self.progress.seek_epoch() == slice.seek_epoch
     }
 
     /// Returns the records of a delivered slice that can still be finished, if there are any.
     pub(crate) fn valid_part(&self, slice: &Slice) -> Option<Slice> {
-        slice.before(self.progress.void_from(slice.seek_epoch)).filter(|_| slice.epoch == self.epoch)
-    }
-
-    /// Marks the revocation as reported. Returns true only the first time, when the caller must queue the revocation
-    /// callback.
-    pub(crate) fn report(&mut self) -> bool {
-        !std::mem::replace(&mut self.is_reported, true)
+        if slice.epoch != self.epoch {
+            return None;
+        }
+        slice.before(self.progress.void_from(slice.seek_epoch))
     }
 
     /// The offset for an automatic commit, unless it is committed already.
     pub(crate) fn uncommitted(&self) -> Option<u64> {
-        let processed =
-            self.progress.processed().max(self.commits.withheld())?.min(self.commits.limit.unwrap_or(u64::MAX));
-        Some(processed).filter(|processed| self.commits.committed().unwrap_or(0) < *processed)
+        let processed = self.progress.processed().max(self.commits.withheld())?;
+        let offset = processed.min(self.commits.limit.unwrap_or(u64::MAX));
+        (self.commits.committed().unwrap_or(0) < offset).then_some(offset)
     }
 
     /// The highest offset that a commit may have without covering records that the log has lost, or may have lost.
     pub(crate) fn commit_ceiling(&self) -> Option<u64> {
-        let reread = Some(self.progress.dequeued_end()).filter(|end| *end < self.commits.read_before_reset());
-        reread.into_iter().chain(self.commits.limit).min()
+        let reread = self.progress.dequeued_end();
+        if reread < self.commits.read_before_reset() {
+            Some(reread.min(self.commits.limit.unwrap_or(u64::MAX)))
+        } else {
+            self.commits.limit
+        }
     }
 
     /// Records a successful commit by this consumer.

@@ -18,8 +18,11 @@ impl Usage {
     }
 
     pub(in crate::delivery::state) fn on_taken(&mut self, period: u64, records: u64, bytes: u64) {
-        let records_since_seek = self.records_since_seek.map(|earlier| earlier + records);
-        *self = Self { bytes: self.recent_bytes(period) + bytes, period, records_since_seek, ..*self };
+        self.bytes = self.recent_bytes(period) + bytes;
+        self.period = period;
+        if let Some(since_seek) = &mut self.records_since_seek {
+            *since_seek += records;
+        }
     }
 
     pub(in crate::delivery::state) fn on_seek(&mut self) {

@@ -43,17 +43,29 @@ pub(crate) struct Progress {
     /// The end of the finished prefix, as of the last time that finishing a record extended it.
     processed: Option<u64>,
     seek_epoch: u64,
-    /// Each entry is a seek epoch and an offset: copies of records from an earlier epoch no longer count from that
-    /// offset on. The entries are in ascending order of both values.
-    voided: Vec<(u64, u64)>,
+    /// In ascending order of both seek epoch and offset.
+    voided: Vec<Voided>,
     /// The records on which the last run failed, which the application may skip, with the seek epoch of the failed copies.
     failed: Ranges<u64>,
     /// The records that the application has skipped. Unlike other finished records, a rewind does not repeat them.
     skipped: Ranges,
-    /// The first record that a stopping run has left to the next owner on purpose, and why.
-    left: Option<(u64, &'static str)>,
+    /// The first record that a stopping run has left to the next owner on purpose.
+    left: Option<LeftRecord>,
     /// How many of the open records were in no call, when a stop or revocation last looked.
     waiting: u64,
+}
+
+/// Copies of records that were fetched before `seek_epoch` no longer count from `offset` on.
+#[derive(Debug)]
+struct Voided {
+    seek_epoch: u64,
+    offset: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LeftRecord {
+    offset: u64,
+    reason: &'static str,
 }
 
 impl Progress {
@@ -98,7 +110,8 @@ impl Progress {
     /// The offset after the records that the application has received without a hole, if it has received any since
     /// the last seek.
     pub(crate) fn returned(&self) -> Option<u64> {
-        Some(self.delivered_end().min(self.position())).filter(|end| *end > self.start)
+        let end = self.delivered_end().min(self.position());
+        (end > self.start).then_some(end)
     }
 
     /// The first offset that is not finished. It is the position if no record is open.
@@ -108,13 +121,22 @@ impl Progress {
 
     /// The first offset from `offset` on that is not finished.
     pub(crate) fn next_unfinished(&self, offset: u64) -> u64 {
-        let (open, queued) = (self.open.within(offset..u64::MAX).next(), self.queued.within(offset..u64::MAX).next());
-        open.into_iter().chain(queued).map(|range| range.start).min().unwrap_or(self.next.max(offset))
+        let open = self.open.within(offset..u64::MAX).next();
+        let queued = self.queued.within(offset..u64::MAX).next();
+        match (open, queued) {
+            (Some(open), Some(queued)) => open.start.min(queued.start),
+            (Some(only), None) | (None, Some(only)) => only.start,
+            (None, None) => self.next.max(offset),
+        }
     }
 
     /// The offset for an automatic commit. `None` until the first record is finished.
     pub(crate) fn processed(&self) -> Option<u64> {
         self.processed
+    }
+
+    pub(crate) fn has_open(&self) -> bool {
+        !self.open.is_empty()
     }
 
     pub(crate) fn first_open(&self) -> Option<u64> {
@@ -150,8 +172,9 @@ impl Progress {
     /// The number of offsets that are finished, but that no commit can cover because an earlier one is not.
     pub(crate) fn uncommittable_count(&self) -> u64 {
         let end = self.finished_end;
-        let unfinished = self.queued.iter().map(|(queued, ())| queued).chain(self.open.iter().map(|(open, _)| open));
-        let holes: u64 = unfinished.map(|range| range.end.min(end).saturating_sub(range.start)).sum();
+        let queued = self.queued.iter().map(|(queued, ())| queued);
+        let open = self.open.iter().map(|(open, _)| open);
+        let holes: u64 = queued.chain(open).map(|range| range.end.min(end).saturating_sub(range.start)).sum();
         end.saturating_sub(self.first_unfinished() + holes)
     }
 
@@ -162,8 +185,8 @@ impl Progress {
 
     /// The offset from which the copies of records that were fetched in `seek_epoch` no longer count, or `u64::MAX`.
     pub(crate) fn void_from(&self, seek_epoch: u64) -> u64 {
-        let later = self.voided.partition_point(|(epoch, _)| *epoch <= seek_epoch);
-        self.voided.get(later).map_or(u64::MAX, |(_, offset)| *offset)
+        let later = self.voided.partition_point(|voided| voided.seek_epoch <= seek_epoch);
+        self.voided.get(later).map_or(u64::MAX, |voided| voided.offset)
     }
 
     /// Whether the last run failed on the copy of this record that was fetched in `seek_epoch`.
@@ -188,11 +211,13 @@ impl Progress {
         self.has_overflowed = self.has_overflowed();
         self.reached = self.reached.max(offsets.end);
         self.reached_before_seek = 0;
+
         let since = self.timestamp(now);
         for queued in self.queued.within(offsets.clone()) {
             self.open.insert(queued, since);
         }
         self.queued.remove(offsets.clone());
+
         // Handlers receive only queued records, whose number `max_pending` limits.
         let Some(new) = self.dequeue(&offsets) else { return };
         self.open.insert(new, since);
@@ -218,10 +243,10 @@ impl Progress {
 
     #[cold]
     fn merge_open(&mut self) {
-        if let Some((first, (_, since))) = self.first_open().zip(self.oldest_open()) {
-            self.open.insert(first..self.next, since);
-            self.has_overflowed = true;
-        }
+        let Some(first) = self.first_open() else { return };
+        let Some((_, since)) = self.oldest_open() else { return };
+        self.open.insert(first..self.next, since);
+        self.has_overflowed = true;
     }
 
     /// Queues the open ones of these records again, because the application did not get to process them.
@@ -330,9 +355,9 @@ impl Progress {
 
     /// Invalidates the application's copies of the records from `offset` on. Call it after a seek or rewind.
     pub(crate) fn void(&mut self, offset: u64) {
-        self.voided.retain(|(_, earlier)| *earlier < offset);
+        self.voided.retain(|earlier| earlier.offset < offset);
         self.voided.drain(..self.voided.len().saturating_sub(MAX_VOIDED));
-        self.voided.push((self.seek_epoch, offset));
+        self.voided.push(Voided { seek_epoch: self.seek_epoch, offset });
     }
 
     /// Records that a run has failed on these records.
@@ -342,14 +367,15 @@ impl Progress {
 
     /// Notes why a stopping run will not finish this record.
     pub(crate) fn leave(&mut self, offset: u64, reason: &'static str) {
-        if self.left.is_none_or(|(first, _)| offset < first) {
-            self.left = Some((offset, reason));
+        if self.left.is_none_or(|first| offset < first.offset) {
+            self.left = Some(LeftRecord { offset, reason });
         }
     }
 
     /// Why the first unfinished record was left, if that was on purpose.
     pub(crate) fn reason_left(&self) -> Option<&'static str> {
-        self.left.filter(|(offset, _)| *offset == self.first_unfinished()).map(|(_, reason)| reason)
+        let left = self.left?;
+        (left.offset == self.first_unfinished()).then_some(left.reason)
     }
 
     pub(crate) fn forget_failures(&mut self) {

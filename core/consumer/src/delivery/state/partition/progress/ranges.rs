@@ -53,7 +53,10 @@ impl<V: Copy + PartialEq> Ranges<V> {
     pub(super) fn within(&self, offsets: Range<u64>) -> impl Iterator<Item = Range<u64>> {
         let mut rest = offsets;
         std::iter::from_fn(move || {
-            let (range, _) = (!rest.is_empty()).then(|| self.first_ending_after(rest.start))??;
+            if rest.is_empty() {
+                return None;
+            }
+            let (range, _) = self.first_ending_after(rest.start)?;
             let part = range.start.max(rest.start)..range.end.min(rest.end);
             rest.start = range.end;
             (!part.is_empty()).then_some(part)
@@ -62,7 +65,8 @@ impl<V: Copy + PartialEq> Ranges<V> {
 
     /// The parts of `offsets` that are in no range.
     pub(super) fn gaps(&self, offsets: Range<u64>) -> Vec<Range<u64>> {
-        let (mut gaps, mut start) = (Vec::new(), offsets.start);
+        let mut gaps = Vec::new();
+        let mut start = offsets.start;
         for part in self.within(offsets.clone()) {
             gaps.push(start..part.start);
             start = part.end;
@@ -79,7 +83,8 @@ impl<V: Copy + PartialEq> Ranges<V> {
             return;
         }
         if let Some((tail, old)) = &mut self.tail
-            && (tail.end, *old) == (offsets.start, value)
+            && tail.end == offsets.start
+            && *old == value
         {
             tail.end = offsets.end;
         } else if self.last().is_none_or(|(last, _)| last.end < offsets.start) {
@@ -121,6 +126,7 @@ impl<V: Copy + PartialEq> Ranges<V> {
 
     fn insert_into_map(&mut self, offsets: Range<u64>, value: V) {
         self.remove_from_map(offsets.clone());
+
         let mut start = offsets.start;
         if let Entry::Occupied(previous) = self.map.entry(start)
             && previous.get().1 == value
