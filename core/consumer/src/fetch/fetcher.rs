@@ -114,6 +114,7 @@ impl Fetcher {
     pub(super) async fn on_connected(&mut self) -> Result<(), End> {
         self.verify().await?;
         self.delivery.end.set_verified(&self.partition, self.epoch, true);
+
         // No fetch may follow for a long time, so the check has to show that the partition works again.
         let state = self.delivery.assignment.get(&self.partition);
         if state.is_some_and(|state| state.is_parked || state.is_fetched_to_end || state.buffered > 0) {
@@ -156,7 +157,8 @@ impl Fetcher {
 
     pub(super) fn on_response(&mut self) {
         self.fallback = None;
-        if !std::mem::replace(&mut self.has_succeeded, true) {
+        if !self.has_succeeded {
+            self.has_succeeded = true;
             self.failures.store(0, Relaxed);
             self.health.recovered(&Operation::Partition(self.partition.clone()));
         }

@@ -57,7 +57,9 @@ impl IdleWatch {
         for _ in 0..MIN_CHECKS + partition % (2 * MIN_CHECKS) {
             let Some(check) = self.next_check(connection, interval) else { return sleep(interval).await };
             let Some(logs) = check.await else {
-                self.leaders().entry(connection.address().clone()).or_default().failed_at = Some(Instant::now());
+                let failed_at = Instant::now();
+                let mut leaders = self.leaders();
+                leaders.entry(connection.address().clone()).or_default().failed_at = Some(failed_at);
                 return;
             };
             let is_unchanged = |log: &Bounds| log.partition == partition && log.log_end == position;
@@ -72,11 +74,13 @@ impl IdleWatch {
         if !self.is_worthwhile.load(Relaxed) {
             return None;
         }
+
         let mut leaders = self.leaders();
         let leader = leaders.entry(connection.address().clone()).or_default();
         if leader.failed_at.is_some_and(|time| time.elapsed() < RETRY_DELAY) {
             return None;
         }
+
         let pending = leader.check.as_ref().and_then(WeakShared::upgrade).filter(|check| check.peek().is_none());
         let check = pending.unwrap_or_else(|| log_ends(connection.clone(), self.topic.clone(), interval).shared());
         leader.check = check.downgrade();

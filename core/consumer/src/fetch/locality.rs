@@ -15,7 +15,9 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Streams a partition if its leader coordinates the stream's group, and until it names another coordinator.
 pub(super) async fn stream_while_local(fetcher: &mut Fetcher, permit: &StreamPermit) -> End {
-    let (cx, leader, group) = (fetcher.verifier.cx.clone(), fetcher.verifier.leader.clone(), fetcher.group());
+    let cx = fetcher.verifier.cx.clone();
+    let leader = fetcher.verifier.leader.clone();
+    let group = fetcher.group();
     let interval = Duration::from_millis(cx.settings.metadata_refresh_ms());
     match is_remote(&cx, &leader, &group, interval).await {
         Some(false) => {}
@@ -26,6 +28,7 @@ pub(super) async fn stream_while_local(fetcher: &mut Fetcher, permit: &StreamPer
         // The leader may be overloaded, which more streams would make worse.
         None => return fetcher.no_stream(format!("the leader {leader} did not name the coordinator of group {group}")),
     }
+
     let moved = async {
         sleep(interval).await;
         while is_remote(&cx, &leader, &group, interval).await != Some(true) {

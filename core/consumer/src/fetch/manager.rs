@@ -85,9 +85,18 @@ pub(crate) struct FetchManager {
 
 impl FetchManager {
     pub(crate) fn new(cx: Arc<Context>, topic: Topic, spawner: Spawner<Response>) -> Self {
-        let (entries, due, awaiting_metadata, sizes, histories) = Default::default();
         let idle = Arc::new(IdleWatch::new(topic.clone()));
-        Self { cx, spawner, topic, entries, due, awaiting_metadata, sizes, idle, histories }
+        Self {
+            cx,
+            spawner,
+            topic,
+            entries: BTreeMap::new(),
+            due: BTreeSet::new(),
+            awaiting_metadata: BTreeSet::new(),
+            sizes: Arc::default(),
+            idle,
+            histories: BTreeMap::new(),
+        }
     }
 
     fn entry(&mut self, partition: &TopicPartition, epoch: AssignmentEpoch) -> Option<&mut Entry> {
@@ -99,14 +108,21 @@ impl FetchManager {
     pub(crate) fn add_assigned(&mut self, unresolved: &BTreeSet<u32>) {
         let mut added = self.cx.delivery.assignment.of_topic(&self.topic);
         added.retain(|partition, state| self.entry(partition, state.epoch).is_none() && !state.revoking);
-        let (records, bytes) = (self.cx.settings.fetch_batch_size(), self.cx.settings.max_buffered_bytes());
-        let sizer = FetchSizer::new(records, bytes, Arc::clone(&self.sizes)).among(added.len());
+
+        let max_records = self.cx.settings.fetch_batch_size();
+        let max_buffered = self.cx.settings.max_buffered_bytes();
+        let sizer = FetchSizer::new(max_records, max_buffered, Arc::clone(&self.sizes)).among(added.len());
         for (partition, state) in added {
             let history = self.histories.entry(partition.partition).or_default().clone();
             let fetch =
                 PartitionFetch::new(self.cx.clone(), partition.clone(), sizer.clone(), self.idle.clone(), history);
-            let (epoch, is_unresolved) = (state.epoch, unresolved.contains(&partition.partition));
-            let entry = Entry { epoch, fetch, is_unresolved, is_resolving: false, is_restart_scheduled: false };
+            let entry = Entry {
+                epoch: state.epoch,
+                fetch,
+                is_unresolved: unresolved.contains(&partition.partition),
+                is_resolving: false,
+                is_restart_scheduled: false,
+            };
             self.entries.insert(partition.clone(), entry);
             self.due.insert(partition);
         }
@@ -128,7 +144,8 @@ impl FetchManager {
         let delay = entry.fetch.interrupt();
         if delay.is_zero() {
             self.due.insert(partition.clone());
-        } else if !std::mem::replace(&mut entry.is_restart_scheduled, true) {
+        } else if !entry.is_restart_scheduled {
+            entry.is_restart_scheduled = true;
             self.spawner.after(delay, Response(partition.clone(), epoch, Step::RetryDue));
         }
     }
@@ -139,20 +156,27 @@ impl FetchManager {
         let Some(state) = self.cx.delivery.assignment.get(partition) else { return };
         let history = self.histories.entry(partition.partition).or_default().clone();
         let was_fetched = history.lock().fingerprints.reach(state.fetched);
-        let claim = Claim { broker, position: state.fetched, end };
-        if end < state.fetched && (was_fetched || state.is_within_committed()) && history.lock().on_short(claim.clone())
-        {
-            self.cx.delivery.offsets.limit_commits(partition, state.epoch, Some(0));
-            self.restart(partition, state.epoch);
-            // The fetcher may take seconds to connect, and by then a former leader may lead again.
-            let partition = partition.clone();
-            self.spawner.spawn(async move {
-                if let Ok(leader) = logs.confirmed_leader(partition.partition).await {
-                    history.lock().settle(&claim, &leader);
-                }
-                Response(partition, state.epoch, Step::LeaderChecked)
-            });
+        let has_existed = was_fetched || state.is_within_committed();
+        if end >= state.fetched || !has_existed {
+            return;
         }
+
+        let claim = Claim { broker, position: state.fetched, end };
+        let is_new = history.lock().on_short(claim.clone());
+        if !is_new {
+            return;
+        }
+        self.cx.delivery.offsets.limit_commits(partition, state.epoch, Some(0));
+        self.restart(partition, state.epoch);
+
+        // The fetcher may take seconds to connect, and by then a former leader may lead again.
+        let partition = partition.clone();
+        self.spawner.spawn(async move {
+            if let Ok(leader) = logs.confirmed_leader(partition.partition).await {
+                history.lock().settle(&claim, &leader);
+            }
+            Response(partition, state.epoch, Step::LeaderChecked)
+        });
     }
 
     pub(crate) fn restart_if_idle(&mut self, partition: &TopicPartition, epoch: AssignmentEpoch) -> bool {
@@ -166,12 +190,18 @@ impl FetchManager {
 
     /// Reopens the streams for which `is_stale` returns true, given the partition number and the broker.
     pub(crate) fn restart_streams(&mut self, is_stale: impl Fn(u32, &Address) -> bool) {
-        let streams = self.entries.iter().filter_map(|(name, entry)| {
-            let from = entry.fetch.stream_source().filter(|broker| is_stale(name.partition, broker))?;
-            tracing::info!(target: "cursus_consumer::reading", partition = %name, %from, "reopening a stream because the partition leader changed or the topic reappeared");
-            Some((name.clone(), entry.epoch))
-        });
-        streams.collect::<Vec<_>>().iter().for_each(|(partition, epoch)| self.restart(partition, *epoch));
+        let mut stale = Vec::new();
+        for (name, entry) in &self.entries {
+            if let Some(from) = entry.fetch.stream_source()
+                && is_stale(name.partition, from)
+            {
+                tracing::info!(target: "cursus_consumer::reading", partition = %name, %from, "reopening a stream because the partition leader changed or the topic reappeared");
+                stale.push((name.clone(), entry.epoch));
+            }
+        }
+        for (partition, epoch) in stale {
+            self.restart(&partition, epoch);
+        }
     }
 
     /// Discards what is known about the logs, because their offsets have restarted at 0.
@@ -226,45 +256,74 @@ impl FetchManager {
     ) {
         self.idle.set_partition_counts(self.entries.len(), metadata.leaders.count());
         while let Some(partition) = self.due.pop_first() {
-            let Some(state) = self.cx.delivery.assignment.get(&partition).filter(|state| !state.revoking) else {
-                continue;
-            };
-            let (epoch, fetch_epoch, number) = (state.epoch, state.fetch_epoch, partition.partition);
-            let Some(entry) = self.entry(&partition, epoch).filter(|entry| !entry.fetch.is_running()) else { continue };
-            let Some(leader) = metadata.leaders.of(number) else {
-                entry.fetch.report(&leaderless(&partition, metadata.leaders.count()));
-                self.await_metadata(partition, metadata);
-                continue;
-            };
-            // After a seek, the start offset need not be looked up, because the application has chosen the position.
-            if !entry.is_unresolved || state.seek_epoch > 0 {
-                let start = entry.fetch.history.lock().start_of_new_assignment(&state);
-                if let Some(offset) = start {
-                    self.cx.delivery.flow.reset(&partition, epoch, fetch_epoch, offset);
-                    self.due.insert(partition);
-                    continue;
-                }
-                entry.is_restart_scheduled = false;
-                // A partition at its end needs a fetcher only to watch over the records that were read.
-                let is_unread = entry.fetch.history.lock().fingerprints.all().is_empty();
-                if state.is_fetched_to_end && state.commit_limit.is_none() && is_unread {
-                    self.cx.delivery.end.set_verified(&partition, epoch, true);
-                    self.cx.health.cancelled(&Operation::Partition(partition));
-                    continue;
-                }
-                let exit = entry.fetch.start(&state, leader.clone(), resolver().logs, sender);
-                self.spawner.spawn(async move { Response(partition, epoch, Step::Exited(exit.await.ok())) });
-            } else if !std::mem::replace(&mut entry.is_resolving, true) {
-                let (resolver, cx) = (resolver(), self.cx.clone());
-                self.spawner.spawn(async move {
-                    if is_sought_by_application(&cx, &partition, fetch_epoch).await {
-                        return Response(partition, epoch, Step::RetryDue);
-                    }
-                    let step = resolver.resolve(number).await.map(|start| Step::Resolved { fetch_epoch, start });
-                    Response(partition, epoch, step.unwrap_or_else(|error| lookup_failed(resolver, fetch_epoch, error)))
-                });
-            }
+            self.start(partition, metadata, sender, &resolver);
         }
+    }
+
+    /// Starts a partition's fetcher, or the request that must precede it.
+    fn start(
+        &mut self,
+        partition: TopicPartition,
+        metadata: &mut TopicMetadata,
+        sender: FetchIdentity<'_>,
+        resolver: &impl Fn() -> OffsetResolver,
+    ) {
+        let Some(state) = self.cx.delivery.assignment.get(&partition) else { return };
+        let PartitionSnapshot { epoch, fetch_epoch, .. } = state;
+        let Some(entry) = self.entry(&partition, epoch) else { return };
+        if state.revoking || entry.fetch.is_running() {
+            return;
+        }
+
+        let Some(leader) = metadata.leaders.of(partition.partition) else {
+            entry.fetch.report(&leaderless(&partition, metadata.leaders.count()));
+            self.await_metadata(partition, metadata);
+            return;
+        };
+
+        // After a seek, the start offset need not be looked up, because the application has chosen the position.
+        if entry.is_unresolved && state.seek_epoch == 0 {
+            if !entry.is_resolving {
+                entry.is_resolving = true;
+                self.resolve_start(partition, &state, resolver());
+            }
+            return;
+        }
+
+        let start = entry.fetch.history.lock().start_of_new_assignment(&state);
+        if let Some(offset) = start {
+            self.cx.delivery.flow.reset(&partition, epoch, fetch_epoch, offset);
+            self.due.insert(partition);
+            return;
+        }
+        entry.is_restart_scheduled = false;
+
+        // A partition at its end needs a fetcher only to watch over the records that were read.
+        let is_unread = entry.fetch.history.lock().fingerprints.all().is_empty();
+        if state.is_fetched_to_end && state.commit_limit.is_none() && is_unread {
+            self.cx.delivery.end.set_verified(&partition, epoch, true);
+            self.cx.health.cancelled(&Operation::Partition(partition));
+            return;
+        }
+
+        let exit = entry.fetch.start(&state, leader.clone(), resolver().logs, sender);
+        self.spawner.spawn(async move { Response(partition, epoch, Step::Exited(exit.await.ok())) });
+    }
+
+    /// Looks up the start offset of a partition whose position is a placeholder.
+    fn resolve_start(&mut self, partition: TopicPartition, state: &PartitionSnapshot, resolver: OffsetResolver) {
+        let PartitionSnapshot { epoch, fetch_epoch, .. } = *state;
+        let cx = self.cx.clone();
+        self.spawner.spawn(async move {
+            if is_sought_by_application(&cx, &partition, fetch_epoch).await {
+                return Response(partition, epoch, Step::RetryDue);
+            }
+            let step = match resolver.resolve(partition.partition).await {
+                Ok(start) => Step::Resolved { fetch_epoch, start },
+                Err(error) => lookup_failed(resolver, fetch_epoch, error),
+            };
+            Response(partition, epoch, step)
+        });
     }
 
     pub(crate) fn on_response(
@@ -273,9 +332,13 @@ impl FetchManager {
         metadata: &mut TopicMetadata,
         resolver: OffsetResolver,
     ) -> Result<Option<Event>> {
-        let (delivery, mut event) = (Arc::clone(&self.cx.delivery), None);
-        let state = delivery.assignment.get(&partition).filter(|state| state.epoch == epoch);
-        let Some((entry, state)) = self.entry(&partition, epoch).zip(state) else { return Ok(None) };
+        let delivery = Arc::clone(&self.cx.delivery);
+        let Some(state) = delivery.assignment.get(&partition).filter(|state| state.epoch == epoch) else {
+            return Ok(None);
+        };
+        let Some(entry) = self.entry(&partition, epoch) else { return Ok(None) };
+
+        let mut event = None;
         let retry = match step {
             Step::Exited(Some(exit)) if entry.fetch.is_current(&exit) => {
                 delivery.end.set_verified(&partition, epoch, false);
@@ -284,16 +347,21 @@ impl FetchManager {
             Step::Exited(_) | Step::LeaderChecked => return Ok(None),
             Step::RetryDue => Retry::Now,
             Step::Committed(offset) => {
-                offset.map(|offset| delivery.offsets.learn_committed(&partition, epoch, offset));
-                event = offset.map(|offset| Event::Committed(partition.clone(), offset));
+                if let Some(offset) = offset {
+                    delivery.offsets.learn_committed(&partition, epoch, offset);
+                    event = Some(Event::Committed(partition.clone(), offset));
+                }
                 Retry::AfterMetadata
             }
             Step::Resolved { fetch_epoch, start } => {
                 entry.is_unresolved = false;
-                match (delivery.flow.reset(&partition, epoch, fetch_epoch, start.position), start.committed) {
-                    (true, Some(offset)) => delivery.offsets.set_committed(&partition, epoch, offset),
-                    (false, Some(offset)) => _ = delivery.offsets.learn_committed(&partition, epoch, offset),
-                    (_, None) => {}
+                let is_applied = delivery.flow.reset(&partition, epoch, fetch_epoch, start.position);
+                if let Some(offset) = start.committed {
+                    if is_applied {
+                        delivery.offsets.set_committed(&partition, epoch, offset);
+                    } else {
+                        delivery.offsets.learn_committed(&partition, epoch, offset);
+                    }
                 }
                 Retry::Now
             }
@@ -310,9 +378,8 @@ impl FetchManager {
             Step::Truncated { fetch_epoch, truncation } => {
                 let history = entry.fetch.history.clone();
                 // Go back even with `auto_offset_reset=error`, so that the final commit covers no lost record.
-                if delivery.flow.truncate(&partition, epoch, fetch_epoch, truncation.offset)
-                    && let Some(rewound) = delivery.assignment.get(&partition)
-                {
+                let is_applied = delivery.flow.truncate(&partition, epoch, fetch_epoch, truncation.offset);
+                if is_applied && let Some(rewound) = delivery.assignment.get(&partition) {
                     history.lock().on_truncated(truncation.offset, &rewound);
                     if truncation.offset < state.fetched {
                         truncation.report(&self.cx, &partition, state.fetched)?;
@@ -329,11 +396,18 @@ impl FetchManager {
             Step::LookupFailed { sender, error: ResetError::Request(error), .. } => {
                 entry.is_resolving = false;
                 entry.fetch.report(&error.to_string());
-                event = sender.filter(|_| is_fencing(&error)).map(|sender| Event::Fenced(sender, error));
+                if let Some(sender) = sender
+                    && is_fencing(&error)
+                {
+                    event = Some(Event::Fenced(sender, error));
+                }
                 Retry::AfterBackoff
             }
         };
-        let event = event.or(matches!(retry, Retry::AfterHeartbeat).then_some(Event::OwnershipUnclear));
+
+        if event.is_none() && matches!(retry, Retry::AfterHeartbeat) {
+            event = Some(Event::OwnershipUnclear);
+        }
         self.retry(retry, partition, &state, metadata, resolver);
         Ok(event)
     }
@@ -346,10 +420,13 @@ impl FetchManager {
         metadata: &mut TopicMetadata,
         resolver: OffsetResolver,
     ) {
-        let (PartitionSnapshot { epoch, fetch_epoch, fetched, .. }, number) = (*state, partition.partition);
+        let PartitionSnapshot { epoch, fetch_epoch, fetched, .. } = *state;
+        let number = partition.partition;
         let cx = self.cx.clone();
         match retry {
-            Retry::Now => _ = self.due.insert(partition),
+            Retry::Now => {
+                self.due.insert(partition);
+            }
             Retry::Redirect(leader) => {
                 metadata.leaders.set(number, leader);
                 self.due.insert(partition);
@@ -360,10 +437,15 @@ impl FetchManager {
             Retry::AfterMetadata => self.await_metadata(partition, metadata),
             Retry::AfterCommittedOffset => {
                 let Some(offsets) = resolver.offsets else { return self.await_metadata(partition, metadata) };
-                self.spawner.spawn(sleep(metadata.backoff.next()).then(move |()| async move {
-                    let committed = timeout(COMMITTED_TIMEOUT, offsets.fetch(number)).await;
-                    Response(partition, epoch, Step::Committed(committed.ok().and_then(Result::ok).flatten()))
-                }));
+                let backoff = sleep(metadata.backoff.next());
+                self.spawner.spawn(async move {
+                    backoff.await;
+                    let committed = match timeout(COMMITTED_TIMEOUT, offsets.fetch(number)).await {
+                        Ok(Ok(committed)) => committed,
+                        Ok(Err(_)) | Err(_) => None,
+                    };
+                    Response(partition, epoch, Step::Committed(committed))
+                });
             }
             Retry::Rewind { fetch_epoch, truncation } => self.spawner.spawn(async move {
                 let is_sought = is_sought_by_application(&cx, &partition, fetch_epoch).await;
@@ -375,9 +457,11 @@ impl FetchManager {
                 if is_sought_by_application(&cx, &partition, fetch_epoch).await {
                     return Response(partition, epoch, Step::RetryDue);
                 }
-                let step =
-                    resolver.out_of_range(number, fetched).await.map(|offset| Step::Reset { fetch_epoch, offset });
-                Response(partition, epoch, step.unwrap_or_else(|error| lookup_failed(resolver, fetch_epoch, error)))
+                let step = match resolver.out_of_range(number, fetched).await {
+                    Ok(offset) => Step::Reset { fetch_epoch, offset },
+                    Err(error) => lookup_failed(resolver, fetch_epoch, error),
+                };
+                Response(partition, epoch, step)
             }),
         }
     }

@@ -46,14 +46,16 @@ impl Mode {
     /// Records that a fetcher starts. After a seek or in a pause it begins with fetch requests, because a stream would
     /// send a backlog that the application may never take.
     pub(super) fn on_start(&mut self, state: &PartitionSnapshot) {
-        let has_moved = std::mem::replace(&mut self.seek_epoch, state.seek_epoch) != state.seek_epoch;
-        if has_moved || state.is_parked && self.fallback.is_none() {
+        let has_moved = self.seek_epoch != state.seek_epoch;
+        self.seek_epoch = state.seek_epoch;
+        if has_moved || (state.is_parked && self.fallback.is_none()) {
             self.is_caught_up = false;
         }
     }
 
     pub(super) fn may_stream(&self, now: Instant) -> bool {
-        self.is_caught_up && !self.needs_one_fetch && self.no_stream_until.is_none_or(|until| until <= now)
+        let is_suspended = self.no_stream_until.is_some_and(|until| now < until);
+        self.is_caught_up && !self.needs_one_fetch && !is_suspended
     }
 
     /// When a fetcher that sends fetch requests should next try to hand over to a stream.
@@ -85,7 +87,8 @@ impl Mode {
     /// Records that a fetch request has failed. The cause is then not specific to streams, so streaming resumes after
     /// the next successful fetch.
     pub(super) fn on_fetch_failure(&mut self) {
-        if self.no_stream_until.take().is_some() {
+        if self.no_stream_until.is_some() {
+            self.no_stream_until = None;
             self.needs_one_fetch = self.is_caught_up;
             self.suspensions = 0;
         }

@@ -109,7 +109,6 @@ impl PartitionFetch {
         history: SharedHistory,
     ) -> Self {
         let mode = Mode::new(!cx.settings.is_catching_up());
-        let (leader, task, aborted, failures) = Default::default();
         Self {
             cx,
             partition,
@@ -117,12 +116,12 @@ impl PartitionFetch {
             idle,
             mode,
             history,
-            leader,
-            task,
-            aborted,
+            leader: None,
+            task: None,
+            aborted: Vec::new(),
             run: 0,
             started: Instant::now(),
-            failures,
+            failures: Arc::default(),
         }
     }
 
@@ -132,7 +131,7 @@ impl PartitionFetch {
 
     /// The broker of the open stream, if there is one.
     pub(super) fn stream_source(&self) -> Option<&Address> {
-        self.leader.as_ref().filter(|_| self.mode.is_stream && self.is_running())
+        if self.mode.is_stream && self.is_running() { self.leader.as_ref() } else { None }
     }
 
     /// Whether a stream is open and has sent at least two keep-alives since its last record. A stream that is still
@@ -149,10 +148,17 @@ impl PartitionFetch {
 
     /// Aborts the fetcher because the position has changed. Returns the delay before the next one may start.
     pub(super) fn interrupt(&mut self) -> Duration {
-        self.mode.is_caught_up &= !self.cx.settings.is_catching_up();
+        if self.cx.settings.is_catching_up() {
+            self.mode.is_caught_up = false;
+        }
+
         self.aborted.retain(|task| !task.is_finished());
-        self.run += u64::from(self.is_running());
-        self.aborted.extend(self.task.take().inspect(JoinHandle::abort));
+        if let Some(task) = self.task.take() {
+            self.run += 1;
+            task.abort();
+            self.aborted.push(task);
+        }
+
         if self.run == 0 { Duration::ZERO } else { RESTART_INTERVAL.saturating_sub(self.started.elapsed()) }
     }
 
@@ -174,6 +180,7 @@ impl PartitionFetch {
     ) -> oneshot::Receiver<Exit> {
         self.mode.on_start(state);
         self.sizer.clamp_to(self.cx.negotiator.protocol().limits());
+
         let mut fallback = self.mode.fallback.take().filter(|Fallback { checkout, fetch_epoch }| {
             *fetch_epoch == state.fetch_epoch && checkout.is_usable() && *checkout.connection.address() == leader
         });
@@ -189,9 +196,17 @@ impl PartitionFetch {
         let fetcher = Fetcher { is_verified, fallback, ..self.new_fetcher(state, &leader, logs, identity) };
 
         self.cx.health.status().leaders.insert(self.partition.clone(), leader.to_string());
-        (self.leader, self.started, self.run) = (Some(leader), Instant::now(), self.run + 1);
-        let ((sender, exit), run, group) = (oneshot::channel(), self.run, identity.group.clone());
-        let task = async move { _ = sender.send(run_fetcher(fetcher, source, group, run).await) };
+        self.leader = Some(leader);
+        self.started = Instant::now();
+        self.run += 1;
+
+        let (sender, exit) = oneshot::channel();
+        let run = self.run;
+        let group = identity.group.clone();
+        let task = async move {
+            let exit = run_fetcher(fetcher, source, group, run).await;
+            let _ = sender.send(exit);
+        };
         self.task = Some(self.cx.tasks.spawn_on(task.in_current_span(), &self.cx.environment.runtime));
         exit
     }
@@ -213,10 +228,12 @@ impl PartitionFetch {
         logs: LogClient,
         FetchIdentity { group, member, generation, fencing }: FetchIdentity<'_>,
     ) -> Fetcher {
-        let (cx, mode) = (&self.cx, &self.mode);
-        let (settings, protocol) = (&cx.settings, cx.negotiator.protocol());
+        let Self { cx, mode, .. } = self;
+        let settings = &cx.settings;
+        let protocol = cx.negotiator.protocol();
         let tokens = fencing.tokens([self.partition.partition]);
-        let read_group = ReadGroup::choose(state, mode, !tokens.is_empty(), protocol.reads_consult_coordinator());
+        let has_token = !tokens.is_empty();
+        let read_group = ReadGroup::choose(state, mode, has_token, protocol.reads_consult_coordinator());
         Fetcher {
             delivery: Arc::clone(&cx.delivery),
             health: Arc::clone(&cx.health),
@@ -261,20 +278,28 @@ impl PartitionFetch {
 
     pub(super) fn on_exit(&mut self, exit: Exit, backoff: &mut Backoff) -> Result<Retry> {
         let Exit { end, sizer, stream_delay, fetch_epoch, scratch_group, has_succeeded, .. } = exit;
-        (self.task, self.sizer) = (None, *sizer);
+        self.task = None;
+        self.sizer = *sizer;
         self.mode.stream_delay = stream_delay;
-        // A stream's frames could not grow again once the unanswered records have arrived.
-        self.mode.is_caught_up &= !self.sizer.has_unanswered();
+        if self.sizer.has_unanswered() {
+            // A stream's frames could not grow again once the unanswered records have arrived.
+            self.mode.is_caught_up = false;
+        }
+
         let is_failure =
             matches!(end, End::Lost(_) | End::Rejected(_) | End::TooLarge { .. } | End::Closed { .. } | End::Behind(_));
         let failures = if is_failure { self.failures.fetch_add(1, Relaxed) } else { 0 };
         if is_failure && failures == 0 {
             backoff.reset();
         }
-        if let Some(leader) = self.leader.as_ref().filter(|_| may_be_coordinator_failure(&end)) {
+        if let Some(leader) = &self.leader
+            && may_be_coordinator_failure(&end)
+        {
             self.cx.scratch_groups.discard(leader, &scratch_group);
         }
-        let (mode, partition) = (&mut self.mode, &self.partition);
+
+        let mode = &mut self.mode;
+        let partition = &self.partition;
         if has_succeeded {
             mode.on_success();
         }
@@ -284,6 +309,7 @@ impl PartitionFetch {
         } else if failures >= IMMEDIATE_RETRIES && !is_redirect {
             mode.suspend_streaming();
         }
+
         match end {
             End::TooLarge { records: 1, reason } => {
                 let message = format!(
@@ -294,7 +320,10 @@ impl PartitionFetch {
             // After an oversized response, the broker's read offset on the old connection is past the undelivered
             // records. The retry uses a new connection and requests fewer records.
             End::Stale | End::Restart | End::TooLarge { .. } => {}
-            End::CaughtUp(fallback) => (mode.is_caught_up, mode.fallback) = (true, Some(fallback)),
+            End::CaughtUp(fallback) => {
+                mode.is_caught_up = true;
+                mode.fallback = Some(fallback);
+            }
             End::Backlog => mode.on_backlog(),
             End::Truncated(truncation) => return Ok(Retry::Rewind { fetch_epoch, truncation }),
             End::Behind(end) => {
@@ -311,8 +340,12 @@ impl PartitionFetch {
                 mode.suspend_streaming();
             }
             End::Lost(reason) => {
-                mode.lost_streams += u32::from(mode.is_stream);
-                mode.is_caught_up &= !(mode.is_stream && self.cx.settings.is_catching_up());
+                if mode.is_stream {
+                    mode.lost_streams += 1;
+                    if self.cx.settings.is_catching_up() {
+                        mode.is_caught_up = false;
+                    }
+                }
                 self.report(&reason);
                 return Ok(if self.mode.is_stream { Retry::AfterCommittedOffset } else { Retry::AfterMetadata });
             }
@@ -323,9 +356,11 @@ impl PartitionFetch {
     }
 
     fn on_rejection(&mut self, error: BrokerError, failures: u32, backoff: &mut Backoff) -> Result<Retry> {
-        let (partition, meaning) = (&self.partition, error.meaning());
+        let partition = &self.partition;
+        let meaning = error.meaning();
         if error.is_invalid_request() {
-            let [size, wait] = ["fetch_batch_size", "fetch_wait_ms"].map(|name| self.cx.settings.spelled(name));
+            let size = self.cx.settings.spelled("fetch_batch_size");
+            let wait = self.cx.settings.spelled("fetch_wait_ms");
             let message = format!(
                 "the broker rejects the fetch request for {partition} ({error}): lower {size} or {wait} to its limit"
             );
@@ -335,9 +370,11 @@ impl PartitionFetch {
             let message = format!("{partition} can't be read: {error}");
             return Err(Error::from_broker(ErrorKind::Authorization, message, error));
         }
-        if error.is_unstable_offset() && !std::mem::replace(&mut self.mode.avoids_group, true) {
+        if error.is_unstable_offset() && !self.mode.avoids_group {
+            self.mode.avoids_group = true;
             return Ok(Retry::Now);
         }
+
         self.report(&error.to_string());
         Ok(match (meaning, &self.leader) {
             (Meaning::NotLeader(Some(hint)), Some(leader)) if failures < IMMEDIATE_RETRIES => {
@@ -397,12 +434,14 @@ async fn run_fetcher(mut fetcher: Fetcher, source: Source, group: Group, run: u6
         let Verifier { leader, member, .. } = &fetcher.verifier;
         fetcher.scratch_group = cx.scratch_groups.get(&cx.pool, leader, &group, member).await;
     }
+
     let needs_local_coordinator = consults_coordinator && cx.settings.is_catching_up();
     let end = match source {
         Source::Stream(permit) if needs_local_coordinator => stream_while_local(&mut fetcher, &permit).await,
         Source::Stream(permit) => streaming::run(&mut fetcher, &permit).await,
         Source::Kept(checkout) | Source::New(checkout) => polling::run(&mut fetcher, checkout).await,
     };
+
     let Fetcher { sizer, stream_delay, fetch_epoch, scratch_group, has_succeeded, .. } = { fetcher };
     Exit { run, end, sizer: Box::new(sizer), stream_delay, fetch_epoch, scratch_group, has_succeeded }
 }

@@ -45,13 +45,16 @@ impl PollDelay {
 
     pub(super) fn after(&mut self, Fetched { next, may_wait, has_waited }: Fetched) -> Pause {
         if next > self.cursor {
-            (self.cursor, self.delay) = (next, FIRST_DELAY);
+            self.cursor = next;
+            self.delay = FIRST_DELAY;
             return Pause::None;
         }
         if has_waited {
             return Pause::None;
         }
-        let longest = if may_wait { self.wait.min(SHORT_POLL_INTERVAL) } else { self.wait }.max(FIRST_DELAY);
+
+        let interval = if may_wait { self.wait.min(SHORT_POLL_INTERVAL) } else { self.wait };
+        let longest = interval.max(FIRST_DELAY);
         let delay = self.delay;
         self.delay = (delay * 2).min(longest);
         if delay == longest && !may_wait { Pause::Idle(delay) } else { Pause::Sleep(delay) }

@@ -30,12 +30,15 @@ async fn fetch_until_caught_up(
         return Err(no_connection(&checkout));
     }
     fetcher.on_connected().await?;
+
     let mut delay = PollDelay::new(fetcher.wait);
     loop {
-        let (control, before) = (fetcher.control_connection(), fetcher.position);
+        let control = fetcher.control_connection();
+        let before = fetcher.position;
         let reservation;
         (checkout, reservation) = reserve(fetcher, checkout, &control).await?;
         let fetched = fetch_and_push(fetcher, &mut checkout, &control, reservation).await?;
+
         let is_empty = fetched.next == 0;
         if fetcher.once && (is_empty || fetcher.position > before) {
             // This fetch stood in for a failed stream. Sleep, so that a stream that always fails is not reopened in a
@@ -48,12 +51,15 @@ async fn fetch_until_caught_up(
         if is_empty && fetcher.may_switch() {
             return Ok(checkout);
         }
+
         match delay.after(fetched) {
             Pause::None => {}
-            Pause::Sleep(time) => _ = checkout.until_evicted(sleep(time)).await,
+            Pause::Sleep(time) => {
+                checkout.until_evicted(sleep(time)).await;
+            }
             Pause::Idle(interval) => {
-                let idle =
-                    fetcher.idle.wait(&checkout.connection, fetcher.partition.partition, fetcher.position, interval);
+                let number = fetcher.partition.partition;
+                let idle = fetcher.idle.wait(&checkout.connection, number, fetcher.position, interval);
                 checkout.until_evicted(idle).await;
             }
         }
@@ -77,6 +83,7 @@ async fn reserve(
     };
     let reservation = reserved?;
     fetcher.on_reserved(waiting_since);
+
     // A closed connection is a failure only if this fetcher has had no response yet. Later, the broker may just have
     // closed an idle connection while the buffer was full.
     if checkout.connection.is_dead() && !fetcher.has_succeeded {
@@ -94,8 +101,9 @@ async fn fetch_and_push(
 ) -> Result<Fetched, End> {
     // Do not long-poll while another partition waits for buffer memory, because the reservation is held during the wait.
     let may_wait = checkout.is_exclusive() && !fetcher.may_switch() && !fetcher.delivery.intake.is_contended();
-    let permit = may_wait.then(|| checkout.long_poll_permit(fetcher.max_long_polls)).flatten();
+    let permit = if may_wait { checkout.long_poll_permit(fetcher.max_long_polls) } else { None };
     let wait = if permit.is_some() { fetcher.wait } else { Duration::ZERO };
+
     let sent = Instant::now();
     let batch = fetch(fetcher, checkout, control, wait, &reservation).await?;
     fetcher.verify().await?;
@@ -104,9 +112,11 @@ async fn fetch_and_push(
     if batch.is_empty() {
         fetcher.on_caught_up(sent);
     }
+
     let next = batch.bounds().map_or(0, |(_, last)| last.saturating_add(1));
     fetcher.push(batch, reservation).map_err(|_| End::Stale)?;
-    Ok(Fetched { next, may_wait, has_waited: !wait.is_zero() && sent.elapsed() >= wait / 2 })
+    let has_waited = !wait.is_zero() && sent.elapsed() >= wait / 2;
+    Ok(Fetched { next, may_wait, has_waited })
 }
 
 fn no_connection(checkout: &ConnectionCheckout) -> End {

@@ -34,6 +34,7 @@ pub(super) async fn fetch(
         batch: Some(records),
         wait_ms: (!wait.is_zero()).then_some(wait.as_millis() as u64),
     };
+
     let sent = Instant::now();
     let batch = match hedged_fetch(fetcher, checkout, control, request, wait, reservation).await {
         Ok(reply) => reply.0,
@@ -52,6 +53,7 @@ pub(super) async fn fetch(
             return Err(End::Lost(reason));
         }
     };
+
     if let Some(problem) = wrong_partition(&fetcher.partition, &batch) {
         checkout.connection.poison();
         return Err(End::Lost(format!("{}: {problem}", checkout.connection.address())));
@@ -67,6 +69,12 @@ pub(super) async fn lost_while_paused(connection: &Connection, control: &Connect
     }
 }
 
+/// Which copy of a hedged fetch was answered first.
+enum Winner {
+    Original,
+    Hedge,
+}
+
 /// Sends a fetch, and another for its first record on a second connection if the first stays silent. `checkout`, the
 /// fetcher's share of a connection, moves to the connection that responds first.
 async fn hedged_fetch(
@@ -77,11 +85,14 @@ async fn hedged_fetch(
     wait: Duration,
     reservation: &Reservation,
 ) -> Result<<Consume as Request>::Reply, RequestError> {
-    let (sent, time) = (Instant::now(), fetcher.request_timeout + wait);
+    let sent = Instant::now();
+    let time = fetcher.request_timeout + wait;
     // When the response began to be read. Measuring from then excludes the wait for memory and for earlier responses.
     let admitted = Arc::new(Mutex::new(sent));
-    let (connection, request) = (checkout.connection.clone(), Fenced(request, fetcher.tokens.clone()));
+    let connection = checkout.connection.clone();
+    let request = Fenced(request, fetcher.tokens.clone());
     let health = Arc::clone(&fetcher.health);
+
     let mut first = pin!(fetch_on(&connection, &request, time, reservation, &admitted, &health));
     let hedge = tokio::select! {
         biased;
@@ -100,20 +111,26 @@ async fn hedged_fetch(
         // may be a long poll.
         hedge = checkout.hedge(&fetcher.partition, sent, fetcher.hedge_delay + fetcher.wait) => hedge,
     };
+
     let other = hedge.connection.clone();
     // The broker may be silent because it is building a huge response, so do not ask for that again.
     let again = Consume { group: Some(fetcher.scratch_group.clone()), batch: Some(1), ..request.0.clone() };
     let again = Fenced(again, Vec::new());
-    let first = first.map_ok(|reply| (reply, false));
-    let second = pin!(fetch_on(&other, &again, time, reservation, &admitted, &health).map_ok(|reply| (reply, true)));
-    let (reply, moved) = first_response(first, second).await?;
-    if moved {
-        (*checkout, fetcher.group, fetcher.tokens) = (hedge, None, Vec::new());
-        fetcher.is_verified = false;
-        fetcher.sizer.on_silence(reservation.records());
-    } else {
+    let first = first.map_ok(|reply| (reply, Winner::Original));
+    let second = pin!(fetch_on(&other, &again, time, reservation, &admitted, &health));
+    let second = second.map_ok(|reply| (reply, Winner::Hedge));
+    let (reply, winner) = first_response(first, second).await?;
+
+    match winner {
         // The first connection was only slow, so wait longer before duplicating the next fetch.
-        fetcher.hedge_delay *= 2;
+        Winner::Original => fetcher.hedge_delay *= 2,
+        Winner::Hedge => {
+            *checkout = hedge;
+            fetcher.group = None;
+            fetcher.tokens = Vec::new();
+            fetcher.is_verified = false;
+            fetcher.sizer.on_silence(reservation.records());
+        }
     }
     Ok(reply)
 }
@@ -127,20 +144,29 @@ async fn fetch_on(
     admitted: &Arc<Mutex<Instant>>,
     health: &Arc<Health>,
 ) -> Result<<Consume as Request>::Reply, RequestError> {
-    let (arrival, admitted) = (Arc::new(reservation.arrival()), Arc::clone(admitted));
+    let arrival = Arc::new(reservation.arrival());
+    let admitted = Arc::clone(admitted);
     let download = Arc::new(Download::new(Arc::clone(health)));
-    let (arriving, downloading) = (Arc::clone(&arrival), Arc::clone(&download));
+    let arriving = Arc::clone(&arrival);
+    let downloading = Arc::clone(&download);
     let admit = move |head: Head| -> BoxFuture<'static, ()> {
         downloading.on_head(head);
-        let (arrival, admitted) = (Arc::clone(&arriving), Arc::clone(&admitted));
+        let arrival = Arc::clone(&arriving);
+        let admitted = Arc::clone(&admitted);
         Box::pin(async move {
             arrival.admit(head.memory() as u64).await;
             *admitted.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
         })
     };
+
     let conditions = Conditions { admit: Some(Box::new(admit)), ..Conditions::default() };
     let result = connection.call_within(request, time, conditions).await;
-    if matches!(&result, Ok(reply) if reply.0.is_empty()) || matches!(result, Err(RequestError::Broker(_))) {
+
+    let has_no_records = match &result {
+        Ok(reply) => reply.0.is_empty(),
+        Err(error) => matches!(error, RequestError::Broker(_)),
+    };
+    if has_no_records {
         download.on_no_records();
     }
     if result.is_err() {

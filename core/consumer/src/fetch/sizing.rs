@@ -42,8 +42,11 @@ pub(crate) struct TopicSizes {
 
 impl TopicSizes {
     fn on_response(&self, record_bytes: u64) {
-        self.record_bytes.store(record_bytes.max(decayed(self.record_bytes.load(Relaxed))), Relaxed);
-        self.refused_bytes.store(decayed(self.refused_bytes.load(Relaxed)), Relaxed);
+        let earlier = decayed(self.record_bytes.load(Relaxed));
+        self.record_bytes.store(record_bytes.max(earlier), Relaxed);
+
+        let refused = decayed(self.refused_bytes.load(Relaxed));
+        self.refused_bytes.store(refused, Relaxed);
     }
 }
 
@@ -115,7 +118,8 @@ impl FetchSizer {
     /// them has learned the record size.
     pub(crate) fn among(mut self, partitions: usize) -> Self {
         if self.record_bytes.is_none() {
-            self.next = self.next.min((FIRST_RECORDS_IN_TOTAL / partitions.max(1)).max(1) as u32);
+            let share = (FIRST_RECORDS_IN_TOTAL / partitions.max(1)).max(1);
+            self.next = self.next.min(share as u32);
         }
         self
     }
@@ -161,6 +165,7 @@ impl FetchSizer {
         if batch.is_empty() {
             return;
         }
+
         let last = Sample { bytes: batch.encoded_length(0..batch.len()) as u64, records: batch.len() as u64 };
         self.recent = Sample {
             bytes: self.recent.bytes / 2 + last.bytes,
@@ -171,6 +176,7 @@ impl FetchSizer {
         let record_bytes = last.mean().max(self.recent.mean());
         self.record_bytes = Some(record_bytes);
         self.topic.on_response(record_bytes);
+
         self.refused_bytes = decayed(self.refused_bytes);
         self.target = (self.target + self.target / 8 + 1).min(self.max_target);
         self.resize(self.next.saturating_mul(GROWTH));
@@ -179,7 +185,8 @@ impl FetchSizer {
     /// Records how long a response took to transfer.
     pub(super) fn on_transfer(&mut self, bytes: u64, time: Duration) {
         if time > SLOW_TRANSFER {
-            self.target = self.target.min((bytes as f64 / time.as_secs_f64()) as u64).max(self.min_target());
+            let bytes_per_second = (bytes as f64 / time.as_secs_f64()) as u64;
+            self.target = self.target.min(bytes_per_second).max(self.min_target());
             self.resize(self.next);
         }
     }
@@ -220,7 +227,8 @@ impl FetchSizer {
     pub(super) fn outgrew(&self, records: u32, is_guess: bool, frame_bytes: u64) -> bool {
         let fit = self.frame_records(frame_bytes);
         // The least size of a frame is no sign that more records fit.
-        fit / 8 > records || is_guess && fit > records.max(MIN_FRAME_RECORDS)
+        let was_guessed_too_low = is_guess && fit > records.max(MIN_FRAME_RECORDS);
+        fit / 8 > records || was_guessed_too_low
     }
 
     /// Whether a stream's first frame is so far above the target size that the stream should be reopened for fewer records

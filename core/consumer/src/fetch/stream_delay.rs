@@ -34,9 +34,13 @@ impl StreamDelay {
         if waited < LONG_WAIT {
             return None;
         }
-        if self.behind_at.replace(now).is_some_and(|last| last + self.delay + MAX_DELAY + waited <= now) {
+
+        let has_kept_up = self.behind_at.is_some_and(|last| last + self.delay + MAX_DELAY + waited <= now);
+        if has_kept_up {
             self.delay = Duration::ZERO;
         }
+        self.behind_at = Some(now);
+
         let is_new = std::mem::take(&mut self.has_new_backlog);
         if is_new {
             self.delay = (4 * self.delay).clamp(MIN_DELAY, MAX_DELAY);

@@ -39,7 +39,8 @@ pub(super) async fn run(fetcher: &mut Fetcher, permit: &StreamPermit) -> End {
 }
 
 async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, RequestError> {
-    let records = fetcher.sizer.frame_records(fetcher.delivery.intake.frame_bytes(&fetcher.partition));
+    let frame_bytes = fetcher.delivery.intake.frame_bytes(&fetcher.partition);
+    let records = fetcher.sizer.frame_records(frame_bytes);
     let is_guess = !fetcher.sizer.knows_record_size();
     let request = Request {
         topic: fetcher.partition.topic.clone(),
@@ -51,12 +52,17 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
         batch: Some(records),
         offset: Some(fetcher.position),
     };
+
     // A broker at its connection limit leaves new connections unanswered. So if the connection for fetch requests was
     // kept (`fallback`), wait only briefly for the stream before going back to it.
     let time = if fetcher.fallback.is_some() { fetcher.hedge_delay } else { Duration::MAX };
     let request = Fenced(request, fetcher.tokens.clone());
     let control = fetcher.control_connection();
-    let open = async { Ok::<_, RequestError>((permit.open(&request).await?, fetcher.on_connected().await)) };
+    let open = async {
+        let stream = permit.open(&request).await?;
+        let verified = fetcher.on_connected().await;
+        Ok::<_, RequestError>((stream, verified))
+    };
     let mut stream = match timeout(time, open).await {
         Ok(opened) => match opened? {
             (stream, Ok(())) => stream,
@@ -64,6 +70,7 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
         },
         Err(_) => return Ok(fetcher.no_stream(format!("no connection for a stream within {time:?}"))),
     };
+
     let min_pause = if fetcher.verifier.cx.settings.is_catching_up() { Duration::ZERO } else { MIN_PACED_PAUSE };
     let mut full = 0;
     Ok(loop {
@@ -79,7 +86,9 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
         } else {
             permit.idle.store(0, Ordering::Relaxed);
         }
-        let (download, bytes) = (Download::new(fetcher.health.clone()), head.memory() as u64);
+
+        let download = Download::new(fetcher.health.clone());
+        let bytes = head.memory() as u64;
         download.on_head(head);
         if fetcher.sizer.rejects_first_frame(records, bytes) {
             break End::Restart;
@@ -93,6 +102,7 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
             // With records this large, verifying a new connection costs as much as a frame. Wait as a fetch would.
             demand = Demand::Fetch { records: 1, record_bytes: bytes };
         }
+
         // The payload stays in the socket until memory is available, which applies backpressure.
         let reservation = match fetcher.reserve(demand, control.lost()).await {
             Ok(reservation) => reservation,
@@ -105,11 +115,13 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
             () = arrival.admit(bytes) => {}
             () = control.lost() => break End::Restart,
         }
+
         let frame = stream.next().await;
         if matches!(frame, Ok(StreamFrame::Close(_)) | Err(RequestError::Broker(_))) {
             download.on_no_records();
         }
         drop(download);
+
         match frame? {
             StreamFrame::KeepAlive => {
                 fetcher.on_response();
@@ -131,14 +143,17 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
                 if fetcher.push(batch, reservation).is_err() {
                     break End::Stale;
                 }
+
                 // Another frame follows a full one. In a flood, leaving before the broker sends it saves its download.
                 let is_flood = || fetcher.delivery.intake.is_flood(&fetcher.partition, bytes);
-                if full == BACKLOG_FRAMES || full > 0 && records > MIN_FRAME_RECORDS && is_flood() {
+                let may_leave_early = full > 0 && records > MIN_FRAME_RECORDS;
+                if full == BACKLOG_FRAMES || (may_leave_early && is_flood()) {
                     break End::Backlog;
                 }
-                if fetcher.sizer.outgrew(records, is_guess, fetcher.delivery.intake.frame_bytes(&fetcher.partition))
-                    || head.memory() > OVERSIZED_FRAME && fetcher.sizer.records() < records
-                {
+
+                let frame_bytes = fetcher.delivery.intake.frame_bytes(&fetcher.partition);
+                let is_oversized = head.memory() > OVERSIZED_FRAME && fetcher.sizer.records() < records;
+                if fetcher.sizer.outgrew(records, is_guess, frame_bytes) || is_oversized {
                     break End::Restart;
                 }
             }

@@ -31,9 +31,9 @@ impl Unanswered {
 
     /// An empty response ends the limit, because the log has no more of the requested records.
     pub(super) fn on_response(&mut self, records: u32) {
-        self.0.retain_mut(|request| {
+        for request in &mut self.0 {
             request.remaining = request.remaining.saturating_sub(records);
-            records > 0 && request.remaining > 0
-        });
+        }
+        self.0.retain(|request| records > 0 && request.remaining > 0);
     }
 }

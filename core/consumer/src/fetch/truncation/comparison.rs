@@ -34,11 +34,15 @@ impl Comparison {
         let compared = self.known.len() - self.remaining.end;
         // The proof may be a repeated value after all, so the record before it is compared too.
         let is_confirmed = self.proven_end().is_some_and(|end| self.remaining.end < self.index_of(end - 1));
-        if is_confirmed || is_routine && compared >= ROUTINE_FINGERPRINTS {
+        let has_passed_routine = is_routine && compared >= ROUTINE_FINGERPRINTS;
+        if is_confirmed || has_passed_routine {
             return None;
         }
+
         let last = self.known.get(self.remaining.clone())?.last()?;
-        let (mut start, end, mut bytes) = (last.offset, last.offset + 1, last.bytes as usize);
+        let end = last.offset + 1;
+        let mut start = last.offset;
+        let mut bytes = last.bytes as usize;
         let routine = self.routine_fingerprints();
         while start > end.saturating_sub(DENSE as u64) {
             // A record without a fingerprint is assumed to be as large as the next one that has one.
@@ -117,13 +121,11 @@ impl Comparison {
 
     /// The offset after the last record that looks unchanged, whether or not it is proof.
     pub(super) fn matching_end(&self) -> Option<u64> {
-        let is_found =
-            |known: &&Fingerprint| self.found.iter().any(|it| (it.offset, it.hash) == (known.offset, known.hash));
-        self.known
-            .iter()
-            .filter(|known| self.precedes_changes(known.offset))
-            .rfind(is_found)
-            .map(|known| known.offset + 1)
+        let is_found = |known: &&Fingerprint| {
+            self.found.iter().any(|found| found.offset == known.offset && found.hash == known.hash)
+        };
+        let mut candidates = self.known.iter().filter(|known| self.precedes_changes(known.offset));
+        candidates.rfind(is_found).map(|known| known.offset + 1)
     }
 
     fn precedes_changes(&self, offset: u64) -> bool {

@@ -53,6 +53,7 @@ impl Fingerprints {
         if first == batch.len() {
             return;
         }
+
         self.forget_from(from);
         let mut index = first;
         while index < batch.len() {
@@ -72,7 +73,10 @@ impl Fingerprints {
 
     /// Adds those of these records that precede all known ones, while only a few are known.
     pub(super) fn add_earlier(&mut self, records: &[Fingerprint]) {
-        let Some(oldest) = self.0.first().copied().filter(|_| self.0.len() < DENSE) else { return };
+        if self.0.len() >= DENSE {
+            return;
+        }
+        let Some(oldest) = self.0.first().copied() else { return };
         self.0.extend(records.iter().filter(|record| record.offset < oldest.offset));
         self.0.sort_unstable_by_key(|known| known.offset);
     }
@@ -83,10 +87,12 @@ impl Fingerprints {
 
     /// Removes each old fingerprint whose neighbours are closer to each other than half their distance from the end.
     fn thin_out(&mut self) {
-        let (sparse, end) = (self.0.len() - DENSE, self.0[self.0.len() - 1].offset);
+        let sparse = self.0.len() - DENSE;
+        let end = self.0[self.0.len() - 1].offset;
         let mut kept = 1;
         for index in 1..sparse {
-            let (previous, next) = (self.0[kept - 1].offset, self.0[index + 1].offset);
+            let previous = self.0[kept - 1].offset;
+            let next = self.0[index + 1].offset;
             if next - previous > (end - next) / 2 {
                 self.0[kept] = self.0[index];
                 kept += 1;

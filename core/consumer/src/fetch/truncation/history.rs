@@ -30,8 +30,14 @@ pub(in crate::fetch) struct LogHistory {
     /// A report of a short log whose broker has not been confirmed as the leader yet.
     claim: Option<Claim>,
     shortfall: Option<Shortfall>,
-    /// The offsets of lost records that the group may have committed, and the assignment that last went back for them.
-    lost_commit: Option<(Range<u64>, AssignmentEpoch)>,
+    lost_commit: Option<LostCommit>,
+}
+
+/// Lost records that the group may have committed.
+struct LostCommit {
+    offsets: Range<u64>,
+    /// The assignment that last went back for them.
+    epoch: AssignmentEpoch,
 }
 
 /// A broker's report that the log ends before the position.
@@ -62,7 +68,10 @@ impl LogHistory {
     pub(super) fn begin_check(&mut self, position: u64) -> Vec<Fingerprint> {
         if !self.fingerprints.reach(position) {
             self.fingerprints.forget_from(0);
-            self.shortfall.take_if(|shortfall| !(shortfall.lowest_end + 1..=shortfall.position).contains(&position));
+            let is_affected = |shortfall: &Shortfall| shortfall.lowest_end < position && position <= shortfall.position;
+            if !self.shortfall.as_ref().is_some_and(is_affected) {
+                self.shortfall = None;
+            }
         }
         self.fingerprints.all().to_vec()
     }
@@ -78,8 +87,10 @@ impl LogHistory {
         if let Some(shortfall) = &mut self.shortfall {
             shortfall.position = shortfall.position.max(claim.position);
         }
-        let mut earlier = self.lowest_end().into_iter().chain(self.claim.as_ref().map(|claim| claim.end));
-        let is_new = earlier.all(|end| claim.end < end);
+
+        let is_below_shortfall = self.lowest_end().is_none_or(|end| claim.end < end);
+        let is_below_open_claim = self.claim.as_ref().is_none_or(|open| claim.end < open.end);
+        let is_new = is_below_shortfall && is_below_open_claim;
         if is_new {
             self.claim = Some(claim);
         }
@@ -92,10 +103,16 @@ impl LogHistory {
 
     /// Accepts a claim if it came from the confirmed `leader`, and otherwise discards it.
     pub(in crate::fetch) fn settle(&mut self, claim: &Claim, leader: &Address) {
-        if self.claim.take_if(|open| open == claim).is_none() || claim.broker != *leader {
+        if self.claim.as_ref() != Some(claim) {
             return;
         }
-        let (position, end, now) = (claim.position, claim.end, Instant::now());
+        self.claim = None;
+        if claim.broker != *leader {
+            return;
+        }
+
+        let Claim { position, end, .. } = *claim;
+        let now = Instant::now();
         let first = Shortfall { position, lowest_end: end, proven: None, proven_at: now, end, end_at: now };
         self.shortfall.get_or_insert(first).lowest_end = end;
     }
@@ -106,10 +123,12 @@ impl LogHistory {
         // Waiting for an empty log delays no record, so that time does not count unless the consumer has to end.
         let is_free = end == 0 && !is_job;
         if shortfall.proven != proven || is_free {
-            (shortfall.proven, shortfall.proven_at) = (proven, Instant::now());
+            shortfall.proven = proven;
+            shortfall.proven_at = Instant::now();
         }
         if shortfall.end != end || is_free {
-            (shortfall.end, shortfall.end_at) = (end, Instant::now());
+            shortfall.end = end;
+            shortfall.end_at = Instant::now();
         }
         shortfall.end_at.elapsed() < IDLE_TIME && shortfall.proven_at.elapsed() < GROWING_TIME
     }
@@ -122,17 +141,30 @@ impl LogHistory {
     pub(in crate::fetch) fn on_truncated(&mut self, offset: u64, state: &PartitionSnapshot) {
         self.shortfall = None;
         self.fingerprints.forget_from(offset);
-        let earlier = self.lost_commit.take().filter(|(lost, _)| state.committed <= Some(lost.end));
-        let start = earlier.map_or(offset, |(lost, _)| lost.start.min(offset));
-        self.lost_commit = (start < state.lost_commit).then_some((start..state.lost_commit, state.epoch));
+
+        let start = match &self.lost_commit {
+            Some(earlier) if state.committed <= Some(earlier.offsets.end) => earlier.offsets.start.min(offset),
+            _ => offset,
+        };
+        let offsets = start..state.lost_commit;
+        self.lost_commit = (!offsets.is_empty()).then_some(LostCommit { offsets, epoch: state.epoch });
     }
 
     /// Returns where a new assignment must go back to if it starts at an offset that was committed for lost records.
     /// Brokers cannot lower that offset, so it would skip the records that have replaced them.
     pub(in crate::fetch) fn start_of_new_assignment(&mut self, state: &PartitionSnapshot) -> Option<u64> {
-        let (lost, _) = self.lost_commit.take_if(|(_, epoch)| *epoch != state.epoch)?;
-        let is_affected = state.seek_epoch == 0 && lost.start < state.fetched && state.fetched <= lost.end;
-        self.lost_commit = is_affected.then(|| (lost.clone(), state.epoch));
-        is_affected.then_some(lost.start)
+        let lost = self.lost_commit.as_mut()?;
+        if lost.epoch == state.epoch {
+            return None;
+        }
+
+        let is_affected =
+            state.seek_epoch == 0 && lost.offsets.start < state.fetched && state.fetched <= lost.offsets.end;
+        if !is_affected {
+            self.lost_commit = None;
+            return None;
+        }
+        lost.epoch = state.epoch;
+        Some(lost.offsets.start)
     }
 }

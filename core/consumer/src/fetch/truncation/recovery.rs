@@ -32,7 +32,8 @@ pub(super) enum Evidence {
 impl Truncation {
     /// Counts and logs the truncation. With `auto_offset_reset=error`, it fails if records are certainly lost.
     pub(in crate::fetch) fn report(self, cx: &Context, partition: &TopicPartition, position: u64) -> Result<()> {
-        let (Self { offset, evidence, earliest, .. }, problem) = (self, self.describe(partition, position));
+        let Self { offset, evidence, earliest, .. } = self;
+        let problem = self.describe(partition, position);
         cx.health.status().log_truncations += 1;
         if cx.settings.reset() == Reset::Error && evidence != Evidence::CaughtUp {
             let policy = cx.settings.spelled("auto_offset_reset");
@@ -42,12 +43,15 @@ impl Truncation {
             );
             return Err(Error::new(ErrorKind::OffsetGap, message));
         }
+
         if evidence == Evidence::Unlocated && offset > earliest {
             cx.delivery.end.report(Event::Skipped(Reason::UnlocatedLoss(partition.clone())));
         }
+
         let mut message = format!("{problem}. Reading continues at offset {offset}");
         if evidence != Evidence::Located && offset > earliest {
-            let (command, number) = (replay_command(&cx.settings, &partition.topic), partition.partition);
+            let command = replay_command(&cx.settings, &partition.topic);
+            let number = partition.partition;
             let remedy = match cx.settings.group_id() {
                 Some(_) => format!("move to a new group with `{command} --from {number}:{earliest}`"),
                 None => format!("seek to offset {earliest}"),

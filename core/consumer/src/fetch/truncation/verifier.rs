@@ -61,9 +61,11 @@ impl Verifier {
             let comparison = self.compare(known, position, group).await?;
             self.judge(position, comparison, group).await?
         };
+
         if matches!(verdict, Verdict::Intact) {
             if self.cx.delivery.end.is_doubtful(&self.partition) && self.state.is_within_committed() {
-                self.cx.delivery.end.replace_stale(&self.partition, position, self.log_end(group).await?);
+                let log_end = self.log_end(group).await?;
+                self.cx.delivery.end.replace_stale(&self.partition, position, log_end);
             }
             self.history.lock().on_intact();
             self.limit_commits(None);
@@ -93,7 +95,8 @@ impl Verifier {
     }
 
     async fn compare(&self, known: Vec<Fingerprint>, position: u64, group: &Group) -> Result<Comparison, RequestError> {
-        let (mut comparison, mut max_records) = (Comparison::new(known), u64::MAX);
+        let mut comparison = Comparison::new(known);
+        let mut max_records = u64::MAX;
         while let Some(mut page) = comparison.next_page(self.lowest_end().is_some()) {
             while !page.is_empty() {
                 let count = max_records.min(page.end - page.start) as u32;
@@ -123,39 +126,52 @@ impl Verifier {
     }
 
     async fn judge(&self, position: u64, mut comparison: Comparison, group: &Group) -> Result<Verdict, RequestError> {
-        if let Some(end) = comparison.end().filter(|_| comparison.proven_end().is_none()) {
+        if let Some(end) = comparison.end()
+            && comparison.proven_end().is_none()
+        {
             // An empty response does not say where the log ends.
             let end = end.min(self.log_end(group).await?);
             comparison.on_end(end);
             self.on_short(position, end).await?;
         }
-        let (mut proven, lowest_end) = (comparison.proven_end(), self.lowest_end());
+
+        let mut proven = comparison.proven_end();
+        let lowest_end = self.lowest_end();
         // A log that was too short has only been behind if a record that was missing is back.
-        if !comparison.has_diverged() && (lowest_end.is_none() || proven > lowest_end) {
+        let is_complete = lowest_end.is_none() || proven > lowest_end;
+        if !comparison.has_diverged() && is_complete {
             // A new owner starts with one fingerprint, which can neither locate a loss nor show that its value repeats.
             self.history.lock().fingerprints.add_earlier(comparison.found());
             return Ok(Verdict::Intact);
         }
-        let first_lost = comparison.first_change().into_iter().chain(lowest_end).min().unwrap_or(0);
+
+        let first_lost = [comparison.first_change(), lowest_end].into_iter().flatten().min().unwrap_or(0);
         if position <= first_lost && (self.is_sought(position) || position == 0) {
             proven = proven.max(Some(position));
         }
         self.limit_commits(Some(proven.unwrap_or(0).min(first_lost)));
-        if let Some(end) = comparison.end()
-            && comparison.first_change().is_none()
-            && proven < Some(position)
-            && self.history.lock().may_catch_up(proven, end, self.cx.settings.stop_at_end())
-        {
-            return Ok(Verdict::Behind(end));
+
+        let is_only_short = comparison.first_change().is_none() && proven < Some(position);
+        if is_only_short && let Some(end) = comparison.end() {
+            let may_catch_up = self.history.lock().may_catch_up(proven, end, self.cx.settings.stop_at_end());
+            if may_catch_up {
+                return Ok(Verdict::Behind(end));
+            }
         }
+
         // A former leader's copy can also have records that were never replicated.
-        self.expect_leader(&self.logs.confirmed_leader(self.partition.partition).await?)?;
+        let leader = self.logs.confirmed_leader(self.partition.partition).await?;
+        self.expect_leader(&leader)?;
+
         let Bounds { earliest, log_end, .. } = self.bounds().await?;
         let (offset, evidence) = match proven {
-            Some(proven) => match comparison.matching_end().unwrap_or(0).min(first_lost).checked_sub(MAX_REPEATS) {
-                Some(bound) if bound > proven => (bound, Evidence::Unlocated),
-                _ => (proven, Evidence::Located),
-            },
+            Some(proven) => {
+                let matching_end = comparison.matching_end().unwrap_or(0).min(first_lost);
+                match matching_end.checked_sub(MAX_REPEATS) {
+                    Some(bound) if bound > proven => (bound, Evidence::Unlocated),
+                    _ => (proven, Evidence::Located),
+                }
+            }
             None if comparison.has_diverged() => {
                 (self.guess_divergence(position, first_lost).max(earliest), Evidence::Unlocated)
             }
@@ -229,15 +245,20 @@ impl Verifier {
         let partitions = std::slice::from_ref(&self.partition);
         let connection = self.cx.pool.probe(&self.leader, ProbeKind::Position, partitions).await?;
         let result = connection.call(&request, Duration::ZERO).await;
-        if let Some(problem) = result.as_ref().ok().and_then(|reply| wrong_partition(&self.partition, &reply.0)) {
+        if let Ok(reply) = &result
+            && let Some(problem) = wrong_partition(&self.partition, &reply.0)
+        {
             connection.poison();
             return Err(RequestError::Corrupt(format!("{}: {problem}", self.leader)));
         }
+
         match result {
             Ok(reply) if reply.0.is_empty() => Ok(Found::End(offset)),
             Ok(reply) => {
-                self.cx.health.status().fetched_bytes += reply.0.frame().len() as u64;
-                Ok(Found::Records((0..reply.0.len()).map(|index| Fingerprint::of(&reply.0, index)).collect()))
+                let batch = &reply.0;
+                self.cx.health.status().fetched_bytes += batch.frame().len() as u64;
+                let records = (0..batch.len()).map(|index| Fingerprint::of(batch, index));
+                Ok(Found::Records(records.collect()))
             }
             Err(RequestError::Broker(error)) => match error.meaning() {
                 Meaning::OutOfRange { earliest, .. } if offset < earliest => Ok(Found::Earliest(earliest)),
@@ -260,7 +281,8 @@ impl Verifier {
 
     async fn bounds(&self) -> Result<Bounds, RequestError> {
         let TopicPartition { topic, partition } = self.partition.clone();
-        let reply = self.cx.pool.call(&self.leader, &ListOffsets { topic, partition: Some(partition) }, None).await?;
+        let request = ListOffsets { topic, partition: Some(partition) };
+        let reply = self.cx.pool.call(&self.leader, &request, None).await?;
         let bounds = reply.partitions.into_iter().find(|bounds| bounds.partition == partition);
         bounds.ok_or_else(|| RequestError::Unsent(format!("{} reports no offsets for {}", self.leader, self.partition)))
     }

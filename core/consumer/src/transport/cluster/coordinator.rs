@@ -38,8 +38,16 @@ pub(crate) struct Coordinator {
 impl Coordinator {
     pub(crate) fn new(group: Group, pool: Arc<ConnectionPool>, health: Arc<Health>) -> Self {
         let hedge_delay = Mutex::new(pool.hedge_delay());
-        let (address, discovery, has_commit_failed, is_redirected_to_self) = Default::default();
-        Self { group, pool, health, hedge_delay, address, discovery, has_commit_failed, is_redirected_to_self }
+        Self {
+            group,
+            pool,
+            health,
+            hedge_delay,
+            address: Mutex::default(),
+            discovery: tokio::sync::Mutex::default(),
+            has_commit_failed: AtomicBool::new(false),
+            is_redirected_to_self: AtomicBool::new(false),
+        }
     }
 
     fn known(&self) -> Option<Address> {
@@ -64,7 +72,9 @@ impl Coordinator {
 
     /// Sends a membership request without waiting, if the coordinator is already known.
     pub(crate) fn send<R: AnyRequest>(&self, request: &R) {
-        self.known().inspect(|address| self.pool.control(address, Purpose::Membership).send(request));
+        if let Some(address) = self.known() {
+            self.pool.control(&address, Purpose::Membership).send(request);
+        }
     }
 
     pub(crate) fn group(&self) -> &Group {
@@ -91,19 +101,18 @@ impl Coordinator {
 
     /// Sends a request whose error responses are expected, so they do not count as failures of the coordinator.
     async fn probe<R: AnyRequest>(&self, request: &R) -> Result<R::Reply, RequestError> {
-        let result = self
-            .call_unreported(Purpose::General, &ErasedRequest::new(request), None)
-            .await
-            .map(ErasedReply::typed::<R>);
+        let result = self.call_unreported(Purpose::General, &ErasedRequest::new(request), None).await;
         if let Err(RequestError::Unsent(reason) | RequestError::Lost(reason)) = &result {
             self.health.unreachable(Operation::Coordinator(self.group.clone()), reason);
         }
-        result
+        result.map(ErasedReply::typed::<R>)
     }
 
     /// Why requests to the coordinator currently fail, if they do.
     pub(crate) fn last_failure(&self) -> Option<String> {
-        Some(self.health.status().failures.get(&Operation::Coordinator(self.group.clone()))?.reason.clone())
+        let status = self.health.status();
+        let failure = status.failures.get(&Operation::Coordinator(self.group.clone()))?;
+        Some(failure.reason.clone())
     }
 
     async fn find(&self) -> Result<Address, RequestError> {
@@ -111,6 +120,7 @@ impl Coordinator {
         if let Some(address) = self.known() {
             return Ok(address);
         }
+
         let request = FindCoordinator { group: self.group.clone() };
         let (found, source) = self.pool.call_any(&request).await.map_err(|error| match error {
             // Report this as unsent: the broker rejected the coordinator lookup, not the caller's request.
@@ -136,9 +146,8 @@ impl Coordinator {
         request: &R,
         precondition: Arc<Precondition>,
     ) -> Result<R::Reply, RequestError> {
-        self.call_for(Purpose::General, &ErasedRequest::new(request), Some(precondition))
-            .await
-            .map(ErasedReply::typed::<R>)
+        let result = self.call_for(Purpose::General, &ErasedRequest::new(request), Some(precondition)).await;
+        result.map(ErasedReply::typed::<R>)
     }
 
     /// Sends JOIN_GROUP on a new connection. It is never repeated on a second connection, because a second join would
@@ -196,6 +205,7 @@ impl Coordinator {
         // Only commits have a precondition.
         let is_commit = precondition.is_some();
         let result = self.call_unreported(purpose, request, precondition).await;
+
         let operation = Operation::Coordinator(self.group.clone());
         if purpose == Purpose::Membership && result.is_ok() {
             self.health.sightings.on_seen(Subject::Group(self.group.clone()));
@@ -232,10 +242,15 @@ impl Coordinator {
                 Some(address) => address,
                 // Record the coordinator as unreachable if its lookup fails, even if the broker that was asked did
                 // respond.
-                None => self.find().await.inspect_err(|error| {
-                    self.health.unreachable(Operation::Coordinator(self.group.clone()), &error.to_string());
-                })?,
+                None => match self.find().await {
+                    Ok(address) => address,
+                    Err(error) => {
+                        self.health.unreachable(Operation::Coordinator(self.group.clone()), &error.to_string());
+                        return Err(error);
+                    }
+                },
             };
+
             let result = match purpose {
                 Purpose::Membership => {
                     let connection = self.pool.control(&address, purpose);
@@ -247,6 +262,7 @@ impl Coordinator {
                     self.pool.call_erased(&address, request, precondition.as_ref()).await
                 }
             };
+
             match result {
                 Err(RequestError::Broker(error)) => match error.meaning() {
                     Meaning::NotCoordinator(hint) => {

@@ -28,7 +28,9 @@ impl ConnectionPool {
         {
             routes.mark_standalone(source, leader);
         }
-        Ok(metadata.leaders.iter().map(|leader| Some(routes.locate(leader.parse().ok()?, source))).collect())
+
+        let advertised = metadata.leaders.iter().map(|leader| leader.parse().ok());
+        Ok(advertised.map(|leader| Some(routes.locate(leader?, source))).collect())
     }
 
     async fn is_standalone(&self, address: &Address) -> Result<bool, RequestError> {
@@ -47,5 +49,8 @@ impl ConnectionPool {
 /// Returns the broker that leads every partition, if there is one.
 fn sole_leader(metadata: &Metadata) -> Option<Address> {
     let first = metadata.leaders.first()?;
-    first.parse().ok().filter(|_| metadata.leaders.iter().all(|leader| leader == first))
+    if metadata.leaders.iter().any(|leader| leader != first) {
+        return None;
+    }
+    first.parse().ok()
 }

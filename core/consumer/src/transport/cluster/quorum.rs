@@ -33,8 +33,12 @@ pub(crate) async fn list_topics(pool: &ConnectionPool) -> Result<reply::Topics, 
     let mut result = pool.call_any(&List {}).await;
     if result.as_ref().is_err_and(|error| error.means(&Meaning::Unsupported)) {
         let source = match pool.call_any(&ListCluster {}).await {
-            Err(error) if is_refusal(&error) => pool.call_any(&sample_request(0)).await?.1,
-            listed => listed?.1,
+            Ok((_, source)) => source,
+            Err(error) if is_refusal(&error) => {
+                let (_, source) = pool.call_any(&sample_request(0)).await?;
+                source
+            }
+            Err(error) => return Err(error),
         };
         discover(pool, &source, LEADER_SAMPLES).await;
         result = pool.call_any(&List {}).await;
@@ -156,6 +160,7 @@ pub(crate) async fn ask_witnesses<R: AnyRequest>(
         pool.lone_broker.on_alone(&reason);
         return Err(RequestError::Unsent(reason));
     }
+
     // A bootstrap address that no broker advertises may be another name of a witness, so it does not count.
     let needed = members.len().min(2) - usize::from(members.contains(source));
     let ask = async |broker: Address| (pool.call(&broker, request, None).await, broker);
@@ -164,7 +169,9 @@ pub(crate) async fn ask_witnesses<R: AnyRequest>(
     for broker in unasked.by_ref().take(WITNESSES) {
         pending.push(ask(broker));
     }
-    let (mut replies, mut failed) = (Vec::new(), BTreeSet::new());
+
+    let mut replies = Vec::new();
+    let mut failed = BTreeSet::new();
     let mut raft_leader = pin!(raft_leader_after_silence(pool, source));
     while replies.len() < needed {
         let next = tokio::select! {
@@ -195,10 +202,15 @@ pub(crate) async fn ask_witnesses<R: AnyRequest>(
             }
         }
     }
+
     while let Ok(Some((result, broker))) = timeout(GRACE, pending.next()).await {
-        replies.extend(result.ok().map(|reply| (reply, broker)));
+        if let Ok(reply) = result {
+            replies.push((reply, broker));
+        }
     }
-    if !pool.lone_broker.on_quorum() {
+
+    let has_recovered = pool.lone_broker.on_quorum();
+    if !has_recovered {
         return Err(RequestError::Unsent("waiting for the brokers that have just returned to recover".to_owned()));
     }
     Ok(replies)

@@ -47,10 +47,18 @@ impl Connection {
         context: Arc<TransportContext>,
     ) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (calls, incoming) = mpsc::unbounded_channel();
-        let (dead, liveness, ready) = (Arc::default(), Arc::default(), CancellationToken::new());
-        let connection = Self { address: address.clone(), calls, dead, liveness, ready, context: Arc::clone(&context) };
-        let (dead, liveness, ready) =
-            (Arc::clone(&connection.dead), Arc::clone(&connection.liveness), connection.ready.clone().drop_guard());
+        let connection = Self {
+            address: address.clone(),
+            calls,
+            dead: Arc::default(),
+            liveness: Arc::default(),
+            ready: CancellationToken::new(),
+            context: Arc::clone(&context),
+        };
+
+        let dead = Arc::clone(&connection.dead);
+        let liveness = Arc::clone(&connection.liveness);
+        let ready = connection.ready.clone().drop_guard();
         (connection, drive(address, context, incoming, dead, liveness, ready))
     }
 
@@ -156,6 +164,7 @@ impl Connection {
         if self.is_redirect_to_self(&result) && self.liveness.opened.elapsed() >= MIN_MISROUTED_AGE {
             self.liveness.misrouted.cancel();
         }
+
         let outage = &self.context.health.broker_outage;
         match &result {
             Ok(_) if !DISCOVERY.contains(&request.name) => outage.record_progress(),
@@ -180,10 +189,12 @@ impl Connection {
         let precondition = conditions.precondition.clone();
         let call = QueuedRequest { command, timeout, since: Instant::now(), conditions, responder: Some(responder) };
         self.calls.send(call).map_err(|_| self.failure())?;
+
         let response = response.await.unwrap_or_else(|_| Err(RequestError::Lost(self.failure().to_string())))?;
         if let Some(precondition) = precondition {
             precondition.on_response();
         }
+
         let reply = (request.parse)(response);
         // PROTOCOL_INFO needs no authentication, so its success does not show that the broker accepts this client's
         // credentials.
@@ -202,17 +213,17 @@ impl Connection {
     /// Counts a malformed response and closes the connection.
     pub(crate) fn poison(&self) {
         let _ = self.liveness.failure.set(RequestError::Unsent(format!("{}: {POISONED}", self.address)));
-        if !self.dead.swap(true, Ordering::AcqRel) {
+        let was_dead = self.dead.swap(true, Ordering::AcqRel);
+        if !was_dead {
             self.context.health.corrupt_frame();
         }
     }
 
     /// Sends a request without waiting for the response.
     pub(crate) fn send<R: AnyRequest>(&self, request: &R) {
-        let (command, timeout) = (request.clone().into(), Duration::from_millis(500));
         let call = QueuedRequest {
-            command,
-            timeout,
+            command: request.clone().into(),
+            timeout: Duration::from_millis(500),
             since: Instant::now(),
             conditions: Conditions::default(),
             responder: None,

@@ -18,6 +18,7 @@ pub(crate) async fn first_response<T>(
         Either::Left((result, other)) => (result, Either::Left(other)),
         Either::Right((result, one)) => (result, Either::Right(one)),
     };
+
     // If one copy's connection was lost, that copy may have taken effect. So unless the other copy's result is
     // conclusive, report the request as lost rather than as having had no effect.
     let or_lost = |result, reason| match result {

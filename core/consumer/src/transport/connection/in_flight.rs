@@ -53,6 +53,7 @@ pub(super) async fn drive(
         }
         Err(end) => end,
     };
+
     let (in_flight, unsent) = match &end {
         // No handle is left to send a request.
         End::Unused => return,
@@ -70,10 +71,13 @@ pub(super) async fn drive(
     let _ = liveness.failure.set(unsent.clone());
     let is_poisoned = dead.swap(true, Ordering::AcqRel);
     queue.waiting.extend(close_and_drain(queue.calls).await);
+
     // Count the failure only if requests were affected: an idle connection that the broker closed has lost nothing.
-    if matches!(end, End::Failed(_)) && queue.pending.len() + queue.waiting.len() > 0 && !is_poisoned {
+    let has_requests = !queue.pending.is_empty() || !queue.waiting.is_empty();
+    if matches!(end, End::Failed(_)) && has_requests && !is_poisoned {
         context.health.reconnect();
     }
+
     for responder in queue.pending.into_iter().filter_map(|pending| pending.responder) {
         let _ = responder.send(Err(in_flight.clone()));
     }
@@ -98,6 +102,13 @@ struct InFlight {
     timeout: Duration,
     admission: MemoryGrant,
     responder: Option<Responder>,
+}
+
+impl InFlight {
+    /// Whether the caller has stopped waiting. A fire-and-forget request is never cancelled.
+    fn is_cancelled(&self) -> bool {
+        self.responder.as_ref().is_some_and(Responder::is_closed)
+    }
 }
 
 /// Whether buffer memory has been reserved for a response, so that it may be read from the socket.
@@ -183,15 +194,14 @@ impl RequestQueue {
                     Err(end) => return end,
                 }
             }
-            if !self.open
-                && !self.pending.iter().any(|pending| pending.responder.as_ref().is_none_or(|a| !a.is_closed()))
-            {
+            if !self.open && self.pending.iter().all(InFlight::is_cancelled) {
                 // The last handle is gone and no caller awaits a response, so close the connection. Fire-and-forget
                 // requests, such as a dropped consumer's LEAVE_GROUP, have been answered by now; closing earlier could
                 // make the broker cancel them.
                 connection.shut_down().await;
                 return End::Unused;
             }
+
             let late = self.deadline(connection);
             tokio::select! {
                 biased;
@@ -199,12 +209,7 @@ impl RequestQueue {
                     Ok(Received::Nothing) => {}
                     // Drop this response: an earlier one turned out to be corrupt, so the connection is about to close.
                     Ok(_) if dead.load(Ordering::Acquire) => {}
-                    Ok(Received::Response(index, response)) => {
-                        let responder = self.pending.remove(index).and_then(|pending| pending.responder);
-                        if let Some(Err(Ok(late))) = responder.map(|responder| responder.send(Ok(response))) {
-                            context.report_late_error(late);
-                        }
-                    }
+                    Ok(Received::Response(index, response)) => self.respond(index, response, context),
                     Ok(Received::Unsolicited) => {
                         let reason = "the broker sent a reply to no request";
                         context.health.unsolicited(&format!("{address}: {reason}"));
@@ -227,6 +232,15 @@ impl RequestQueue {
         }
     }
 
+    /// Passes a response to the caller of the request at this index of those in flight.
+    fn respond(&mut self, index: usize, response: Response, context: &TransportContext) {
+        let Some(InFlight { responder: Some(responder), .. }) = self.pending.remove(index) else { return };
+        let sent = responder.send(Ok(response));
+        if let Err(Ok(unwanted)) = sent {
+            context.report_late_error(unwanted);
+        }
+    }
+
     fn deadline(&self, connection: &FramedSocket) -> Option<Instant> {
         self.pending.front().and_then(|oldest| connection.deadline(oldest.written, oldest.timeout))
     }
@@ -234,8 +248,8 @@ impl RequestQueue {
     /// Whether the last `MAX_CANCELLED` requests in flight were all cancelled before the broker answered. Further
     /// requests then stay in the `waiting` queue, because they could no longer be cancelled once written to the socket.
     fn is_stalled(&self) -> bool {
-        let is_cancelled = |pending: &&InFlight| pending.responder.as_ref().is_some_and(Responder::is_closed);
-        self.open && self.pending.iter().rev().take_while(is_cancelled).nth(MAX_CANCELLED - 1).is_some()
+        let mut cancelled = self.pending.iter().rev().take_while(|pending| pending.is_cancelled());
+        self.open && cancelled.nth(MAX_CANCELLED - 1).is_some()
     }
 
     async fn write(&mut self, connection: &mut FramedSocket, call: QueuedRequest) -> Result<(), End> {
@@ -246,10 +260,13 @@ impl RequestQueue {
             call.fail(RequestError::Unsent("the request timed out before it was sent".to_owned()));
             return Ok(());
         }
-        if call.conditions.precondition.as_ref().is_some_and(|precondition| !precondition.may_be_written()) {
+        if let Some(precondition) = &call.conditions.precondition
+            && !precondition.may_be_written()
+        {
             call.fail(RequestError::Withdrawn("the request became stale before it was sent".to_owned()));
             return Ok(());
         }
+
         let (request_id, frame) = match connection.encode(&call.command) {
             Ok(encoded) => encoded,
             Err(error) => {
@@ -276,6 +293,7 @@ async fn receive(connection: &mut FramedSocket, in_flight: &mut VecDeque<InFligh
         [Correlation::InOrder, Correlation::Request(pending.request_id)].contains(&head.correlation)
     };
     let Some(index) = in_flight.iter().position(is_answered) else { return Ok(Received::Unsolicited) };
+
     let InFlight { admission, responder, .. } = &mut in_flight[index];
     if let MemoryGrant::NotRequested(admit) = admission {
         *admission = MemoryGrant::Waiting(admit(head));
@@ -292,7 +310,8 @@ async fn receive(connection: &mut FramedSocket, in_flight: &mut VecDeque<InFligh
         *admission = MemoryGrant::Granted;
         return Ok(Received::Nothing);
     }
-    if responder.as_ref().is_some_and(Responder::is_closed) && head.memory() > LARGEST_ERROR {
+
+    if in_flight[index].is_cancelled() && head.memory() > LARGEST_ERROR {
         connection.discard_frame();
         in_flight.remove(index);
         return Ok(Received::Nothing);

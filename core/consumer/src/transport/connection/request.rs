@@ -58,7 +58,9 @@ impl Precondition {
 
     pub(super) fn may_be_written(&self) -> bool {
         let holds = (self.holds)();
-        self.in_flight.fetch_add(usize::from(holds), Ordering::Relaxed);
+        if holds {
+            self.in_flight.fetch_add(1, Ordering::Relaxed);
+        }
         holds
     }
 

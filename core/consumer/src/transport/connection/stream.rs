@@ -25,19 +25,27 @@ pub(crate) const MAX_STREAM_SILENCE: Duration = Duration::from_millis(7_500);
 /// Checks for a broker's silent streams whether it accepts new connections. Concurrent checks share one connection.
 #[derive(Clone, Default)]
 pub(in crate::transport) struct Reachability {
-    /// When the last check ended, and its result.
-    last: Arc<tokio::sync::Mutex<Option<(Instant, bool)>>>,
+    last: Arc<tokio::sync::Mutex<Option<Check>>>,
+}
+
+#[derive(Clone, Copy)]
+struct Check {
+    ended: Instant,
+    is_reachable: bool,
 }
 
 impl Reachability {
     async fn check(&self, address: &Address, context: &TransportContext) -> bool {
         let requested = Instant::now();
         let mut last = self.last.lock().await;
-        if let Some((_, is_reachable)) = last.filter(|(ended, _)| *ended >= requested) {
-            return is_reachable;
+        if let Some(check) = *last
+            && check.ended >= requested
+        {
+            return check.is_reachable;
         }
+
         let is_reachable = connect(address, context).await.is_ok();
-        *last = Some((Instant::now(), is_reachable));
+        *last = Some(Check { ended: Instant::now(), is_reachable });
         is_reachable
     }
 }
@@ -59,8 +67,7 @@ impl StreamPermit {
         context: Arc<TransportContext>,
         token: &Arc<Reachability>,
     ) -> Self {
-        let (blackholed, idle) = (Arc::default(), Arc::default());
-        Self { address, context, blackholed, idle, token: Arc::clone(token) }
+        Self { address, context, blackholed: Arc::default(), idle: Arc::default(), token: Arc::clone(token) }
     }
 
     /// Whether the stream ended because its connection went silent while the broker was reachable.
@@ -76,6 +83,7 @@ impl StreamPermit {
             self.context.health.broker_outage.record_failure(started, reason.clone());
             RequestError::Lost(reason)
         };
+
         let mut connection = connect(&self.address, &self.context).await.map_err(lost)?;
         let (_, frame) = connection.encode(&request.clone().into()).map_err(RequestError::Broker)?;
         match timeout(self.context.request_timeout, connection.write(&frame)).await {
@@ -84,10 +92,14 @@ impl StreamPermit {
             Err(_) => return Err(lost("timed out writing the request".to_owned())),
         }
         connection.reduce_read_ahead();
-        let (address, context) = (self.address.clone(), Arc::clone(&self.context));
-        let blackholed = Arc::clone(&self.blackholed);
-        let reachability = Reachability::clone(&self.token);
-        Ok(Stream { address, context, connection, reachability, blackholed })
+
+        Ok(Stream {
+            address: self.address.clone(),
+            context: Arc::clone(&self.context),
+            connection,
+            reachability: Reachability::clone(&self.token),
+            blackholed: Arc::clone(&self.blackholed),
+        })
     }
 }
 
@@ -103,10 +115,9 @@ pub(crate) struct Stream {
 impl Stream {
     /// Waits for the header of the next frame. Its payload stays in the socket until [`next`](Self::next) is called.
     pub(crate) async fn next_head(&mut self) -> Result<Head, RequestError> {
-        let (address, context) = (&self.address, &self.context);
         let probe = async {
             sleep(MAX_STREAM_SILENCE).await;
-            self.reachability.check(address, context).await
+            self.reachability.check(&self.address, &self.context).await
         };
         let head = tokio::select! {
             biased;

@@ -57,11 +57,13 @@ impl Diagnosis {
         anonymous: &TransportContext,
         authenticated: &TransportContext,
     ) -> Self {
-        let (mut passed, mut caveat) = (Vec::new(), String::new());
+        let mut passed = Vec::new();
+        let mut caveat = String::new();
         let layers = async {
             let mut candidates = resolve(address, anonymous).await.map_err(|reason| (Layer::Dns, reason))?;
             let shown: Vec<_> = candidates.iter().map(|candidate| candidate.ip().to_string()).collect();
             passed.push((Layer::Dns, shown.join(", ")));
+
             let silent = find_silent(address, &candidates, anonymous).await;
             if !silent.is_empty() && silent.len() < candidates.len() {
                 candidates.sort_by_key(|candidate| silent.contains(candidate));
@@ -70,6 +72,7 @@ impl Diagnosis {
             let tls = if settings.tls() { "certificate verified" } else { "off" };
             passed.extend([(Layer::Tcp, format!("connected{caveat}")), (Layer::Tls, tls.to_owned())]);
             open_any(address, &candidates, anonymous).await?;
+
             if let Err(error) = try_addresses(address, anonymous).await {
                 if !settings.tls() && offers_tls(&address.host, &candidates, anonymous).await {
                     return Err((Layer::Tls, format!("the server uses TLS: set {}=true", settings.spelled("tls"))));
@@ -77,13 +80,17 @@ impl Diagnosis {
                 return Err(attribute(&error, Layer::WireVersion));
             }
             let version = anonymous.health.status().wire_version;
-            passed.extend(version.map(|version| (Layer::WireVersion, format!("v{version}"))));
+            if let Some(version) = version {
+                passed.push((Layer::WireVersion, format!("v{version}")));
+            }
+
             authenticate(address, authenticated).await.map_err(|error| attribute(&error, Layer::Authentication))?;
             let login =
                 settings.principal().map_or_else(|| "not required".to_owned(), |name| format!("accepted {name}"));
             passed.push((Layer::Authentication, login));
             Ok::<_, Finding>(())
         };
+
         let failed = layers.await.err();
         passed.retain(|(layer, _)| failed.as_ref().is_none_or(|(failed, _)| layer < failed));
         Self { passed, failed, caveat }
@@ -139,37 +146,50 @@ async fn open_any(address: &Address, candidates: &[SocketAddr], context: &Transp
         let Err(failure) = open(&address.host, *candidate, context).await else { return Ok(()) };
         highest = highest.max(Some(failure));
     }
-    highest.map_or(Ok(()), Err)
+    match highest {
+        Some(failure) => Err(failure),
+        None => Ok(()),
+    }
 }
 
 async fn open(host: &str, candidate: SocketAddr, context: &TransportContext) -> Result<(), Finding> {
     let limit = context.connect_timeout;
-    let socket = timeout(limit, context.network.connect(candidate))
-        .await
-        .map_err(|_| (Layer::Tcp, format!("no connection within {limit:?}: check the address and any firewall")))?
-        .map_err(|error| {
-            (Layer::Tcp, format!("{}: check the address, and that the broker is running", describe(&error)))
-        })?;
-    timeout(limit, context.handshake.secure(socket, host, candidate))
-        .await
-        .map_err(|_| {
-            (Layer::Tls, format!("no handshake within {limit:?}: check that the broker uses TLS on this port"))
-        })?
-        .map(drop)
-        .map_err(|error| attribute(&error, Layer::Tls))
+    let socket = match timeout(limit, context.network.connect(candidate)).await {
+        Ok(Ok(socket)) => socket,
+        Ok(Err(error)) => {
+            let reason = format!("{}: check the address, and that the broker is running", describe(&error));
+            return Err((Layer::Tcp, reason));
+        }
+        Err(_) => {
+            let reason = format!("no connection within {limit:?}: check the address and any firewall");
+            return Err((Layer::Tcp, reason));
+        }
+    };
+
+    match timeout(limit, context.handshake.secure(socket, host, candidate)).await {
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(error)) => Err(attribute(&error, Layer::Tls)),
+        Err(_) => {
+            let reason = format!("no handshake within {limit:?}: check that the broker uses TLS on this port");
+            Err((Layer::Tls, reason))
+        }
+    }
 }
 
 /// Whether the server answers a TLS handshake with a certificate. This check trusts no certificate, so the handshake
 /// never completes.
 async fn offers_tls(host: &str, candidates: &[SocketAddr], context: &TransportContext) -> bool {
     let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-    let (Ok(builder), Ok(name)) = (builder.with_safe_default_protocol_versions(), server_name(host)) else {
-        return false;
-    };
-    let connector =
-        TlsConnector::from(Arc::new(builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth()));
+    let Ok(builder) = builder.with_safe_default_protocol_versions() else { return false };
+    let Ok(name) = server_name(host) else { return false };
+    let config = builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+    let connector = TlsConnector::from(Arc::new(config));
+
     for candidate in candidates {
-        let handshake = async { connector.connect(name.clone(), context.network.connect(*candidate).await?).await };
+        let handshake = async {
+            let socket = context.network.connect(*candidate).await?;
+            connector.connect(name.clone(), socket).await
+        };
         if let Ok(Err(error)) = timeout(context.connect_timeout, handshake).await
             && let Ok(rustls::Error::InvalidCertificate(_)) = error.downcast()
         {

@@ -96,8 +96,8 @@ impl Dialer<'_> {
     /// Connects, and starts TLS if it is configured.
     pub(crate) async fn dial(&self, codec: impl Codec + 'static) -> Result<FramedSocket, HandshakeError> {
         let secured = async {
-            let socket =
-                self.context.network.connect(self.address).await.map_err(|error| self.context.dial_failed(&error))?;
+            let connected = self.context.network.connect(self.address).await;
+            let socket = connected.map_err(|error| self.context.dial_failed(&error))?;
             self.handshake().secure(socket, self.host, self.address).await
         };
         let socket = timeout(self.timeout, secured).await.map_err(|_| "timed out connecting".to_owned())??;
@@ -149,6 +149,7 @@ pub(super) async fn try_addresses(
         Some(Ok(addresses)) if addresses.is_empty() => return Err("the host name has no address".to_owned().into()),
         Some(Ok(addresses)) => addresses,
     };
+
     // During a slow lookup these are the previous addresses, which the broker may have left.
     let moved = tokio::select! {
         biased;

@@ -31,7 +31,12 @@ const STUCK_LOOKUP: Duration = Duration::from_secs(60);
 const RETENTION: Duration = Duration::from_secs(3600);
 
 type Answer = Result<Vec<SocketAddr>, Arc<io::Error>>;
-type Lookup = Shared<oneshot::Receiver<Answer>>;
+
+#[derive(Clone)]
+struct Lookup {
+    started: Instant,
+    answer: Shared<oneshot::Receiver<Answer>>,
+}
 
 pub(crate) struct Resolver {
     network: Arc<dyn Network>,
@@ -44,18 +49,20 @@ pub(crate) struct Resolver {
 
 impl Resolver {
     pub(crate) fn new(environment: &Environment, tasks: TaskTracker, cancelled: CancellationToken) -> Self {
-        let (network, runtime) = (Arc::clone(&environment.network), environment.runtime.clone());
+        let network = Arc::clone(&environment.network);
+        let runtime = environment.runtime.clone();
         Self { network, runtime, tasks, cancelled, names: Mutex::default() }
     }
 
     /// Returns the addresses in the order in which to try them, or `None` if there is no answer within `limit`.
     pub(super) async fn resolve(&self, target: &Address, limit: Duration) -> Option<Answer> {
         let name = self.name(target);
-        let Some((started, mut lookup)) = self.join_lookup(target, &name) else { return Some(Ok(name.addresses())) };
+        let Some(mut lookup) = self.join_lookup(target, &name) else { return Some(Ok(name.addresses())) };
         let answer = async {
-            let answer = match timeout_at(started + SLOW_LOOKUP.min(limit / 2), &mut lookup).await {
+            let slow_at = lookup.started + SLOW_LOOKUP.min(limit / 2);
+            let answer = match timeout_at(slow_at, &mut lookup.answer).await {
                 Ok(answer) => answer,
-                Err(_) if name.addresses().is_empty() => lookup.await,
+                Err(_) if name.addresses().is_empty() => lookup.answer.await,
                 Err(_) => return Some(Ok(name.addresses())),
             };
             answer.ok()
@@ -66,8 +73,8 @@ impl Resolver {
     /// Completes if a lookup is in flight, and finds an address that is not among the `known` ones.
     pub(super) async fn moved(&self, target: &Address, known: &[SocketAddr]) -> Vec<SocketAddr> {
         let in_flight = self.name(target).state().in_flight();
-        if let Some((_, lookup)) = in_flight
-            && let Ok(Ok(found)) = lookup.await
+        if let Some(lookup) = in_flight
+            && let Ok(Ok(found)) = lookup.answer.await
             && found.iter().any(|address| !known.contains(address))
         {
             return found;
@@ -80,7 +87,11 @@ impl Resolver {
     }
 
     pub(super) fn on_silent(&self, target: &Address, address: SocketAddr) {
-        self.name(target).state().last_working.take_if(|last_working| *last_working == address);
+        let name = self.name(target);
+        let mut state = name.state();
+        if state.last_working == Some(address) {
+            state.last_working = None;
+        }
     }
 
     fn name(&self, target: &Address) -> Arc<Name> {
@@ -91,22 +102,26 @@ impl Resolver {
         Arc::clone(names.entry(target.clone()).or_insert_with(|| Arc::new(Name::new())))
     }
 
-    /// Returns the lookup in flight and its start time, and starts one if necessary. Returns `None` if the last answer is
-    /// recent enough.
-    fn join_lookup(&self, target: &Address, name: &Arc<Name>) -> Option<(Instant, Lookup)> {
-        let (mut state, started) = (name.state(), Instant::now());
+    /// Returns the lookup in flight, and starts one if necessary. Returns `None` if the last answer is recent enough.
+    fn join_lookup(&self, target: &Address, name: &Arc<Name>) -> Option<Lookup> {
+        let mut state = name.state();
+        let started = Instant::now();
         if started < state.expires {
             return None;
         }
         if let Some(in_flight) = state.in_flight() {
             return Some(in_flight);
         }
+
         let (sender, receiver) = oneshot::channel();
-        let (lookup, limit) = (receiver.shared(), state.lookup_limit);
-        state.lookup = Some((started, lookup.clone()));
+        let lookup = Lookup { started, answer: receiver.shared() };
+        let limit = state.lookup_limit;
+        state.lookup = Some(lookup.clone());
         drop(state);
 
-        let (network, target, name) = (Arc::clone(&self.network), target.clone(), Arc::clone(name));
+        let network = Arc::clone(&self.network);
+        let target = target.clone();
+        let name = Arc::clone(name);
         let mut task = Box::pin(self.cancelled.clone().run_until_cancelled_owned(async move {
             let answer = match timeout(limit, network.resolve(&target.host, target.port)).await {
                 Ok(result) => name.on_result(result, started),
@@ -118,7 +133,7 @@ impl Resolver {
         if task.as_mut().now_or_never().is_none() {
             self.tasks.spawn_on(task, &self.runtime);
         }
-        Some((started, lookup))
+        Some(lookup)
     }
 }
 
@@ -131,15 +146,15 @@ struct NameState {
     /// When that answer stops being used without a new lookup.
     expires: Instant,
     last_working: Option<SocketAddr>,
-    /// The latest lookup and its start time.
-    lookup: Option<(Instant, Lookup)>,
+    /// The latest lookup.
+    lookup: Option<Lookup>,
     lookup_limit: Duration,
 }
 
 impl NameState {
-    fn in_flight(&self) -> Option<(Instant, Lookup)> {
+    fn in_flight(&self) -> Option<Lookup> {
         // A lookup whose task has panicked is still here, but has an outcome.
-        self.lookup.clone().filter(|(_, lookup)| lookup.peek().is_none())
+        self.lookup.clone().filter(|lookup| lookup.answer.peek().is_none())
     }
 }
 

@@ -45,6 +45,7 @@ impl Credentials {
             );
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
+
         let token = Secret::new("the token", token.trim())
             .map_err(|problem| Error::new(ErrorKind::InvalidArgument, format!("{name} is not accepted: {problem}")))?;
         self.remember(token);
@@ -76,11 +77,10 @@ impl Credentials {
                 Err(reason) => self.reloader.warn_once(&format!("using the previous token: {reason}")),
             }
         }
-        let token = self
-            .tokens()
-            .front()
-            .cloned()
-            .ok_or_else(|| HandshakeError::Settings(incomplete_credentials(&self.settings)))?;
+
+        let Some(token) = self.tokens().front().cloned() else {
+            return Err(HandshakeError::Settings(incomplete_credentials(&self.settings)));
+        };
         Ok(Auth { principal: self.principal.clone(), token })
     }
 

@@ -66,8 +66,14 @@ impl Handshake {
         credentials: Option<Arc<Credentials>>,
         fatal: mpsc::UnboundedSender<Error>,
     ) -> Self {
-        let (tls, state) = (Tls::new(settings).map(Arc::new), Mutex::default());
-        Self { settings: settings.clone(), tls, credentials, state, has_failed: AtomicBool::new(true), fatal }
+        Self {
+            settings: settings.clone(),
+            tls: Tls::new(settings).map(Arc::new),
+            credentials,
+            state: Mutex::default(),
+            has_failed: AtomicBool::new(true),
+            fatal,
+        }
     }
 
     /// Starts TLS if it is configured. Without TLS, checks that the token may be sent to this address.
@@ -97,7 +103,9 @@ impl Handshake {
         if lacking.is_empty() {
             return Ok(());
         }
-        let (name, lacking) = (self.settings.spelled("required_features"), lacking.join(", "));
+
+        let name = self.settings.spelled("required_features");
+        let lacking = lacking.join(", ");
         let message = format!(
             "the broker does not support {lacking}, which is listed in {name}: use brokers that support it, or remove it from that setting"
         );
@@ -106,7 +114,8 @@ impl Handshake {
 
     pub(super) fn unauthenticated(&self, error: BrokerError) -> Error {
         let error = self.without_token(error);
-        let (principal, token) = (self.settings.spelled("principal"), self.settings.spelled("auth_token"));
+        let principal = self.settings.spelled("principal");
+        let token = self.settings.spelled("auth_token");
         let message = match self.settings.principal() {
             Some(name) => format!(
                 "authentication failed for {principal}={name:?}: check the token, and that the broker has authentication enabled ({error})"
@@ -139,15 +148,23 @@ impl Handshake {
         if self.credentials.is_none() {
             return error;
         }
+
         let mut redacted = error.clone();
         redacted.code = self.redact(&error.code);
-        redacted.words.iter_mut().for_each(|word| *word = self.redact(word));
-        redacted.fields.iter_mut().for_each(|(key, value)| (*key, *value) = (self.redact(key), self.redact(value)));
+        for word in &mut redacted.words {
+            *word = self.redact(word);
+        }
+        for (key, value) in &mut redacted.fields {
+            *key = self.redact(key);
+            *value = self.redact(value);
+        }
+
         if redacted.meaning() != error.meaning() {
-            let is_routing = |key: &str| ROUTING_FIELDS.contains(&key);
-            let fields = redacted.fields.into_iter().zip(error.fields);
-            redacted.fields =
-                fields.map(|(redacted, original)| if is_routing(&original.0) { original } else { redacted }).collect();
+            for (field, (key, value)) in redacted.fields.iter_mut().zip(error.fields) {
+                if ROUTING_FIELDS.contains(&key.as_str()) {
+                    *field = (key, value);
+                }
+            }
             redacted.words = error.words;
         }
         redacted
@@ -176,7 +193,11 @@ impl Handshake {
     /// Records a successful request. A handshake without credentials succeeds even if the broker requires
     /// authentication, so only a successful request shows that the broker accepts such a consumer.
     pub(super) fn served(&self) {
-        if self.credentials.is_none() && self.has_failed.swap(false, Ordering::Relaxed) {
+        if self.credentials.is_some() {
+            return;
+        }
+        let had_failed = self.has_failed.swap(false, Ordering::Relaxed);
+        if had_failed {
             *self.state() = HandshakeState { was_accepted: true, ..HandshakeState::default() };
         }
     }
@@ -190,6 +211,7 @@ impl Handshake {
         if known.contains(address) {
             state.failed.insert(address.clone());
         }
+
         let error = match failure {
             HandshakeError::Retryable(_) | HandshakeError::ClosedSilently(_) | HandshakeError::TimedOut(_) => return,
             HandshakeError::Fatal(error) => error,
@@ -199,7 +221,8 @@ impl Handshake {
                 if error.kind() != ErrorKind::Authentication {
                     return;
                 }
-                if state.rejected_since.get_or_insert_with(Instant::now).elapsed() < ROTATION_GRACE {
+                let rejected_since = state.rejected_since.get_or_insert_with(Instant::now);
+                if rejected_since.elapsed() < ROTATION_GRACE {
                     return;
                 }
                 error
@@ -216,7 +239,9 @@ impl Handshake {
         if let Some(failure) = tls_errors::classify(error, &self.settings) {
             return failure;
         }
-        let (tls, compression) = (self.settings.spelled("tls"), self.settings.spelled("compression"));
+
+        let compression = self.settings.spelled("compression");
+        let tls = self.settings.spelled("tls");
         let tls = if self.tls.is_none() { format!("{tls}, or ") } else { String::new() };
         let was_accepted = self.state().was_accepted;
         HandshakeError::Retryable(match error.kind() {

@@ -32,9 +32,11 @@ impl FileReloader {
             };
             tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())
         };
-        let read = timeout(READ_TIMEOUT, reading)
-            .await
-            .map_err(|_| "timed out reading the certificate or token files".to_owned())??;
+
+        let Ok(joined) = timeout(READ_TIMEOUT, reading).await else {
+            return Err("timed out reading the certificate or token files".to_owned());
+        };
+        let read = joined?;
         if read.is_ok() {
             self.last_warning().clear();
         }

@@ -50,11 +50,10 @@ impl Tls {
         let name = self.settings.tls_server_name().unwrap_or(host);
         let server = server_name(name).map_err(|_| {
             let setting = self.settings.spelled("tls_server_name");
-            HandshakeError::Settings(Error::new(
-                ErrorKind::Tls,
-                format!("{name:?} is not a valid TLS server name: set {setting}"),
-            ))
+            let message = format!("{name:?} is not a valid TLS server name: set {setting}");
+            HandshakeError::Settings(Error::new(ErrorKind::Tls, message))
         })?;
+
         let this = Arc::clone(self);
         let loaded = self.reloader.run(move || this.load()).await;
         let config = loaded.or_else(|reason| self.previous_config(reason))?;
@@ -97,9 +96,13 @@ impl Tls {
         let loader = TlsLoader { settings: &self.settings };
         let files = loader.read()?;
         // Reuse the configuration if the files are unchanged, because it holds the cache for TLS session resumption.
-        if let Some(loaded) = self.loaded().as_ref().filter(|loaded| loaded.files == files && !loaded.is_stale) {
+        if let Some(loaded) = &*self.loaded()
+            && loaded.files == files
+            && !loaded.is_stale
+        {
             return Ok(Arc::clone(&loaded.config));
         }
+
         let config = Arc::new(loader.config(&files)?);
         *self.loaded() = Some(Loaded { files, config: Arc::clone(&config), is_stale: false });
         Ok(config)

@@ -66,7 +66,10 @@ impl BrokerList {
         if listed.is_empty() {
             return;
         }
-        listed.iter().for_each(|address| self.add(address));
+        for address in listed {
+            self.add(address);
+        }
+
         let mut spare = 0;
         self.brokers.retain_mut(|broker| {
             broker.listed = listed.contains(&broker.address);
@@ -95,7 +98,9 @@ impl BrokerList {
     pub(in crate::transport) fn set_members(&mut self, members: Option<BTreeSet<Address>>) {
         self.discovery = if members.is_some() { Discovery::Done } else { Discovery::Forbidden };
         let members = members.unwrap_or_default();
-        members.iter().for_each(|address| self.add(address));
+        for address in &members {
+            self.add(address);
+        }
         for broker in &mut self.brokers {
             broker.member = broker.listed || members.contains(&broker.address);
         }

@@ -90,8 +90,12 @@ impl PooledConnection {
     fn check_out(&mut self, pool: &Arc<ConnectionPool>, partition: &TopicPartition) -> ConnectionCheckout {
         self.served.insert(partition.clone());
         self.checkouts.fetch_add(1, Ordering::Relaxed);
-        let (checkouts, evicted) = (Arc::clone(&self.checkouts), self.evicted.clone());
-        ConnectionCheckout { connection: self.connection.clone(), pool: Arc::clone(pool), checkouts, evicted }
+        ConnectionCheckout {
+            connection: self.connection.clone(),
+            pool: Arc::clone(pool),
+            checkouts: Arc::clone(&self.checkouts),
+            evicted: self.evicted.clone(),
+        }
     }
 }
 
@@ -139,9 +143,8 @@ impl ConnectionCheckout {
             self.connection.silence(since, duration).await;
             // Skip connections that have been silent for half of `duration`, because they may be stalled too.
             let silent = Instant::now() - duration / 2;
-            let other = self
-                .pool
-                .check_out_on(self.connection.address(), partition, |connection| connection.is_active_since(silent));
+            let is_trusted = |connection: &Connection| connection.is_active_since(silent);
+            let other = self.pool.check_out_on(self.connection.address(), partition, is_trusted);
             if !other.connection.is_ready().await {
                 // The other connection could not be opened, so the broker itself is unreachable. Wait before trying
                 // again.
@@ -176,13 +179,12 @@ impl ConnectionPool {
         max_fetching: usize,
         max_streams: usize,
     ) -> Self {
-        let (control, fetching, streaming) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let state = PoolState {
             brokers: BrokerList::new(bootstrap),
-            control,
+            control: BTreeMap::new(),
             open_control: BTreeMap::new(),
-            fetching,
-            streaming,
+            fetching: BTreeMap::new(),
+            streaming: BTreeMap::new(),
             long_polls: BTreeMap::new(),
         };
         Self {
@@ -266,26 +268,29 @@ impl ConnectionPool {
         let mut state = self.state();
         let key = (address.clone(), purpose);
         let is_trusted = |connection: &Connection| !connection.is_suspect() && !connection.is_misrouted();
-        match state.control.get(&key).filter(|connection| !connection.is_dead()) {
-            Some(connection) if is_trusted(connection) || !state.may_replace_control(&key) => connection.clone(),
-            _ => {
-                // While adding a connection, also drop the dead ones and those to brokers that are no longer known.
-                let PoolState { brokers, control, open_control, .. } = &mut *state;
-                open_control.retain(|_, token| Arc::strong_count(token) > 1);
-                control.retain(|(other, _), connection| {
-                    !connection.is_dead() && (other == address || brokers.contains(other))
-                });
-                let connection = self.open(address.clone(), Arc::clone(open_control.entry(key.clone()).or_default()));
-                control.insert(key, connection.clone());
-                connection
-            }
+        if let Some(connection) = state.control.get(&key)
+            && !connection.is_dead()
+            && (is_trusted(connection) || !state.may_replace_control(&key))
+        {
+            return connection.clone();
         }
+
+        // While adding a connection, also drop the dead ones and those to brokers that are no longer known.
+        let PoolState { brokers, control, open_control, .. } = &mut *state;
+        open_control.retain(|_, token| Arc::strong_count(token) > 1);
+        control.retain(|(other, _), connection| !connection.is_dead() && (other == address || brokers.contains(other)));
+
+        let token = Arc::clone(open_control.entry(key.clone()).or_default());
+        let connection = self.open(address.clone(), token);
+        control.insert(key, connection.clone());
+        connection
     }
 
     /// Removes this broker's control connection for `purpose` from the pool, so that the next request opens a new one.
     /// Requests in flight stay on the old one. At [`MAX_CONTROL`] it does nothing.
     pub(crate) fn reconnect(&self, address: &Address, purpose: Purpose) {
-        let (mut state, key) = (self.state(), (address.clone(), purpose));
+        let mut state = self.state();
+        let key = (address.clone(), purpose);
         if state.may_replace_control(&key) {
             state.control.remove(&key);
         }
@@ -311,21 +316,24 @@ impl ConnectionPool {
         let mut state = self.state();
         let connections = state.fetching.entry(address.clone()).or_default();
         connections.retain(|pooled| !pooled.connection.is_dead() && pooled.checkouts.load(Ordering::Relaxed) > 0);
+
         let silent = connections.iter().filter(|pooled| !is_trusted(&pooled.connection)).count();
-        let full = connections.len() >= self.max_fetching + silent.min(self.max_fetching);
-        let checkouts = |pooled: &PooledConnection| pooled.checkouts.load(Ordering::Relaxed);
-        let fresh =
-            |pooled: &&mut PooledConnection| !pooled.served.contains(partition) && is_trusted(&pooled.connection);
-        if full && let Some(pooled) = connections.iter_mut().filter(fresh).min_by_key(|pooled| checkouts(pooled)) {
-            return pooled.check_out(self, partition);
-        }
-        if full {
+        let is_full = connections.len() >= self.max_fetching + silent.min(self.max_fetching);
+        if is_full {
+            let checkouts = |pooled: &PooledConnection| pooled.checkouts.load(Ordering::Relaxed);
+            let can_serve =
+                |pooled: &&mut PooledConnection| !pooled.served.contains(partition) && is_trusted(&pooled.connection);
+            if let Some(pooled) = connections.iter_mut().filter(can_serve).min_by_key(|pooled| checkouts(pooled)) {
+                return pooled.check_out(self, partition);
+            }
+
             // The pool is full, and each connection is silent or has already served this partition. Evict a silent one,
             // or else the one that the fewest partitions use.
             let worst = |i: &usize| (is_trusted(&connections[*i].connection), checkouts(&connections[*i]));
             let worst = (0..connections.len()).min_by_key(worst).unwrap_or(0);
             connections.swap_remove(worst).evicted.cancel();
         }
+
         let mut pooled = PooledConnection {
             connection: self.open(address.clone(), ()),
             checkouts: Arc::default(),
@@ -342,10 +350,11 @@ impl ConnectionPool {
     fn suspect_all(&self, silent: Instant) {
         let state = self.state();
         let fetching = state.fetching.values().flatten().map(|pooled| &pooled.connection);
-        fetching
-            .chain(state.control.values())
-            .filter(|connection| !connection.is_active_since(silent))
-            .for_each(Connection::mark_suspect);
+        for connection in fetching.chain(state.control.values()) {
+            if !connection.is_active_since(silent) {
+                connection.mark_suspect();
+            }
+        }
     }
 
     /// Drops the connections that served only this topic, so that its next assignment is not affected by the read
@@ -368,8 +377,8 @@ impl ConnectionPool {
     pub(crate) fn add_brokers<'a>(&self, addresses: impl IntoIterator<Item = &'a Address>) {
         let mut state = self.state();
         let PoolState { brokers, control, .. } = &mut *state;
-        let connected: BTreeSet<_> =
-            control.iter().filter(|(_, connection)| !connection.is_dead()).map(|((address, _), _)| address).collect();
+        let alive = control.iter().filter(|(_, connection)| !connection.is_dead());
+        let connected: BTreeSet<_> = alive.map(|((address, _), _)| address).collect();
         brokers.update(&addresses.into_iter().collect(), |address| connected.contains(address));
     }
 
@@ -399,14 +408,18 @@ impl ConnectionPool {
         request: &ErasedRequest,
         precondition: Option<&Arc<Precondition>>,
     ) -> Result<ErasedReply, RequestError> {
-        let (connection, time) = (self.control(address, Purpose::General), self.request_timeout());
+        let connection = self.control(address, Purpose::General);
+        let time = self.request_timeout();
         let conditions = || Conditions { precondition: precondition.cloned(), ..Conditions::default() };
-        let (sent, mut first) = (Instant::now(), pin!(connection.call_erased(request, time, conditions())));
+
+        let sent = Instant::now();
+        let mut first = pin!(connection.call_erased(request, time, conditions()));
         tokio::select! {
             biased;
             result = &mut first => return result,
             () = connection.silence(sent, self.hedge_delay()) => {}
         }
+
         let other = self.control(address, Purpose::General);
         first_response(first, pin!(other.call_erased(request, time, conditions()))).await
     }
@@ -424,9 +437,8 @@ impl ConnectionPool {
         let mut last = None;
         let mut open = FuturesUnordered::new();
         let mut best: Option<RequestError> = None;
-        let mut launch = true;
         loop {
-            if launch && let Some(address) = waiting.next() {
+            if let Some(address) = waiting.next() {
                 last = Some(address.clone());
                 open.push(async move { (self.call_erased(&address, request, None).await, address) });
             }
@@ -437,7 +449,7 @@ impl ConnectionPool {
                 }
                 return Err(best.unwrap_or_else(|| RequestError::Unsent("no broker is known".to_owned())));
             }
-            launch = true;
+
             let more = waiting.len() > 0;
             tokio::select! {
                 biased;
@@ -462,7 +474,9 @@ impl ConnectionPool {
                     }
                 },
                 () = tokio::time::sleep(NEXT_BROKER_DELAY), if more => {
-                    last.iter().for_each(|address| self.state().brokers.on_silence(address));
+                    if let Some(address) = &last {
+                        self.state().brokers.on_silence(address);
+                    }
                 }
             }
         }

@@ -22,10 +22,12 @@ struct Period {
 
 impl LoneBroker {
     pub(in crate::transport) fn on_alone(&self, reason: &str) {
-        let (mut period, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
         let period = period.get_or_insert(Period { start: now, end: now, has_warned: false });
         period.end = now;
-        if now >= period.start + WARN_AFTER && !std::mem::replace(&mut period.has_warned, true) {
+        if now >= period.start + WARN_AFTER && !period.has_warned {
+            period.has_warned = true;
             tracing::warn!(target: "cursus_consumer::stalled", "{reason}");
         }
     }
@@ -34,7 +36,11 @@ impl LoneBroker {
     /// [`SETTLING_TIME`], so that a single failed request costs no wait.
     pub(in crate::transport) fn on_quorum(&self) -> bool {
         let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        period.take_if(|period| period.end.elapsed() >= (period.end - period.start).min(SETTLING_TIME));
-        period.is_none()
+        let Some(Period { start, end, .. }) = *period else { return true };
+        let has_recovered = end.elapsed() >= (end - start).min(SETTLING_TIME);
+        if has_recovered {
+            *period = None;
+        }
+        has_recovered
     }
 }

@@ -104,7 +104,10 @@ impl Probes {
         let shared = newest.upgrade().filter(|connection| connection.can_serve(partitions));
         let connection = match shared {
             Some(connection) => connection,
-            None => open(Arc::clone(&lane.permits).acquire_owned().await.expect("the semaphore is never closed")),
+            None => {
+                let permit = Arc::clone(&lane.permits).acquire_owned().await;
+                open(permit.expect("the semaphore is never closed"))
+            }
         };
         connection.mark_served(partitions);
         *newest = Arc::downgrade(&connection);

@@ -37,11 +37,16 @@ impl BufferPool {
         while idle.front().is_some_and(|oldest| oldest.since.elapsed() > IDLE_TIMEOUT) {
             idle.pop_front();
         }
+
         // Skip much larger buffers, which would waste memory. Prefer the most recently used one, which may still be in
         // the CPU cache.
         let fits = |idle: &Idle| (length..=length + length / 4).contains(&idle.memory.capacity());
-        let found = idle.iter().rposition(fits).and_then(|at| idle.remove(at));
-        found.map_or_else(|| Vec::with_capacity(length), |idle| idle.memory)
+        if let Some(at) = idle.iter().rposition(fits)
+            && let Some(found) = idle.remove(at)
+        {
+            return found.memory;
+        }
+        Vec::with_capacity(length)
     }
 
     /// Wraps a payload so that its buffer returns to the pool when the last reference is dropped.

@@ -110,7 +110,8 @@ impl FramedSocket {
     /// Assigns the next request id to a command, and returns the id and the frame.
     pub(in crate::transport) fn encode(&mut self, command: &AnyCommand) -> Result<(u64, Bytes), BrokerError> {
         self.last_request_id += 1;
-        Ok((self.last_request_id, self.codec.encode(command, self.last_request_id)?))
+        let frame = self.codec.encode(command, self.last_request_id)?;
+        Ok((self.last_request_id, frame))
     }
 
     /// Writes a whole frame.
@@ -181,6 +182,7 @@ impl FramedSocket {
         if let Ok(mut frame) = frame.try_into_mut() {
             frame.zeroize();
         }
+
         let response = match written.map_err(|_| "timed out writing the request".to_owned())? {
             Ok(()) => self.read_frame_within(self.request_timeout).await,
             Err(error) => Some(Err(error)),
@@ -210,7 +212,9 @@ impl FramedSocket {
 
     /// Records that reading has resumed after backpressure, and restarts the response timeouts.
     pub(in crate::transport) fn resume(&mut self) {
-        self.paused_for += self.paused_since.take().map_or(Duration::ZERO, |since| since.elapsed());
+        if let Some(since) = self.paused_since.take() {
+            self.paused_for += since.elapsed();
+        }
         self.record_activity();
     }
 
@@ -241,9 +245,11 @@ impl FramedSocket {
                 Some(head) if head.correlation == Correlation::Finished => {
                     let skipped = head.length.min(self.read_ahead.len());
                     self.read_ahead.advance(skipped);
-                    self.head = (skipped < head.length).then_some(Head { length: head.length - skipped, ..head });
-                    if self.head.is_some() {
+                    if skipped < head.length {
+                        self.head = Some(Head { length: head.length - skipped, ..head });
                         self.stage().await?;
+                    } else {
+                        self.head = None;
                     }
                 }
                 Some(head) => return Ok(head),
@@ -262,7 +268,9 @@ impl FramedSocket {
     pub(in crate::transport) fn discard_frame(&mut self) {
         if let Some(head) = &mut self.head {
             head.correlation = Correlation::Finished;
-            head.length -= self.payload.take().map_or(0, |payload| payload.len());
+            if let Some(payload) = self.payload.take() {
+                head.length -= payload.len();
+            }
         }
     }
 
@@ -294,6 +302,7 @@ impl FramedSocket {
             }
             self.record_activity();
         }
+
         self.head = None;
         let payload = self.buffers.lend(self.payload.take().unwrap_or_default());
         self.codec.decode_payload(payload, &self.buffers).map_err(|problem| self.corrupt(problem))

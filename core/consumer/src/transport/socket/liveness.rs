@@ -51,7 +51,8 @@ impl Liveness {
 
     pub(super) fn record_activity(&self, now: Instant) {
         let mut activity = self.activity();
-        (activity.last, activity.is_paused) = (now, false);
+        activity.last = now;
+        activity.is_paused = false;
     }
 
     /// Records that backpressure has stopped the reading. Until the next activity, the connection does not count as
