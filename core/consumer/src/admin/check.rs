@@ -11,7 +11,7 @@ use tokio::{sync::mpsc::unbounded_channel, time::Duration};
 
 use super::client::{Admin, name, transport};
 use super::groups::summary;
-use crate::transport::{Diagnosis, Layer, RequestError};
+use crate::transport::{Diagnosis, Finding, Layer, RequestError};
 use crate::{address::Address, error::Result, metadata::LogClient, shared::Shared};
 
 /// The result of one step of the connection check.
@@ -44,8 +44,12 @@ impl Admin {
         let known: Diagnoses = bootstrap.iter().cloned().zip(diagnoses.iter().cloned()).collect();
         let mut results = Vec::new();
         for (Diagnosis { passed, failed, .. }, address) in diagnoses.into_iter().zip(&bootstrap) {
-            results.extend(passed.into_iter().map(|(layer, text)| CheckResult::new(layer.name(), address, Ok(text))));
-            results.extend(failed.map(|(layer, text)| CheckResult::new(layer.name(), address, Err(text))));
+            for Finding { layer, text } in passed {
+                results.push(CheckResult::new(layer.name(), address, Ok(text)));
+            }
+            if let Some(Finding { layer, text }) = failed {
+                results.push(CheckResult::new(layer.name(), address, Err(text)));
+            }
         }
         if is_usable && let Some(group) = self.configured_group() {
             results.extend(self.check_group(&group, topic.as_ref(), &known).await);
@@ -78,7 +82,7 @@ impl Admin {
             Some(diagnosis) => diagnosis.clone(),
             None => self.diagnose(address).await,
         };
-        let Some((layer, reason)) = diagnosis.failed else { return Ok(diagnosis.caveat) };
+        let Some(Finding { layer, text: reason }) = diagnosis.failed else { return Ok(diagnosis.caveat) };
         let (name, target) = (self.cx.settings.spelled("address_map"), self.cx.pool.routes().target(address));
         let remedy = match self.suggest_entry(address, is_same).await {
             Some(remedy) => remedy,

@@ -142,9 +142,7 @@ impl Session {
     fn on_fetch_event(&mut self, event: fetch::Event) {
         use fetch::Event;
         match event {
-            Event::Fenced((member, generation), error) => {
-                self.member.on_result(MemberGeneration { member, generation }, Err(error));
-            }
+            Event::Fenced(sender, error) => self.member.on_result(sender, Err(error)),
             Event::OwnershipUnclear => self.member.revalidate(),
             Event::Committed(partition, offset) => self.member.handover.note_committed(&partition, offset),
             Event::Reset(partition) => {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cursus_wire::{Member, Topic};
+use cursus_wire::Topic;
 use futures_util::{FutureExt, future::BoxFuture, future::join_all};
 use tokio::time::{Duration, sleep, timeout};
 
@@ -15,7 +15,7 @@ use crate::context::{Context, Spawner};
 use crate::delivery::{PartitionSnapshot, Start};
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{LogClient, TopicMetadata};
-use crate::offsets::{OffsetResolver, ResetError, is_fencing};
+use crate::offsets::{MemberGeneration, OffsetResolver, ResetError, is_fencing};
 use crate::{address::Address, batch::AssignmentEpoch, health::Operation};
 use crate::{settings::Reset, transport::RequestError, types::TopicPartition};
 
@@ -44,7 +44,7 @@ enum Step {
     },
     LookupFailed {
         fetch_epoch: u64,
-        sender: Option<(Member, u64)>,
+        sender: Option<MemberGeneration>,
         error: ResetError,
     },
 }
@@ -52,7 +52,7 @@ enum Step {
 /// An outcome of fetching that the topic's `Session` passes to another component, such as the `TopicMember`.
 pub(crate) enum Event {
     /// The coordinator rejected an offset request because this member id and generation are no longer valid.
-    Fenced((Member, u64), RequestError),
+    Fenced(MemberGeneration, RequestError),
     OwnershipUnclear,
     Committed(TopicPartition, u64),
     /// An offset reset or a truncated log has moved the position.
@@ -478,7 +478,8 @@ async fn is_sought_by_application(cx: &Context, partition: &TopicPartition, fetc
 }
 
 fn lookup_failed(resolver: OffsetResolver, fetch_epoch: u64, error: ResetError) -> Step {
-    let sender = resolver.offsets.map(|offsets| (offsets.member, offsets.generation));
+    let sender =
+        resolver.offsets.map(|offsets| MemberGeneration { member: offsets.member, generation: offsets.generation });
     Step::LookupFailed { fetch_epoch, sender, error }
 }
 

@@ -15,7 +15,7 @@ mod tests;
 
 pub(crate) use cluster::{Coordinator, Leaders, RecentLeaders, quorum};
 pub(crate) use connection::{Conditions, Connection, MAX_STREAM_SILENCE, Precondition, StreamPermit, first_response};
-pub(crate) use dial::{Connector, Diagnosis, Dialer, Layer, Resolver, Routes, TransportContext};
+pub(crate) use dial::{Connector, Diagnosis, Dialer, Finding, Layer, Resolver, Routes, TransportContext};
 pub(crate) use error::{RequestError, is_retryable};
 pub(crate) use handshake::{Credentials, Handshake, HandshakeError};
 pub(crate) use pool::{ConnectionCheckout, ConnectionPool, ProbeConnection, ProbeKind, Purpose};

@@ -37,7 +37,17 @@ impl Layer {
 }
 
 /// A connection layer, such as TCP or TLS, and a description of how its check succeeded or failed.
-type Finding = (Layer, String);
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Finding {
+    pub(crate) layer: Layer,
+    pub(crate) text: String,
+}
+
+impl Finding {
+    fn new(layer: Layer, text: String) -> Self {
+        Self { layer, text }
+    }
+}
 
 /// The layers that work, and the first one that does not.
 #[derive(Clone)]
@@ -60,9 +70,10 @@ impl Diagnosis {
         let mut passed = Vec::new();
         let mut caveat = String::new();
         let layers = async {
-            let mut candidates = resolve(address, anonymous).await.map_err(|reason| (Layer::Dns, reason))?;
+            let mut candidates =
+                resolve(address, anonymous).await.map_err(|reason| Finding::new(Layer::Dns, reason))?;
             let shown: Vec<_> = candidates.iter().map(|candidate| candidate.ip().to_string()).collect();
-            passed.push((Layer::Dns, shown.join(", ")));
+            passed.push(Finding::new(Layer::Dns, shown.join(", ")));
 
             let silent = find_silent(address, &candidates, anonymous).await;
             if !silent.is_empty() && silent.len() < candidates.len() {
@@ -70,29 +81,33 @@ impl Diagnosis {
                 caveat = describe_silent(&silent);
             }
             let tls = if settings.tls() { "certificate verified" } else { "off" };
-            passed.extend([(Layer::Tcp, format!("connected{caveat}")), (Layer::Tls, tls.to_owned())]);
+            passed.push(Finding::new(Layer::Tcp, format!("connected{caveat}")));
+            passed.push(Finding::new(Layer::Tls, tls.to_owned()));
             open_any(address, &candidates, anonymous).await?;
 
             if let Err(error) = try_addresses(address, anonymous).await {
                 if !settings.tls() && offers_tls(&address.host, &candidates, anonymous).await {
-                    return Err((Layer::Tls, format!("the server uses TLS: set {}=true", settings.spelled("tls"))));
+                    let reason = format!("the server uses TLS: set {}=true", settings.spelled("tls"));
+                    return Err(Finding::new(Layer::Tls, reason));
                 }
                 return Err(attribute(&error, Layer::WireVersion));
             }
             let version = anonymous.health.status().wire_version;
             if let Some(version) = version {
-                passed.push((Layer::WireVersion, format!("v{version}")));
+                passed.push(Finding::new(Layer::WireVersion, format!("v{version}")));
             }
 
             authenticate(address, authenticated).await.map_err(|error| attribute(&error, Layer::Authentication))?;
             let login =
                 settings.principal().map_or_else(|| "not required".to_owned(), |name| format!("accepted {name}"));
-            passed.push((Layer::Authentication, login));
+            passed.push(Finding::new(Layer::Authentication, login));
             Ok::<_, Finding>(())
         };
 
         let failed = layers.await.err();
-        passed.retain(|(layer, _)| failed.as_ref().is_none_or(|(failed, _)| layer < failed));
+        if let Some(failed) = &failed {
+            passed.retain(|finding| finding.layer < failed.layer);
+        }
         Self { passed, failed, caveat }
     }
 }
@@ -105,7 +120,7 @@ fn attribute(error: &HandshakeError, current: Layer) -> Finding {
         HandshakeError::Settings(error) if error.kind() == ErrorKind::Unsupported => Layer::WireVersion,
         _ => current,
     };
-    (layer, error.to_string())
+    Finding::new(layer, error.to_string())
 }
 
 async fn resolve(address: &Address, context: &TransportContext) -> Result<Vec<SocketAddr>, String> {
@@ -158,11 +173,11 @@ async fn open(host: &str, candidate: SocketAddr, context: &TransportContext) -> 
         Ok(Ok(socket)) => socket,
         Ok(Err(error)) => {
             let reason = format!("{}: check the address, and that the broker is running", describe(&error));
-            return Err((Layer::Tcp, reason));
+            return Err(Finding::new(Layer::Tcp, reason));
         }
         Err(_) => {
             let reason = format!("no connection within {limit:?}: check the address and any firewall");
-            return Err((Layer::Tcp, reason));
+            return Err(Finding::new(Layer::Tcp, reason));
         }
     };
 
@@ -171,7 +186,7 @@ async fn open(host: &str, candidate: SocketAddr, context: &TransportContext) -> 
         Ok(Err(error)) => Err(attribute(&error, Layer::Tls)),
         Err(_) => {
             let reason = format!("no handshake within {limit:?}: check that the broker uses TLS on this port");
-            Err((Layer::Tls, reason))
+            Err(Finding::new(Layer::Tls, reason))
         }
     }
 }

@@ -5,7 +5,7 @@ mod dialer;
 mod resolver;
 mod routes;
 
-pub(crate) use diagnosis::{Diagnosis, Layer};
+pub(crate) use diagnosis::{Diagnosis, Finding, Layer};
 pub(super) use dialer::connect;
 pub(crate) use dialer::{Connector, Dialer, TransportContext};
 pub(crate) use resolver::Resolver;
