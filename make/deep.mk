@@ -1,6 +1,6 @@
 # Benchmarks, and the test suites that are too slow for CI.
 
-.PHONY: bench instructions deep release-check check-fresh-clone check-monitoring simulate simulations list-simulations explore pythons faults sanitize fuzz soak mutants
+.PHONY: bench instructions deep release-check check-fresh-clone check-monitoring simulate simulations list-simulations fingerprints explore pythons faults sanitize fuzz soak mutants
 
 target/c/bench-json.o: bench/json.cpp $(VENV)/.test
 	@mkdir -p $(@D)
@@ -73,13 +73,20 @@ simulation.cluster-restart := 5000 --cluster-restart --wire-version 1
 simulation.pattern-jobs := 5000 --pattern-jobs
 simulation.catch-up := 1000 --catch-up
 SIMULATIONS := $(sort $(patsubst simulation.%,%,$(filter simulation.%,$(.VARIABLES))))
+SIMULATION_OPTIONS = $(wordlist 2,$(words $(simulation.$(1))),$(simulation.$(1)))
 
 simulations: $(SIMULATIONS:%=simulation-%) ## Run every kind of simulation; takes hours; SIMULATIONS='name ...' selects some, SEEDS=n sets their size and FROM=n the first seed
 
 simulation-%:
 	$(if $(simulation.$*),,$(error There is no simulation "$*": `make list-simulations` prints the names))
 	$(MAKE) simulate SEEDS=$(or $(SEEDS),$(firstword $(simulation.$*))) \
-		ARGS="--keep-going --from $(or $(FROM),0) $(wordlist 2,$(words $(simulation.$*)),$(simulation.$*))"
+		ARGS="--keep-going --from $(or $(FROM),0) $(call SIMULATION_OPTIONS,$*)"
+
+# With the configuration of `make test-simulation`, which builds faster than a release and shares the development build.
+fingerprints: ## Print a fingerprint for each seed of each simulation, to compare before and after a refactoring; SEEDS=200 FROM=0 SIMULATIONS='name ...'
+	@cargo build $(WORKSPACE) --config .cargo/simulation.toml --bin simulate
+	@set -e; $(foreach name,$(SIMULATIONS),echo '# $(name)'; \
+		'$(CARGO_OUTPUT)/debug/simulate' --fingerprints --from $(or $(FROM),0) --seeds $(or $(SEEDS),200) $(call SIMULATION_OPTIONS,$(name));)
 
 list-simulations:
 	@echo $(SIMULATIONS)

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::draw::Draw;
+use crate::fingerprint;
 use crate::oracle::Oracle;
 use crate::plan::{MemberPlan, Style};
 use crate::topics::index_of;
@@ -183,6 +184,7 @@ impl Application {
         let Some(result) = self.oracle.within("commits end by their timeout", self.host, time, commit).await else {
             return;
         };
+        fingerprint::add(("commit", self.host, result.is_ok()));
         self.oracle.note(format_args!("host {} commits {what:?}: {result:?}", self.host));
         self.oracle.ended_commit(self.host, &self.cluster, &begun, &result);
     }

@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::draw::Draw;
+use crate::fingerprint::{self, with_fixed_location};
 use crate::scene::{Scene, play};
 use crate::starvation::{BAD_KEYS, SLOW_CALL, Trouble, TroubledPartitions};
 
@@ -263,6 +264,7 @@ impl Trial {
 
     /// Serves as the handler and as the failure callback. A callback that precedes a dead letter finishes nothing.
     async fn handle(self: Arc<Self>, batch: Batch, role: Role) -> Result<(), Failure> {
+        fingerprint::add_batch(&batch);
         let call = Call::begin(&self, &batch);
         let is_settling = self.history().is_settling;
         let is_repaired = is_settling || self.history().is_repaired;
@@ -282,16 +284,17 @@ impl Trial {
         match self.count(kind) {
             "stuck call" => std::future::pending().await,
             "failed call" => {
-                return Err(match self.draw.below(5) {
+                let failure = match self.draw.below(5) {
                     0 => Failure::permanent("drawn"),
                     1 => Failure::retry_after(self.millis(&[0, 700]), "drawn"),
                     2 => Failure::unavailable("drawn"),
                     _ => Failure::new("drawn"),
-                });
+                };
+                return Err(with_fixed_location(failure));
             }
             "call of a slow partition" => sleep(SLOW_CALL).await,
-            "call of a partition that is down" => return Err(Failure::unavailable("drawn")),
-            "bad record during an outage" => return Err(Failure::new("drawn")),
+            "call of a partition that is down" => return Err(with_fixed_location(Failure::unavailable("drawn"))),
+            "bad record during an outage" => return Err(with_fixed_location(Failure::new("drawn"))),
             "slow call" => sleep(self.millis(&[1, 5, 20, 400])).await,
             _ => {}
         }

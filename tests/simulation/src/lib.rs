@@ -7,6 +7,7 @@
 mod application;
 mod draw;
 pub mod failure_costs;
+mod fingerprint;
 mod handlers;
 mod incidents;
 mod lost_tails;
@@ -22,6 +23,7 @@ mod topics;
 pub mod workloads;
 mod world;
 
+pub use fingerprint::fingerprinted;
 pub use handlers::{HandlerOutcome, run_handlers};
 pub use incidents::run_incidents;
 pub use lost_tails::run_lost_tails;

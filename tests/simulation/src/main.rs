@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use cursus_simulation::workloads::run_catch_up;
 use cursus_simulation::{
-    Checks, HandlerOutcome, Outcome, Plan, run, run_handlers, run_incidents, run_lost_tails, run_pattern_jobs,
-    run_progress, shrink,
+    Checks, HandlerOutcome, Outcome, Plan, fingerprinted, run, run_handlers, run_incidents, run_lost_tails,
+    run_pattern_jobs, run_progress, shrink,
 };
 use cursus_wire::WireVersion;
 
@@ -72,6 +72,9 @@ struct Arguments {
     /// Finds the smallest schedule of this seed or plan that still fails.
     #[arg(long)]
     shrink: bool,
+    /// Print only the fingerprint of each seed: a hash of the order and time of its calls, commits and requests.
+    #[arg(long, conflicts_with_all = ["plan", "seed", "shrink"])]
+    fingerprints: bool,
     /// Continue after a violation.
     #[arg(long)]
     keep_going: bool,
@@ -90,6 +93,25 @@ impl Arguments {
         }
         let plan = if self.wire_version == WireVersion::V2 { plan.on_wire_v2() } else { plan };
         if self.subscription { plan.in_subscription_group() } else { plan }
+    }
+
+    /// Runs one seed of the selected kind, and returns whether it has no violation.
+    fn passes(&self, seed: u64) -> bool {
+        if self.handlers {
+            run_handlers(seed).is_ok()
+        } else if self.incidents {
+            run_incidents(seed).is_ok()
+        } else if self.pattern_jobs {
+            run_pattern_jobs(seed).is_ok()
+        } else if self.catch_up {
+            run_catch_up(seed).is_ok()
+        } else if self.progress {
+            run_progress(seed, false).violations.is_empty()
+        } else if self.lost_tails {
+            run_lost_tails(seed, self.wire_version, self.cooperative, false).is_ok()
+        } else {
+            run(&self.drawn(seed), false).violation.is_none()
+        }
     }
 }
 
@@ -126,6 +148,9 @@ impl Totals {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if arguments.fingerprints {
+        return print_fingerprints(&arguments);
+    }
     if arguments.handlers {
         return trials(&arguments, "handlers", run_handlers);
     }
@@ -168,6 +193,18 @@ fn main() -> ExitCode {
         None if arguments.shrink => refuse("--shrink needs a failing --seed N or --plan FILE"),
         None => many(&arguments),
     }
+}
+
+fn print_fingerprints(arguments: &Arguments) -> ExitCode {
+    if let Err(error) = arguments.drawn(arguments.from).check() {
+        return refuse(&error);
+    }
+    for seed in arguments.from..arguments.from.saturating_add(arguments.seeds) {
+        let (has_passed, fingerprint) = fingerprinted(|| arguments.passes(seed));
+        let remark = if has_passed { "" } else { " FAILED" };
+        println!("seed {seed} {fingerprint:016x}{remark}");
+    }
+    ExitCode::SUCCESS
 }
 
 fn trials(arguments: &Arguments, name: &str, run: impl Fn(u64) -> HandlerOutcome) -> ExitCode {
@@ -228,13 +265,13 @@ fn replay(mut plan: Plan, smaller: bool) -> ExitCode {
         }
         plan = shrink(&plan);
     }
-    let outcome = run(&plan, true);
+    let (outcome, fingerprint) = fingerprinted(|| run(&plan, true));
     outcome.trace.iter().for_each(|line| eprintln!("{line}"));
     match plan.to_json() {
         Ok(text) => println!("{text}"),
         Err(error) => return refuse(&format!("the plan can't be written: {error}")),
     }
-    eprintln!("fingerprint {:016x}, {:?} simulated", outcome.fingerprint, outcome.simulated);
+    eprintln!("fingerprint {fingerprint:016x}, {:?} simulated", outcome.simulated);
     match outcome.violation {
         Some(violation) => {
             eprintln!("seed {} FAILED {violation}", plan.seed);

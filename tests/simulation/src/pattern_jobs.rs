@@ -7,7 +7,7 @@ use cursus_consumer::{Consumer, TopicPartition, Value};
 use cursus_embedded::{Options, WireVersion};
 use tokio::time::{Duration, Instant, sleep, timeout};
 
-use crate::{HandlerOutcome, Scene, connection_limit, draw::Draw, play};
+use crate::{HandlerOutcome, Scene, connection_limit, draw::Draw, fingerprint, play};
 
 const BROKERS: usize = 3;
 const RECORDS_PER_TOPIC: u64 = 10;
@@ -98,6 +98,7 @@ async fn read(job: &Consumer, work: Duration) -> Result<Deliveries, String> {
     job.subscribe_pattern("t.*").expect("a valid pattern");
     let (mut records, mut deliveries) = (job.records(), Deliveries::new());
     while let Some(record) = records.next().await.map_err(|error| format!("the job failed: {error}"))? {
+        fingerprint::add_record(&record);
         *deliveries.entry((record.partition().clone(), record.offset())).or_default() += 1;
         sleep(work).await;
     }

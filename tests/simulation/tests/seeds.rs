@@ -2,7 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use cursus_simulation::{Action, Plan, Step, run, run_progress};
+use cursus_simulation::{Action, Plan, Step, fingerprinted, run, run_progress};
+use cursus_wire::WireVersion;
 
 #[test]
 fn no_seed_contradicts_the_contract() {
@@ -76,9 +77,26 @@ fn check(mut seeds: std::ops::Range<u64>, drawn: fn(u64) -> Plan) {
 fn a_seed_is_deterministic() {
     for seed in 0..20 {
         let plan = mostly_on_wire_v2(seed);
-        let (once, again) = (run(&plan, true), run(&plan, true));
-        assert_eq!(once.fingerprint, again.fingerprint, "seed {seed} is not deterministic");
+        let (once, first) = fingerprinted(|| run(&plan, true));
+        let (again, second) = fingerprinted(|| run(&plan, true));
+        assert!(first == second && once.trace == again.trace, "seed {seed} is not deterministic");
         assert!(once.delivered > 0 || once.done.is_empty(), "seed {seed} delivered nothing");
+    }
+}
+
+#[test]
+fn each_kind_has_a_fingerprint_that_depends_only_on_the_seed() {
+    let kinds: [(&str, fn(u64)); 5] = [
+        ("handlers", |seed| drop(cursus_simulation::run_handlers(seed))),
+        ("incidents", |seed| drop(cursus_simulation::run_incidents(seed))),
+        ("pattern jobs", |seed| drop(cursus_simulation::run_pattern_jobs(seed))),
+        ("progress", |seed| drop(run_progress(seed, false))),
+        ("lost tails", |seed| drop(cursus_simulation::run_lost_tails(seed, WireVersion::V2, false, false))),
+    ];
+    for (name, simulate) in kinds {
+        let [first, again, other] = [0, 0, 1].map(|seed| fingerprinted(|| simulate(seed)).1);
+        assert_eq!(first, again, "{name}");
+        assert_ne!(first, other, "{name}");
     }
 }
 

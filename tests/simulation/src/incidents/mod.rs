@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use self::progress::{Backlog, Pending};
 use crate::draw::Draw;
+use crate::fingerprint::{self, with_fixed_location};
 use crate::handlers::HandlerOutcome;
 use crate::scene::{Scene, play};
 use crate::starvation::{BAD_KEYS, SLOW_CALL, Trouble, TroubledPartitions};
@@ -192,6 +193,7 @@ impl Service {
     }
 
     async fn handle(self: Arc<Self>, run: usize, release: Release, batch: Batch) -> Result<(), Failure> {
+        fingerprint::add_batch(&batch);
         self.ledger().runs[run].calls.push(Instant::now());
         let part = parts(&batch).next().expect("a batch is never empty");
         let trouble = self.ledger().trouble_of(part.partition().partition);
@@ -239,7 +241,7 @@ impl Service {
                 fate.handled_in = assignment;
             }
         }
-        result
+        result.map_err(with_fixed_location)
     }
 
     async fn run<T: Send + 'static, F: Future<Output = Result<(), Failure>> + Send + 'static>(
@@ -252,6 +254,7 @@ impl Service {
         if self.has_callback {
             let service = self.clone();
             handler = handler.on_failure(move |item, cause: Cause<Failure>| {
+                fingerprint::add(("failure callback", size(&item)));
                 if service.ratio.is_some() || !cause.to_string().ends_with("malformed") {
                     service.ledger().runs[run].given_up.extend(std::iter::repeat_n(Instant::now(), size(&item)));
                 }

@@ -7,6 +7,7 @@ use cursus_consumer::{Commit, Consumer, Error, ErrorKind, Handler, HandlerError,
 use tokio::task::JoinHandle;
 
 use super::Trial;
+use crate::fingerprint;
 use crate::plan::Style;
 use crate::scene::Scene;
 
@@ -87,6 +88,7 @@ impl Application {
     }
 
     async fn process(&self, record: &Record) {
+        fingerprint::add_record(record);
         if self.trial.draw.one_in(10) {
             self.trial.wait(&[1, 20, 300]).await;
         }

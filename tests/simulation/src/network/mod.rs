@@ -19,9 +19,10 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, sleep};
 
 use crate::draw::Draw;
+use crate::fingerprint;
 use crate::network::{processor::Processor, socket::SimulatedSocket};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Direction {
     ToBroker,
     ToMember,
@@ -314,6 +315,7 @@ impl Network for Host {
             };
             wires.connections.insert(id, connection);
             wires.update_peak(self.host, address.port());
+            fingerprint::add(("connect", self.host, address.port()));
             if let Some(tap) = &wires.tap {
                 tap.opened(id, address);
             }

@@ -10,6 +10,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{Direction, Processor, SimulatedNetwork, Wires};
+use crate::fingerprint;
 
 pub(super) struct SimulatedSocket {
     network: SimulatedNetwork,
@@ -155,6 +156,7 @@ impl AsyncWrite for SimulatedSocket {
         let pipe = connection.pipe(self.way);
         pipe.queue.push_back((at, Bytes::copy_from_slice(&bytes[..count])));
         pipe.queued += count;
+        fingerprint::add((self.id, self.way, &bytes[..count]));
         if self.way == Direction::ToMember {
             wires.sent += count as u64;
         }

@@ -11,7 +11,6 @@ mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use cursus_consumer::{Batch, Consumer, Record, State};
@@ -21,6 +20,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Duration, Instant, timeout};
 
+use crate::fingerprint;
 use crate::plan::{Action, Plan, Style};
 use crate::topics::{self, GROUP, TOPIC, index_of};
 use commits::Sent;
@@ -192,13 +192,6 @@ impl Oracle {
 
     pub(crate) fn delivered_records(&self) -> u64 {
         self.facts().delivered
-    }
-
-    /// A hash of the trace.
-    pub(crate) fn fingerprint(&self) -> u64 {
-        let mut hasher = DefaultHasher::new();
-        self.facts().trace.hash(&mut hasher);
-        hasher.finish()
     }
 
     pub(crate) fn trace(&self) -> Vec<String> {
@@ -507,6 +500,7 @@ impl OracleState {
         if before == state {
             return;
         }
+        fingerprint::add((host, state.to_string()));
         self.note(format_args!("host {host} {before} -> {state}"));
         let allowed = match before {
             State::New => state != State::Running,
@@ -564,6 +558,7 @@ impl OracleState {
         if value.trim_ascii_end() != format!("{partition}:{offset}").as_bytes() {
             self.fail(format_args!("host {host} delivered the wrong value for {partition}:{offset}"));
         }
+        fingerprint::add((host, partition, offset));
         self.note(format_args!("host {host} delivers {partition}:{offset}"));
         self.check("a partition's records are delivered in order, without gaps");
         let (Some(watched), Some(log)) = (self.members.get_mut(&host), self.logs.get_mut(partition as usize)) else {

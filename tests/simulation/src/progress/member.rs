@@ -94,6 +94,7 @@ impl Member {
     }
 
     fn receive_record(&self, record: Record) -> Held {
+        crate::fingerprint::add_record(&record);
         let (partition, witness) = (record.partition().partition, batch_of([&record]));
         let [_, assignment, _] = parts(&witness).next().expect("a batch with a record").origin().into();
         let previous = lock(&self.witnesses).insert(partition, (assignment, witness));

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{ProgressOutcome, model::Model};
 use crate::draw::Draw;
+use crate::fingerprint;
 use crate::topics::{GROUP, TOPIC};
 
 pub(super) struct Trial {
@@ -67,6 +68,7 @@ impl Trial {
 
     /// Counts an event, and adds it to the trace.
     pub(super) fn note(&self, kind: &'static str, detail: fmt::Arguments<'_>) {
+        fingerprint::add(kind);
         let mut outcome = lock(&self.outcome);
         *outcome.counts.entry(kind).or_default() += 1;
         if self.is_traced {

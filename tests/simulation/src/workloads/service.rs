@@ -7,6 +7,7 @@ use tokio::time::{Duration, Instant, sleep};
 
 use super::ledger::Ledger;
 use crate::draw::Draw;
+use crate::fingerprint;
 
 const TICK: Duration = Duration::from_millis(10);
 
@@ -51,6 +52,7 @@ impl Application {
     }
 
     fn process(&self, record: &Record) {
+        fingerprint::add_record(record);
         self.ledger.on_processed(record);
     }
 
@@ -79,6 +81,7 @@ impl Application {
             async move {
                 let is_down = may_fail && has_outage(record.partition().partition);
                 if is_down && this.ledger.totals().processed < this.available {
+                    fingerprint::add_record(&record);
                     return Err(Failure::unavailable("no connection"));
                 }
                 sleep(time).await;

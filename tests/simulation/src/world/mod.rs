@@ -40,8 +40,6 @@ pub struct Outcome {
     pub longest_stall: Duration,
     /// How long it took on the simulated clock.
     pub simulated: Duration,
-    /// A hash of the trace; meaningful only for a traced run.
-    pub fingerprint: u64,
     /// The event log, if tracing was enabled.
     pub trace: Vec<String>,
 }
@@ -71,7 +69,6 @@ pub fn run(plan: &Plan, traced: bool) -> Outcome {
             delivered: oracle.delivered_records(),
             longest_stall: oracle.longest_stall(),
             simulated: began.elapsed(),
-            fingerprint: oracle.fingerprint(),
             trace: oracle.trace(),
         }
     })
