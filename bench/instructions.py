@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Count instructions with callgrind, and fail if an overhead exceeds its limit.
 
-A record may cost 2 % more in C than in Rust, and validating assignments may add 5 % to a heartbeat. The count covers
-all threads of the consumer's process, but not the cluster.
+A record may cost 2 % more in C than in Rust, and validating assignments may add 5 % to a heartbeat. A call of an
+empty handler has a limit of its own. The count covers all threads of the consumer's process, but not the cluster.
 """
 
 import argparse
@@ -10,7 +10,7 @@ import re
 import subprocess
 import sys
 
-from measuring import HERE, TOPIC, add_wire_version, built, cluster
+from measuring import HERE, TOPIC, add_wire_version, built, cluster, filled_cluster
 
 # Enough to make start-up negligible, including dynamic linking in C.
 RECORDS = 2_000_000
@@ -18,6 +18,10 @@ PROGRAMS = {
     "batches": (["engine"], "batches"),
     "every key and value": (["engine", "--touch"], "values"),
 }
+C_PROGRAM = str(HERE.parent / "target/c/bench-poll")
+
+CALLS = 300_000
+MAX_INSTRUCTIONS_PER_CALL = 6_400
 
 
 def instructions(command: list[str], options: list[str]) -> int:
@@ -39,6 +43,16 @@ def heartbeats(program: str) -> float:
     return checked / unchecked - 1
 
 
+def handler_calls(wire_version: int) -> float:
+    """Print and return the instructions per call of an empty C handler, with 10,000 keys in 6 partitions."""
+    with filled_cluster(1, 6, CALLS, 100, wire_version) as options:
+        command = [C_PROGRAM, "empty-service", *options, "--batch=8192", "--group=service"]
+        per_call = instructions(command, []) / CALLS
+    print(f"{'instructions per call':<24}{'C':>8}{'limit':>8}")
+    print(f"{'empty keyed handler':<24}{per_call:>8.0f}{MAX_INSTRUCTIONS_PER_CALL:>8}")
+    return per_call
+
+
 def main() -> int:
     """Print the counts, and return 1 if a limit is exceeded."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
@@ -51,11 +65,12 @@ def main() -> int:
         options = [f"--brokers={brokers}", f"--topic={TOPIC}", f"--records={RECORDS}", "--batch=8192"]
         for name, (rust, c) in PROGRAMS.items():
             in_rust = instructions([str(binaries / "cursus-bench"), *rust, *options, f"--group=Rust-{c}"], []) / RECORDS
-            in_c = instructions([str(HERE.parent / "target/c/bench-poll"), c, *options, f"--group=C-{c}"], []) / RECORDS
+            in_c = instructions([C_PROGRAM, c, *options, f"--group=C-{c}"], []) / RECORDS
             most = max(most, in_c / in_rust - 1)
             print(f"{name:<24}{in_rust:>8.0f}{in_c:>8.0f}{in_c / in_rust - 1:>10.1%}")
     check = heartbeats(str(binaries / "cursus-bench-heartbeats"))
-    return int(most > 0.02 or check > 0.05)
+    per_call = handler_calls(arguments.wire_version)
+    return int(most > 0.02 or check > 0.05 or per_call > MAX_INSTRUCTIONS_PER_CALL)
 
 
 if __name__ == "__main__":

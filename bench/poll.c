@@ -98,6 +98,12 @@ static bool handle(const cursus_record_t *record, cursus_call_t *call, void *con
   return count_down(consumer, 1);
 }
 
+static bool handle_nothing(const cursus_record_t *record, cursus_call_t *call, void *consumer) {
+  (void)record;
+  (void)call;
+  return count_down(consumer, 1);
+}
+
 static bool handle_batch(const cursus_batch_t *batch, cursus_call_t *call, void *consumer) {
   (void)call;
   parse_all(batch);
@@ -134,6 +140,22 @@ static void run_handler(cursus_consumer_t *consumer, const char *program, uint64
   cursus_run_options_free(options);
 }
 
+/* Runs an empty handler on this thread with a service's options, to measure the cost of scheduling a call. */
+static void run_empty_service(cursus_consumer_t *consumer, uint64_t records) {
+  cursus_run_options_t *options = cursus_run_options_new();
+  cursus_run_options_set_ordering(options, "key");
+  cursus_run_options_set_concurrency(options, 64);
+  cursus_run_options_set_handler_timeout_ms(options, 30000);
+  cursus_run_options_set_max_failure_ratio(options, 0.02);
+  cursus_run_options_set_dead_letter_topic(options, "orders.failed");
+  cursus_run_t *run;
+  left = records;
+  check(cursus_run_new(consumer, options, handle_nothing, NULL, consumer, &run));
+  check(cursus_run_work(run));
+  cursus_run_free(run);
+  cursus_run_options_free(options);
+}
+
 static double seconds(struct timeval time) { return (double)time.tv_sec + (double)time.tv_usec / 1e6; }
 
 int main(int count, char **arguments) {
@@ -162,6 +184,8 @@ int main(int count, char **arguments) {
   unsigned seen = 0;
   if (is_loop) {
     seen = loop(consumer, program, records);
+  } else if (is(program, "empty-service")) {
+    run_empty_service(consumer, records);
   } else {
     run_handler(consumer, program, records);
   }

@@ -22,7 +22,7 @@ bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-po
 	@$(if $(RUST_ONLY),,$(PIP) -r bench/requirements.txt)
 	$(if $(RUST_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(or $(ARGS),$(if $(WHAT),,--chart docs/throughput.svg))
 
-instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions per record in C and Rust; needs valgrind
+instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions per record in C and Rust, and per handler call; needs valgrind
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
 	$(BIN)/python bench/instructions.py
 
