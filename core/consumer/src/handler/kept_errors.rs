@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::item::KeptError;
+use super::call::KeptError;
 use super::{Failure, Job};
 
 /// The errors of one run's failed calls.

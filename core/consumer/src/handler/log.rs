@@ -7,8 +7,8 @@ use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 use tracing::field::Empty;
 
-use super::item::{Ending, Item};
-use super::{Ordering, RunOptions, limits::MINUTE, messages, redaction, waiting::BRIEF};
+use super::call::{BRIEF, Ending, Item, messages};
+use super::{Ordering, RunOptions, errors::redaction, retry::MINUTE};
 use crate::{health::Health, settings::Settings, types::TopicPartition};
 
 /// The time that a summary covers. Other repeated messages are at least this far apart too.
@@ -256,7 +256,7 @@ fn traceback_of(item: &Item) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::handler::item::Failed;
+    use crate::handler::call::Failed;
     use crate::{Failure, batch::Record};
 
     fn failed(cause: &str, location: &str) -> Item {

@@ -11,9 +11,11 @@ use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use super::call::{Action, Failed, KeptError, Policy, messages};
+use super::dispatch::{CancelReason, Cancellation};
+use super::errors::{Failure, redaction};
 use super::scheduler::{Event, Outcome, Scheduler, Work};
-use super::slots::{CancelReason, Cancellation};
-use super::{Action, Failure, Ordering, Policy, item::Failed, item::KeptError, letters::Write, messages, redaction};
+use super::{Ordering, queue::Write};
 use crate::batch::{Batch, Record, RecordId};
 use crate::dead_letters::{Letters, loop_error};
 use crate::delivery::{EngineRequests, HandlerView, Lease, PollGuard, RunOrder};

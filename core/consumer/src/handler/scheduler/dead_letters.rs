@@ -4,7 +4,7 @@ use super::Scheduler;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
 use crate::error::Result;
-use crate::handler::{item::Item, letters::Write, log, timers::TimerKind};
+use crate::handler::{call::Item, dispatch::TimerKind, log, queue::Write};
 
 impl Scheduler {
     /// Queues a failed item for the dead-letter topic. Without one, the failure callback has finished the item.

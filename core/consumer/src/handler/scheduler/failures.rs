@@ -7,9 +7,9 @@ use tokio::time::Duration;
 use super::Scheduler;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
-use crate::handler::item::{Action, Ending, Failed, Item};
-use crate::handler::pacer::{PacedFailure, Standing};
-use crate::handler::{Failure, Ordering, log, messages, policy::Profile, timers::TimerKind, waiting::WaitReason};
+use crate::handler::call::{Action, Ending, Failed, Item, Profile, WaitReason, messages};
+use crate::handler::retry::{PacedFailure, Standing};
+use crate::handler::{Failure, Ordering, dispatch::TimerKind, log};
 
 impl Scheduler {
     pub(super) fn on_timeout(&mut self, item: Item, took: Duration, view: &mut HandlerView<'_>) {

@@ -7,22 +7,15 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::time::{Duration, Instant};
 
-use super::admission::{Admission, Gate, Turn};
-use super::fair_share::FairShare;
-use super::history::{FailureHistory, RETENTION};
-use super::holds::Holds;
-use super::item::{Action, Failed, Item};
-use super::letters::Write;
-use super::limits::FailureBudget;
+use super::call::{Action, BRIEF, Failed, Item, Policy, Profile, WaitingRecords};
+use super::dispatch::{
+    Admission, CANCEL_GRACE, CancelReason, Cancellation, FairShare, Gate, LoopWatch, QueueTimers, Slot, SlotKey, Slots,
+    TimerKind, TimerTable, Turn,
+};
+use super::errors::Retry;
 use super::log::{FailureLog, FailureReport};
-use super::outage::OutageEvidence;
-use super::pacer::{Pacer, Standing};
-use super::policy::Profile;
-use super::slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots};
-use super::timers::{QueueTimers, TimerKind, TimerTable};
-use super::waiting::{BRIEF, WaitingRecords};
-use super::window_pool::WindowPool;
-use super::{Policy, event_loop::LoopWatch, failure::Retry, partition::PartitionQueue};
+use super::queue::{FailureHistory, PartitionQueue, RETENTION, WindowPool, Write};
+use super::retry::{FailureBudget, Holds, OutageEvidence, Pacer, Standing};
 use crate::batch::{AssignmentEpoch, MemberInfo};
 use crate::dead_letters::loop_error;
 use crate::delivery::{Calls, HandlerView, HeldPartition, Lease, Version, stop_work_at};

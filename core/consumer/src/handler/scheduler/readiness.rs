@@ -2,7 +2,7 @@
 
 use super::Scheduler;
 use crate::delivery::{HandlerView, OldestWait};
-use crate::handler::{messages, partition::PartitionQueue};
+use crate::handler::{call::messages, queue::PartitionQueue};
 
 impl Scheduler {
     /// Publishes the oldest lasting wait. The run is not ready if there is one and no call has succeeded recently.

@@ -7,12 +7,9 @@ use tokio::time::Duration;
 
 use super::Scheduler;
 use crate::delivery::HandlerView;
-use crate::handler::outage::{FailedCall, FailureKind};
-use crate::handler::pacer::Standing;
-use crate::handler::waiting::{Wait, WaitReason};
-use crate::handler::{
-    failure::Retry, item::Item, limits::MINUTE, messages, partition::PartitionQueue, timers::TimerKind,
-};
+use crate::handler::call::{Item, Wait, WaitReason, messages};
+use crate::handler::retry::{FailedCall, FailureKind, MINUTE, Standing};
+use crate::handler::{dispatch::TimerKind, errors::Retry, queue::PartitionQueue};
 
 /// How often the log, the gauge and readiness are updated while records wait.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);

@@ -1,17 +1,18 @@
 //! Puts handler failures into words: for the log, `last_error`, and the error that ends a run.
 
 use super::item::{Action, Ending, Item};
-use super::{Policy, waiting::Wait, waiting::WaitReason};
+use super::policy::Policy;
+use super::waiting::{Wait, WaitReason};
 use crate::error::{Error, ErrorKind};
 use crate::settings::{Settings, Spelling};
 
-pub(super) fn failure_message(item: &Item) -> String {
+pub(crate) fn failure_message(item: &Item) -> String {
     let caller = if item.action == Action::Report { "the failure callback" } else { "the handler" };
     format!("{caller} failed {}: {}", place(item), item.cause())
 }
 
 /// Says why records wait, for the log and for health checks.
-pub(super) fn waiting_message(
+pub(crate) fn waiting_message(
     oldest: &Wait,
     count: usize,
     is_backing_off: bool,
@@ -35,7 +36,7 @@ pub(super) fn waiting_message(
 }
 
 /// Says why a stop leaves this item to the partition's next owner.
-pub(super) fn failed_after_stop(item: &Item) -> &'static str {
+pub(crate) fn failed_after_stop(item: &Item) -> &'static str {
     if item.is_permanent() {
         return "That record failed after the stop, which may be the cause, so the partition's next owner retries it";
     }
@@ -53,7 +54,7 @@ fn place(item: &Item) -> String {
 }
 
 /// The error of a run that ends because of this item.
-pub(super) fn run_error(item: &Item, ending: &Ending, settings: &Settings) -> Error {
+pub(crate) fn run_error(item: &Item, ending: &Ending, settings: &Settings) -> Error {
     let place = place(item);
     let records = match item.len() {
         1 => "The record".to_owned(),
@@ -79,11 +80,11 @@ pub(super) fn run_error(item: &Item, ending: &Ending, settings: &Settings) -> Er
 }
 
 /// The name of the handler timeout option, for messages. In JavaScript it includes the unit.
-pub(super) fn timeout_name(settings: &Settings) -> &'static str {
+pub(crate) fn timeout_name(settings: &Settings) -> &'static str {
     if settings.spelling() == Spelling::Camel { "handlerTimeoutMs" } else { "handler_timeout" }
 }
 
-pub(super) fn timeout_message(policy: &Policy, settings: &Settings) -> String {
+pub(crate) fn timeout_message(policy: &Policy, settings: &Settings) -> String {
     let timeout = policy.options.handler_timeout.unwrap_or_default();
     let name = timeout_name(settings);
     format!("the handler did not return within {timeout:?}: make it faster, or raise {name}")

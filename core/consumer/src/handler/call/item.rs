@@ -5,11 +5,12 @@ use std::sync::{Arc, mpsc::Sender};
 use cursus_wire::Record;
 use tokio::time::Duration;
 
-use super::{Failure, failure::Retry, redaction, waiting::Wait};
+use super::waiting::Wait;
 use crate::batch::{AssignmentEpoch, Slice};
+use crate::handler::errors::{Failure, Retry, redaction};
 use crate::{delivery::HandlerView, types::TopicPartition};
 
-/// The next action for the thread or task that executes a [`Job`](super::Job).
+/// The next action for the thread or task that executes a [`Job`](crate::handler::Job).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     /// The caller must call the handler with the job's record or batch.
@@ -25,7 +26,7 @@ pub enum Action {
 
 /// Why an item ends the run, if its action is `Fail`.
 #[derive(Debug, Clone)]
-pub(super) enum Ending {
+pub(crate) enum Ending {
     NoRetryLeft,
     CallbackFailed {
         handler_cause: Arc<str>,
@@ -36,21 +37,21 @@ pub(super) enum Ending {
 
 /// The failure of a call, with its cause and location in printable form.
 #[derive(Debug)]
-pub(super) struct Failed {
-    pub(super) cause: Arc<str>,
-    pub(super) location: Option<Arc<str>>,
+pub(crate) struct Failed {
+    pub(crate) cause: Arc<str>,
+    pub(crate) location: Option<Arc<str>>,
     /// Not redacted yet, because few tracebacks are logged.
-    pub(super) traceback: Option<Arc<str>>,
-    pub(super) retry: Retry,
-    pub(super) is_timeout: bool,
-    pub(super) kept: Option<KeptError>,
+    pub(crate) traceback: Option<Arc<str>>,
+    pub(crate) retry: Retry,
+    pub(crate) is_timeout: bool,
+    pub(crate) kept: Option<KeptError>,
 }
 
-/// Refers to the application's error in a [`KeptErrors`](super::KeptErrors), and releases it when dropped.
+/// Refers to the application's error in a [`KeptErrors`](crate::handler::KeptErrors), and releases it when dropped.
 #[derive(Debug)]
-pub(super) struct KeptError {
-    pub(super) id: u64,
-    pub(super) unused: Sender<u64>,
+pub(crate) struct KeptError {
+    pub(crate) id: u64,
+    pub(crate) unused: Sender<u64>,
 }
 
 impl Drop for KeptError {
@@ -61,7 +62,7 @@ impl Drop for KeptError {
 
 impl Failed {
     /// `values` are those of the call's records.
-    pub(super) fn new<'a>(failure: &Failure, values: impl Iterator<Item = &'a [u8]>) -> Self {
+    pub(crate) fn new<'a>(failure: &Failure, values: impl Iterator<Item = &'a [u8]>) -> Self {
         Self {
             cause: redaction::cause(&failure.cause, values).into(),
             location: (!failure.location.is_empty()).then(|| redaction::one_line(&failure.location).into()),
@@ -75,34 +76,34 @@ impl Failed {
 
 /// The record or batch of one call. Every call copies one, so the state of failures is boxed.
 #[derive(Debug, Clone)]
-pub(super) struct Item {
-    pub(super) lane: u64,
-    pub(super) slices: Arc<[Slice]>,
-    pub(super) action: Action,
-    pub(super) attempt: u32,
+pub(crate) struct Item {
+    pub(crate) lane: u64,
+    pub(crate) slices: Arc<[Slice]>,
+    pub(crate) action: Action,
+    pub(crate) attempt: u32,
     /// The handler has failed on this item before, even if that spent no attempt.
-    pub(super) is_retry: bool,
+    pub(crate) is_retry: bool,
     /// The item's last failure made it wait.
-    pub(super) is_waiting: bool,
+    pub(crate) is_waiting: bool,
     /// The item's last wait. It outlasts `is_waiting`, because the handler's context reports when the wait began.
-    pub(super) wait: Option<Arc<Wait>>,
+    pub(crate) wait: Option<Arc<Wait>>,
     /// The limits have counted the item. If the failure callback reports an outage, the handler is called again, which
     /// gives the callback a new error.
-    pub(super) is_given_up: bool,
+    pub(crate) is_given_up: bool,
     /// How often the item was called again after its last attempt, because a waiting item had succeeded.
-    pub(super) extra_calls: u8,
+    pub(crate) extra_calls: u8,
     /// This is the retry of a call that timed out. It may hang again, so a stop or revocation does not start it.
-    pub(super) follows_timeout: bool,
+    pub(crate) follows_timeout: bool,
     /// The last handler call started after a stop, or may have failed because of one.
-    pub(super) follows_stop: bool,
-    pub(super) failed: Option<Arc<Failed>>,
-    pub(super) ending: Option<Box<Ending>>,
+    pub(crate) follows_stop: bool,
+    pub(crate) failed: Option<Arc<Failed>>,
+    pub(crate) ending: Option<Box<Ending>>,
     /// The remaining parts of a split batch, last first. The lane stays occupied until they are finished too.
-    pub(super) later_parts: Option<Vec<Arc<[Slice]>>>,
+    pub(crate) later_parts: Option<Vec<Arc<[Slice]>>>,
 }
 
 impl Item {
-    pub(super) fn new(lane: u64, slices: Arc<[Slice]>) -> Self {
+    pub(crate) fn new(lane: u64, slices: Arc<[Slice]>) -> Self {
         Self {
             lane,
             slices,
@@ -121,51 +122,51 @@ impl Item {
         }
     }
 
-    pub(super) fn cause(&self) -> &str {
+    pub(crate) fn cause(&self) -> &str {
         self.failed.as_ref().map_or("", |failed| &failed.cause)
     }
 
     /// Whether and when the failed call should be repeated.
-    pub(super) fn retry(&self) -> Retry {
+    pub(crate) fn retry(&self) -> Retry {
         self.failed.as_ref().map_or(Retry::WithBackoff, |failed| failed.retry)
     }
 
-    pub(super) fn is_permanent(&self) -> bool {
+    pub(crate) fn is_permanent(&self) -> bool {
         self.retry() == Retry::Never
     }
 
-    pub(super) fn has_timed_out(&self) -> bool {
+    pub(crate) fn has_timed_out(&self) -> bool {
         self.failed.as_ref().is_some_and(|failed| failed.is_timeout)
     }
 
-    pub(super) fn is_unavailable(&self) -> bool {
+    pub(crate) fn is_unavailable(&self) -> bool {
         matches!(self.retry(), Retry::WhenAvailable(_))
     }
 
-    pub(super) fn waited(&self) -> Duration {
+    pub(crate) fn waited(&self) -> Duration {
         self.wait.as_ref().map_or(Duration::ZERO, |wait| wait.since.elapsed())
     }
 
     /// Prepares a failed item for another call of the handler.
-    pub(super) fn again(self) -> Self {
+    pub(crate) fn again(self) -> Self {
         Self { action: Action::Handle, is_retry: true, follows_timeout: self.has_timed_out(), failed: None, ..self }
     }
 
     /// Whether the item is a part of a failed batch that was split.
-    pub(super) fn is_part(&self) -> bool {
+    pub(crate) fn is_part(&self) -> bool {
         self.later_parts.is_some()
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.slices.iter().map(|slice| slice.records.len()).sum()
     }
 
-    pub(super) fn records(&self) -> impl Iterator<Item = Record<'_>> {
+    pub(crate) fn records(&self) -> impl Iterator<Item = Record<'_>> {
         self.slices.iter().flat_map(|slice| slice.records.clone().map(|index| slice.frame.batch.record(index)))
     }
 
     /// Returns the first half of a batch, which the second half will follow.
-    pub(super) fn split(self) -> Self {
+    pub(crate) fn split(self) -> Self {
         let (mut first, mut second, mut left) = (Vec::new(), Vec::new(), self.len() / 2);
         for slice in self.slices.iter() {
             let middle = slice.records.end.min(slice.records.start + left);
@@ -182,30 +183,30 @@ impl Item {
     }
 
     /// Removes and returns the part of a split batch that follows this one, if there is one.
-    pub(super) fn next_part(&mut self) -> Option<Self> {
+    pub(crate) fn next_part(&mut self) -> Option<Self> {
         let slices = self.later_parts.as_mut()?.pop()?;
         Some(Self { later_parts: self.later_parts.take(), wait: self.wait.clone(), ..Self::new(self.lane, slices) })
     }
 
-    pub(super) fn offset(&self) -> u64 {
+    pub(crate) fn offset(&self) -> u64 {
         self.slices[0].first_offset()
     }
 
-    pub(super) fn partition(&self) -> &TopicPartition {
+    pub(crate) fn partition(&self) -> &TopicPartition {
         &self.slices[0].partition
     }
 
-    pub(super) fn epoch(&self) -> AssignmentEpoch {
+    pub(crate) fn epoch(&self) -> AssignmentEpoch {
         self.slices[0].epoch
     }
 
     /// Whether the handler has not been called with these records yet.
-    pub(super) fn is_first_call(&self) -> bool {
+    pub(crate) fn is_first_call(&self) -> bool {
         self.action == Action::Handle && !self.is_retry && !self.is_part()
     }
 
     /// Removes the records that a seek has discarded. Returns false, and changes nothing, if that is all of them.
-    pub(super) fn retain_valid(&mut self, view: &HandlerView<'_>) -> bool {
+    pub(crate) fn retain_valid(&mut self, view: &HandlerView<'_>) -> bool {
         let valid: Arc<[Slice]> = self.slices.iter().filter_map(|slice| view.valid_part(slice)).collect();
         if valid.is_empty() {
             return false;

@@ -8,19 +8,19 @@ use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::admission::Turn;
-use super::item::{Action, Item};
 use crate::delivery::{Activity, Lease};
+use crate::handler::call::{Action, Item};
 use crate::types::TopicPartition;
 
 /// How long a call has to return after a timeout or close has cancelled it. After that it is abandoned: the scheduler
 /// continues without waiting for it.
-pub(super) const CANCEL_GRACE: Duration = Duration::from_secs(1);
+pub(crate) const CANCEL_GRACE: Duration = Duration::from_secs(1);
 
 /// The turns of a busy event loop that a call gets before it can time out, however long they take.
 const MIN_TURNS: u32 = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum CancelReason {
+pub(crate) enum CancelReason {
     TimedOut,
     PartitionLost,
     Closing,
@@ -29,8 +29,8 @@ pub(super) enum CancelReason {
 
 /// Tells a job that it is cancelled, and why.
 #[derive(Clone, Default)]
-pub(super) struct Cancellation {
-    pub(super) token: CancellationToken,
+pub(crate) struct Cancellation {
+    pub(crate) token: CancellationToken,
     reason: Arc<OnceLock<CancelReason>>,
 }
 
@@ -40,32 +40,32 @@ impl Cancellation {
         self.token.cancel();
     }
 
-    pub(super) fn reason(&self) -> Option<CancelReason> {
+    pub(crate) fn reason(&self) -> Option<CancelReason> {
         self.reason.get().copied()
     }
 }
 
 /// The scheduler's state for one `Job`, a thread or task that calls handlers.
-pub(super) struct Slot {
-    pub(super) job: u64,
-    pub(super) item: Item,
-    pub(super) since: Instant,
+pub(crate) struct Slot {
+    pub(crate) job: u64,
+    pub(crate) item: Item,
+    pub(crate) since: Instant,
     /// When the handler timeout expires or, once the job is cancelled, when to stop waiting for it.
-    pub(super) deadline: Option<Instant>,
+    pub(crate) deadline: Option<Instant>,
     /// The remaining time of the handler timeout, while that timeout is paused.
-    pub(super) time_left: Option<Duration>,
+    pub(crate) time_left: Option<Duration>,
     /// The records after `item` that the job may take without locking. Until the lease ends, `item` may belong to a
     /// call that has long returned.
-    pub(super) lease: Option<Arc<Lease>>,
-    pub(super) cancellation: Cancellation,
+    pub(crate) lease: Option<Arc<Lease>>,
+    pub(crate) cancellation: Cancellation,
     /// The job has not begun its call, and must be admitted again before it does.
-    pub(super) is_suspended: bool,
+    pub(crate) is_suspended: bool,
     /// How often other calls have returned while the event loop was blocked.
-    pub(super) busy_turns: u32,
+    pub(crate) busy_turns: u32,
 }
 
 impl Slot {
-    pub(super) fn is_cancelled(&self) -> bool {
+    pub(crate) fn is_cancelled(&self) -> bool {
         self.cancellation.reason().is_some()
     }
 
@@ -75,12 +75,12 @@ impl Slot {
         leased.map_or(self.item.offset(), |record| record.offset())
     }
 
-    pub(super) fn is_due(&self, now: Instant) -> bool {
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
         self.deadline.is_some_and(|deadline| deadline <= now)
     }
 
     /// Adds the job's calls to the statistics.
-    pub(super) fn record_calls(&self, turn: Turn, activity: &mut Activity) {
+    pub(crate) fn record_calls(&self, turn: Turn, activity: &mut Activity) {
         if self.item.action == Action::Handle && turn.calls > 0 {
             activity.handler_seconds.observe_many(turn.calls as u64, turn.took);
             activity.handler_retries += u64::from(self.item.is_retry);
@@ -91,13 +91,13 @@ impl Slot {
 
 /// Finds a job's slot. The index alone will not do, because another job reuses that of an abandoned one.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct SlotKey {
-    pub(super) job: u64,
+pub(crate) struct SlotKey {
+    pub(crate) job: u64,
     index: usize,
 }
 
 #[derive(Default)]
-pub(super) struct Slots {
+pub(crate) struct Slots {
     slots: Slab<Slot>,
     last_job: u64,
     /// The cancelled jobs that the application has yet to interrupt.
@@ -107,16 +107,16 @@ pub(super) struct Slots {
 }
 
 impl Slots {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.slots.len()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Slot> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Slot> {
         self.slots.iter().map(|(_, slot)| slot)
     }
 
     /// The lowest offset of each partition among the selected calls, except for cancelled calls and waiting records.
-    pub(super) fn first_offsets(&self, which: impl Fn(&Slot) -> bool) -> BTreeMap<TopicPartition, u64> {
+    pub(crate) fn first_offsets(&self, which: impl Fn(&Slot) -> bool) -> BTreeMap<TopicPartition, u64> {
         let mut offsets = BTreeMap::new();
         for slot in self.iter().filter(|slot| which(slot) && !slot.is_cancelled() && !slot.item.is_waiting) {
             let first = offsets.entry(slot.item.partition().clone()).or_insert(u64::MAX);
@@ -127,7 +127,7 @@ impl Slots {
 
     /// Postpones the timeouts of the running calls, which could make no progress in the last `time`. `longest` limits a
     /// call's whole time, and is given if other calls have returned meanwhile.
-    pub(super) fn postpone_timeouts(&mut self, time: Duration, longest: Option<Duration>, now: Instant) {
+    pub(crate) fn postpone_timeouts(&mut self, time: Duration, longest: Option<Duration>, now: Instant) {
         for (_, slot) in self.slots.iter_mut().filter(|(_, slot)| !slot.is_cancelled()) {
             let Some(deadline) = &mut slot.deadline else { continue };
             let postponed = *deadline + time.min(now - slot.since);
@@ -139,25 +139,25 @@ impl Slots {
         }
     }
 
-    pub(super) fn abandoned_count(&self) -> usize {
+    pub(crate) fn abandoned_count(&self) -> usize {
         self.abandoned.len()
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.iter().filter_map(|slot| slot.deadline).min()
     }
 
-    pub(super) fn new_job(&mut self) -> u64 {
+    pub(crate) fn new_job(&mut self) -> u64 {
         self.last_job += 1;
         self.last_job
     }
 
-    pub(super) fn insert(&mut self, slot: Slot) -> SlotKey {
+    pub(crate) fn insert(&mut self, slot: Slot) -> SlotKey {
         SlotKey { job: slot.job, index: self.slots.insert(slot) }
     }
 
     /// Frees the slot of a job whose call has returned. Returns `None` if the job was abandoned or the run aborted.
-    pub(super) fn remove(&mut self, key: SlotKey) -> Option<Slot> {
+    pub(crate) fn remove(&mut self, key: SlotKey) -> Option<Slot> {
         if self.get_mut(key).is_none() {
             self.abandoned.remove(&key.job);
             return None;
@@ -165,12 +165,12 @@ impl Slots {
         Some(self.slots.remove(key.index))
     }
 
-    pub(super) fn get_mut(&mut self, key: SlotKey) -> Option<&mut Slot> {
+    pub(crate) fn get_mut(&mut self, key: SlotKey) -> Option<&mut Slot> {
         self.slots.get_mut(key.index).filter(|slot| slot.job == key.job)
     }
 
     /// Cancels the selected jobs, to be abandoned at `abandon_at` at the latest if that is given.
-    pub(super) fn cancel(
+    pub(crate) fn cancel(
         &mut self,
         which: impl Fn(&Slot) -> bool,
         reason: CancelReason,
@@ -189,16 +189,16 @@ impl Slots {
         }
     }
 
-    pub(super) fn has_cancellation(&self) -> bool {
+    pub(crate) fn has_cancellation(&self) -> bool {
         !self.cancellations.is_empty()
     }
 
-    pub(super) fn next_cancellation(&mut self) -> Option<u64> {
+    pub(crate) fn next_cancellation(&mut self) -> Option<u64> {
         self.cancellations.pop_front()
     }
 
     /// Frees and returns the slots of the cancelled jobs that have not returned in time.
-    pub(super) fn abandon_overdue(&mut self, now: Instant) -> Vec<Slot> {
+    pub(crate) fn abandon_overdue(&mut self, now: Instant) -> Vec<Slot> {
         let due = self.slots.iter().filter(|(_, slot)| slot.is_cancelled() && slot.is_due(now));
         let indexes: Vec<_> = due.map(|(index, _)| index).collect();
         let overdue: Vec<_> = indexes.into_iter().map(|index| self.slots.remove(index)).collect();
@@ -217,7 +217,7 @@ impl Slots {
     }
 
     /// Cancels all jobs and frees their slots.
-    pub(super) fn abort(&mut self) {
+    pub(crate) fn abort(&mut self) {
         for slot in self.slots.drain() {
             slot.cancellation.cancel(CancelReason::Aborted);
         }

@@ -5,10 +5,11 @@ use std::time::Duration;
 use cursus_net::Randomness;
 use cursus_wire::Topic;
 
-use super::{failure::Retry, item::Item, messages::timeout_name};
+use super::{item::Item, messages::timeout_name};
 use crate::backoff;
 use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};
+use crate::handler::errors::Retry;
 use crate::settings::Settings;
 use crate::settings::run_options::{MAX_PENDING, Ordering, RunOptions};
 
@@ -24,7 +25,7 @@ const DEFAULT_FAILURES_PER_MINUTE: u32 = 10;
 const MIN_WAIT: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Profile {
+pub(crate) enum Profile {
     Standard,
     /// The behaviour with which Rust's `run` and `run_on` were released:
     /// - A job takes records of only one partition.
@@ -36,14 +37,14 @@ pub(super) enum Profile {
 
 /// Validated options, with the defaults applied.
 pub(crate) struct Policy {
-    pub(super) options: RunOptions,
-    pub(super) batching: Option<Batching>,
-    pub(super) has_failure_callback: bool,
-    pub(super) dead_letter_topic: Option<Topic>,
-    pub(super) max_pending: usize,
+    pub(crate) options: RunOptions,
+    pub(crate) batching: Option<Batching>,
+    pub(crate) has_failure_callback: bool,
+    pub(crate) dead_letter_topic: Option<Topic>,
+    pub(crate) max_pending: usize,
     /// The records that a partition's window needs to keep as many calls busy as the ordering allows.
-    pub(super) needed_records: usize,
-    pub(super) profile: Profile,
+    pub(crate) needed_records: usize,
+    pub(crate) profile: Profile,
 }
 
 impl Policy {
@@ -98,17 +99,17 @@ impl Policy {
     }
 
     /// Whether a failed record has somewhere to go.
-    pub(super) fn can_give_up(&self) -> bool {
+    pub(crate) fn can_give_up(&self) -> bool {
         self.has_failure_callback || self.dead_letter_topic.is_some()
     }
 
     /// Whether giving up on this item counts towards the failure budget.
-    pub(super) fn is_budgeted(&self, item: &Item) -> bool {
+    pub(crate) fn is_budgeted(&self, item: &Item) -> bool {
         !item.is_permanent() || self.options.max_failure_ratio.is_some()
     }
 
     /// Returns the delay before the retry of a failed handler call, or `None` if it is not retried.
-    pub(super) fn retry_delay(&self, item: &Item, random: &dyn Randomness) -> Option<Duration> {
+    pub(crate) fn retry_delay(&self, item: &Item, random: &dyn Randomness) -> Option<Duration> {
         match item.retry() {
             _ if item.attempt > self.options.max_retries => None,
             // The whole batch has had its retries, so its parts are split at once. Single records get their own.
@@ -121,7 +122,7 @@ impl Policy {
     }
 
     /// Returns the delay before the next call of a waiting item.
-    pub(super) fn wait_delay(&self, item: &Item, failed_retries: u32, random: &dyn Randomness) -> Duration {
+    pub(crate) fn wait_delay(&self, item: &Item, failed_retries: u32, random: &dyn Randomness) -> Duration {
         let first = self.options.retry_backoff.max(MIN_WAIT);
         item.retry().delay().unwrap_or_else(|| self.backoff(first, failed_retries, random)).max(MIN_WAIT)
     }
@@ -133,7 +134,7 @@ impl Policy {
 
     /// Whether to halve an item after its last attempt. A batch that exceeds the whole failure budget could never be given
     /// up otherwise, and the good records of any batch would spend what `max_failure_ratio` allows for bad ones.
-    pub(super) fn splits(&self, item: &Item) -> bool {
+    pub(crate) fn splits(&self, item: &Item) -> bool {
         let options = &self.options;
         let exceeds_budget =
             options.max_failures_per_minute.is_some_and(|limit| limit > 0 && item.len() > limit as usize);
@@ -143,7 +144,7 @@ impl Policy {
 
     /// Whether a job may take consecutive records without locking the scheduler for each one. A timeout rules that out,
     /// because the scheduler must then know when each call starts.
-    pub(super) fn allows_leases(&self) -> bool {
+    pub(crate) fn allows_leases(&self) -> bool {
         let options = &self.options;
         options.ordering == Ordering::Partition && self.batching.is_none() && options.handler_timeout.is_none()
     }

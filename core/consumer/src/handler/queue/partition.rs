@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 
 use tokio::time::{Duration, Instant};
 
-use super::fair_share::{Claim, ShareKey};
-use super::pacer::{Pacer, RecentCalls, Standing};
-use super::waiting::{BRIEF, Wait, WaitReason};
-use super::{Ordering, history::FailureHistory, limits::ConsecutiveFailures, window_pool::WindowPool};
-use super::{Policy, item::Item, lanes::Lanes, letters::LetterQueue, policy::Profile, window::Window};
+use super::{history::FailureHistory, lanes::Lanes, letters::LetterQueue, window::Window, window_pool::WindowPool};
 use crate::batch::Slice;
 use crate::delivery::{HandlerView, HeldPartition, Progress};
+use crate::handler::Ordering;
+use crate::handler::call::{BRIEF, Item, Policy, Profile, Wait, WaitReason};
+use crate::handler::dispatch::{Claim, ShareKey};
+use crate::handler::retry::{ConsecutiveFailures, Pacer, RecentCalls, Standing};
 use crate::types::TopicPartition;
 
 /// How long a partition may stay at its limit of pending records before it stops prefetching and leaves the buffer to
@@ -36,17 +36,17 @@ impl Drain {
     }
 }
 
-pub(super) struct PartitionQueue {
-    pub(super) name: TopicPartition,
+pub(crate) struct PartitionQueue {
+    pub(crate) name: TopicPartition,
     /// The seek epoch of the queued records.
     seek_epoch: u64,
-    pub(super) lanes: Lanes,
-    pub(super) window: Window,
+    pub(crate) lanes: Lanes,
+    pub(crate) window: Window,
     /// The items that have failed their last attempt and wait for the earlier records, by offset. Each occupies its lane.
     exhausted: BTreeMap<u64, Item>,
     consecutive_failures: ConsecutiveFailures,
-    pub(super) history: FailureHistory,
-    pub(super) letters: LetterQueue,
+    pub(crate) history: FailureHistory,
+    pub(crate) letters: LetterQueue,
     /// Records must finish in offset order, so none starts while a letter is being written.
     is_sequential: bool,
     full_since: Option<Instant>,
@@ -54,25 +54,25 @@ pub(super) struct PartitionQueue {
     /// all partitions, until a job can start it.
     has_oversized: bool,
     is_throttled: bool,
-    pub(super) is_paused: bool,
+    pub(crate) is_paused: bool,
     is_suspended: bool,
     /// No handler call may start, because one from before the last seek or assignment is still running.
     is_blocked: bool,
     /// No handler call may start, because a dependency of the topic has asked for a delay. A drain may wait for its end.
-    pub(super) is_held: bool,
+    pub(crate) is_held: bool,
     /// The number of records or batches that jobs have taken and not returned, or that wait for a job to report them.
     running: usize,
     drain: Option<Drain>,
     /// An incomplete batch has been delivered before its time, because the window was full.
-    pub(super) has_cut_batch: bool,
-    pub(super) share: ShareKey,
-    pub(super) recent_calls: RecentCalls,
+    pub(crate) has_cut_batch: bool,
+    pub(crate) share: ShareKey,
+    pub(crate) recent_calls: RecentCalls,
     /// The earliest time for which the queue has set the scheduler's timer.
-    pub(super) due: Option<Instant>,
+    pub(crate) due: Option<Instant>,
 }
 
 impl PartitionQueue {
-    pub(super) fn new(
+    pub(crate) fn new(
         partition: &HeldPartition,
         policy: &Policy,
         history: FailureHistory,
@@ -106,7 +106,7 @@ impl PartitionQueue {
         }
     }
 
-    pub(super) fn configure(&mut self, partition: &HeldPartition, policy: &Policy, is_blocked: bool) {
+    pub(crate) fn configure(&mut self, partition: &HeldPartition, policy: &Policy, is_blocked: bool) {
         self.is_suspended = partition.is_suspended;
         self.is_paused = partition.is_paused && policy.profile == Profile::Standard;
         self.is_throttled = partition.is_throttled;
@@ -114,7 +114,7 @@ impl PartitionQueue {
     }
 
     /// Discards the queued records if the partition has been repositioned since they were fetched.
-    pub(super) fn follow_seek(&mut self, seek_epoch: u64, view: &HandlerView<'_>, now: Instant) {
+    pub(crate) fn follow_seek(&mut self, seek_epoch: u64, view: &HandlerView<'_>, now: Instant) {
         if seek_epoch != self.seek_epoch {
             self.seek_epoch = seek_epoch;
             self.lanes.discard_queued(|item| item.retain_valid(view));
@@ -129,12 +129,12 @@ impl PartitionQueue {
     }
 
     /// Whether the item was fetched since the last seek.
-    pub(super) fn is_source_of(&self, item: &Item) -> bool {
+    pub(crate) fn is_source_of(&self, item: &Item) -> bool {
         item.slices[0].seek_epoch == self.seek_epoch
     }
 
     /// Begins to drain the queue, or shortens the time in which calls may start.
-    pub(super) fn drain(&mut self, until: Instant, now: Instant) {
+    pub(crate) fn drain(&mut self, until: Instant, now: Instant) {
         self.letters.drain(until, now);
         let drain = self.drain.get_or_insert(Drain { until, limit: u64::MAX });
         drain.until = drain.until.min(until);
@@ -145,7 +145,7 @@ impl PartitionQueue {
         }
     }
 
-    pub(super) fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.drain.is_some()
     }
 
@@ -154,7 +154,7 @@ impl PartitionQueue {
     }
 
     #[inline]
-    pub(super) fn is_drained(&self, view: &mut HandlerView<'_>) -> bool {
+    pub(crate) fn is_drained(&self, view: &mut HandlerView<'_>) -> bool {
         self.drain.is_some()
             && self.running == 0
             && !self.is_blocked
@@ -171,7 +171,7 @@ impl PartitionQueue {
     }
 
     #[inline]
-    pub(super) fn has_ready(&self) -> bool {
+    pub(crate) fn has_ready(&self) -> bool {
         let has_record = match self.drain {
             Some(drain) => self.lanes.first_ready().is_some_and(|offset| offset < drain.limit),
             None => self.has_oversized || self.lanes.has_ready(),
@@ -181,22 +181,22 @@ impl PartitionQueue {
     }
 
     #[inline]
-    pub(super) fn standing(&self, pacer: &Pacer) -> Standing {
+    pub(crate) fn standing(&self, pacer: &Pacer) -> Standing {
         pacer.standing(&self.recent_calls, self.history.waits.values().map(|wait| &**wait))
     }
 
     /// Whether the partition has started a call during the backoff, and is not known to be healthy or down yet.
-    pub(super) fn is_on_trial(&self, pacer: &Pacer) -> bool {
+    pub(crate) fn is_on_trial(&self, pacer: &Pacer) -> bool {
         self.history.waits.is_empty() && self.standing(pacer) == Standing::Troubled
     }
 
     #[inline]
-    pub(super) fn claim(&self, pacer: &Pacer) -> Claim {
+    pub(crate) fn claim(&self, pacer: &Pacer) -> Claim {
         Claim { standing: self.standing(pacer), is_ready: self.has_ready() && !self.is_held, running: self.running }
     }
 
     /// Takes the next record or batch of a ready queue for a job, and reports it as delivered.
-    pub(super) fn take(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Item> {
+    pub(crate) fn take(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Item> {
         let is_oversized = std::mem::take(&mut self.has_oversized);
         if is_oversized {
             self.dequeue(view, now);
@@ -222,31 +222,31 @@ impl PartitionQueue {
 
     /// The wait of the first waiting item, and the number of such items. Behind one that is over the budget, no other
     /// failed item can be given up either.
-    pub(super) fn waiting(&self) -> Option<(&Wait, usize)> {
+    pub(crate) fn waiting(&self) -> Option<(&Wait, usize)> {
         let first = self.history.waits.values().next().filter(|_| !self.is_paused)?;
         let failed = self.history.len().max(self.exhausted.len());
         Some((first, if first.reason == WaitReason::OverBudget { failed } else { self.history.waits.len() }))
     }
 
     /// Gives the selected exhausted items from this offset on another call.
-    pub(super) fn retry_exhausted(&mut self, offset: u64, which: impl Fn(&Item) -> bool) {
+    pub(crate) fn retry_exhausted(&mut self, offset: u64, which: impl Fn(&Item) -> bool) {
         for (_, item) in self.exhausted.extract_if(offset.., |_, item| which(item)) {
             self.lanes.put_back(Item { extra_calls: item.extra_calls.saturating_add(1), ..item.again() }, None);
         }
     }
 
     #[inline]
-    pub(super) fn has_failed_records(&self) -> bool {
+    pub(crate) fn has_failed_records(&self) -> bool {
         !self.exhausted.is_empty() || !self.letters.is_empty()
     }
 
-    pub(super) fn add_exhausted(&mut self, item: Item) {
+    pub(crate) fn add_exhausted(&mut self, item: Item) {
         self.running -= 1;
         self.exhausted.insert(item.offset(), item);
     }
 
     /// Takes the exhausted item at `first_unfinished`, unless it may be too late to commit it.
-    pub(super) fn take_exhausted(&mut self, first_unfinished: u64, now: Instant) -> Option<Item> {
+    pub(crate) fn take_exhausted(&mut self, first_unfinished: u64, now: Instant) -> Option<Item> {
         let can_commit = !self.is_suspended && self.drain.is_none_or(|drain| now < drain.until);
         let entry = self.exhausted.first_entry().filter(|entry| can_commit && *entry.key() <= first_unfinished)?;
         self.running += 1;
@@ -254,11 +254,11 @@ impl PartitionQueue {
     }
 
     /// How many records or batches directly before this one were given up.
-    pub(super) fn failures_before(&self, item: &Item) -> u32 {
+    pub(crate) fn failures_before(&self, item: &Item) -> u32 {
         self.window.sequence_of(&item.slices[0]).map_or(0, |records| self.consecutive_failures.before(records.start))
     }
 
-    pub(super) fn count_failure(&mut self, item: &Item) {
+    pub(crate) fn count_failure(&mut self, item: &Item) {
         self.window.pass(item.slices[0].next_offset());
         let records: Vec<_> = item.slices.iter().filter_map(|slice| self.window.sequence_of(slice)).collect();
         let count = self.consecutive_failures.add(&records);
@@ -267,14 +267,14 @@ impl PartitionQueue {
 
     /// The records after `item` that its job may take without locking: at most `max`, and none after a retry or during a
     /// drain. Taking one finishes all earlier records, so this needs partition ordering.
-    pub(super) fn leasable(&self, item: &Item, max: usize) -> Option<Slice> {
+    pub(crate) fn leasable(&self, item: &Item, max: usize) -> Option<Slice> {
         let is_allowed =
             item.is_first_call() && self.history.is_empty() && self.drain.is_none() && self.is_source_of(item);
         is_allowed.then(|| self.lanes.peek(item, max)).flatten()
     }
 
     /// Removes the records that the job of `item` has taken from the result of [`leasable`](Self::leasable).
-    pub(super) fn remove_leased(&mut self, item: &Item, count: usize) {
+    pub(crate) fn remove_leased(&mut self, item: &Item, count: usize) {
         // A seek has already discarded the queued copies.
         if self.is_source_of(item) {
             self.lanes.skip(item, count);
@@ -282,14 +282,14 @@ impl PartitionQueue {
     }
 
     /// Finishes a record or batch.
-    pub(super) fn complete(&mut self, item: Item, view: &mut HandlerView<'_>, now: Instant) {
+    pub(crate) fn complete(&mut self, item: Item, view: &mut HandlerView<'_>, now: Instant) {
         item.slices.iter().for_each(|slice| view.finish(slice));
         self.continue_after(item, view, now);
     }
 
     /// Frees the lane of an item that needs no further call. The next part of a split batch takes its place.
     #[inline]
-    pub(super) fn continue_after(&mut self, mut item: Item, view: &mut HandlerView<'_>, now: Instant) {
+    pub(crate) fn continue_after(&mut self, mut item: Item, view: &mut HandlerView<'_>, now: Instant) {
         if item.is_retry {
             self.history.forget(&item);
         }
@@ -303,7 +303,7 @@ impl PartitionQueue {
 
     /// Leaves a record or batch of a draining queue to the partition's next owner. No later record starts, because it
     /// could not be committed.
-    pub(super) fn leave_unfinished(&mut self, item: Item) {
+    pub(crate) fn leave_unfinished(&mut self, item: Item) {
         self.running -= 1;
         if let Some(drain) = &mut self.drain {
             drain.limit = drain.limit.min(item.offset());
@@ -312,13 +312,13 @@ impl PartitionQueue {
     }
 
     /// Lets the records that are ordered after a job's record or batch start.
-    pub(super) fn forget(&mut self, item: &Item, now: Instant) {
+    pub(crate) fn forget(&mut self, item: &Item, now: Instant) {
         self.running -= 1;
         self.lanes.complete(item, now);
     }
 
     /// Requeues a record or batch whose handler was never called. Unless it is a retry, it no longer counts as delivered.
-    pub(super) fn put_back_unstarted(&mut self, item: Item, progress: &mut Progress) {
+    pub(crate) fn put_back_unstarted(&mut self, item: Item, progress: &mut Progress) {
         self.recent_calls.on_not_started();
         if item.is_first_call() {
             item.slices.iter().for_each(|slice| progress.put_back(slice.offsets()));
@@ -329,7 +329,7 @@ impl PartitionQueue {
     /// Requeues an unfinished record or batch, to be retried at `retry_at` if that is given. A stop or revocation in
     /// progress skips a retry that no later record depends on or that does not fit its time. It then starts no later
     /// records either, because they could not be committed.
-    pub(super) fn put_back(&mut self, item: Item, retry_at: Option<Instant>, progress: &Progress) {
+    pub(crate) fn put_back(&mut self, item: Item, retry_at: Option<Instant>, progress: &Progress) {
         self.running -= 1;
         if let Some(due) = retry_at {
             self.history.add_retry(&item, due);
@@ -345,7 +345,7 @@ impl PartitionQueue {
 
     /// Takes more records from the buffer, up to the pending limit, and applies expired timers. Returns the time at which
     /// the window stalls or the drain ends.
-    pub(super) fn advance(
+    pub(crate) fn advance(
         &mut self,
         pool: &mut WindowPool,
         view: &mut HandlerView<'_>,

@@ -13,7 +13,7 @@ const MAX_SEARCHED: usize = 4_000;
 const MIN_HIDDEN: usize = 4;
 
 /// The bindings put this between an error and its cause. Each part of such a chain is a link.
-pub(super) const LINK_SEPARATOR: &str = "; caused by ";
+pub(crate) const LINK_SEPARATOR: &str = "; caused by ";
 
 /// The most links that are shortened separately. The last one includes any others.
 const MAX_LINKS: usize = 8;
@@ -22,7 +22,7 @@ const MAX_LINKS: usize = 8;
 const ELLIPSIS: &str = " ... ";
 
 /// Returns a cause as one line of bounded length, without the values. A long link does not displace the later ones.
-pub(super) fn cause<'a>(text: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
+pub(crate) fn cause<'a>(text: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
     if text.len() <= MAX_CAUSE {
         return one_line(&redact(text, values));
     }
@@ -66,12 +66,12 @@ fn shorten(link: &str, max_len: usize) -> String {
     [start, ELLIPSIS, end].concat()
 }
 
-pub(super) fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     text[..text.floor_char_boundary(MAX_CAUSE)].replace(char::is_control, " ")
 }
 
 /// Returns a traceback of bounded length without the values. Each line follows a line break and is indented.
-pub(super) fn traceback<'a>(text: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
+pub(crate) fn traceback<'a>(text: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
     redact(text, values).lines().flat_map(|line| ["\n    ".to_owned(), one_line(line.trim())]).collect()
 }
 

@@ -11,7 +11,7 @@ use crate::batch::MAX_DURATION;
 /// How late a call may start without delaying the following ones. Timers are too coarse for high rates otherwise.
 const TOLERANCE: Duration = Duration::from_millis(10);
 
-pub(super) const MINUTE: Duration = Duration::from_secs(60);
+pub(crate) const MINUTE: Duration = Duration::from_secs(60);
 
 /// The most handled records that `max_failure_ratio` saves up.
 const MAX_SAVINGS: f64 = 1_000.0;
@@ -21,36 +21,36 @@ const MAX_SAVINGS: f64 = 1_000.0;
 const INITIAL_TOPIC_LETTERS: f64 = 3.0;
 
 /// `max_calls_per_second`. It spaces the calls evenly, so that no second has more, even after an idle time.
-pub(super) struct RateLimit {
-    pub(super) interval: Duration,
+pub(crate) struct RateLimit {
+    pub(crate) interval: Duration,
     next: Instant,
 }
 
 impl RateLimit {
-    pub(super) fn new(calls_per_second: f64, now: Instant) -> Self {
+    pub(crate) fn new(calls_per_second: f64, now: Instant) -> Self {
         // Calls that catch up can gain `TOLERANCE`, so a second's calls are spread over that much more.
         let nanoseconds = (Duration::from_secs(1) + TOLERANCE).as_nanos() as f64 / calls_per_second;
         Self { interval: Duration::from_nanos(nanoseconds.ceil() as u64).min(MAX_DURATION), next: now }
     }
 
     /// When a call may start, if `ahead` others start before it.
-    pub(super) fn start_at(&self, ahead: usize, now: Instant) -> Instant {
+    pub(crate) fn start_at(&self, ahead: usize, now: Instant) -> Instant {
         let first = self.next.max(now.checked_sub(TOLERANCE).unwrap_or(now));
         first + self.interval.saturating_mul(ahead as u32).min(MAX_DURATION)
     }
 
-    pub(super) fn charge(&mut self, now: Instant) {
+    pub(crate) fn charge(&mut self, now: Instant) {
         self.next = self.start_at(1, now);
     }
 
     /// Undoes the last charge, because its call has not started.
-    pub(super) fn refund(&mut self) {
+    pub(crate) fn refund(&mut self) {
         self.next -= self.interval;
     }
 }
 
 /// `max_failure_ratio`, and then `max_failures_per_minute` over a sliding window.
-pub(super) struct FailureBudget {
+pub(crate) struct FailureBudget {
     per_minute: usize,
     /// When each record was given up that the savings did not cover. Oldest first.
     spent: VecDeque<Instant>,
@@ -64,7 +64,7 @@ pub(super) struct FailureBudget {
 }
 
 impl FailureBudget {
-    pub(super) fn new(per_minute: u32, ratio: f64) -> Self {
+    pub(crate) fn new(per_minute: u32, ratio: f64) -> Self {
         Self {
             per_minute: per_minute as usize,
             spent: VecDeque::new(),
@@ -74,7 +74,7 @@ impl FailureBudget {
         }
     }
 
-    pub(super) fn earn(&mut self, topic: &Topic, handled: u64) {
+    pub(crate) fn earn(&mut self, topic: &Topic, handled: u64) {
         let add = |savings: f64| (savings + handled as f64).min(MAX_SAVINGS.max(self.price));
         self.savings = add(self.savings);
         if let Some(savings) = self.topic_savings.get_mut(topic) {
@@ -85,12 +85,12 @@ impl FailureBudget {
     }
 
     /// Forgets the savings of the topics that the run no longer reads.
-    pub(super) fn retain_topics(&mut self, is_read: impl Fn(&Topic) -> bool) {
+    pub(crate) fn retain_topics(&mut self, is_read: impl Fn(&Topic) -> bool) {
         self.topic_savings.retain(|topic, _| is_read(topic));
     }
 
     /// Counts the records and returns true, if they may be given up.
-    pub(super) fn spend(&mut self, topic: &Topic, records: usize, now: Instant) -> bool {
+    pub(crate) fn spend(&mut self, topic: &Topic, records: usize, now: Instant) -> bool {
         self.spent.drain(..self.spent.partition_point(|time| *time + MINUTE <= now));
         let cost = self.price * records as f64;
         if let Some(savings) = self.topic_savings.get_mut(topic).filter(|savings| cost <= savings.min(self.savings)) {
@@ -108,7 +108,7 @@ impl FailureBudget {
 /// The count for `max_consecutive_failures`: the records or batches of a partition that were given up with no other
 /// record between them. It takes the window's sequence numbers, because offsets have gaps.
 #[derive(Default)]
-pub(super) struct ConsecutiveFailures {
+pub(crate) struct ConsecutiveFailures {
     count: u32,
     /// The first record after the counted ones.
     next: u64,
@@ -118,17 +118,17 @@ pub(super) struct ConsecutiveFailures {
 
 impl ConsecutiveFailures {
     /// Continues the count of an earlier assignment.
-    pub(super) fn after(count: u32) -> Self {
+    pub(crate) fn after(count: u32) -> Self {
         Self { count, ..Self::default() }
     }
 
     /// How many failures directly precede this record.
-    pub(super) fn before(&self, record: u64) -> u32 {
+    pub(crate) fn before(&self, record: u64) -> u32 {
         if record == self.next { self.count } else { 0 }
     }
 
     /// Counts one record or batch, and returns the new count. They must be added in the order of their first records.
-    pub(super) fn add(&mut self, records: &[Range<u64>]) -> u32 {
+    pub(crate) fn add(&mut self, records: &[Range<u64>]) -> u32 {
         let Some(first) = records.first() else { return self.count };
         self.count = self.before(first.start).saturating_add(1);
         self.next = first.start;

@@ -7,7 +7,7 @@
 
 use tokio::time::{Duration, Instant};
 
-use super::waiting::{Wait, WaitReason};
+use crate::handler::call::{Wait, WaitReason};
 
 /// The run backs off while this many items wait for each slot.
 const WAITING_PER_SLOT: usize = 4;
@@ -26,7 +26,7 @@ const MAX_HEALTHY_WAITS: usize = 3;
 
 /// A partition's health, judged by its calls. A backoff paces all partitions but the healthy ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(crate) enum Standing {
     /// It has no waiting item. During a backoff it may have a few [minor](is_minor) waits, but a call that started since then
     /// must have succeeded.
     Healthy,
@@ -38,7 +38,7 @@ pub(super) enum Standing {
 
 /// The times of a partition's latest calls.
 #[derive(Debug, Default)]
-pub(super) struct RecentCalls {
+pub(crate) struct RecentCalls {
     last_start: Option<Instant>,
     /// The value of `last_start` before that, which is restored if the job does not make its call.
     previous_start: Option<Instant>,
@@ -50,29 +50,29 @@ pub(super) struct RecentCalls {
 
 impl RecentCalls {
     #[inline]
-    pub(super) fn on_start(&mut self, now: Instant) {
+    pub(crate) fn on_start(&mut self, now: Instant) {
         self.previous_start = self.last_start.replace(now);
     }
 
-    pub(super) fn on_not_started(&mut self) {
+    pub(crate) fn on_not_started(&mut self) {
         self.last_start = self.previous_start;
     }
 
-    pub(super) fn on_success(&mut self, start: Instant) {
+    pub(crate) fn on_success(&mut self, start: Instant) {
         self.last_successful_start = self.last_successful_start.max(Some(start));
     }
 
-    pub(super) fn on_retry(&mut self, now: Instant) {
+    pub(crate) fn on_retry(&mut self, now: Instant) {
         self.last_retry = Some(now);
     }
 
-    pub(super) fn on_recovery(&mut self) {
+    pub(crate) fn on_recovery(&mut self) {
         self.last_retry = None;
     }
 
     /// The partition's place among those whose retries the pace delays; the lowest goes first. Those that are down thus go
     /// in turn, and one reset does not queue behind them.
-    pub(super) fn retry_rank(&self) -> Option<Instant> {
+    pub(crate) fn retry_rank(&self) -> Option<Instant> {
         self.last_retry
     }
 }
@@ -89,13 +89,13 @@ fn is_minor(wait: &Wait) -> bool {
 
 /// A call that has just failed.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct PacedFailure {
+pub(crate) struct PacedFailure {
     /// That of its partition, before this failure.
-    pub(super) standing: Standing,
-    pub(super) is_unavailable: bool,
-    pub(super) took: Duration,
+    pub(crate) standing: Standing,
+    pub(crate) is_unavailable: bool,
+    pub(crate) took: Duration,
     /// If it was the retry of a waiting item, the time that the item's previous call took.
-    pub(super) expected: Option<Duration>,
+    pub(crate) expected: Option<Duration>,
 }
 
 #[derive(Clone, Copy)]
@@ -107,7 +107,7 @@ struct RunBackoff {
     last_paced_call: Instant,
 }
 
-pub(super) struct Pacer {
+pub(crate) struct Pacer {
     concurrency: usize,
     /// The time between calls that `max_calls_per_second` requires.
     call_interval: Duration,
@@ -117,12 +117,12 @@ pub(super) struct Pacer {
 }
 
 impl Pacer {
-    pub(super) fn new(concurrency: usize, call_interval: Duration) -> Self {
+    pub(crate) fn new(concurrency: usize, call_interval: Duration) -> Self {
         Self { concurrency, call_interval, backoff: None, next_retry: None }
     }
 
     /// Begins or ends the backoff, for this number of waiting items. Returns true if it did either.
-    pub(super) fn set_waiting(&mut self, items: usize, now: Instant) -> bool {
+    pub(crate) fn set_waiting(&mut self, items: usize, now: Instant) -> bool {
         if items == 0 {
             self.next_retry = None;
         }
@@ -134,13 +134,13 @@ impl Pacer {
         true
     }
 
-    pub(super) fn is_backing_off(&self) -> bool {
+    pub(crate) fn is_backing_off(&self) -> bool {
         self.backoff.is_some()
     }
 
     /// The standing of a partition with these calls and waiting items.
     #[inline]
-    pub(super) fn standing<'a>(
+    pub(crate) fn standing<'a>(
         &self,
         calls: &RecentCalls,
         mut waits: impl ExactSizeIterator<Item = &'a Wait>,
@@ -161,14 +161,14 @@ impl Pacer {
 
     /// Whether the backoff paces the calls of a partition of this standing.
     #[inline]
-    pub(super) fn paces(&self, standing: Standing) -> bool {
+    pub(crate) fn paces(&self, standing: Standing) -> bool {
         standing != Standing::Healthy && self.is_backing_off()
     }
 
     /// If the backoff paces a partition of this standing, the time from which it may start a call. That leaves room for
     /// `running` calls that may fail too.
     #[inline]
-    pub(super) fn next_call(&self, standing: Standing, running: impl FnOnce() -> usize) -> Option<Instant> {
+    pub(crate) fn next_call(&self, standing: Standing, running: impl FnOnce() -> usize) -> Option<Instant> {
         let backoff = self.backoff.filter(|_| standing != Standing::Healthy)?;
         // The failures of healthy partitions can renew the debt forever, and must not end the retries of the others.
         let next_failure = backoff.next_failure.min(backoff.last_paced_call + MAX_DEBT);
@@ -177,13 +177,13 @@ impl Pacer {
 
     /// Notes that a partition of this standing starts a call.
     #[inline]
-    pub(super) fn on_call(&mut self, standing: Standing, now: Instant) {
+    pub(crate) fn on_call(&mut self, standing: Standing, now: Instant) {
         if let Some(backoff) = self.backoff.as_mut().filter(|_| standing != Standing::Healthy) {
             backoff.last_paced_call = now;
         }
     }
 
-    pub(super) fn on_failure(&mut self, failure: PacedFailure, now: Instant) {
+    pub(crate) fn on_failure(&mut self, failure: PacedFailure, now: Instant) {
         if failure.standing == Standing::Healthy && (!failure.is_unavailable || failure.expected.is_some()) {
             // A healthy partition's bad records and unpaced retries could otherwise use up the pace.
             return;
@@ -202,7 +202,7 @@ impl Pacer {
     }
 
     /// Notes that a waiting item has succeeded, in a partition that had this standing.
-    pub(super) fn on_recovery(&mut self, standing: Standing, wait: &Wait) {
+    pub(crate) fn on_recovery(&mut self, standing: Standing, wait: &Wait) {
         let failures = if standing == Standing::Healthy {
             // That says nothing about the dependency that is down, so it only takes back the item's own failure.
             u32::from(wait.reason == WaitReason::Unavailable)
@@ -217,12 +217,12 @@ impl Pacer {
     }
 
     /// When a waiting item may be retried, if its own delay ends at `due`.
-    pub(super) fn retry_start(&self, standing: Standing, due: Instant) -> Instant {
+    pub(crate) fn retry_start(&self, standing: Standing, due: Instant) -> Instant {
         self.next_retry.filter(|_| standing != Standing::Healthy).map_or(due, |next| next.max(due))
     }
 
     /// Notes a retry from `start` on, of an item whose last call took `call_time`.
-    pub(super) fn on_retry(&mut self, standing: Standing, start: Instant, call_time: Duration) {
+    pub(crate) fn on_retry(&mut self, standing: Standing, start: Instant, call_time: Duration) {
         if standing != Standing::Healthy {
             self.next_retry = Some(start + self.retry_interval(call_time));
         }
@@ -243,7 +243,7 @@ impl Pacer {
 mod tests {
     use super::Standing::{Healthy, Troubled, Untried};
     use super::*;
-    use crate::handler::waiting::WaitReason::{OverBudget, Suspected, Unavailable};
+    use crate::handler::call::WaitReason::{OverBudget, Suspected, Unavailable};
 
     const MS: Duration = Duration::from_millis(1);
     const SLOTS: usize = 8;

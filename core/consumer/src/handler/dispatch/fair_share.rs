@@ -12,19 +12,19 @@ use cursus_wire::Topic;
 use slab::Slab;
 
 use super::min_tree::MinTree;
-use super::pacer::Standing;
 use crate::batch::AssignmentEpoch;
+use crate::handler::retry::Standing;
 
 /// The most slots that are kept free for topics without a running call, however many of those there are.
 const MAX_RESERVED: usize = 2;
 
 /// The state of a partition, as far as the choice depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Claim {
-    pub(super) standing: Standing,
+pub(crate) struct Claim {
+    pub(crate) standing: Standing,
     /// A call needs only a slot.
-    pub(super) is_ready: bool,
-    pub(super) running: usize,
+    pub(crate) is_ready: bool,
+    pub(crate) running: usize,
 }
 
 impl Claim {
@@ -37,7 +37,7 @@ impl Claim {
 
 /// Identifies a partition in a [`FairShare`].
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ShareKey {
+pub(crate) struct ShareKey {
     topic: usize,
     partition: usize,
 }
@@ -83,7 +83,7 @@ struct Candidate {
     rank: Rank,
 }
 
-pub(super) struct FairShare {
+pub(crate) struct FairShare {
     concurrency: usize,
     has_rate_limit: bool,
     /// The slots that troubled partitions may hold while a healthy one is ready.
@@ -101,7 +101,7 @@ pub(super) struct FairShare {
 }
 
 impl FairShare {
-    pub(super) fn new(concurrency: usize, has_rate_limit: bool) -> Self {
+    pub(crate) fn new(concurrency: usize, has_rate_limit: bool) -> Self {
         Self {
             concurrency,
             has_rate_limit,
@@ -116,7 +116,7 @@ impl FairShare {
         }
     }
 
-    pub(super) fn add(&mut self, topic: &Topic, epoch: AssignmentEpoch) -> ShareKey {
+    pub(crate) fn add(&mut self, topic: &Topic, epoch: AssignmentEpoch) -> ShareKey {
         let topic =
             *self.topic_indexes.entry(topic.clone()).or_insert_with(|| self.topics.insert(TopicShare::default()));
         let partition =
@@ -124,7 +124,7 @@ impl FairShare {
         ShareKey { topic, partition }
     }
 
-    pub(super) fn remove(&mut self, topic: &Topic, key: ShareKey) {
+    pub(crate) fn remove(&mut self, topic: &Topic, key: ShareKey) {
         self.update(key, Claim::NONE);
         let partitions = &mut self.topics[key.topic].partitions;
         partitions.remove(key.partition);
@@ -136,7 +136,7 @@ impl FairShare {
 
     /// Notes a partition's state. If it has one more running call than before, it has had its turn.
     #[inline]
-    pub(super) fn update(&mut self, key: ShareKey, claim: Claim) {
+    pub(crate) fn update(&mut self, key: ShareKey, claim: Claim) {
         let topic = &mut self.topics[key.topic];
         let partition = &mut topic.partitions[key.partition];
         let previous = std::mem::replace(&mut partition.claim, claim);
@@ -192,20 +192,20 @@ impl FairShare {
         most.min(self.topics.len() - self.busy_topics)
     }
 
-    pub(super) fn ready_partitions(&self) -> usize {
+    pub(crate) fn ready_partitions(&self) -> usize {
         self.ready_partitions
     }
 
     /// The running calls of the partitions that have this standing.
     #[inline]
-    pub(super) fn running(&self, standing: Standing) -> usize {
+    pub(crate) fn running(&self, standing: Standing) -> usize {
         self.groups[standing as usize].running
     }
 
     /// The partition of the next call, and its standing, while `used` slots are taken. A healthy partition goes before those
     /// whose standing `is_held` by a backoff.
     #[inline]
-    pub(super) fn next(&self, used: usize, is_held: impl Fn(Standing) -> bool) -> Option<(AssignmentEpoch, Standing)> {
+    pub(crate) fn next(&self, used: usize, is_held: impl Fn(Standing) -> bool) -> Option<(AssignmentEpoch, Standing)> {
         let is_reserved = used < self.concurrency && self.concurrency - used <= self.reserved();
         if is_reserved && self.active_topics == self.busy_topics {
             return None;

@@ -22,7 +22,7 @@ struct Step {
 }
 
 #[derive(Default)]
-pub(super) struct Window {
+pub(crate) struct Window {
     /// Oldest first.
     steps: VecDeque<Step>,
     taken: u64,
@@ -46,12 +46,12 @@ pub(super) struct Window {
 }
 
 impl Window {
-    pub(super) fn new(max_records: usize, needed_records: usize, overhead: usize) -> Self {
+    pub(crate) fn new(max_records: usize, needed_records: usize, overhead: usize) -> Self {
         Self { max_records, needed_records, step_records: 1, overhead, ..Self::default() }
     }
 
     /// Moves the window to a new pool.
-    pub(super) fn join(&mut self, pool: &mut WindowPool) {
+    pub(crate) fn join(&mut self, pool: &mut WindowPool) {
         self.equal_share = pool.equal_share();
         self.step_records = (self.max_records / 8).min(self.equal_share / 8 / self.overhead.max(1)).clamp(1, MAX_STEP);
         self.loan = 0;
@@ -60,7 +60,7 @@ impl Window {
 
     /// Tells the pool what the window holds, and updates its limit. Call it after adding or releasing records.
     #[inline]
-    pub(super) fn borrow(&mut self, pool: &mut WindowPool) {
+    pub(crate) fn borrow(&mut self, pool: &mut WindowPool) {
         let needs_more = self.len() < self.needed_records;
         self.max_bytes = pool.lend(&mut self.loan, self.bytes.min(self.granted), needs_more);
     }
@@ -69,17 +69,17 @@ impl Window {
         self.steps.front().map_or(0, |first| (self.taken - first.sequence) as usize)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.steps.is_empty()
     }
 
     /// Whether the next records must wait for earlier ones to finish.
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         !self.is_empty() && (self.len() + self.step_records > self.max_records || !self.has_room())
     }
 
     /// Notes the size of the partition's next record, and returns whether it fits.
-    pub(super) fn fits(&mut self, size: usize) -> bool {
+    pub(crate) fn fits(&mut self, size: usize) -> bool {
         self.next_size = size;
         self.has_room()
     }
@@ -90,12 +90,12 @@ impl Window {
 
     /// The most records and bytes to take from the buffer at a time. The amounts are constant, because taking exactly
     /// the free space would produce ever smaller slices.
-    pub(super) fn step(&self) -> (usize, usize) {
+    pub(crate) fn step(&self) -> (usize, usize) {
         (self.step_records, self.equal_share / 8)
     }
 
     /// Counts records, and returns them. They are copied if keeping their whole frame in memory would crowd the window.
-    pub(super) fn add(&mut self, mut slice: Slice) -> Slice {
+    pub(crate) fn add(&mut self, mut slice: Slice) -> Slice {
         let (records, size) = (slice.records.len(), slice.frame.batch.encoded_length(slice.records.clone()));
         let mut step =
             Step { slice: slice.clone(), sequence: self.taken, bytes: records * self.overhead, frame_bytes: 0 };
@@ -121,7 +121,7 @@ impl Window {
     }
 
     /// The sequence numbers of records in the window. Unlike offsets, they have no gaps.
-    pub(super) fn sequence_of(&self, slice: &Slice) -> Option<Range<u64>> {
+    pub(crate) fn sequence_of(&self, slice: &Slice) -> Option<Range<u64>> {
         let index = self.steps.partition_point(|step| step.slice.next_offset() <= slice.first_offset());
         let step = self.steps.get(index).filter(|step| step.slice.shares_frame(slice))?;
         let first = step.sequence + slice.records.start.checked_sub(step.slice.records.start)? as u64;
@@ -129,7 +129,7 @@ impl Window {
     }
 
     /// Returns how many records below `offset` no earlier call has counted.
-    pub(super) fn pass(&mut self, offset: u64) -> u64 {
+    pub(crate) fn pass(&mut self, offset: u64) -> u64 {
         let step = self.steps.iter().find(|step| offset < step.slice.next_offset());
         let below = step.map_or(self.taken, |Step { slice, sequence, .. }| {
             sequence + slice.frame.batch.position_of(offset).saturating_sub(slice.records.start) as u64
@@ -140,7 +140,7 @@ impl Window {
     }
 
     /// Stops counting the records that were taken together and all lie below `offset`.
-    pub(super) fn release_below(&mut self, offset: u64) {
+    pub(crate) fn release_below(&mut self, offset: u64) {
         while let Some(step) = self.steps.front().filter(|step| step.slice.next_offset() <= offset) {
             self.bytes -= step.bytes + step.frame_bytes;
             self.steps.pop_front();

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use crate::batch::AssignmentEpoch;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum TimerKind {
+pub(crate) enum TimerKind {
     /// A call times out, or a cancelled one must be abandoned.
     Calls,
     /// A partition's next call may start, its window has stalled, or its drain ends.
@@ -25,11 +25,11 @@ pub(super) enum TimerKind {
 /// Keeps only the earliest time of each timer, so that a call costs no insertion or removal. A timer may therefore
 /// expire for nothing. Whoever handles it must set it again for the later times.
 #[derive(Default)]
-pub(super) struct TimerTable([Option<Instant>; 6]);
+pub(crate) struct TimerTable([Option<Instant>; 6]);
 
 impl TimerTable {
     /// Makes the timer expire by `time`. Returns true if that is now the earliest time of all.
-    pub(super) fn set(&mut self, timer: TimerKind, time: Instant) -> bool {
+    pub(crate) fn set(&mut self, timer: TimerKind, time: Instant) -> bool {
         if self.0[timer as usize].is_some_and(|earlier| earlier <= time) {
             return false;
         }
@@ -38,23 +38,23 @@ impl TimerTable {
     }
 
     /// Clears the timer and returns true, if it has expired.
-    pub(super) fn take_expired(&mut self, timer: TimerKind, now: Instant) -> bool {
+    pub(crate) fn take_expired(&mut self, timer: TimerKind, now: Instant) -> bool {
         self.0[timer as usize].take_if(|time| *time <= now).is_some()
     }
 
-    pub(super) fn next(&self) -> Option<Instant> {
+    pub(crate) fn next(&self) -> Option<Instant> {
         self.0.iter().flatten().min().copied()
     }
 }
 
 /// The partition queues that have set [`TimerKind::Queues`], in the order of their times.
 #[derive(Default)]
-pub(super) struct QueueTimers(BTreeSet<(Instant, AssignmentEpoch)>);
+pub(crate) struct QueueTimers(BTreeSet<(Instant, AssignmentEpoch)>);
 
 impl QueueTimers {
     /// Makes a queue expire by `time`. The queue stores its time in `due`, so that most calls need no lookup.
     #[inline]
-    pub(super) fn set(&mut self, epoch: AssignmentEpoch, due: &mut Option<Instant>, time: Option<Instant>) {
+    pub(crate) fn set(&mut self, epoch: AssignmentEpoch, due: &mut Option<Instant>, time: Option<Instant>) {
         let Some(time) = time.filter(|time| due.is_none_or(|due| *time < due)) else { return };
         if let Some(later) = due.replace(time) {
             self.0.remove(&(later, epoch));
@@ -62,14 +62,14 @@ impl QueueTimers {
         self.0.insert((time, epoch));
     }
 
-    pub(super) fn pop_expired(&mut self, now: Instant) -> Option<AssignmentEpoch> {
+    pub(crate) fn pop_expired(&mut self, now: Instant) -> Option<AssignmentEpoch> {
         if self.next()? > now {
             return None;
         }
         self.0.pop_first().map(|(_, epoch)| epoch)
     }
 
-    pub(super) fn next(&self) -> Option<Instant> {
+    pub(crate) fn next(&self) -> Option<Instant> {
         self.0.first().map(|(time, _)| *time)
     }
 }

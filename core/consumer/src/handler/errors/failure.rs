@@ -8,7 +8,7 @@ use crate::batch::MAX_DURATION;
 
 /// Whether and when a failed call is repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Retry {
+pub(crate) enum Retry {
     WithBackoff,
     /// The record is too early. Without a delay, the backoff applies.
     After(Option<Duration>),
@@ -19,7 +19,7 @@ pub(super) enum Retry {
 
 impl Retry {
     /// The delay that the handler has asked for.
-    pub(super) fn delay(self) -> Option<Duration> {
+    pub(crate) fn delay(self) -> Option<Duration> {
         match self {
             Self::After(Some(delay)) | Self::WhenAvailable(Some(delay)) => Some(delay.min(MAX_DURATION)),
             _ => None,
@@ -47,10 +47,10 @@ impl Retry {
 /// ```
 #[derive(Eq)]
 pub struct Failure {
-    pub(super) cause: String,
-    pub(super) retry: Retry,
-    pub(super) location: String,
-    pub(super) traceback: Option<Arc<str>>,
+    pub(crate) cause: String,
+    pub(crate) retry: Retry,
+    pub(crate) location: String,
+    pub(crate) traceback: Option<Arc<str>>,
     /// The `source`: a copy that has none itself, and is therefore the root cause. `#[error(transparent)]` and the boxed
     /// errors of anyhow and eyre hide the error that they wrap from `downcast_ref`, but pass on its source.
     root: Option<Box<Self>>,
@@ -123,11 +123,11 @@ impl Failure {
         self
     }
 
-    pub(super) fn with_retry(self, retry: Retry) -> Self {
+    pub(crate) fn with_retry(self, retry: Retry) -> Self {
         Self { retry, ..self }.with_root()
     }
 
-    pub(super) fn unlocated(cause: impl fmt::Display) -> Self {
+    pub(crate) fn unlocated(cause: impl fmt::Display) -> Self {
         let cause = cause.to_string();
         Self { cause, retry: Retry::WithBackoff, location: String::new(), traceback: None, root: None }.with_root()
     }
@@ -150,7 +150,7 @@ impl Failure {
     }
 
     /// Describes an error by its message and causes. A `Failure` among them gives the classification and the location.
-    pub(super) fn of_chain(error: &(dyn Error + 'static)) -> Self {
+    pub(crate) fn of_chain(error: &(dyn Error + 'static)) -> Self {
         match chain(error).find_map(|cause| cause.downcast_ref::<Self>()) {
             Some(failure) => failure.copy_with_cause(message(error)).with_root(),
             None => Self::unlocated(message(error)),
@@ -158,7 +158,7 @@ impl Failure {
     }
 
     /// Like [`of_chain`](Self::of_chain). It also finds a `Failure` that was attached as context, which is no source.
-    pub(super) fn of_anyhow(error: &anyhow::Error) -> Self {
+    pub(crate) fn of_anyhow(error: &anyhow::Error) -> Self {
         let from_sources = Self::of_chain(error.as_ref());
         let is_outage = matches!(from_sources.retry, Retry::WhenAvailable(_));
         match error.downcast_ref::<Self>() {

@@ -2,7 +2,8 @@
 
 use tokio::time::{Duration, Instant};
 
-use super::{Policy, limits::RateLimit};
+use crate::handler::call::Policy;
+use crate::handler::retry::RateLimit;
 
 /// A lease is sized to last about this long, so that the partitions take turns.
 const LEASE_TIME: Duration = Duration::from_millis(1);
@@ -16,13 +17,13 @@ const MANY_PARTITIONS: usize = 64;
 
 /// The calls that a job has made since it was last admitted.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Turn {
-    pub(super) calls: usize,
-    pub(super) took: Duration,
+pub(crate) struct Turn {
+    pub(crate) calls: usize,
+    pub(crate) took: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Admission {
+pub(crate) enum Admission {
     /// The call may start. Its job may then take up to `lease` following records without the lock.
     Now { lease: usize },
     /// The call may not start before this time. Its queue keeps its turn.
@@ -32,7 +33,7 @@ pub(super) enum Admission {
 }
 
 /// The limits on the calls of a whole run.
-pub(super) struct Gate {
+pub(crate) struct Gate {
     concurrency: usize,
     grants_leases: bool,
     /// No call starts until the dead-letter topic is known to be usable.
@@ -46,7 +47,7 @@ pub(super) struct Gate {
 }
 
 impl Gate {
-    pub(super) fn new(policy: &Policy, now: Instant) -> Self {
+    pub(crate) fn new(policy: &Policy, now: Instant) -> Self {
         Self {
             concurrency: policy.options.concurrency,
             grants_leases: policy.allows_leases(),
@@ -58,30 +59,30 @@ impl Gate {
         }
     }
 
-    pub(super) fn on_topic_checked(&mut self) {
+    pub(crate) fn on_topic_checked(&mut self) {
         self.awaits_topic_check = false;
     }
 
     /// Admits no further call, because the run is ending.
-    pub(super) fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.is_closed = true;
     }
 
     /// Whether any call may start. That is all that the failure callback needs. `running` counts the other jobs.
     #[inline]
-    pub(super) fn has_slot(&self, running: usize) -> bool {
+    pub(crate) fn has_slot(&self, running: usize) -> bool {
         running < self.concurrency && !self.is_closed && !self.awaits_topic_check
     }
 
     /// The time between calls that the rate limit requires.
-    pub(super) fn call_interval(&self) -> Duration {
+    pub(crate) fn call_interval(&self) -> Duration {
         self.rate.as_ref().map_or(Duration::ZERO, |rate| rate.interval)
     }
 
     /// Decides on the next handler call. `paced` is the time from which a backoff lets its partition start one. A job that
     /// has yet to be started has no `last_turn`.
     #[inline]
-    pub(super) fn admit(
+    pub(crate) fn admit(
         &self,
         running: usize,
         paced: Option<Instant>,
@@ -103,7 +104,7 @@ impl Gate {
     /// Whether a job should stay with its partition after a successful turn. With many partitions, moving to the next one
     /// causes cache misses that take as long as a quick call.
     #[inline]
-    pub(super) fn extends_turn(&mut self, turn: Turn, ready_partitions: usize) -> bool {
+    pub(crate) fn extends_turn(&mut self, turn: Turn, ready_partitions: usize) -> bool {
         if ready_partitions < MANY_PARTITIONS || self.grants_leases || self.rate.is_some() {
             return false;
         }
@@ -114,14 +115,14 @@ impl Gate {
 
     /// Counts an admitted handler call.
     #[inline]
-    pub(super) fn on_call(&mut self, now: Instant) {
+    pub(crate) fn on_call(&mut self, now: Instant) {
         if let Some(rate) = &mut self.rate {
             rate.charge(now);
         }
     }
 
     /// Takes back a call whose job has yet to begin it. Jobs that wait for a busy thread would otherwise all call at once.
-    pub(super) fn on_suspended(&mut self) {
+    pub(crate) fn on_suspended(&mut self) {
         self.suspended += 1;
         if let Some(rate) = &mut self.rate {
             rate.refund();
@@ -129,7 +130,7 @@ impl Gate {
     }
 
     /// Notes that a suspended job has left its slot.
-    pub(super) fn on_resumed(&mut self, has_called: bool, now: Instant) {
+    pub(crate) fn on_resumed(&mut self, has_called: bool, now: Instant) {
         self.suspended -= 1;
         if has_called {
             self.on_call(now);

@@ -10,10 +10,10 @@
 
 use tokio::time::Instant;
 
-use super::waiting::{BRIEF, Wait, WaitReason};
+use crate::handler::call::{BRIEF, Wait, WaitReason};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum FailureKind {
+pub(crate) enum FailureKind {
     Unavailable,
     /// The call exceeded `handler_timeout`.
     Timeout,
@@ -25,18 +25,18 @@ pub(super) enum FailureKind {
 
 /// A failed call, and the waiting items at that time.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct FailedCall<'a> {
-    pub(super) kind: FailureKind,
+pub(crate) struct FailedCall<'a> {
+    pub(crate) kind: FailureKind,
     /// The item's latest wait before this call.
-    pub(super) wait: Option<&'a Wait>,
-    pub(super) is_given_up: bool,
-    pub(super) do_others_wait: bool,
+    pub(crate) wait: Option<&'a Wait>,
+    pub(crate) is_given_up: bool,
+    pub(crate) do_others_wait: bool,
     /// At least two items, which may include this one, wait because their previous call reported an outage.
-    pub(super) are_several_unavailable: bool,
+    pub(crate) are_several_unavailable: bool,
 }
 
 /// What a run's calls have shown about its dependencies since items began to wait.
-pub(super) struct OutageEvidence {
+pub(crate) struct OutageEvidence {
     has_failure_ratio: bool,
     reports_since_success: usize,
     /// An outage was reported, and no success since then has shown that the dependency works for some records.
@@ -47,7 +47,7 @@ pub(super) struct OutageEvidence {
 }
 
 impl OutageEvidence {
-    pub(super) fn new(has_failure_ratio: bool) -> Self {
+    pub(crate) fn new(has_failure_ratio: bool) -> Self {
         Self {
             has_failure_ratio,
             reports_since_success: 0,
@@ -57,13 +57,13 @@ impl OutageEvidence {
         }
     }
 
-    pub(super) fn on_outage_reported(&mut self) {
+    pub(crate) fn on_outage_reported(&mut self) {
         self.reports_since_success += 1;
         self.may_be_total = true;
     }
 
     /// Notes the success of an item that was not waiting.
-    pub(super) fn on_success(&mut self, is_backing_off: bool, now: Instant) {
+    pub(crate) fn on_success(&mut self, is_backing_off: bool, now: Instant) {
         // With `max_failure_ratio`, the application has asked to give up on bad records for as long as others succeed.
         // A few keys that stay down must not prevent that.
         if self.has_failure_ratio {
@@ -77,7 +77,7 @@ impl OutageEvidence {
     }
 
     /// Notes the success of a waiting item.
-    pub(super) fn on_recovery(&mut self, now: Instant) {
+    pub(crate) fn on_recovery(&mut self, now: Instant) {
         self.reports_since_success = 0;
         self.may_be_total = false;
         self.last_success = Some(now);
@@ -85,12 +85,12 @@ impl OutageEvidence {
     }
 
     /// Forgets the outage, because no item waits any more.
-    pub(super) fn on_waits_ended(&mut self) {
+    pub(crate) fn on_waits_ended(&mut self) {
         *self = Self::new(self.has_failure_ratio);
     }
 
     /// Why the item must wait after this call. `None` means that the failure counts against the item.
-    pub(super) fn reason_to_wait(&self, call: FailedCall<'_>) -> Option<WaitReason> {
+    pub(crate) fn reason_to_wait(&self, call: FailedCall<'_>) -> Option<WaitReason> {
         let is_suspected = match call.kind {
             FailureKind::Unavailable => return Some(WaitReason::Unavailable),
             FailureKind::Permanent => false,
@@ -149,13 +149,13 @@ impl OutageEvidence {
         self.last_recovery >= Some(time)
     }
 
-    pub(super) fn has_recent_success(&self, now: Instant) -> bool {
+    pub(crate) fn has_recent_success(&self, now: Instant) -> bool {
         self.last_success.is_some_and(|time| now < time + BRIEF)
     }
 
     /// Whether a wait is long enough to show in the log, the gauge and health checks. After an isolated failure, the time
     /// of the first retry does not count, because the handler may just be slow.
-    pub(super) fn is_lasting(&self, wait: &Wait, now: Instant) -> bool {
+    pub(crate) fn is_lasting(&self, wait: &Wait, now: Instant) -> bool {
         let is_isolated = wait.failed_retries == 0 && !self.is_confirmed();
         let end = if is_isolated { now.min(wait.due) } else { now };
         wait.since + BRIEF <= end

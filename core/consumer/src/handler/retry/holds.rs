@@ -12,38 +12,38 @@ struct Hold {
 }
 
 #[derive(Default)]
-pub(super) struct Holds(BTreeMap<Topic, Hold>);
+pub(crate) struct Holds(BTreeMap<Topic, Hold>);
 
 impl Holds {
     /// Holds a topic for `delay`, and extends each other hold by at most its own delay.
     ///
     /// Topics that are held at the same time may share a server that renews its block after an early call. If their holds
     /// ended at different times, each would renew the block for the others.
-    pub(super) fn add(&mut self, topic: &Topic, delay: Duration, now: Instant) {
+    pub(crate) fn add(&mut self, topic: &Topic, delay: Duration, now: Instant) {
         self.0.entry(topic.clone()).or_insert(Hold { delay, end: now }).delay = delay;
         for hold in self.0.values_mut() {
             hold.end = hold.end.max(now + hold.delay.min(delay));
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn contains(&self, topic: &Topic) -> bool {
+    pub(crate) fn contains(&self, topic: &Topic) -> bool {
         self.0.contains_key(topic)
     }
 
-    pub(super) fn lasts_beyond(&self, topic: &Topic, time: Instant) -> bool {
+    pub(crate) fn lasts_beyond(&self, topic: &Topic, time: Instant) -> bool {
         self.0.get(topic).is_some_and(|hold| hold.end > time)
     }
 
-    pub(super) fn next_end(&self) -> Option<Instant> {
+    pub(crate) fn next_end(&self) -> Option<Instant> {
         self.0.values().map(|hold| hold.end).min()
     }
 
     /// Ends the holds that have passed or are not needed. Returns true if there were any.
-    pub(super) fn release(&mut self, now: Instant, is_needed: impl Fn(&Topic) -> bool) -> bool {
+    pub(crate) fn release(&mut self, now: Instant, is_needed: impl Fn(&Topic) -> bool) -> bool {
         let count = self.0.len();
         self.0.retain(|topic, hold| now < hold.end && is_needed(topic));
         self.0.len() < count

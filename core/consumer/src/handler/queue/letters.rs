@@ -9,25 +9,25 @@ use std::collections::BTreeMap;
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::item::Item;
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::dead_letters::{FailedRecords, Letters};
 use crate::delivery::{HandlerView, Progress};
+use crate::handler::call::Item;
 
 /// The time that writes get even if a partition is given up at once, as it is when the run fails.
 const MIN_DRAIN: Duration = Duration::from_secs(2);
 
 /// A request that the run's background task must send to the engine.
-pub(super) struct Write {
-    pub(super) epoch: AssignmentEpoch,
-    pub(super) letters: Letters,
+pub(crate) struct Write {
+    pub(crate) epoch: AssignmentEpoch,
+    pub(crate) letters: Letters,
     /// Cancelled when the partition no longer waits for the result.
-    pub(super) cancellation: CancellationToken,
+    pub(crate) cancellation: CancellationToken,
 }
 
 /// One write is in flight at a time. Records that are given up meanwhile share the next.
 #[derive(Default)]
-pub(super) struct LetterQueue {
+pub(crate) struct LetterQueue {
     /// The records that wait for earlier ones, by offset. With key ordering, other records lie between those of a batch.
     waiting: BTreeMap<u64, FailedRecords>,
     ready: Vec<FailedRecords>,
@@ -37,7 +37,7 @@ pub(super) struct LetterQueue {
 }
 
 impl LetterQueue {
-    pub(super) fn push(&mut self, item: &Item) {
+    pub(crate) fn push(&mut self, item: &Item) {
         let failed = item.failed.as_ref().expect("only a failed item is given up");
         for slice in item.slices.iter() {
             let (cause, location) = (failed.cause.clone(), failed.location.clone());
@@ -47,17 +47,17 @@ impl LetterQueue {
     }
 
     #[inline]
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty() && !self.is_writing()
     }
 
     #[inline]
-    pub(super) fn is_writing(&self) -> bool {
+    pub(crate) fn is_writing(&self) -> bool {
         self.in_flight.is_some() || !self.ready.is_empty()
     }
 
     /// Readies the letters that need not wait any longer. Returns the first offset that is neither finished nor given up.
-    pub(super) fn advance(&mut self, progress: &Progress) -> u64 {
+    pub(crate) fn advance(&mut self, progress: &Progress) -> u64 {
         loop {
             let in_flight = self.in_flight.as_ref().and_then(|(slices, _)| slices.last());
             let last = self.ready.last().map(|records| &records.slice).or(in_flight);
@@ -70,7 +70,7 @@ impl LetterQueue {
     }
 
     /// Returns the next write, unless one is in flight or no letter is ready.
-    pub(super) fn next_write(&mut self) -> Option<Write> {
+    pub(crate) fn next_write(&mut self) -> Option<Write> {
         let epoch = self.ready.first().filter(|_| self.in_flight.is_none())?.slice.epoch;
         let slices = self.ready.iter().map(|records| records.slice.clone()).collect();
         let cancellation = CancellationToken::new();
@@ -79,12 +79,12 @@ impl LetterQueue {
     }
 
     /// Notes that the write in flight has succeeded, and returns its records.
-    pub(super) fn on_written(&mut self) -> Vec<Slice> {
+    pub(crate) fn on_written(&mut self) -> Vec<Slice> {
         self.in_flight.take().map(|(slices, _)| slices).unwrap_or_default()
     }
 
     /// Removes the records that a seek has discarded. If that leaves none in the write in flight, it is cancelled.
-    pub(super) fn retain_valid(&mut self, view: &HandlerView<'_>) {
+    pub(crate) fn retain_valid(&mut self, view: &HandlerView<'_>) {
         let retain = |slice: &mut Slice| view.valid_part(slice).map(|valid| *slice = valid).is_some();
         self.waiting.retain(|_, records| retain(&mut records.slice));
         self.ready.retain_mut(|records| retain(&mut records.slice));
@@ -95,19 +95,19 @@ impl LetterQueue {
     }
 
     /// Limits the time for writes, because the handlers must give up the partition.
-    pub(super) fn drain(&mut self, until: Instant, now: Instant) {
+    pub(crate) fn drain(&mut self, until: Instant, now: Instant) {
         let until = until.max(now + MIN_DRAIN);
         self.abandon_at = Some(self.abandon_at.map_or(until, |earlier| earlier.min(until)));
     }
 
     /// When to [abandon](Self::abandon) the letters, if some are being written and their time is limited.
     #[inline]
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         self.abandon_at.filter(|_| self.is_writing())
     }
 
     /// Cancels the write in flight, and leaves all records unfinished. No further call may start in the partition.
-    pub(super) fn abandon(&mut self) {
+    pub(crate) fn abandon(&mut self) {
         *self = Self { abandon_at: self.abandon_at, ..Self::default() };
     }
 }

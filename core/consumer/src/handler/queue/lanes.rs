@@ -8,9 +8,9 @@ use std::sync::Arc;
 use rustc_hash::{FxHashMap, FxHasher};
 use tokio::time::{Duration, Instant};
 
-use super::item::Item;
-use super::{Ordering, Policy};
 use crate::batch::{Batching, Slice};
+use crate::handler::Ordering;
+use crate::handler::call::{Item, Policy};
 
 /// The memory that a record needs in a lane of its own or while it waits for a retry, rounded up.
 const BYTES_PER_RECORD: usize = 400;
@@ -55,7 +55,7 @@ enum Ready {
     Again(Box<Item>),
 }
 
-pub(super) struct Lanes {
+pub(crate) struct Lanes {
     ordering: Ordering,
     batching: Batching,
     /// The number of lanes (ordered queues) that keys are hashed into. Only batching limits it: a batch comes from
@@ -79,7 +79,7 @@ pub(super) struct Lanes {
 }
 
 impl Lanes {
-    pub(super) fn new(policy: &Policy) -> Self {
+    pub(crate) fn new(policy: &Policy) -> Self {
         Self {
             ordering: policy.options.ordering,
             batching: policy.batching.unwrap_or(Batching { max_records: 1, max_wait: Duration::ZERO }),
@@ -95,11 +95,11 @@ impl Lanes {
     }
 
     /// The memory that the lanes may need for each record, besides the record itself.
-    pub(super) fn overhead(policy: &Policy) -> usize {
+    pub(crate) fn overhead(policy: &Policy) -> usize {
         if policy.options.ordering == Ordering::Partition { 0 } else { BYTES_PER_RECORD }
     }
 
-    pub(super) fn push(&mut self, slice: Slice, now: Instant) {
+    pub(crate) fn push(&mut self, slice: Slice, now: Instant) {
         if self.ordering != Ordering::Key {
             return self.push_to(0, slice, now);
         }
@@ -158,21 +158,21 @@ impl Lanes {
         }
     }
 
-    pub(super) fn has_ready(&self) -> bool {
+    pub(crate) fn has_ready(&self) -> bool {
         !self.ready.is_empty() || self.unsorted.len > 0
     }
 
-    pub(super) fn first_ready(&self) -> Option<u64> {
+    pub(crate) fn first_ready(&self) -> Option<u64> {
         self.ready.keys().next().copied().or_else(|| self.unsorted.queue.front().map(|(it, _)| it.first_offset()))
     }
 
-    pub(super) fn has_incomplete_batch(&self) -> bool {
+    pub(crate) fn has_incomplete_batch(&self) -> bool {
         !self.filling.is_empty()
     }
 
     /// Takes the ready record or batch with the lowest offset, which the caller has checked to be below `limit`. A
     /// newly formed batch contains only offsets below `limit`.
-    pub(super) fn take(&mut self, limit: u64, now: Instant) -> Option<Item> {
+    pub(crate) fn take(&mut self, limit: u64, now: Instant) -> Option<Item> {
         match self.ready.pop_first() {
             Some((_, Ready::Lane(id))) => {
                 let slices = self.lanes.get_mut(&id)?.pop_item(self.batching.max_records, limit)?;
@@ -192,30 +192,30 @@ impl Lanes {
     }
 
     /// When the first waiting item is due.
-    pub(super) fn next_waiting(&self) -> Option<Instant> {
+    pub(crate) fn next_waiting(&self) -> Option<Instant> {
         self.waiting.keys().next().map(|(due, _)| *due)
     }
 
     /// Lets the first waiting item start when it is due. Returns how long its last call took.
-    pub(super) fn release_waiting(&mut self) -> Option<Duration> {
+    pub(crate) fn release_waiting(&mut self) -> Option<Duration> {
         let (key, item) = self.waiting.pop_first()?;
         self.retries.entry(key).or_insert(item).wait.as_ref().map(|wait| wait.call_time)
     }
 
     /// Up to `max` of the records that follow `item` in its lane, without removing them.
-    pub(super) fn peek(&self, item: &Item, max: usize) -> Option<Slice> {
+    pub(crate) fn peek(&self, item: &Item, max: usize) -> Option<Slice> {
         let (next, _) = self.lanes.get(&item.lane)?.queue.front()?;
         Some(next.with_records(next.records.start..next.records.end.min(next.records.start + max)))
     }
 
     /// Removes the first `count` records of the result of [`peek`](Self::peek).
-    pub(super) fn skip(&mut self, item: &Item, count: usize) {
+    pub(crate) fn skip(&mut self, item: &Item, count: usize) {
         if let Some(lane) = self.lanes.get_mut(&item.lane) {
             lane.pop(count, u64::MAX);
         }
     }
 
-    pub(super) fn complete(&mut self, item: &Item, now: Instant) {
+    pub(crate) fn complete(&mut self, item: &Item, now: Instant) {
         if self.ordering != Ordering::None {
             self.schedule(item.lane, now);
         }
@@ -223,7 +223,7 @@ impl Lanes {
 
     /// Requeues a record or batch, to be taken again immediately or at the given time. Records ordered after it keep
     /// waiting.
-    pub(super) fn put_back(&mut self, item: Item, at: Option<Instant>) {
+    pub(crate) fn put_back(&mut self, item: Item, at: Option<Instant>) {
         match at {
             Some(at) if item.is_waiting => drop(self.waiting.insert((at, item.offset()), item)),
             Some(at) => drop(self.retries.insert((at, item.offset()), item)),
@@ -233,7 +233,7 @@ impl Lanes {
 
     /// Discards all records that wait for their first call, and the requeued items that `keep` rejects. The lanes of
     /// running calls and kept items stay occupied.
-    pub(super) fn discard_queued(&mut self, keep: impl Fn(&mut Item) -> bool) {
+    pub(crate) fn discard_queued(&mut self, keep: impl Fn(&mut Item) -> bool) {
         self.unsorted = Lane::default();
         let mut idle: Vec<_> = std::mem::take(&mut self.filling).into_iter().map(|(_, id)| id).collect();
         idle.extend(self.retries.extract_if(.., |_, item| !keep(item)).map(|(_, item)| item.lane));
@@ -257,14 +257,14 @@ impl Lanes {
     }
 
     /// The records and batches that wait for a retry, each with the time of that retry.
-    pub(super) fn retries(&self) -> impl Iterator<Item = (Instant, &Item)> {
+    pub(crate) fn retries(&self) -> impl Iterator<Item = (Instant, &Item)> {
         self.retries.iter().chain(&self.waiting).map(|((due, _), item)| (*due, item))
     }
 
     /// Marks the retries whose backoff has ended, and the incomplete batches whose wait has ended, as ready to start.
     /// With `flushes`, all incomplete batches become ready.
     #[inline]
-    pub(super) fn expire(&mut self, now: Instant, flushes: bool) {
+    pub(crate) fn expire(&mut self, now: Instant, flushes: bool) {
         if !self.retries.is_empty() || !self.filling.is_empty() {
             self.make_ready(now, flushes);
         }
@@ -280,7 +280,7 @@ impl Lanes {
         }
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.retries.keys().next().into_iter().chain(self.filling.first()).map(|(due, _)| *due).min()
     }
 }

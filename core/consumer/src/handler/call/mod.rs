@@ -1,0 +1,12 @@
+//! Describes one handler call: its records, the state of its failures, and the options that apply to it.
+
+mod item;
+pub(crate) mod messages;
+mod policy;
+mod waiting;
+
+pub use item::Action;
+pub(super) use item::{Ending, Failed, Item, KeptError};
+pub(crate) use policy::Policy;
+pub(super) use policy::Profile;
+pub(super) use waiting::{BRIEF, Wait, WaitReason, WaitingRecords};

@@ -1,0 +1,14 @@
+//! Owns the application's errors: how they are classified, and what may be printed of them.
+
+mod any_error;
+mod classifier;
+mod error_chain;
+mod failure;
+mod network_error;
+pub(crate) mod redaction;
+
+pub use any_error::AnyError;
+pub(crate) use classifier::Classifier;
+pub use failure::Failure;
+pub(super) use failure::Retry;
+pub use network_error::is_network_error;
