@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc::Sender};
 use cursus_wire::Record;
 use tokio::time::Duration;
 
-use super::waiting::Wait;
+use super::wait::Wait;
 use crate::batch::{AssignmentEpoch, Slice};
 use crate::handler::errors::{Failure, Retry, redaction};
 use crate::{delivery::HandlerView, types::TopicPartition};

@@ -2,7 +2,7 @@
 
 use super::item::{Action, Ending, Item};
 use super::policy::Policy;
-use super::waiting::{Wait, WaitReason};
+use super::wait::{Wait, WaitReason};
 use crate::error::{Error, ErrorKind};
 use crate::settings::{Settings, Spelling};
 

@@ -3,10 +3,10 @@
 mod item;
 pub(crate) mod messages;
 mod policy;
-mod waiting;
+mod wait;
 
 pub use item::Action;
 pub(super) use item::{Ending, Failed, Item, KeptError};
 pub(crate) use policy::Policy;
 pub(super) use policy::Profile;
-pub(super) use waiting::{BRIEF, Wait, WaitReason, WaitingRecords};
+pub(super) use wait::{BRIEF, Wait, WaitReason};

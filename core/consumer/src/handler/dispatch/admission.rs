@@ -2,8 +2,8 @@
 
 use tokio::time::{Duration, Instant};
 
+use super::rate_limit::RateLimit;
 use crate::handler::call::Policy;
-use crate::handler::retry::RateLimit;
 
 /// A lease is sized to last about this long, so that the partitions take turns.
 const LEASE_TIME: Duration = Duration::from_millis(1);

@@ -4,6 +4,7 @@ mod admission;
 mod event_loop;
 mod fair_share;
 mod min_tree;
+mod rate_limit;
 mod slots;
 mod timers;
 

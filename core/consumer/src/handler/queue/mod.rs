@@ -1,6 +1,7 @@
 //! Owns the records that have left the delivery buffer and are not finished yet: their order, their memory, the history of
 //! their failures and their dead letters.
 
+mod consecutive;
 mod history;
 mod lanes;
 mod letters;

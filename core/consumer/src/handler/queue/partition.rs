@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 
 use tokio::time::{Duration, Instant};
 
+use super::consecutive::ConsecutiveFailures;
 use super::{history::FailureHistory, lanes::Lanes, letters::LetterQueue, window::Window, window_pool::WindowPool};
 use crate::batch::Slice;
 use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::handler::Ordering;
 use crate::handler::call::{BRIEF, Item, Policy, Profile, Wait, WaitReason};
 use crate::handler::dispatch::{Claim, ShareKey};
-use crate::handler::retry::{ConsecutiveFailures, Pacer, RecentCalls, Standing};
+use crate::handler::retry::{Pacer, RecentCalls, Standing};
 use crate::types::TopicPartition;
 
 /// How long a partition may stay at its limit of pending records before it stops prefetching and leaves the buffer to

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::time::{Duration, Instant};
 
-use super::call::{Action, BRIEF, Failed, Item, Policy, Profile, WaitingRecords};
+use super::call::{Action, BRIEF, Failed, Item, Policy, Profile};
 use super::dispatch::{
     Admission, CANCEL_GRACE, CancelReason, Cancellation, FairShare, Gate, LoopWatch, QueueTimers, Slot, SlotKey, Slots,
     TimerKind, TimerTable, Turn,
@@ -15,7 +15,7 @@ use super::dispatch::{
 use super::errors::Retry;
 use super::log::{FailureLog, FailureReport};
 use super::queue::{FailureHistory, PartitionQueue, RETENTION, WindowPool, Write};
-use super::retry::{FailureBudget, Holds, OutageEvidence, Pacer, Standing};
+use super::retry::{FailureBudget, Holds, OutageEvidence, Pacer, Standing, WaitingRecords};
 use crate::batch::{AssignmentEpoch, MemberInfo};
 use crate::dead_letters::loop_error;
 use crate::delivery::{Calls, HandlerView, HeldPartition, Lease, Version, stop_work_at};
