@@ -225,7 +225,7 @@ pub struct Job {
 impl Job {
     /// Returns the id that [`RunEvent::Cancel`] refers to.
     pub fn id(&self) -> u64 {
-        self.work.slot.job
+        self.work.slot.worker
     }
 
     /// Returns the current action.

@@ -28,7 +28,7 @@ const MIN_WAIT: Duration = Duration::from_millis(10);
 pub(crate) enum Profile {
     Standard,
     /// The behaviour with which Rust's `run` and `run_on` were released:
-    /// - A job takes records of only one partition.
+    /// - A worker takes records of only one partition.
     /// - A cancelled call is never abandoned.
     /// - A pause does not hold back the records that have left the buffer.
     /// - A failure ends the run even if a seek has discarded its record.
@@ -142,7 +142,7 @@ impl Policy {
         item.len() > 1 && (always || item.is_part() || exceeds_budget && !item.is_permanent())
     }
 
-    /// Whether a job may take consecutive records without locking the scheduler for each one. A timeout rules that out,
+    /// Whether a worker may take consecutive records without locking the scheduler for each one. A timeout rules that out,
     /// because the scheduler must then know when each call starts.
     pub(crate) fn allows_leases(&self) -> bool {
         let options = &self.options;

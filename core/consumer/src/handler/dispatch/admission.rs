@@ -1,4 +1,4 @@
-//! Decides whether a handler call may start, and how many further calls its job may make without asking again.
+//! Decides whether a handler call may start, and how many further calls its worker may make without asking again.
 
 use tokio::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ const MAX_QUICK_CALLS: u32 = 16;
 /// With fewer ready partitions than this, their queues stay in the CPU cache.
 const MANY_PARTITIONS: usize = 64;
 
-/// The calls that a job has made since it was last admitted.
+/// The calls that a worker has made since it was last admitted.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Turn {
     pub(crate) calls: usize,
@@ -24,7 +24,7 @@ pub(crate) struct Turn {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// The call may start. Its job may then take up to `lease` following records without the lock.
+    /// The call may start. Its worker may then take up to `lease` following records without the lock.
     Now { lease: usize },
     /// The call may not start before this time. Its queue keeps its turn.
     Held(Instant),
@@ -40,9 +40,9 @@ pub(crate) struct Gate {
     awaits_topic_check: bool,
     is_closed: bool,
     rate: Option<RateLimit>,
-    /// The number of jobs that wait to begin a handler call.
+    /// The number of workers that wait to begin a handler call.
     suspended: usize,
-    /// The number of quick calls since a job last moved to the next partition.
+    /// The number of quick calls since a worker last moved to the next partition.
     quick_calls: u32,
 }
 
@@ -68,7 +68,7 @@ impl Gate {
         self.is_closed = true;
     }
 
-    /// Whether any call may start. That is all that the failure callback needs. `running` counts the other jobs.
+    /// Whether any call may start. That is all that the failure callback needs. `running` counts the other workers.
     #[inline]
     pub(crate) fn has_slot(&self, running: usize) -> bool {
         running < self.concurrency && !self.is_closed && !self.awaits_topic_check
@@ -79,7 +79,7 @@ impl Gate {
         self.rate.as_ref().map_or(Duration::ZERO, |rate| rate.interval)
     }
 
-    /// Decides on the next handler call. `paced` is the time from which a backoff lets its partition start one. A job that
+    /// Decides on the next handler call. `paced` is the time from which a backoff lets its partition start one. A worker that
     /// has yet to be started has no `last_turn`.
     #[inline]
     pub(crate) fn admit(
@@ -92,7 +92,7 @@ impl Gate {
         if !self.has_slot(running) {
             return Admission::No;
         }
-        // A new job leaves the rate limit's next calls to the jobs that are suspended.
+        // A new worker leaves the rate limit's next calls to the workers that are suspended.
         let ahead = if last_turn.is_none() { self.suspended } else { 0 };
         match self.rate.as_ref().map(|rate| rate.start_at(ahead, now)).max(paced) {
             Some(time) if now < time => Admission::Held(time),
@@ -101,7 +101,7 @@ impl Gate {
         }
     }
 
-    /// Whether a job should stay with its partition after a successful turn. With many partitions, moving to the next one
+    /// Whether a worker should stay with its partition after a successful turn. With many partitions, moving to the next one
     /// causes cache misses that take as long as a quick call.
     #[inline]
     pub(crate) fn extends_turn(&mut self, turn: Turn, ready_partitions: usize) -> bool {
@@ -121,7 +121,7 @@ impl Gate {
         }
     }
 
-    /// Takes back a call whose job has yet to begin it. Jobs that wait for a busy thread would otherwise all call at once.
+    /// Takes back a call whose worker has yet to begin it. Jobs that wait for a busy thread would otherwise all call at once.
     pub(crate) fn on_suspended(&mut self) {
         self.suspended += 1;
         if let Some(rate) = &mut self.rate {
@@ -129,7 +129,7 @@ impl Gate {
         }
     }
 
-    /// Notes that a suspended job has left its slot.
+    /// Notes that a suspended worker has left its slot.
     pub(crate) fn on_resumed(&mut self, has_called: bool, now: Instant) {
         self.suspended -= 1;
         if has_called {

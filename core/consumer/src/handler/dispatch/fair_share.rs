@@ -1,7 +1,7 @@
 //! Chooses the partition that gets a free slot, so that slow or failing calls cannot take the slots of the others.
 //!
 //! The slot goes to the topic with the fewest running calls, and there to the partition with the fewest. Ties go in turn.
-//! Partitions of each [`Standing`] are ranked separately. Otherwise a topic's healthy calls would count against its one
+//! Partitions of each [`PartitionHealth`] are ranked separately. Otherwise a topic's healthy calls would count against its one
 //! troubled partition, which would lose every slot that it may have to a topic that is down.
 //!
 //! No call is interrupted, so a slot is kept free for a topic without a running call.
@@ -13,7 +13,7 @@ use slab::Slab;
 
 use super::min_tree::MinTree;
 use crate::batch::AssignmentEpoch;
-use crate::handler::retry::Standing;
+use crate::handler::retry::PartitionHealth;
 
 /// The most slots that are kept free for topics without a running call, however many of those there are.
 const MAX_RESERVED: usize = 2;
@@ -21,14 +21,14 @@ const MAX_RESERVED: usize = 2;
 /// The state of a partition, as far as the choice depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Claim {
-    pub(crate) standing: Standing,
+    pub(crate) health: PartitionHealth,
     /// A call needs only a slot.
     pub(crate) is_ready: bool,
     pub(crate) running: usize,
 }
 
 impl Claim {
-    const NONE: Self = Self { standing: Standing::Healthy, is_ready: false, running: 0 };
+    const NONE: Self = Self { health: PartitionHealth::Healthy, is_ready: false, running: 0 };
 
     fn is_active(self) -> bool {
         self.is_ready || self.running > 0
@@ -52,7 +52,7 @@ struct Rank {
     index: usize,
 }
 
-/// The topics of the run, or the partitions of a topic, that have one standing.
+/// The topics of the run, or the partitions of a topic, that have one health.
 #[derive(Default)]
 struct Group {
     ready: MinTree<Rank>,
@@ -69,14 +69,14 @@ struct PartitionShare {
 #[derive(Default)]
 struct TopicShare {
     partitions: Slab<PartitionShare>,
-    /// By standing.
+    /// By health.
     groups: [Group; 3],
     running: usize,
     /// The partitions that are ready or have a running call.
     active_partitions: usize,
 }
 
-/// The first ready partition of one standing.
+/// The first ready partition of one health.
 #[derive(Clone, Copy)]
 struct Candidate {
     key: ShareKey,
@@ -90,7 +90,7 @@ pub(crate) struct FairShare {
     max_troubled: usize,
     topics: Slab<TopicShare>,
     topic_indexes: BTreeMap<Topic, usize>,
-    /// By standing.
+    /// By health.
     groups: [Group; 3],
     calls: u64,
     ready_partitions: usize,
@@ -143,7 +143,7 @@ impl FairShare {
         if claim == previous {
             return;
         }
-        let (from, to) = (previous.standing as usize, claim.standing as usize);
+        let (from, to) = (previous.health as usize, claim.health as usize);
         if claim.running > previous.running {
             self.calls += 1;
             partition.last_call = self.calls;
@@ -162,20 +162,20 @@ impl FairShare {
 
         let (last_call, rivals) = (partition.last_call, self.active_topics * topic.active_partitions);
         let rank = Rank { load: self.load(claim.running, rivals), last_call, index: key.partition };
-        self.set_rank(key, claim.standing, claim.is_ready.then_some(rank));
+        self.set_rank(key, claim.health, claim.is_ready.then_some(rank));
         if from != to {
-            self.set_rank(key, previous.standing, None);
+            self.set_rank(key, previous.health, None);
         }
     }
 
     /// Ranks a partition within its topic, and then that topic.
     #[inline]
-    fn set_rank(&mut self, key: ShareKey, standing: Standing, rank: Option<Rank>) {
-        let load = self.load(self.topics[key.topic].groups[standing as usize].running, self.active_topics);
-        let group = &mut self.topics[key.topic].groups[standing as usize];
+    fn set_rank(&mut self, key: ShareKey, health: PartitionHealth, rank: Option<Rank>) {
+        let load = self.load(self.topics[key.topic].groups[health as usize].running, self.active_topics);
+        let group = &mut self.topics[key.topic].groups[health as usize];
         group.ready.set(key.partition, rank);
         let topic_rank = Rank { load, last_call: group.last_call, index: key.topic };
-        self.groups[standing as usize].ready.set(key.topic, group.ready.min().and(Some(topic_rank)));
+        self.groups[health as usize].ready.set(key.topic, group.ready.min().and(Some(topic_rank)));
     }
 
     /// The running calls that count against one of `rivals` topics or partitions. Under a rate limit, those below their
@@ -196,40 +196,44 @@ impl FairShare {
         self.ready_partitions
     }
 
-    /// The running calls of the partitions that have this standing.
+    /// The running calls of the partitions that have this health.
     #[inline]
-    pub(crate) fn running(&self, standing: Standing) -> usize {
-        self.groups[standing as usize].running
+    pub(crate) fn running(&self, health: PartitionHealth) -> usize {
+        self.groups[health as usize].running
     }
 
-    /// The partition of the next call, and its standing, while `used` slots are taken. A healthy partition goes before those
-    /// whose standing `is_held` by a backoff.
+    /// The partition of the next call, and its health, while `used` slots are taken. A healthy partition goes before those
+    /// whose health `is_held` by a backoff.
     #[inline]
-    pub(crate) fn next(&self, used: usize, is_held: impl Fn(Standing) -> bool) -> Option<(AssignmentEpoch, Standing)> {
+    pub(crate) fn next(
+        &self,
+        used: usize,
+        is_held: impl Fn(PartitionHealth) -> bool,
+    ) -> Option<(AssignmentEpoch, PartitionHealth)> {
         let is_reserved = used < self.concurrency && self.concurrency - used <= self.reserved();
         if is_reserved && self.active_topics == self.busy_topics {
             return None;
         }
-        let candidates =
-            [Standing::Healthy, Standing::Untried, Standing::Troubled].map(|it| self.first(it, is_reserved));
+        let candidates = [PartitionHealth::Healthy, PartitionHealth::Untried, PartitionHealth::Troubled]
+            .map(|it| self.first(it, is_reserved));
         let chosen = match candidates {
-            [Some(healthy), Some(_), _] if is_held(Standing::Untried) => healthy,
+            [Some(healthy), Some(_), _] if is_held(PartitionHealth::Untried) => healthy,
             // One call can free this partition from the backoff.
             [_, Some(untried), _] => untried,
-            [Some(healthy), None, _] if is_held(Standing::Troubled) => healthy,
+            [Some(healthy), None, _] if is_held(PartitionHealth::Troubled) => healthy,
             [Some(healthy), None, Some(troubled)] if self.precedes(troubled, healthy) => troubled,
             [healthy, None, troubled] => healthy.or(troubled)?,
         };
         let partition = &self.topics[chosen.key.topic].partitions[chosen.key.partition];
-        Some((partition.epoch, partition.claim.standing))
+        Some((partition.epoch, partition.claim.health))
     }
 
     #[inline]
-    fn first(&self, standing: Standing, is_reserved: bool) -> Option<Candidate> {
-        let ready = &self.groups[standing as usize].ready;
+    fn first(&self, health: PartitionHealth, is_reserved: bool) -> Option<Candidate> {
+        let ready = &self.groups[health as usize].ready;
         let is_eligible = |rank: &Rank| !is_reserved || self.topics[rank.index].running == 0;
         let topic = Some(ready.min()?).filter(is_eligible).or_else(|| ready.values().filter(is_eligible).min())?.index;
-        let rank = self.topics[topic].groups[standing as usize].ready.min()?;
+        let rank = self.topics[topic].groups[health as usize].ready.min()?;
         Some(Candidate { key: ShareKey { topic, partition: rank.index }, rank })
     }
 
@@ -237,7 +241,7 @@ impl FairShare {
         let order = |candidate: Candidate| {
             (self.load(self.topics[candidate.key.topic].running, self.active_topics), candidate.rank)
         };
-        self.running(Standing::Troubled) < self.max_troubled && order(troubled) < order(healthy)
+        self.running(PartitionHealth::Troubled) < self.max_troubled && order(troubled) < order(healthy)
     }
 }
 
@@ -249,21 +253,21 @@ fn recount(count: &mut usize, was_counted: bool, is_counted: bool) {
 
 #[cfg(test)]
 mod tests {
-    use super::Standing::{Healthy, Troubled, Untried};
+    use super::PartitionHealth::{Healthy, Troubled, Untried};
     use super::*;
 
-    /// A partition's topic, standing and running calls, and whether it is ready.
-    type Row = (&'static str, Standing, usize, bool);
+    /// A partition's topic, health and running calls, and whether it is ready.
+    type Row = (&'static str, PartitionHealth, usize, bool);
 
-    /// A rule, the partitions of a run with 8 slots, the standings that a backoff holds now, and the chosen row.
-    type Case = (&'static str, &'static [Row], &'static [Standing], Option<u64>);
+    /// A rule, the partitions of a run with 8 slots, the kinds of health that a backoff holds now, and the chosen row.
+    type Case = (&'static str, &'static [Row], &'static [PartitionHealth], Option<u64>);
 
     /// Gives each partition its row's index as the epoch. Those with running calls have had their turns in that order.
     fn share(mut share: FairShare, rows: &[Row]) -> (FairShare, Vec<(ShareKey, Claim)>) {
         let mut partitions = Vec::new();
-        for (index, &(topic, standing, running, is_ready)) in (0..).zip(rows) {
+        for (index, &(topic, health, running, is_ready)) in (0..).zip(rows) {
             let key = share.add(&Topic::new(topic).unwrap(), AssignmentEpoch(index));
-            let claim = Claim { standing, is_ready, running };
+            let claim = Claim { health, is_ready, running };
             share.update(key, Claim { running: 0, ..claim });
             share.update(key, claim);
             partitions.push((key, claim));
@@ -320,7 +324,7 @@ mod tests {
             ("the gate gets to hold the others", &[("a", Troubled, 0, true)], &[Untried, Troubled], Some(0)),
         ];
         for &(rule, rows, held, expected) in table {
-            let chosen = share(FairShare::new(8, false), rows).0.next(0, |standing| held.contains(&standing));
+            let chosen = share(FairShare::new(8, false), rows).0.next(0, |health| held.contains(&health));
             assert_eq!(chosen.map(|(epoch, _)| epoch.0), expected, "{rule}");
         }
     }
@@ -339,7 +343,7 @@ mod tests {
             ("one of four", 4, &[("a", Healthy, 3, true), IDLE[0]], None),
             ("none of three", 3, &[("a", Healthy, 2, true), IDLE[0]], Some(0)),
             (
-                "a busy topic's better standing does not block it",
+                "a busy topic's better health does not block it",
                 16,
                 &[("a", Troubled, 15, true), ("a", Untried, 0, true), ("b", Troubled, 0, true)],
                 Some(2),
@@ -392,10 +396,10 @@ mod tests {
     }
 
     #[test]
-    fn calls_follow_their_partition_to_another_standing_and_leave_with_it() {
+    fn calls_follow_their_partition_to_another_health_and_leave_with_it() {
         let (mut share, partitions) = share(FairShare::new(8, false), &[("a", Healthy, 3, true)]);
         let (key, claim) = partitions[0];
-        share.update(key, Claim { standing: Troubled, ..claim });
+        share.update(key, Claim { health: Troubled, ..claim });
         assert_eq!((share.running(Healthy), share.running(Troubled)), (0, 3));
         assert_eq!(share.next(3, |_| true), Some((AssignmentEpoch(0), Troubled)));
         share.remove(&Topic::new("a").unwrap(), key);

@@ -1,4 +1,4 @@
-//! The jobs that are running, each in one of the run's `concurrency` slots, and their cancellation.
+//! The workers that are running, each in one of the run's `concurrency` slots, and their cancellation.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -27,7 +27,7 @@ pub(crate) enum CancelReason {
     Aborted,
 }
 
-/// Tells a job that it is cancelled, and why.
+/// Tells a worker that it is cancelled, and why.
 #[derive(Clone, Default)]
 pub(crate) struct Cancellation {
     pub(crate) token: CancellationToken,
@@ -45,20 +45,20 @@ impl Cancellation {
     }
 }
 
-/// The scheduler's state for one `Job`, a thread or task that calls handlers.
+/// The scheduler's state for one worker, a thread or task that calls handlers.
 pub(crate) struct Slot {
-    pub(crate) job: u64,
+    pub(crate) worker: u64,
     pub(crate) item: Item,
     pub(crate) since: Instant,
-    /// When the handler timeout expires or, once the job is cancelled, when to stop waiting for it.
+    /// When the handler timeout expires or, once the worker is cancelled, when to stop waiting for it.
     pub(crate) deadline: Option<Instant>,
     /// The remaining time of the handler timeout, while that timeout is paused.
     pub(crate) time_left: Option<Duration>,
-    /// The records after `item` that the job may take without locking. Until the lease ends, `item` may belong to a
+    /// The records after `item` that the worker may take without locking. Until the lease ends, `item` may belong to a
     /// call that has long returned.
     pub(crate) lease: Option<Arc<Lease>>,
     pub(crate) cancellation: Cancellation,
-    /// The job has not begun its call, and must be admitted again before it does.
+    /// The worker has not begun its call, and must be admitted again before it does.
     pub(crate) is_suspended: bool,
     /// How often other calls have returned while the event loop was blocked.
     pub(crate) busy_turns: u32,
@@ -79,7 +79,7 @@ impl Slot {
         self.deadline.is_some_and(|deadline| deadline <= now)
     }
 
-    /// Adds the job's calls to the statistics.
+    /// Adds the worker's calls to the statistics.
     pub(crate) fn record_calls(&self, turn: Turn, activity: &mut Activity) {
         if self.item.action == Action::Handle && turn.calls > 0 {
             activity.handler_seconds.observe_many(turn.calls as u64, turn.took);
@@ -89,20 +89,20 @@ impl Slot {
     }
 }
 
-/// Finds a job's slot. The index alone will not do, because another job reuses that of an abandoned one.
+/// Finds a worker's slot. The index alone will not do, because another worker reuses that of an abandoned one.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SlotKey {
-    pub(crate) job: u64,
+    pub(crate) worker: u64,
     index: usize,
 }
 
 #[derive(Default)]
 pub(crate) struct Slots {
     slots: Slab<Slot>,
-    last_job: u64,
-    /// The cancelled jobs that the application has yet to interrupt.
+    last_worker: u64,
+    /// The cancelled workers that the application has yet to interrupt.
     cancellations: VecDeque<u64>,
-    /// The cancelled jobs that have lost their slot because they did not return.
+    /// The cancelled workers that have lost their slot because they did not return.
     abandoned: BTreeSet<u64>,
 }
 
@@ -147,29 +147,29 @@ impl Slots {
         self.iter().filter_map(|slot| slot.deadline).min()
     }
 
-    pub(crate) fn new_job(&mut self) -> u64 {
-        self.last_job += 1;
-        self.last_job
+    pub(crate) fn new_worker(&mut self) -> u64 {
+        self.last_worker += 1;
+        self.last_worker
     }
 
     pub(crate) fn insert(&mut self, slot: Slot) -> SlotKey {
-        SlotKey { job: slot.job, index: self.slots.insert(slot) }
+        SlotKey { worker: slot.worker, index: self.slots.insert(slot) }
     }
 
-    /// Frees the slot of a job whose call has returned. Returns `None` if the job was abandoned or the run aborted.
+    /// Frees the slot of a worker whose call has returned. Returns `None` if the worker was abandoned or the run aborted.
     pub(crate) fn remove(&mut self, key: SlotKey) -> Option<Slot> {
         if self.get_mut(key).is_none() {
-            self.abandoned.remove(&key.job);
+            self.abandoned.remove(&key.worker);
             return None;
         }
         Some(self.slots.remove(key.index))
     }
 
     pub(crate) fn get_mut(&mut self, key: SlotKey) -> Option<&mut Slot> {
-        self.slots.get_mut(key.index).filter(|slot| slot.job == key.job)
+        self.slots.get_mut(key.index).filter(|slot| slot.worker == key.worker)
     }
 
-    /// Cancels the selected jobs, to be abandoned at `abandon_at` at the latest if that is given.
+    /// Cancels the selected workers, to be abandoned at `abandon_at` at the latest if that is given.
     pub(crate) fn cancel(
         &mut self,
         which: impl Fn(&Slot) -> bool,
@@ -177,13 +177,13 @@ impl Slots {
         now: Instant,
         abandon_at: Option<Instant>,
     ) {
-        // Never cancel a job whose action is `Fail`: it runs no application code, and must get to store the error that
+        // Never cancel a worker whose action is `Fail`: it runs no application code, and must get to store the error that
         // ends the run.
         for (_, slot) in self.slots.iter_mut().filter(|(_, slot)| slot.item.action != Action::Fail && which(slot)) {
             if !slot.is_cancelled() {
                 slot.deadline = slot.deadline.map(|timeout| timeout.max(now) + CANCEL_GRACE);
                 slot.cancellation.cancel(reason);
-                self.cancellations.push_back(slot.job);
+                self.cancellations.push_back(slot.worker);
             }
             slot.deadline = slot.deadline.into_iter().chain(abandon_at).min();
         }
@@ -197,7 +197,7 @@ impl Slots {
         self.cancellations.pop_front()
     }
 
-    /// Frees and returns the slots of the cancelled jobs that have not returned in time.
+    /// Frees and returns the slots of the cancelled workers that have not returned in time.
     pub(crate) fn abandon_overdue(&mut self, now: Instant) -> Vec<Slot> {
         let due = self.slots.iter().filter(|(_, slot)| slot.is_cancelled() && slot.is_due(now));
         let indexes: Vec<_> = due.map(|(index, _)| index).collect();
@@ -211,12 +211,12 @@ impl Slots {
                      with later calls: make the handler return when it is cancelled"
                 );
             }
-            self.abandoned.insert(slot.job);
+            self.abandoned.insert(slot.worker);
         }
         overdue
     }
 
-    /// Cancels all jobs and frees their slots.
+    /// Cancels all workers and frees their slots.
     pub(crate) fn abort(&mut self) {
         for slot in self.slots.drain() {
             slot.cancellation.cancel(CancelReason::Aborted);

@@ -13,7 +13,7 @@ use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::handler::Ordering;
 use crate::handler::call::{BRIEF, Item, Policy, Profile, Wait, WaitReason};
 use crate::handler::dispatch::{Claim, ShareKey};
-use crate::handler::retry::{Pacer, RecentCalls, Standing};
+use crate::handler::retry::{Pacer, PartitionHealth, RecentCalls};
 use crate::types::TopicPartition;
 
 /// How long a partition may stay at its limit of pending records before it stops prefetching and leaves the buffer to
@@ -52,7 +52,7 @@ pub(crate) struct PartitionQueue {
     is_sequential: bool,
     full_since: Option<Instant>,
     /// The next record alone exceeds the window. It stays in the buffer, which bounds the memory of such records over
-    /// all partitions, until a job can start it.
+    /// all partitions, until a worker can start it.
     has_oversized: bool,
     is_throttled: bool,
     pub(crate) is_paused: bool,
@@ -61,7 +61,7 @@ pub(crate) struct PartitionQueue {
     is_blocked: bool,
     /// No handler call may start, because a dependency of the topic has asked for a delay. A drain may wait for its end.
     pub(crate) is_held: bool,
-    /// The number of records or batches that jobs have taken and not returned, or that wait for a job to report them.
+    /// The number of records or batches that workers have taken and not returned, or that wait for a worker to report them.
     running: usize,
     drain: Option<Drain>,
     /// An incomplete batch has been delivered before its time, because the window was full.
@@ -182,21 +182,21 @@ impl PartitionQueue {
     }
 
     #[inline]
-    pub(crate) fn standing(&self, pacer: &Pacer) -> Standing {
-        pacer.standing(&self.recent_calls, self.history.waits.values().map(|wait| &**wait))
+    pub(crate) fn health(&self, pacer: &Pacer) -> PartitionHealth {
+        pacer.health(&self.recent_calls, self.history.waits.values().map(|wait| &**wait))
     }
 
     /// Whether the partition has started a call during the backoff, and is not known to be healthy or down yet.
     pub(crate) fn is_on_trial(&self, pacer: &Pacer) -> bool {
-        self.history.waits.is_empty() && self.standing(pacer) == Standing::Troubled
+        self.history.waits.is_empty() && self.health(pacer) == PartitionHealth::Troubled
     }
 
     #[inline]
     pub(crate) fn claim(&self, pacer: &Pacer) -> Claim {
-        Claim { standing: self.standing(pacer), is_ready: self.has_ready() && !self.is_held, running: self.running }
+        Claim { health: self.health(pacer), is_ready: self.has_ready() && !self.is_held, running: self.running }
     }
 
-    /// Takes the next record or batch of a ready queue for a job, and reports it as delivered.
+    /// Takes the next record or batch of a ready queue for a worker, and reports it as delivered.
     pub(crate) fn take(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Item> {
         let is_oversized = std::mem::take(&mut self.has_oversized);
         if is_oversized {
@@ -266,7 +266,7 @@ impl PartitionQueue {
         self.history.consecutive = item.slices.last().map(|last| (last.next_offset(), count));
     }
 
-    /// The records after `item` that its job may take without locking: at most `max`, and none after a retry or during a
+    /// The records after `item` that its worker may take without locking: at most `max`, and none after a retry or during a
     /// drain. Taking one finishes all earlier records, so this needs partition ordering.
     pub(crate) fn leasable(&self, item: &Item, max: usize) -> Option<Slice> {
         let is_allowed =
@@ -274,7 +274,7 @@ impl PartitionQueue {
         is_allowed.then(|| self.lanes.peek(item, max)).flatten()
     }
 
-    /// Removes the records that the job of `item` has taken from the result of [`leasable`](Self::leasable).
+    /// Removes the records that the worker of `item` has taken from the result of [`leasable`](Self::leasable).
     pub(crate) fn remove_leased(&mut self, item: &Item, count: usize) {
         // A seek has already discarded the queued copies.
         if self.is_source_of(item) {
@@ -312,7 +312,7 @@ impl PartitionQueue {
         self.lanes.put_back(item, None);
     }
 
-    /// Lets the records that are ordered after a job's record or batch start.
+    /// Lets the records that are ordered after a worker's record or batch start.
     pub(crate) fn forget(&mut self, item: &Item, now: Instant) {
         self.running -= 1;
         self.lanes.complete(item, now);

@@ -1,4 +1,7 @@
-//! The limit on the records that are given up.
+//! The failure budget, which limits the records that are given up.
+//!
+//! `max_failure_ratio` is a token bucket: each handled record adds a token, and giving up on one takes the ratio's inverse.
+//! When the bucket is empty, `max_failures_per_minute` applies over a sliding window.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,25 +10,24 @@ use tokio::time::{Duration, Instant};
 
 pub(crate) const MINUTE: Duration = Duration::from_secs(60);
 
-/// The most handled records that `max_failure_ratio` saves up.
-const MAX_SAVINGS: f64 = 1_000.0;
+/// The most tokens in a bucket, unless one letter takes more.
+const CAPACITY: f64 = 1_000.0;
 
-/// The dead letters that a topic's savings cover at first. A partition earns nothing behind a bad record, so a small topic
+/// The dead letters that a topic's tokens cover at first. A partition earns nothing behind a bad record, so a small topic
 /// would otherwise be stuck at an early one.
 const INITIAL_TOPIC_LETTERS: f64 = 3.0;
 
-/// `max_failure_ratio`, and then `max_failures_per_minute` over a sliding window.
 pub(crate) struct FailureBudget {
     per_minute: usize,
-    /// When each record was given up that the savings did not cover. Oldest first.
+    /// When each record was given up that the tokens did not cover. Oldest first.
     spent: VecDeque<Instant>,
-    /// How many handled records pay for giving up on one. It is infinite without a ratio.
-    price: f64,
-    /// The handled records that have not paid for anything yet.
-    savings: f64,
-    /// The same for each topic. Both must pay, so that one topic's successes pay for no other's failures, and so that a bad
+    /// The tokens that giving up on one record takes. It is infinite without a ratio.
+    tokens_per_letter: f64,
+    /// The run's bucket.
+    tokens: f64,
+    /// Each topic's bucket. Both must pay, so that one topic's successes pay for no other's failures, and so that a bad
     /// deploy costs no more on many topics than on one.
-    topic_savings: BTreeMap<Topic, f64>,
+    topic_tokens: BTreeMap<Topic, f64>,
 }
 
 impl FailureBudget {
@@ -33,34 +35,34 @@ impl FailureBudget {
         Self {
             per_minute: per_minute as usize,
             spent: VecDeque::new(),
-            price: 1.0 / ratio.abs(),
-            savings: 0.0,
-            topic_savings: BTreeMap::new(),
+            tokens_per_letter: 1.0 / ratio.abs(),
+            tokens: 0.0,
+            topic_tokens: BTreeMap::new(),
         }
     }
 
-    pub(crate) fn earn(&mut self, topic: &Topic, handled: u64) {
-        let add = |savings: f64| (savings + handled as f64).min(MAX_SAVINGS.max(self.price));
-        self.savings = add(self.savings);
-        if let Some(savings) = self.topic_savings.get_mut(topic) {
-            *savings = add(*savings);
+    pub(crate) fn refill(&mut self, topic: &Topic, handled: u64) {
+        let add = |tokens: f64| (tokens + handled as f64).min(CAPACITY.max(self.tokens_per_letter));
+        self.tokens = add(self.tokens);
+        if let Some(tokens) = self.topic_tokens.get_mut(topic) {
+            *tokens = add(*tokens);
         } else {
-            self.topic_savings.insert(topic.clone(), add(INITIAL_TOPIC_LETTERS * self.price));
+            self.topic_tokens.insert(topic.clone(), add(INITIAL_TOPIC_LETTERS * self.tokens_per_letter));
         }
     }
 
-    /// Forgets the savings of the topics that the run no longer reads.
+    /// Forgets the tokens of the topics that the run no longer reads.
     pub(crate) fn retain_topics(&mut self, is_read: impl Fn(&Topic) -> bool) {
-        self.topic_savings.retain(|topic, _| is_read(topic));
+        self.topic_tokens.retain(|topic, _| is_read(topic));
     }
 
     /// Counts the records and returns true, if they may be given up.
-    pub(crate) fn spend(&mut self, topic: &Topic, records: usize, now: Instant) -> bool {
+    pub(crate) fn try_acquire(&mut self, topic: &Topic, records: usize, now: Instant) -> bool {
         self.spent.drain(..self.spent.partition_point(|time| *time + MINUTE <= now));
-        let cost = self.price * records as f64;
-        if let Some(savings) = self.topic_savings.get_mut(topic).filter(|savings| cost <= savings.min(self.savings)) {
-            *savings -= cost;
-            self.savings -= cost;
+        let cost = self.tokens_per_letter * records as f64;
+        if let Some(tokens) = self.topic_tokens.get_mut(topic).filter(|tokens| cost <= tokens.min(self.tokens)) {
+            *tokens -= cost;
+            self.tokens -= cost;
         } else if self.spent.len() + records <= self.per_minute {
             self.spent.extend(std::iter::repeat_n(now, records));
         } else {
@@ -77,26 +79,26 @@ mod tests {
     #[test]
     fn records_count_against_the_budget_for_a_minute() {
         let (mut budget, start, topic) = (FailureBudget::new(3, 0.0), Instant::now(), Topic::new("t").unwrap());
-        let mut spend = |records, time| budget.spend(&topic, records, time);
+        let mut spend = |records, time| budget.try_acquire(&topic, records, time);
         assert!(spend(2, start) && !spend(2, start) && spend(1, start + MINUTE / 2));
         assert!(!spend(1, start + MINUTE / 2));
         assert!(!spend(3, start + MINUTE) && spend(2, start + MINUTE));
     }
 
     #[test]
-    fn a_letter_needs_the_savings_of_its_topic_and_of_the_run() {
+    fn a_letter_needs_the_tokens_of_its_topic_and_of_the_run() {
         let (mut budget, now) = (FailureBudget::new(0, 0.02), Instant::now());
         let [orders, emails] = ["orders", "emails"].map(|name| Topic::new(name).unwrap());
-        budget.earn(&emails, 0);
-        assert!(!budget.spend(&emails, 1, now));
-        budget.earn(&orders, 5_000);
-        assert!(!budget.spend(&emails, 4, now) && budget.spend(&emails, 3, now));
-        budget.earn(&emails, 100);
-        assert!(!budget.spend(&emails, 3, now) && budget.spend(&emails, 2, now));
-        assert!(!budget.spend(&orders, 18, now) && budget.spend(&orders, 17, now));
-        budget.earn(&emails, 1_000);
-        assert!(!budget.spend(&orders, 4, now) && budget.spend(&orders, 3, now));
+        budget.refill(&emails, 0);
+        assert!(!budget.try_acquire(&emails, 1, now));
+        budget.refill(&orders, 5_000);
+        assert!(!budget.try_acquire(&emails, 4, now) && budget.try_acquire(&emails, 3, now));
+        budget.refill(&emails, 100);
+        assert!(!budget.try_acquire(&emails, 3, now) && budget.try_acquire(&emails, 2, now));
+        assert!(!budget.try_acquire(&orders, 18, now) && budget.try_acquire(&orders, 17, now));
+        budget.refill(&emails, 1_000);
+        assert!(!budget.try_acquire(&orders, 4, now) && budget.try_acquire(&orders, 3, now));
         budget.retain_topics(|topic| *topic == orders);
-        assert!(!budget.spend(&emails, 1, now));
+        assert!(!budget.try_acquire(&emails, 1, now));
     }
 }

@@ -9,5 +9,5 @@ mod waiting;
 pub(super) use budget::{FailureBudget, MINUTE};
 pub(super) use holds::Holds;
 pub(super) use outage::{FailedCall, FailureKind, OutageEvidence};
-pub(super) use pacer::{PacedFailure, Pacer, RecentCalls, Standing};
+pub(super) use pacer::{PacedFailure, Pacer, PartitionHealth, RecentCalls};
 pub(super) use waiting::WaitingRecords;

@@ -26,7 +26,7 @@ const MAX_HEALTHY_WAITS: usize = 3;
 
 /// A partition's health, judged by its calls. A backoff paces all partitions but the healthy ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum PartitionHealth {
     /// It has no waiting item. During a backoff it may have a few [minor](is_minor) waits, but a call that started since then
     /// must have succeeded.
     Healthy,
@@ -40,7 +40,7 @@ pub(crate) enum Standing {
 #[derive(Debug, Default)]
 pub(crate) struct RecentCalls {
     last_start: Option<Instant>,
-    /// The value of `last_start` before that, which is restored if the job does not make its call.
+    /// The value of `last_start` before that, which is restored if the worker does not make its call.
     previous_start: Option<Instant>,
     /// When the latest call started that has succeeded while items of the run were waiting.
     last_successful_start: Option<Instant>,
@@ -91,7 +91,7 @@ fn is_minor(wait: &Wait) -> bool {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PacedFailure {
     /// That of its partition, before this failure.
-    pub(crate) standing: Standing,
+    pub(crate) health: PartitionHealth,
     pub(crate) is_unavailable: bool,
     pub(crate) took: Duration,
     /// If it was the retry of a waiting item, the time that the item's previous call took.
@@ -138,53 +138,53 @@ impl Pacer {
         self.backoff.is_some()
     }
 
-    /// The standing of a partition with these calls and waiting items.
+    /// The health of a partition with these calls and waiting items.
     #[inline]
-    pub(crate) fn standing<'a>(
+    pub(crate) fn health<'a>(
         &self,
         calls: &RecentCalls,
         mut waits: impl ExactSizeIterator<Item = &'a Wait>,
-    ) -> Standing {
+    ) -> PartitionHealth {
         let count = waits.len();
         let Some(RunBackoff { start, .. }) = self.backoff else {
-            return if count == 0 { Standing::Healthy } else { Standing::Troubled };
+            return if count == 0 { PartitionHealth::Healthy } else { PartitionHealth::Troubled };
         };
         let has_succeeded = calls.last_successful_start >= Some(start);
         if has_succeeded && count <= MAX_HEALTHY_WAITS && waits.all(is_minor) {
-            Standing::Healthy
+            PartitionHealth::Healthy
         } else if count == 0 && calls.last_start < Some(start) {
-            Standing::Untried
+            PartitionHealth::Untried
         } else {
-            Standing::Troubled
+            PartitionHealth::Troubled
         }
     }
 
-    /// Whether the backoff paces the calls of a partition of this standing.
+    /// Whether the backoff paces the calls of a partition of this health.
     #[inline]
-    pub(crate) fn paces(&self, standing: Standing) -> bool {
-        standing != Standing::Healthy && self.is_backing_off()
+    pub(crate) fn paces(&self, health: PartitionHealth) -> bool {
+        health != PartitionHealth::Healthy && self.is_backing_off()
     }
 
-    /// If the backoff paces a partition of this standing, the time from which it may start a call. That leaves room for
+    /// If the backoff paces a partition of this health, the time from which it may start a call. That leaves room for
     /// `running` calls that may fail too.
     #[inline]
-    pub(crate) fn next_call(&self, standing: Standing, running: impl FnOnce() -> usize) -> Option<Instant> {
-        let backoff = self.backoff.filter(|_| standing != Standing::Healthy)?;
+    pub(crate) fn next_call(&self, health: PartitionHealth, running: impl FnOnce() -> usize) -> Option<Instant> {
+        let backoff = self.backoff.filter(|_| health != PartitionHealth::Healthy)?;
         // The failures of healthy partitions can renew the debt forever, and must not end the retries of the others.
         let next_failure = backoff.next_failure.min(backoff.last_paced_call + MAX_DEBT);
         Some(next_failure + FAILURE_INTERVAL * running() as u32)
     }
 
-    /// Notes that a partition of this standing starts a call.
+    /// Notes that a partition of this health starts a call.
     #[inline]
-    pub(crate) fn on_call(&mut self, standing: Standing, now: Instant) {
-        if let Some(backoff) = self.backoff.as_mut().filter(|_| standing != Standing::Healthy) {
+    pub(crate) fn on_call(&mut self, health: PartitionHealth, now: Instant) {
+        if let Some(backoff) = self.backoff.as_mut().filter(|_| health != PartitionHealth::Healthy) {
             backoff.last_paced_call = now;
         }
     }
 
     pub(crate) fn on_failure(&mut self, failure: PacedFailure, now: Instant) {
-        if failure.standing == Standing::Healthy && (!failure.is_unavailable || failure.expected.is_some()) {
+        if failure.health == PartitionHealth::Healthy && (!failure.is_unavailable || failure.expected.is_some()) {
             // A healthy partition's bad records and unpaced retries could otherwise use up the pace.
             return;
         }
@@ -201,9 +201,9 @@ impl Pacer {
         *next_failure = now - saved + debt + FAILURE_INTERVAL;
     }
 
-    /// Notes that a waiting item has succeeded, in a partition that had this standing.
-    pub(crate) fn on_recovery(&mut self, standing: Standing, wait: &Wait) {
-        let failures = if standing == Standing::Healthy {
+    /// Notes that a waiting item has succeeded, in a partition that had this health.
+    pub(crate) fn on_recovery(&mut self, health: PartitionHealth, wait: &Wait) {
+        let failures = if health == PartitionHealth::Healthy {
             // That says nothing about the dependency that is down, so it only takes back the item's own failure.
             u32::from(wait.reason == WaitReason::Unavailable)
         } else {
@@ -217,13 +217,13 @@ impl Pacer {
     }
 
     /// When a waiting item may be retried, if its own delay ends at `due`.
-    pub(crate) fn retry_start(&self, standing: Standing, due: Instant) -> Instant {
-        self.next_retry.filter(|_| standing != Standing::Healthy).map_or(due, |next| next.max(due))
+    pub(crate) fn retry_start(&self, health: PartitionHealth, due: Instant) -> Instant {
+        self.next_retry.filter(|_| health != PartitionHealth::Healthy).map_or(due, |next| next.max(due))
     }
 
     /// Notes a retry from `start` on, of an item whose last call took `call_time`.
-    pub(crate) fn on_retry(&mut self, standing: Standing, start: Instant, call_time: Duration) {
-        if standing != Standing::Healthy {
+    pub(crate) fn on_retry(&mut self, health: PartitionHealth, start: Instant, call_time: Duration) {
+        if health != PartitionHealth::Healthy {
             self.next_retry = Some(start + self.retry_interval(call_time));
         }
     }
@@ -241,7 +241,7 @@ impl Pacer {
 
 #[cfg(test)]
 mod tests {
-    use super::Standing::{Healthy, Troubled, Untried};
+    use super::PartitionHealth::{Healthy, Troubled, Untried};
     use super::*;
     use crate::handler::call::WaitReason::{OverBudget, Suspected, Unavailable};
 
@@ -269,8 +269,8 @@ mod tests {
         }
     }
 
-    fn failure(standing: Standing) -> PacedFailure {
-        PacedFailure { standing, is_unavailable: true, took: Duration::ZERO, expected: None }
+    fn failure(health: PartitionHealth) -> PacedFailure {
+        PacedFailure { health, is_unavailable: true, took: Duration::ZERO, expected: None }
     }
 
     #[test]
@@ -280,9 +280,9 @@ mod tests {
             [(31, false, false), (32, true, true), (99, false, true), (31, true, false)]
         {
             assert_eq!((pacer.set_waiting(items, now), pacer.is_backing_off()), (has_changed, backs_off), "{items}");
-            for standing in [Healthy, Untried, Troubled] {
-                let is_paced = backs_off && standing != Healthy;
-                assert_eq!((pacer.paces(standing), pacer.next_call(standing, || 0).is_some()), (is_paced, is_paced));
+            for health in [Healthy, Untried, Troubled] {
+                let is_paced = backs_off && health != Healthy;
+                assert_eq!((pacer.paces(health), pacer.next_call(health, || 0).is_some()), (is_paced, is_paced));
             }
         }
     }
@@ -297,12 +297,12 @@ mod tests {
         Success,
     }
 
-    /// The latest call, each waiting item's reason and failed retries, and the standing during a backoff.
-    type StandingCase = (Call, &'static [(WaitReason, u32)], Standing);
+    /// The latest call, each waiting item's reason and failed retries, and the health during a backoff.
+    type HealthCase = (Call, &'static [(WaitReason, u32)], PartitionHealth);
 
     #[test]
-    fn a_partitions_standing_follows_from_its_calls_and_waiting_items() {
-        let table: &[StandingCase] = &[
+    fn a_partitions_health_follows_from_its_calls_and_waiting_items() {
+        let table: &[HealthCase] = &[
             (Call::EarlierSuccess, &[], Untried),
             (Call::NotStarted, &[], Untried),
             (Call::Running, &[], Troubled),
@@ -326,9 +326,9 @@ mod tests {
                 Call::Running => {}
             }
             let waits: Vec<_> = waits.iter().map(|(reason, retries)| wait(*reason, *retries)).collect();
-            assert_eq!(backing_off(before + MS).standing(&calls, waits.iter()), expected, "{call:?} {waits:?}");
+            assert_eq!(backing_off(before + MS).health(&calls, waits.iter()), expected, "{call:?} {waits:?}");
             let otherwise = if waits.is_empty() { Healthy } else { Troubled };
-            assert_eq!(Pacer::new(SLOTS, Duration::ZERO).standing(&calls, waits.iter()), otherwise);
+            assert_eq!(Pacer::new(SLOTS, Duration::ZERO).health(&calls, waits.iter()), otherwise);
         }
     }
 
@@ -336,15 +336,15 @@ mod tests {
     enum Event {
         /// This many milliseconds pass.
         Pause(u32),
-        Start(Standing),
+        Start(PartitionHealth),
         /// This many calls fail as unavailable.
-        Down(Standing, u32),
-        Bad(Standing),
+        Down(PartitionHealth, u32),
+        Bad(PartitionHealth),
         /// A waiting item's retry fails as unavailable.
-        StillDown(Standing),
+        StillDown(PartitionHealth),
         /// This many calls fail that began before the backoff.
         Earlier(u32),
-        Recovery(Standing, WaitReason),
+        Recovery(PartitionHealth, WaitReason),
     }
 
     #[test]
@@ -374,17 +374,17 @@ mod tests {
             pacer.backoff.as_mut().unwrap().next_failure = now;
             for &event in events {
                 let (failure, count) = match event {
-                    Down(standing, count) => (failure(standing), count),
-                    Bad(standing) => (PacedFailure { is_unavailable: false, ..failure(standing) }, 1),
-                    StillDown(standing) => (PacedFailure { expected: Some(MS), ..failure(standing) }, 1),
+                    Down(health, count) => (failure(health), count),
+                    Bad(health) => (PacedFailure { is_unavailable: false, ..failure(health) }, 1),
+                    StillDown(health) => (PacedFailure { expected: Some(MS), ..failure(health) }, 1),
                     Earlier(count) => (PacedFailure { took: 2 * MS, ..failure(Troubled) }, count),
                     _ => (failure(Troubled), 0),
                 };
                 (0..count).for_each(|_| pacer.on_failure(failure, now));
                 match event {
                     Pause(time) => now += time * MS,
-                    Start(standing) => pacer.on_call(standing, now),
-                    Recovery(standing, reason) => pacer.on_recovery(standing, &wait(reason, 1)),
+                    Start(health) => pacer.on_call(health, now),
+                    Recovery(health, reason) => pacer.on_recovery(health, &wait(reason, 1)),
                     _ => {}
                 }
             }

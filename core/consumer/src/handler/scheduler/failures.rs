@@ -8,7 +8,7 @@ use super::Scheduler;
 use crate::batch::AssignmentEpoch;
 use crate::delivery::HandlerView;
 use crate::handler::call::{Action, Ending, Failed, Item, Profile, WaitReason, messages};
-use crate::handler::retry::{PacedFailure, Standing};
+use crate::handler::retry::{PacedFailure, PartitionHealth};
 use crate::handler::{Failure, Ordering, dispatch::TimerKind, log};
 
 impl Scheduler {
@@ -32,7 +32,7 @@ impl Scheduler {
         item.follows_stop |=
             view.stop_deadline().is_some() && !is_callback && !item.is_permanent() && self.policy.can_give_up();
         let failure = PacedFailure {
-            standing: self.standing(item.epoch()).unwrap_or(Standing::Troubled),
+            health: self.health(item.epoch()).unwrap_or(PartitionHealth::Troubled),
             is_unavailable: item.is_unavailable(),
             took,
             expected: item.wait.as_ref().filter(|_| item.is_waiting).map(|wait| wait.call_time),
@@ -119,8 +119,8 @@ impl Scheduler {
             return self.end_run(item, Ending::Limit(limit), view);
         }
         if let Some(budget) = self.budget.as_mut().filter(|_| self.policy.is_budgeted(&item)) {
-            budget.earn(&queue.name.topic, queue.window.pass(item.offset()));
-            match budget.spend(&queue.name.topic, item.len(), self.now) {
+            budget.refill(&queue.name.topic, queue.window.pass(item.offset()));
+            match budget.try_acquire(&queue.name.topic, item.len(), self.now) {
                 true => {}
                 false if queue.is_draining() => return queue.leave_unfinished(item),
                 false => return self.wait(item, WaitReason::OverBudget, Duration::ZERO, view),
@@ -144,7 +144,7 @@ impl Scheduler {
         }
     }
 
-    /// Queues the item for the next job to fail the run with, unless the run already has a result.
+    /// Queues the item for the next worker to fail the run with, unless the run already has a result.
     fn end_run(&mut self, mut item: Item, ending: Ending, view: &mut HandlerView<'_>) {
         item.action = Action::Fail;
         item.ending = Some(Box::new(ending));

@@ -1,4 +1,4 @@
-//! Distributes records and batches (items) to the threads or tasks that call handlers (jobs), and decides what follows
+//! Distributes records and batches (items) to the threads or tasks that call handlers (workers), and decides what follows
 //! each call. It runs under the delivery lock and never waits.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,7 +15,7 @@ use super::dispatch::{
 use super::errors::Retry;
 use super::log::{FailureLog, FailureReport};
 use super::queue::{FailureHistory, PartitionQueue, RETENTION, WindowPool, Write};
-use super::retry::{FailureBudget, Holds, OutageEvidence, Pacer, Standing, WaitingRecords};
+use super::retry::{FailureBudget, Holds, OutageEvidence, Pacer, PartitionHealth, WaitingRecords};
 use crate::batch::{AssignmentEpoch, MemberInfo};
 use crate::dead_letters::loop_error;
 use crate::delivery::{Calls, HandlerView, HeldPartition, Lease, Version, stop_work_at};
@@ -35,17 +35,17 @@ const MAX_ABANDONED: usize = 1_000;
 /// revocation callback run.
 const DRAIN_SHARE: f64 = 0.9;
 
-/// The record or batch that a `Job` is working on.
+/// The record or batch that a worker is working on.
 #[derive(Debug)]
 pub(super) struct Work {
     pub(super) slot: SlotKey,
     pub(super) item: Item,
     pub(super) member: Option<Arc<MemberInfo>>,
     pub(super) lease: Option<Arc<Lease>>,
-    /// How many records the job has taken from `lease` after `item`. The success or failure that the job reports
+    /// How many records the worker has taken from `lease` after `item`. The success or failure that the worker reports
     /// applies to the last of those records.
     pub(super) claimed: usize,
-    /// When the job yielded to its executor while taking records from `lease`. The wait that follows does not count as
+    /// When the worker yielded to its executor while taking records from `lease`. The wait that follows does not count as
     /// handler time.
     pub(super) suspended_at: OnceLock<Instant>,
 }
@@ -56,7 +56,7 @@ pub(super) enum Outcome {
     /// The call's result does not count.
     Cancelled(CancelReason),
     NotStarted,
-    /// The job ended early. The text describes the panic that ended it, if one did.
+    /// The worker ended early. The text describes the panic that ended it, if one did.
     Dropped(Option<String>),
 }
 
@@ -77,7 +77,7 @@ pub(super) struct Scheduler {
     /// Knows which of the queues have a record or batch ready to start.
     shares: FairShare,
     window_pool: WindowPool,
-    /// The items whose action is `Report` or `Fail`, and that wait for a job. They go before all handler calls.
+    /// The items whose action is `Report` or `Fail`, and that wait for a worker. They go before all handler calls.
     failed_items: VecDeque<Item>,
     slots: Slots,
     gate: Gate,
@@ -89,7 +89,7 @@ pub(super) struct Scheduler {
     is_awaited: bool,
     /// The consumer has left its group after a poll timeout.
     must_rejoin: bool,
-    /// The result of the run. Once it is set, no further record is started, and the run ends when the last job has
+    /// The result of the run. Once it is set, no further record is started, and the run ends when the last worker has
     /// exited.
     result: Option<Result<()>>,
     /// Why the run failed, for health checks.
@@ -159,7 +159,7 @@ impl Scheduler {
             self.review_waiting(view);
         }
         self.reconcile(view);
-        if self.is_awaited && (self.slots.has_cancellation() || self.can_start_job(view)) {
+        if self.is_awaited && (self.slots.has_cancellation() || self.can_start_worker(view)) {
             self.is_awaited = false;
             view.notify();
         }
@@ -197,9 +197,9 @@ impl Scheduler {
         self.slots.len() + usize::from(self.is_unattended())
     }
 
-    /// Whether a new job may find a call to make. If it is too early for that, sets the timer.
+    /// Whether a new worker may find a call to make. If it is too early for that, sets the timer.
     #[inline]
-    fn can_start_job(&mut self, view: &mut HandlerView<'_>) -> bool {
+    fn can_start_worker(&mut self, view: &mut HandlerView<'_>) -> bool {
         if !self.gate.has_slot(self.slots.len()) {
             return false;
         }
@@ -213,42 +213,42 @@ impl Scheduler {
         matches!(admission, Admission::Now { .. })
     }
 
-    /// The queue whose call comes next, its standing, and whether that call may start. Returns `None` if no queue is
+    /// The queue whose call comes next, its health, and whether that call may start. Returns `None` if no queue is
     /// ready. If `only` is given, no other queue is considered.
     #[inline]
     fn next_call(
         &self,
         only: Option<AssignmentEpoch>,
         last_turn: Option<Turn>,
-    ) -> Option<(AssignmentEpoch, Standing, Admission)> {
-        let (epoch, standing) = match only {
+    ) -> Option<(AssignmentEpoch, PartitionHealth, Admission)> {
+        let (epoch, health) = match only {
             Some(epoch) => {
                 let claim = self.queues.get(&epoch)?.claim(&self.pacer);
-                claim.is_ready.then_some((epoch, claim.standing))?
+                claim.is_ready.then_some((epoch, claim.health))?
             }
             None => {
-                let is_held = |standing| self.pace(standing).is_some_and(|time| self.now < time);
+                let is_held = |health| self.pace(health).is_some_and(|time| self.now < time);
                 self.shares.next(self.slots.len(), is_held)?
             }
         };
-        Some((epoch, standing, self.gate.admit(self.slots.len(), self.pace(standing), last_turn, self.now)))
+        Some((epoch, health, self.gate.admit(self.slots.len(), self.pace(health), last_turn, self.now)))
     }
 
-    /// While the run backs off, the time from which a partition of this standing may start a call.
+    /// While the run backs off, the time from which a partition of this health may start a call.
     #[inline]
-    fn pace(&self, standing: Standing) -> Option<Instant> {
-        self.pacer.next_call(standing, || {
-            if standing == Standing::Untried {
+    fn pace(&self, health: PartitionHealth) -> Option<Instant> {
+        self.pacer.next_call(health, || {
+            if health == PartitionHealth::Untried {
                 // The slow calls of partitions that are down would otherwise stop a healthy one until they have failed.
                 let queues = self.slots.iter().filter_map(|slot| self.queues.get(&slot.item.epoch()));
                 return queues.filter(|queue| queue.is_on_trial(&self.pacer)).count();
             }
-            self.slots.len().saturating_sub(self.shares.running(Standing::Healthy))
+            self.slots.len().saturating_sub(self.shares.running(PartitionHealth::Healthy))
         })
     }
 
-    fn standing(&self, epoch: AssignmentEpoch) -> Option<Standing> {
-        self.queues.get(&epoch).map(|queue| queue.standing(&self.pacer))
+    fn health(&self, epoch: AssignmentEpoch) -> Option<PartitionHealth> {
+        self.queues.get(&epoch).map(|queue| queue.health(&self.pacer))
     }
 
     /// Takes the failures to log, which must happen without the delivery lock.
@@ -256,7 +256,7 @@ impl Scheduler {
         self.log.take()
     }
 
-    /// Updates the queues and jobs if the assignment, a partition's flags or the consumer's state have changed.
+    /// Updates the queues and workers if the assignment, a partition's flags or the consumer's state have changed.
     #[inline]
     fn reconcile(&mut self, view: &mut HandlerView<'_>) {
         if let Err(error) = view.check_open() {
@@ -375,7 +375,7 @@ impl Scheduler {
         let release = partition.is_revoking.then(|| partition.release_at.unwrap_or(default_release));
         let close = view.stop_deadline().map(|deadline| stop_work_at(deadline, self.now));
         let end = release.into_iter().chain(close).min()?;
-        let is_paced = self.standing(epoch).is_some_and(|standing| self.pacer.paces(standing));
+        let is_paced = self.health(epoch).is_some_and(|health| self.pacer.paces(health));
         if is_paced || self.holds.lasts_beyond(&partition.name.topic, self.now + BRIEF) {
             return Some(self.now);
         }
@@ -393,7 +393,7 @@ impl Scheduler {
         }
         let Some(queue) = queue else { return };
         if let Some(budget) = self.budget.as_mut().filter(|_| self.policy.options.max_failure_ratio.is_some()) {
-            budget.earn(&queue.name.topic, queue.window.pass(view.progress(&queue.name).first_unfinished()));
+            budget.refill(&queue.name.topic, queue.window.pass(view.progress(&queue.name).first_unfinished()));
         }
         let deadline = queue.advance(&mut self.window_pool, view, self.now);
         self.queue_timers.set(epoch, &mut queue.due, deadline);
@@ -443,7 +443,7 @@ impl Scheduler {
         }
         let may_be_blocked = self.ping_event_loop(view);
         if self.timers.take_expired(TimerKind::Calls, self.now) && !may_be_blocked {
-            self.expire_jobs(view);
+            self.expire_workers(view);
         }
         if self.timers.take_expired(TimerKind::Log, self.now) {
             self.log.summarise(&self.policy.options, &self.shared.settings);
@@ -503,7 +503,7 @@ impl Scheduler {
     }
 
     /// Abandons the cancelled calls that have not returned in time, and cancels those that have timed out.
-    fn expire_jobs(&mut self, view: &mut HandlerView<'_>) {
+    fn expire_workers(&mut self, view: &mut HandlerView<'_>) {
         let now = self.now;
         for mut slot in self.slots.abandon_overdue(now) {
             let epoch = slot.item.epoch();
@@ -557,7 +557,7 @@ impl Scheduler {
         self.halt(Err(error), view);
     }
 
-    /// Ends the run without waiting for its jobs.
+    /// Ends the run without waiting for its workers.
     pub(super) fn abort(&mut self) {
         self.result.get_or_insert_with(|| Err(Error::new(ErrorKind::InvalidState, "the handler run was aborted")));
         self.gate.close();
@@ -571,8 +571,8 @@ impl Scheduler {
     }
 
     pub(super) fn next_event(&mut self, view: &mut HandlerView<'_>) -> Option<Event> {
-        if let Some(job) = self.next_cancellation(view) {
-            return Some(Event::Cancel(job));
+        if let Some(worker) = self.next_cancellation(view) {
+            return Some(Event::Cancel(worker));
         }
         if self.is_detached {
             // Report a normal end only after the final commit, because the program may exit as soon as the run returns.
@@ -582,13 +582,13 @@ impl Scheduler {
             self.is_awaited = true;
             return None;
         };
-        let (job, cancellation) = (self.slots.new_job(), Cancellation::default());
-        let work = self.start(job, cancellation.clone(), item, lease, view);
+        let (worker, cancellation) = (self.slots.new_worker(), Cancellation::default());
+        let work = self.start(worker, cancellation.clone(), item, lease, view);
         self.suspend(work.slot);
         Some(Event::Start(cancellation, work))
     }
 
-    /// Stops the handler timeout of a job while it is between handler calls. A cancelled job keeps its deadline.
+    /// Stops the handler timeout of a worker while it is between handler calls. A cancelled worker keeps its deadline.
     pub(super) fn suspend(&mut self, key: SlotKey) {
         if let Some(slot) = self.slots.get_mut(key).filter(|slot| !slot.is_cancelled()) {
             slot.deadline = None;
@@ -598,7 +598,7 @@ impl Scheduler {
         }
     }
 
-    /// Pauses or resumes the timeout of a job's running call. A cancelled job keeps its deadline.
+    /// Pauses or resumes the timeout of a worker's running call. A cancelled worker keeps its deadline.
     pub(super) fn set_timeout_paused(&mut self, key: SlotKey, is_paused: bool, view: &mut HandlerView<'_>) {
         let Some(slot) = self.slots.get_mut(key).filter(|slot| !slot.is_cancelled()) else { return };
         if is_paused && let Some(deadline) = slot.deadline.take() {
@@ -622,12 +622,12 @@ impl Scheduler {
             return self.failed_items.pop_front().map(|item| (item, 0));
         }
         loop {
-            let (epoch, standing, Admission::Now { lease }) = self.next_call(only, last_turn)? else { return None };
+            let (epoch, health, Admission::Now { lease }) = self.next_call(only, last_turn)? else { return None };
             let queue = self.queues.get_mut(&epoch)?;
             let taken = if queue.has_ready() { queue.take(view, self.now).map(|item| (item, lease)) } else { None };
             self.offer(epoch, view);
             if taken.is_some() {
-                self.pacer.on_call(standing, self.now);
+                self.pacer.on_call(health, self.now);
                 return taken;
             }
             // The item may have been waiting under an earlier assignment.
@@ -639,7 +639,7 @@ impl Scheduler {
 
     fn start(
         &mut self,
-        job: u64,
+        worker: u64,
         cancellation: Cancellation,
         mut item: Item,
         lease_size: usize,
@@ -659,7 +659,7 @@ impl Scheduler {
         let lease = queue.and_then(|queue| queue.leasable(&item, lease_size)).map(|slice| Arc::new(view.lease(slice)));
         let member = self.policy.batching.and_then(|_| view.member(item.partition()));
         let slot = Slot {
-            job,
+            worker,
             item: item.clone(),
             since: self.now,
             deadline,
@@ -672,7 +672,7 @@ impl Scheduler {
         Work { slot: self.slots.insert(slot), item, member, lease, claimed: 0, suspended_at: OnceLock::new() }
     }
 
-    /// Records the outcome of a job's call, and returns its next record or batch. `None` ends the job.
+    /// Records the outcome of a worker's call, and returns its next record or batch. `None` ends the worker.
     pub(super) fn finish(&mut self, work: &Work, outcome: Outcome, view: &mut HandlerView<'_>) -> Option<Work> {
         let Some(mut slot) = self.slots.remove(work.slot) else {
             // An abandoned call has returned, which is progress. After the run's end, the timer belongs to polls.
@@ -712,13 +712,13 @@ impl Scheduler {
         self.settle(slot.item, outcome, turn.took, view);
         self.advance(epoch, view);
 
-        // End the job if a rebalance callback is due, because the application may have no other thread to run that
+        // End the worker if a rebalance callback is due, because the application may have no other thread to run that
         // callback.
         let ends_run = self.failed_items.front().is_some_and(|item| item.action == Action::Fail);
         if cancelled.is_some() || was_called && view.has_runnable_callback() && !ends_run {
             return None;
         }
-        // A partition keeps its turn until it has had a call. Otherwise jobs that yield after each call would pass over
+        // A partition keeps its turn until it has had a call. Otherwise workers that yield after each call would pass over
         // every second partition.
         let is_bound = self.policy.profile == Profile::PartitionWorkers;
         let keeps_turn = is_bound || calls == 0 || extends_turn;
@@ -727,10 +727,10 @@ impl Scheduler {
             next = self.take(None, Some(turn), view);
         }
         let (next, lease) = next?;
-        Some(self.start(slot.job, slot.cancellation, next, lease, view))
+        Some(self.start(slot.worker, slot.cancellation, next, lease, view))
     }
 
-    /// Ends a job's lease, and replaces its item with the last record that the job took from it. Returns how many it took,
+    /// Ends a worker's lease, and replaces its item with the last record that the worker took from it. Returns how many it took,
     /// which is also the number of calls that have returned meanwhile.
     #[inline]
     fn end_lease(&mut self, slot: &mut Slot, view: &mut HandlerView<'_>) -> usize {

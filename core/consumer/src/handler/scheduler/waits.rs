@@ -8,7 +8,7 @@ use tokio::time::Duration;
 use super::Scheduler;
 use crate::delivery::HandlerView;
 use crate::handler::call::{Item, Wait, WaitReason, messages};
-use crate::handler::retry::{FailedCall, FailureKind, MINUTE, Standing};
+use crate::handler::retry::{FailedCall, FailureKind, MINUTE, PartitionHealth};
 use crate::handler::{dispatch::TimerKind, errors::Retry, queue::PartitionQueue};
 
 /// How often the log, the gauge and readiness are updated while records wait.
@@ -78,7 +78,7 @@ impl Scheduler {
     /// Notes a successful call while records wait.
     #[cold]
     pub(super) fn on_success(&mut self, item: &Item, took: Duration, view: &mut HandlerView<'_>) {
-        let standing = self.standing(item.epoch()).unwrap_or(Standing::Troubled);
+        let health = self.health(item.epoch()).unwrap_or(PartitionHealth::Troubled);
         if let Some(queue) = self.queues.get_mut(&item.epoch()) {
             queue.recent_calls.on_success(self.now - took);
             if item.is_waiting {
@@ -92,7 +92,7 @@ impl Scheduler {
         }
         self.restore_readiness(view);
         let Some(wait) = item.wait.as_ref().filter(|_| item.is_waiting) else { return };
-        self.pacer.on_recovery(standing, wait);
+        self.pacer.on_recovery(health, wait);
 
         // Whatever made this item fail has been repaired. Exhausted items may have failed for the same reason, so call
         // them again before giving them up.
@@ -158,7 +158,7 @@ impl Scheduler {
             let queues = self.queues.iter_mut().filter(|(_, queue)| !queue.is_paused);
             let waiting = queues.filter_map(|(epoch, queue)| {
                 let due = queue.lanes.next_waiting()?;
-                Some((self.pacer.retry_start(queue.standing(&self.pacer), due), due, *epoch, queue))
+                Some((self.pacer.retry_start(queue.health(&self.pacer), due), due, *epoch, queue))
             });
             let first = waiting.min_by_key(|(start, due, _, queue)| (*start, queue.recent_calls.retry_rank(), *due));
             let Some((start, _, epoch, queue)) = first else { return };
@@ -167,7 +167,7 @@ impl Scheduler {
             }
             let call_time = queue.lanes.release_waiting().unwrap_or_default();
             queue.recent_calls.on_retry(self.now);
-            self.pacer.on_retry(queue.standing(&self.pacer), start, call_time);
+            self.pacer.on_retry(queue.health(&self.pacer), start, call_time);
             self.advance(epoch, view);
         }
     }
