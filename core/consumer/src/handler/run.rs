@@ -260,8 +260,13 @@ impl Job {
     /// Pauses or resumes the timeout of the running call, which is waiting for a thread. The next call starts unpaused.
     #[doc(hidden)]
     pub fn set_timeout_paused(&self, is_paused: bool) {
-        if self.run.policy.options.handler_timeout.is_some() {
-            self.run.with(|scheduler, view| scheduler.set_timeout_paused(self.work.slot, is_paused, view));
+        if self.run.policy.options.handler_timeout.is_none() {
+            return;
+        }
+        if is_paused {
+            self.run.with(|scheduler, _| scheduler.pause_timeout(self.work.slot));
+        } else {
+            self.run.with(|scheduler, view| scheduler.resume_timeout(self.work.slot, view));
         }
     }
 

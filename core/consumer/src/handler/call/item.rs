@@ -143,6 +143,16 @@ impl Item {
         matches!(self.retry(), Retry::WhenAvailable(_))
     }
 
+    /// Whether the failure asks for a delay of every call of the item's topic.
+    pub(crate) fn holds_topic(&self) -> bool {
+        matches!(self.retry(), Retry::WhenAvailable(Some(_)))
+    }
+
+    /// The wait that the item's last failure has caused, if it caused one.
+    pub(crate) fn current_wait(&self) -> Option<&Wait> {
+        if self.is_waiting { self.wait.as_deref() } else { None }
+    }
+
     pub(crate) fn waited(&self) -> Duration {
         self.wait.as_ref().map_or(Duration::ZERO, |wait| wait.since.elapsed())
     }

@@ -79,6 +79,13 @@ pub(crate) fn run_error(item: &Item, ending: &Ending, settings: &Settings) -> Er
     Error::new(ErrorKind::HandlerFailed, message)
 }
 
+pub(crate) fn too_many_abandoned(count: usize) -> Error {
+    let message = format!(
+        "stopped because {count} cancelled handler calls have not returned: make the handler return when it is cancelled"
+    );
+    Error::new(ErrorKind::InvalidState, message)
+}
+
 /// The name of the handler timeout option, for messages. In JavaScript it includes the unit.
 pub(crate) fn timeout_name(settings: &Settings) -> &'static str {
     if settings.spelling() == Spelling::Camel { "handlerTimeoutMs" } else { "handler_timeout" }

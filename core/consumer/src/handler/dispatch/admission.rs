@@ -121,7 +121,7 @@ impl Gate {
         }
     }
 
-    /// Takes back a call whose worker has yet to begin it. Jobs that wait for a busy thread would otherwise all call at once.
+    /// Takes back a call whose worker has yet to begin it. Workers that wait for a busy thread would otherwise all call at once.
     pub(crate) fn on_suspended(&mut self) {
         self.suspended += 1;
         if let Some(rate) = &mut self.rate {
@@ -130,11 +130,8 @@ impl Gate {
     }
 
     /// Notes that a suspended worker has left its slot.
-    pub(crate) fn on_resumed(&mut self, has_called: bool, now: Instant) {
+    pub(crate) fn on_resumed(&mut self) {
         self.suspended -= 1;
-        if has_called {
-            self.on_call(now);
-        }
     }
 }
 

@@ -7,9 +7,10 @@ mod min_tree;
 mod rate_limit;
 mod slots;
 mod timers;
+mod workers;
 
-pub(super) use admission::{Admission, Gate, Turn};
-pub(super) use event_loop::LoopWatch;
+pub(super) use admission::{Admission, Turn};
 pub(super) use fair_share::{Claim, FairShare, ShareKey};
-pub(super) use slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots};
-pub(super) use timers::{QueueTimers, TimerKind, TimerTable};
+pub(super) use slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots, Worker};
+pub(super) use timers::{QueueTimers, TimerKind, TimerTable, earlier};
+pub(super) use workers::Workers;

@@ -8,6 +8,7 @@ use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::admission::Turn;
+use crate::batch::AssignmentEpoch;
 use crate::delivery::{Activity, Lease};
 use crate::handler::call::{Action, Item};
 use crate::types::TopicPartition;
@@ -45,9 +46,15 @@ impl Cancellation {
     }
 }
 
-/// The scheduler's state for one worker, a thread or task that calls handlers.
+/// A thread or task that calls handlers.
+pub(crate) struct Worker {
+    id: u64,
+    pub(crate) cancellation: Cancellation,
+}
+
+/// The scheduler's state for a worker's current call.
 pub(crate) struct Slot {
-    pub(crate) worker: u64,
+    pub(crate) worker: Worker,
     pub(crate) item: Item,
     pub(crate) since: Instant,
     /// When the handler timeout expires or, once the worker is cancelled, when to stop waiting for it.
@@ -57,7 +64,6 @@ pub(crate) struct Slot {
     /// The records after `item` that the worker may take without locking. Until the lease ends, `item` may belong to a
     /// call that has long returned.
     pub(crate) lease: Option<Arc<Lease>>,
-    pub(crate) cancellation: Cancellation,
     /// The worker has not begun its call, and must be admitted again before it does.
     pub(crate) is_suspended: bool,
     /// How often other calls have returned while the event loop was blocked.
@@ -66,7 +72,7 @@ pub(crate) struct Slot {
 
 impl Slot {
     pub(crate) fn is_cancelled(&self) -> bool {
-        self.cancellation.reason().is_some()
+        self.worker.cancellation.reason().is_some()
     }
 
     /// The first offset of the running call.
@@ -115,6 +121,12 @@ impl Slots {
         self.slots.iter().map(|(_, slot)| slot)
     }
 
+    /// The number of a partition's records that are in a call.
+    pub(crate) fn running_records(&self, epoch: AssignmentEpoch) -> u64 {
+        let running = self.iter().filter(|slot| slot.item.epoch() == epoch);
+        running.map(|slot| slot.item.len() as u64).sum()
+    }
+
     /// The lowest offset of each partition among the selected calls, except for cancelled calls and waiting records.
     pub(crate) fn first_offsets(&self, which: impl Fn(&Slot) -> bool) -> BTreeMap<TopicPartition, u64> {
         let mut offsets = BTreeMap::new();
@@ -147,13 +159,13 @@ impl Slots {
         self.iter().filter_map(|slot| slot.deadline).min()
     }
 
-    pub(crate) fn new_worker(&mut self) -> u64 {
+    pub(crate) fn new_worker(&mut self) -> Worker {
         self.last_worker += 1;
-        self.last_worker
+        Worker { id: self.last_worker, cancellation: Cancellation::default() }
     }
 
     pub(crate) fn insert(&mut self, slot: Slot) -> SlotKey {
-        SlotKey { worker: slot.worker, index: self.slots.insert(slot) }
+        SlotKey { worker: slot.worker.id, index: self.slots.insert(slot) }
     }
 
     /// Frees the slot of a worker whose call has returned. Returns `None` if the worker was abandoned or the run aborted.
@@ -165,8 +177,12 @@ impl Slots {
         Some(self.slots.remove(key.index))
     }
 
-    pub(crate) fn get_mut(&mut self, key: SlotKey) -> Option<&mut Slot> {
-        self.slots.get_mut(key.index).filter(|slot| slot.worker == key.worker)
+    pub(super) fn get_uncancelled(&mut self, key: SlotKey) -> Option<&mut Slot> {
+        self.get_mut(key).filter(|slot| !slot.is_cancelled())
+    }
+
+    fn get_mut(&mut self, key: SlotKey) -> Option<&mut Slot> {
+        self.slots.get_mut(key.index).filter(|slot| slot.worker.id == key.worker)
     }
 
     /// Cancels the selected workers, to be abandoned at `abandon_at` at the latest if that is given.
@@ -182,8 +198,8 @@ impl Slots {
         for (_, slot) in self.slots.iter_mut().filter(|(_, slot)| slot.item.action != Action::Fail && which(slot)) {
             if !slot.is_cancelled() {
                 slot.deadline = slot.deadline.map(|timeout| timeout.max(now) + CANCEL_GRACE);
-                slot.cancellation.cancel(reason);
-                self.cancellations.push_back(slot.worker);
+                slot.worker.cancellation.cancel(reason);
+                self.cancellations.push_back(slot.worker.id);
             }
             slot.deadline = slot.deadline.into_iter().chain(abandon_at).min();
         }
@@ -211,7 +227,7 @@ impl Slots {
                      with later calls: make the handler return when it is cancelled"
                 );
             }
-            self.abandoned.insert(slot.worker);
+            self.abandoned.insert(slot.worker.id);
         }
         overdue
     }
@@ -219,7 +235,7 @@ impl Slots {
     /// Cancels all workers and frees their slots.
     pub(crate) fn abort(&mut self) {
         for slot in self.slots.drain() {
-            slot.cancellation.cancel(CancelReason::Aborted);
+            slot.worker.cancellation.cancel(CancelReason::Aborted);
         }
     }
 }

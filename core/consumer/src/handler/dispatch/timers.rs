@@ -5,6 +5,16 @@ use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 use crate::batch::AssignmentEpoch;
+use crate::delivery::HandlerView;
+
+/// The earlier of two optional times.
+#[inline]
+pub(crate) fn earlier(first: Option<Instant>, second: Option<Instant>) -> Option<Instant> {
+    match (first, second) {
+        (Some(first), Some(second)) => Some(first.min(second)),
+        _ => first.or(second),
+    }
+}
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum TimerKind {
@@ -35,6 +45,16 @@ impl TimerTable {
         }
         self.0[timer as usize] = Some(time);
         self.next() == Some(time)
+    }
+
+    /// Makes the timer expire by `time` if that is given, and wakes the run's background task if it would sleep for longer.
+    #[inline]
+    pub(crate) fn schedule(&mut self, timer: TimerKind, time: Option<Instant>, view: &mut HandlerView<'_>) {
+        let Some(time) = time else { return };
+        let is_earliest = self.set(timer, time);
+        if is_earliest {
+            view.notify();
+        }
     }
 
     /// Clears the timer and returns true, if it has expired.

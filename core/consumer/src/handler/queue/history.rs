@@ -57,6 +57,14 @@ impl FailureHistory {
         Some(last.due)
     }
 
+    /// When a failed item first had to wait, if it must wait `now`. That may be a time that it has inherited.
+    pub(crate) fn start_of_wait(&mut self, item: &Item, now: Instant) -> Instant {
+        match &item.wait {
+            Some(wait) => wait.since,
+            None => self.inherited.remove(&item.offset()).unwrap_or(now),
+        }
+    }
+
     pub(crate) fn forget(&mut self, item: &Item) {
         item.slices.iter().for_each(|slice| self.remove(slice.offsets()));
     }

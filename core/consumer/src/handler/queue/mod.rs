@@ -2,14 +2,15 @@
 //! their failures and their dead letters.
 
 mod consecutive;
+mod drain;
 mod history;
 mod lanes;
 mod letters;
 mod partition;
+mod queues;
 mod window;
 mod window_pool;
 
-pub(super) use history::{FailureHistory, RETENTION};
+pub(super) use drain::drain_deadline;
 pub(super) use letters::Write;
-pub(super) use partition::PartitionQueue;
-pub(super) use window_pool::WindowPool;
+pub(super) use queues::{Queues, Release};

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 
 use tokio::time::{Duration, Instant};
 
-use super::consecutive::ConsecutiveFailures;
+use super::{consecutive::ConsecutiveFailures, drain::Drain};
 use super::{history::FailureHistory, lanes::Lanes, letters::LetterQueue, window::Window, window_pool::WindowPool};
 use crate::batch::Slice;
 use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::handler::Ordering;
-use crate::handler::call::{BRIEF, Item, Policy, Profile, Wait, WaitReason};
+use crate::handler::call::{Item, Policy, Profile, Wait, WaitReason};
 use crate::handler::dispatch::{Claim, ShareKey};
 use crate::handler::retry::{Pacer, PartitionHealth, RecentCalls};
 use crate::types::TopicPartition;
@@ -20,21 +20,13 @@ use crate::types::TopicPartition;
 /// other partitions. Stopping immediately would stall the fetches of a fast handler.
 const STALL: Duration = Duration::from_millis(500);
 
-/// The limits of a queue during a revocation or stop. It starts only records below one that has already started, because
-/// that one can be committed only if they finish too.
-#[derive(Clone, Copy)]
-struct Drain {
-    /// No handler call may start after this time.
-    until: Instant,
-    /// No handler call may start for a record at this offset or a higher one.
-    limit: u64,
-}
-
-impl Drain {
-    fn allows_retry(&self, item: &Item, due: Instant) -> bool {
-        let keeps_waiting = item.is_waiting && item.wait.as_ref().is_some_and(|wait| wait.since + BRIEF <= due);
-        due < self.until && !item.follows_timeout && !keeps_waiting
-    }
+/// A partition's place in the order of retries. The lowest goes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct RetryTurn {
+    /// When the pace allows the retry.
+    pub(super) start: Instant,
+    rank: Option<Instant>,
+    due: Instant,
 }
 
 pub(crate) struct PartitionQueue {
@@ -58,7 +50,7 @@ pub(crate) struct PartitionQueue {
     pub(crate) is_paused: bool,
     is_suspended: bool,
     /// No handler call may start, because one from before the last seek or assignment is still running.
-    is_blocked: bool,
+    pub(crate) is_blocked: bool,
     /// No handler call may start, because a dependency of the topic has asked for a delay. A drain may wait for its end.
     pub(crate) is_held: bool,
     /// The number of records or batches that workers have taken and not returned, or that wait for a worker to report them.
@@ -107,11 +99,10 @@ impl PartitionQueue {
         }
     }
 
-    pub(crate) fn configure(&mut self, partition: &HeldPartition, policy: &Policy, is_blocked: bool) {
+    pub(crate) fn configure(&mut self, partition: &HeldPartition, policy: &Policy) {
         self.is_suspended = partition.is_suspended;
         self.is_paused = partition.is_paused && policy.profile == Profile::Standard;
         self.is_throttled = partition.is_throttled;
-        self.is_blocked = is_blocked;
     }
 
     /// Discards the queued records if the partition has been repositioned since they were fetched.
@@ -141,7 +132,7 @@ impl PartitionQueue {
         drain.until = drain.until.min(until);
         for (due, item) in self.lanes.retries() {
             if !drain.allows_retry(item, due) {
-                drain.limit = drain.limit.min(item.offset());
+                drain.stop_at(item.offset());
             }
         }
     }
@@ -196,8 +187,11 @@ impl PartitionQueue {
         Claim { health: self.health(pacer), is_ready: self.has_ready() && !self.is_held, running: self.running }
     }
 
-    /// Takes the next record or batch of a ready queue for a worker, and reports it as delivered.
+    /// Takes the next record or batch for a worker if one is ready, and reports it as delivered.
     pub(crate) fn take(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Item> {
+        if !self.has_ready() {
+            return None;
+        }
         let is_oversized = std::mem::take(&mut self.has_oversized);
         if is_oversized {
             self.dequeue(view, now);
@@ -221,12 +215,31 @@ impl PartitionQueue {
         Some(item)
     }
 
-    /// The wait of the first waiting item, and the number of such items. Behind one that is over the budget, no other
-    /// failed item can be given up either.
-    pub(crate) fn waiting(&self) -> Option<(&Wait, usize)> {
-        let first = self.history.waits.values().next().filter(|_| !self.is_paused)?;
-        let failed = self.history.len().max(self.exhausted.len());
-        Some((first, if first.reason == WaitReason::OverBudget { failed } else { self.history.waits.len() }))
+    /// The wait of the first waiting item, unless the partition is paused.
+    pub(super) fn first_wait(&self) -> Option<&Wait> {
+        if self.is_paused {
+            return None;
+        }
+        self.history.waits.values().next().map(|wait| &**wait)
+    }
+
+    /// The number of waiting items. Behind one that is over the budget, no other failed item can be given up either.
+    pub(super) fn count_waiting(&self) -> usize {
+        match self.first_wait() {
+            None => 0,
+            Some(wait) if wait.reason == WaitReason::OverBudget => self.history.len().max(self.exhausted.len()),
+            Some(_) => self.history.waits.len(),
+        }
+    }
+
+    /// The turn of the first waiting item, unless the partition is paused.
+    pub(super) fn next_retry(&self, pacer: &Pacer) -> Option<RetryTurn> {
+        if self.is_paused {
+            return None;
+        }
+        let due = self.lanes.next_waiting()?;
+        let start = pacer.retry_start(self.health(pacer), due);
+        Some(RetryTurn { start, rank: self.recent_calls.retry_rank(), due })
     }
 
     /// Gives the selected exhausted items from this offset on another call.
@@ -259,7 +272,17 @@ impl PartitionQueue {
         self.window.sequence_of(&item.slices[0]).map_or(0, |records| self.consecutive_failures.before(records.start))
     }
 
-    pub(crate) fn count_failure(&mut self, item: &Item) {
+    pub(crate) fn on_given_up(&mut self, item: &Item, ordering: Ordering) {
+        // The key's next record inherits the time waited. A handler that gives up after ten minutes would otherwise
+        // wait ten minutes for each record of a key that is down.
+        if let Some(wait) = &item.wait
+            && wait.unavailable_calls > 0
+            && ordering != Ordering::None
+            && let Some(next) = self.lanes.peek(item, 1)
+        {
+            self.history.inherited.insert(next.first_offset(), wait.since);
+        }
+
         self.window.pass(item.slices[0].next_offset());
         let records: Vec<_> = item.slices.iter().filter_map(|slice| self.window.sequence_of(slice)).collect();
         let count = self.consecutive_failures.add(&records);
@@ -307,7 +330,7 @@ impl PartitionQueue {
     pub(crate) fn leave_unfinished(&mut self, item: Item) {
         self.running -= 1;
         if let Some(drain) = &mut self.drain {
-            drain.limit = drain.limit.min(item.offset());
+            drain.stop_at(item.offset());
         }
         self.lanes.put_back(item, None);
     }
@@ -338,7 +361,7 @@ impl PartitionQueue {
         if let Some((due, drain)) = retry_at.zip(self.drain.as_mut()) {
             let is_last = self.running == 0 && progress.finished_end() <= item.offset();
             if is_last || !drain.allows_retry(&item, due) {
-                drain.limit = drain.limit.min(item.offset());
+                drain.stop_at(item.offset());
             }
         }
         self.lanes.put_back(item, retry_at);

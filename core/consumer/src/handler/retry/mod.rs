@@ -1,13 +1,15 @@
 //! Owns the rules for failed calls: which records wait, how fast they are retried, and how many may be given up.
+//!
+//! [`RetryController`] holds their state and answers the scheduler's questions. It changes no queue.
 
 mod budget;
+mod controller;
 mod holds;
 mod outage;
 mod pacer;
 mod waiting;
 
-pub(super) use budget::{FailureBudget, MINUTE};
-pub(super) use holds::Holds;
-pub(super) use outage::{FailedCall, FailureKind, OutageEvidence};
-pub(super) use pacer::{PacedFailure, Pacer, PartitionHealth, RecentCalls};
-pub(super) use waiting::WaitingRecords;
+pub(super) use budget::MINUTE;
+pub(super) use controller::{Circumstances, ExtraCalls, RetryController, Verdict};
+pub(super) use pacer::{Pacer, PartitionHealth, RecentCalls};
+pub(super) use waiting::WaitCount;

@@ -1,29 +1,35 @@
 //! Shows lasting waits in the log, the backoff gauge and the readiness check.
 
-use super::Scheduler;
+use tokio::time::Instant;
+
 use crate::delivery::{HandlerView, OldestWait};
-use crate::handler::{call::messages, queue::PartitionQueue};
+use crate::handler::call::{Policy, messages};
+use crate::handler::{log::FailureLog, queue::Queues, retry::RetryController};
+use crate::settings::Settings;
 
-impl Scheduler {
-    /// Publishes the oldest lasting wait. The run is not ready if there is one and no call has succeeded recently.
-    pub(super) fn publish_waits(&mut self, view: &mut HandlerView<'_>) {
-        let waits = self.queues.values().filter_map(PartitionQueue::waiting).map(|(wait, _)| wait);
-        let oldest = waits.filter(|wait| self.outage.is_lasting(wait, self.now)).min_by_key(|wait| wait.since);
-        let (count, is_backing_off) = (self.waiting.count(), self.pacer.is_backing_off());
-        let message = oldest
-            .map(|wait| messages::waiting_message(wait, count, is_backing_off, &self.policy, &self.shared.settings));
-        // Without a message, the log says that the wait is over. During a backoff or a rebalance, it may not be.
-        if message.is_some() || !is_backing_off && view.is_settled() {
-            self.log.waiting(message.as_ref(), self.now);
-        }
-        view.activity().is_failing = oldest.is_some() && !self.outage.has_recent_success(self.now);
-        view.activity().backoff = oldest.zip(message).map(|(wait, reason)| OldestWait { since: wait.since, reason });
+/// Publishes the oldest lasting wait. The run is not ready if there is one and no call has succeeded recently.
+pub(super) fn publish_waits(
+    queues: &Queues,
+    retries: &RetryController,
+    policy: &Policy,
+    settings: &Settings,
+    log: &mut FailureLog,
+    view: &mut HandlerView<'_>,
+    now: Instant,
+) {
+    let lasting = queues.first_waits().filter(|wait| retries.outage().is_lasting(wait, now));
+    let oldest = lasting.min_by_key(|wait| wait.since);
+    let count = retries.waiting().count();
+    let is_backing_off = retries.pacer().is_backing_off();
+    let message = oldest.map(|wait| messages::waiting_message(wait, count, is_backing_off, policy, settings));
+
+    // Without a message, the log says that the wait is over. During a backoff or a rebalance, it may not be.
+    let may_still_wait = is_backing_off || !view.is_settled();
+    if message.is_some() || !may_still_wait {
+        log.waiting(message.as_ref(), now);
     }
 
-    /// Makes the run ready as soon as a call has succeeded, instead of at the next review.
-    pub(super) fn restore_readiness(&self, view: &mut HandlerView<'_>) {
-        if self.outage.has_recent_success(self.now) {
-            view.activity().is_failing = false;
-        }
-    }
+    let activity = view.activity();
+    activity.is_failing = oldest.is_some() && !retries.outage().has_recent_success(now);
+    activity.backoff = oldest.zip(message).map(|(wait, reason)| OldestWait { since: wait.since, reason });
 }

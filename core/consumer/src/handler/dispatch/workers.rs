@@ -1,0 +1,181 @@
+//! Starts, times and cancels the calls of a run's workers. It keeps the slots, the gate and the watch on the event loop in
+//! step with each other.
+
+use std::sync::Arc;
+
+use tokio::time::{Duration, Instant};
+
+use super::admission::{Admission, Gate, Turn};
+use super::event_loop::LoopWatch;
+use super::slots::{CancelReason, Slot, SlotKey, Slots, Worker};
+use super::timers::{TimerKind, TimerTable};
+use crate::delivery::{HandlerView, Lease};
+use crate::handler::call::{Action, Item, Policy, Profile};
+
+pub(crate) struct Workers {
+    policy: Arc<Policy>,
+    pub(crate) slots: Slots,
+    pub(crate) gate: Gate,
+    /// Only for calls that have a timeout and share an event loop.
+    event_loop: Option<LoopWatch>,
+}
+
+impl Workers {
+    pub(crate) fn new(policy: Arc<Policy>, now: Instant) -> Self {
+        Self { slots: Slots::default(), gate: Gate::new(&policy, now), event_loop: None, policy }
+    }
+
+    #[inline]
+    pub(crate) fn running(&self) -> usize {
+        self.slots.len()
+    }
+
+    #[inline]
+    pub(crate) fn has_slot(&self) -> bool {
+        self.gate.has_slot(self.running())
+    }
+
+    /// See [`Gate::admit`].
+    #[inline]
+    pub(crate) fn admit(&self, paced: Option<Instant>, last_turn: Option<Turn>, now: Instant) -> Admission {
+        self.gate.admit(self.running(), paced, last_turn, now)
+    }
+
+    /// Gives a worker a slot for its item, and starts the handler timeout.
+    #[inline]
+    pub(crate) fn occupy(
+        &mut self,
+        worker: Worker,
+        item: Item,
+        lease: Option<Arc<Lease>>,
+        timers: &mut TimerTable,
+        view: &mut HandlerView<'_>,
+        now: Instant,
+    ) -> SlotKey {
+        let mut deadline = None;
+        if item.action == Action::Handle {
+            self.gate.on_call(now);
+            deadline = self.policy.options.handler_timeout.map(|timeout| now + timeout);
+        }
+        timers.schedule(TimerKind::Calls, deadline, view);
+        if let Some(watch) = &self.event_loop {
+            timers.schedule(TimerKind::EventLoop, Some(watch.next_ping(now)), view);
+        }
+
+        self.slots.insert(Slot {
+            worker,
+            item,
+            since: now,
+            deadline,
+            time_left: None,
+            lease,
+            is_suspended: false,
+            busy_turns: 0,
+        })
+    }
+
+    /// Frees the slot of a worker that has returned. Returns `None` if the worker was abandoned or the run aborted.
+    #[inline]
+    pub(crate) fn vacate(&mut self, key: SlotKey, has_called: bool, now: Instant) -> Option<Slot> {
+        let slot = self.slots.remove(key)?;
+        if slot.is_suspended {
+            self.gate.on_resumed();
+            if has_called {
+                self.gate.on_call(now);
+            }
+        }
+        if let Some(watch) = &mut self.event_loop {
+            watch.has_progress |= has_called;
+        }
+        Some(slot)
+    }
+
+    /// Frees and returns the slots of the cancelled workers that have not returned in time.
+    pub(crate) fn abandon_overdue(&mut self, now: Instant) -> Vec<Slot> {
+        let overdue = self.slots.abandon_overdue(now);
+        for slot in &overdue {
+            if slot.is_suspended {
+                self.gate.on_resumed();
+            }
+        }
+        overdue
+    }
+
+    /// Stops the handler timeout of a worker while it is between handler calls. A cancelled worker keeps its deadline.
+    pub(crate) fn suspend(&mut self, key: SlotKey) {
+        let Some(slot) = self.slots.get_uncancelled(key) else { return };
+        slot.deadline = None;
+        if slot.item.action == Action::Handle && !slot.is_suspended {
+            slot.is_suspended = true;
+            self.gate.on_suspended();
+        }
+    }
+
+    /// Pauses the timeout of a worker's running call. A cancelled worker keeps its deadline.
+    pub(crate) fn pause_timeout(&mut self, key: SlotKey, now: Instant) {
+        let Some(slot) = self.slots.get_uncancelled(key) else { return };
+        if let Some(deadline) = slot.deadline.take() {
+            slot.time_left = Some(deadline - now);
+        }
+    }
+
+    /// Resumes a paused timeout, and returns its new deadline.
+    pub(crate) fn resume_timeout(&mut self, key: SlotKey, now: Instant) -> Option<Instant> {
+        let slot = self.slots.get_uncancelled(key)?;
+        let time_left = slot.time_left.take()?;
+        slot.deadline = Some(now + time_left);
+        slot.deadline
+    }
+
+    /// Cancels the selected workers, which then have `grace` to return.
+    pub(crate) fn cancel(
+        &mut self,
+        which: impl Fn(&Slot) -> bool,
+        reason: CancelReason,
+        grace: Duration,
+        now: Instant,
+    ) {
+        let abandon_at = match self.policy.profile {
+            Profile::Standard => Some(now + grace),
+            Profile::PartitionWorkers => None,
+        };
+        self.slots.cancel(which, reason, now, abandon_at);
+    }
+
+    pub(crate) fn watch_event_loop(&mut self) {
+        self.event_loop = self.policy.options.handler_timeout.map(LoopWatch::new);
+    }
+
+    /// Pings the event loop if that is due. Returns true if the loop has yet to answer.
+    pub(crate) fn ping_event_loop(
+        &mut self,
+        timers: &mut TimerTable,
+        view: &mut HandlerView<'_>,
+        now: Instant,
+    ) -> bool {
+        let Some(watch) = &mut self.event_loop else { return false };
+        let is_due = timers.take_expired(TimerKind::EventLoop, now);
+        if is_due && self.slots.len() > 0 {
+            watch.ping(now);
+            view.notify();
+        }
+        watch.awaits_answer()
+    }
+
+    /// Postpones the timeouts if the event loop answers a ping late. Returns how long the loop has been blocked, if that
+    /// deserves a warning.
+    pub(crate) fn on_event_loop_turn(
+        &mut self,
+        timers: &mut TimerTable,
+        view: &mut HandlerView<'_>,
+        now: Instant,
+    ) -> Option<Duration> {
+        let watch = self.event_loop.as_mut()?;
+        let blocked = watch.answer(now)?;
+        self.slots.postpone_timeouts(blocked, watch.take_limit(), now);
+
+        timers.schedule(TimerKind::EventLoop, Some(watch.next_ping(now)), view);
+        timers.schedule(TimerKind::Calls, self.slots.next_deadline(), view);
+        watch.long_block()
+    }
+}

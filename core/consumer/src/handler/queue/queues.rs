@@ -1,0 +1,407 @@
+//! The queues of all partitions that a run holds, and what they share: the slots, the windows' memory and a timer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tokio::time::{Duration, Instant};
+
+use super::history::{FailureHistory, RETENTION};
+use super::partition::PartitionQueue;
+use super::window_pool::WindowPool;
+use crate::batch::AssignmentEpoch;
+use crate::delivery::{HandlerView, HeldPartition};
+use crate::handler::call::{Item, Policy, Profile, Wait, WaitReason};
+use crate::handler::dispatch::{Admission, FairShare, QueueTimers, Slot, Slots, Turn, Workers, earlier};
+use crate::handler::retry::{ExtraCalls, Pacer, PartitionHealth, RetryController, WaitCount};
+use crate::types::TopicPartition;
+
+struct LostHistory {
+    lost_at: Instant,
+    history: FailureHistory,
+}
+
+/// The queue whose call comes next, and whether that call may start.
+pub(crate) struct NextCall {
+    pub(crate) epoch: AssignmentEpoch,
+    pub(crate) health: PartitionHealth,
+    pub(crate) admission: Admission,
+}
+
+/// The result of [`Queues::release_next_waiting`].
+pub(crate) enum Release {
+    /// This queue has released an item for its retry.
+    Released(AssignmentEpoch),
+    NotBefore(Instant),
+    NothingWaits,
+}
+
+/// What the scheduler must know of a queue after [`Queues::advance`].
+#[derive(Default)]
+pub(crate) struct Advanced {
+    /// When the queue must be advanced again.
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) has_cut_batch: bool,
+}
+
+pub(crate) struct Queues {
+    by_epoch: BTreeMap<AssignmentEpoch, PartitionQueue>,
+    /// Knows which of the queues have a record or batch ready to start.
+    shares: FairShare,
+    window_pool: WindowPool,
+    timers: QueueTimers,
+    /// The histories of the partitions that the run has lost.
+    lost_histories: BTreeMap<TopicPartition, LostHistory>,
+}
+
+impl Queues {
+    pub(crate) fn new(policy: &Policy) -> Self {
+        let has_rate_limit = policy.options.max_calls_per_second.is_some();
+        Self {
+            by_epoch: BTreeMap::new(),
+            shares: FairShare::new(policy.options.concurrency, has_rate_limit),
+            window_pool: WindowPool::default(),
+            timers: QueueTimers::default(),
+            lost_histories: BTreeMap::new(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, epoch: AssignmentEpoch) -> Option<&PartitionQueue> {
+        self.by_epoch.get(&epoch)
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self, epoch: AssignmentEpoch) -> Option<&mut PartitionQueue> {
+        self.by_epoch.get_mut(&epoch)
+    }
+
+    #[inline]
+    pub(crate) fn ready_partitions(&self) -> usize {
+        self.shares.ready_partitions()
+    }
+
+    /// A partition that the run has lost counts as troubled.
+    pub(crate) fn health(&self, epoch: AssignmentEpoch, pacer: &Pacer) -> PartitionHealth {
+        self.get(epoch).map_or(PartitionHealth::Troubled, |queue| queue.health(pacer))
+    }
+
+    /// Whether the item was fetched under its partition's current assignment, and since the last seek.
+    #[inline]
+    pub(crate) fn is_current(&self, item: &Item) -> bool {
+        self.get(item.epoch()).is_some_and(|queue| queue.is_source_of(item))
+    }
+
+    pub(crate) fn are_writing_letters(&self) -> bool {
+        self.by_epoch.values().any(|queue| queue.letters.is_writing())
+    }
+
+    /// Removes the queues of the partitions that are no longer `held`, and keeps their histories for a while.
+    pub(crate) fn remove_lost(&mut self, held: &BTreeMap<AssignmentEpoch, HeldPartition>, now: Instant) {
+        self.lost_histories.retain(|_, lost| now < lost.lost_at + RETENTION && !lost.history.is_empty());
+        for (_, queue) in self.by_epoch.extract_if(.., |epoch, _| !held.contains_key(epoch)) {
+            self.shares.remove(&queue.name.topic, queue.share);
+            self.lost_histories.insert(queue.name, LostHistory { lost_at: now, history: queue.history });
+        }
+    }
+
+    /// Gives each `held` partition a queue, applies its seeks, and divides `window_bytes` among the windows.
+    pub(crate) fn add_held(
+        &mut self,
+        held: &BTreeMap<AssignmentEpoch, HeldPartition>,
+        window_bytes: usize,
+        policy: &Policy,
+        view: &mut HandlerView<'_>,
+        now: Instant,
+    ) {
+        self.window_pool = WindowPool::new(window_bytes, held.len());
+        for (epoch, partition) in held {
+            let queue = self.by_epoch.entry(*epoch).or_insert_with(|| {
+                let lost = self.lost_histories.remove(&partition.name);
+                let history = lost.map(|lost| lost.history).unwrap_or_default();
+                let share = self.shares.add(&partition.name.topic, *epoch);
+                PartitionQueue::new(partition, policy, history, view.progress(&partition.name), share)
+            });
+            queue.follow_seek(partition.seek_epoch, view, now);
+            queue.window.join(&mut self.window_pool);
+        }
+    }
+
+    pub(crate) fn clear(&mut self) {
+        for queue in std::mem::take(&mut self.by_epoch).into_values() {
+            self.shares.remove(&queue.name.topic, queue.share);
+        }
+    }
+
+    /// The queues that must wait for a call from before their partition's last seek or assignment. If calls are never
+    /// abandoned, those that have started no record also wait for the cancelled calls of other partitions.
+    pub(crate) fn blocked(
+        &self,
+        slots: &Slots,
+        profile: Profile,
+        view: &mut HandlerView<'_>,
+    ) -> BTreeSet<AssignmentEpoch> {
+        let outdated = slots.iter().filter(|slot| !self.is_current(&slot.item));
+        let busy: BTreeSet<_> = outdated.map(|slot| slot.item.partition()).collect();
+        let awaits_cancelled = profile == Profile::PartitionWorkers && slots.iter().any(Slot::is_cancelled);
+
+        let mut blocked = BTreeSet::new();
+        for (epoch, queue) in &self.by_epoch {
+            let is_busy = busy.contains(&queue.name);
+            if is_busy || (awaits_cancelled && view.progress(&queue.name).returned().is_none()) {
+                blocked.insert(*epoch);
+            }
+        }
+        blocked
+    }
+
+    /// Refills a queue from the buffer, and offers its next call for a slot. If a revocation or stop has nothing left to
+    /// wait for in the queue, removes it and releases the partition instead.
+    #[inline]
+    pub(crate) fn advance(
+        &mut self,
+        epoch: AssignmentEpoch,
+        retries: &mut RetryController,
+        slots: &Slots,
+        view: &mut HandlerView<'_>,
+        now: Instant,
+    ) -> Advanced {
+        let Some(queue) = self.by_epoch.get_mut(&epoch) else { return Advanced::default() };
+        if retries.has_failure_ratio() {
+            let first_unfinished = view.progress(&queue.name).first_unfinished();
+            let handled = queue.window.pass(first_unfinished);
+            retries.refill_budget(&queue.name.topic, handled);
+        }
+
+        let deadline = queue.advance(&mut self.window_pool, view, now);
+        self.timers.set(epoch, &mut queue.due, deadline);
+
+        if queue.is_draining() {
+            view.progress(&queue.name).set_running(slots.running_records(epoch));
+        }
+        if queue.is_drained(view) {
+            self.release_partition(epoch, view, now);
+            return Advanced::default();
+        }
+
+        let next_call = offer(queue, epoch, &mut self.shares, &mut self.timers, retries.pacer());
+        Advanced { deadline: earlier(deadline, next_call), has_cut_batch: queue.has_cut_batch }
+    }
+
+    #[cold]
+    fn release_partition(&mut self, epoch: AssignmentEpoch, view: &mut HandlerView<'_>, now: Instant) {
+        let Some(queue) = self.by_epoch.remove(&epoch) else { return };
+        view.release(&queue.name);
+        self.shares.remove(&queue.name.topic, queue.share);
+        self.lost_histories.insert(queue.name, LostHistory { lost_at: now, history: queue.history });
+    }
+
+    /// Updates a queue's claim to a slot. If its next call is not ready, returns the time of that call.
+    #[inline]
+    pub(crate) fn offer(&mut self, epoch: AssignmentEpoch, pacer: &Pacer) -> Option<Instant> {
+        let queue = self.by_epoch.get_mut(&epoch)?;
+        offer(queue, epoch, &mut self.shares, &mut self.timers, pacer)
+    }
+
+    /// Returns `None` if no queue is ready. If `only` is given, no other queue is considered.
+    #[inline]
+    pub(crate) fn next_call(
+        &self,
+        only: Option<AssignmentEpoch>,
+        last_turn: Option<Turn>,
+        workers: &Workers,
+        pacer: &Pacer,
+        now: Instant,
+    ) -> Option<NextCall> {
+        let paced_until = |health| pacer.next_call(health, || self.calls_that_may_fail(health, &workers.slots, pacer));
+        let (epoch, health) = match only {
+            Some(epoch) => {
+                let claim = self.get(epoch)?.claim(pacer);
+                claim.is_ready.then_some((epoch, claim.health))?
+            }
+            None => {
+                let is_held = |health| paced_until(health).is_some_and(|time| now < time);
+                self.shares.next(workers.running(), is_held)?
+            }
+        };
+        let admission = workers.admit(paced_until(health), last_turn, now);
+        Some(NextCall { epoch, health, admission })
+    }
+
+    /// The running calls for which a backoff leaves room before it admits a partition of this health.
+    fn calls_that_may_fail(&self, health: PartitionHealth, slots: &Slots, pacer: &Pacer) -> usize {
+        if health == PartitionHealth::Untried {
+            // The slow calls of partitions that are down would otherwise stop a healthy one until they have failed.
+            let queues = slots.iter().filter_map(|slot| self.get(slot.item.epoch()));
+            return queues.filter(|queue| queue.is_on_trial(pacer)).count();
+        }
+        slots.len().saturating_sub(self.shares.running(PartitionHealth::Healthy))
+    }
+
+    /// Ends a worker's lease, and replaces its item with the last record that the worker took from it. Returns how many it
+    /// took, which is also the number of calls that have returned meanwhile.
+    #[inline]
+    pub(crate) fn end_lease(&mut self, slot: &mut Slot, view: &mut HandlerView<'_>) -> usize {
+        let Some(lease) = slot.lease.take() else { return 0 };
+        let item = &mut slot.item;
+        view.revoke_leases(Some(item.epoch()));
+
+        let claimed = lease.claimed();
+        let Some(last) = claimed.checked_sub(1) else { return 0 };
+        item.slices = Arc::new([lease.record(last).to_slice()]);
+        if let Some(queue) = self.get_mut(item.epoch()) {
+            queue.remove_leased(item, claimed);
+        }
+        claimed
+    }
+
+    /// Updates every queue's claim to a slot, after the start or end of a backoff or a hold.
+    pub(crate) fn update_claims(&mut self, retries: &RetryController) {
+        for queue in self.by_epoch.values_mut() {
+            queue.is_held = retries.holds().contains(&queue.name.topic);
+            self.shares.update(queue.share, queue.claim(retries.pacer()));
+        }
+    }
+
+    /// Adds the queues whose timers have expired to `expired`. Returns the time of the next timer.
+    pub(crate) fn take_expired(&mut self, now: Instant, expired: &mut BTreeSet<AssignmentEpoch>) -> Option<Instant> {
+        while let Some(epoch) = self.timers.pop_expired(now) {
+            if let Some(queue) = self.by_epoch.get_mut(&epoch) {
+                queue.due = None;
+                expired.insert(epoch);
+            }
+        }
+        self.timers.next()
+    }
+
+    pub(crate) fn with_incomplete_batch(&self) -> impl Iterator<Item = AssignmentEpoch> {
+        let incomplete = self.by_epoch.iter().filter(|(_, queue)| queue.lanes.has_incomplete_batch());
+        incomplete.map(|(epoch, _)| *epoch)
+    }
+
+    /// Removes the records that a seek has discarded from an unfinished item, and returns the queue to put the rest back
+    /// into. Returns `None` if nothing is left, or if a rebalance or close has removed the queue.
+    pub(crate) fn for_rest_of(
+        &mut self,
+        item: &mut Item,
+        view: &HandlerView<'_>,
+        now: Instant,
+    ) -> Option<&mut PartitionQueue> {
+        let queue = self.get_mut(item.epoch())?;
+        if !item.retain_valid(view) {
+            queue.forget(item, now);
+            return None;
+        }
+        Some(queue)
+    }
+
+    /// Requeues an unfinished record or batch, for a retry after `delay` if that is given.
+    pub(crate) fn put_back(
+        &mut self,
+        mut item: Item,
+        delay: Option<Duration>,
+        view: &mut HandlerView<'_>,
+        now: Instant,
+    ) {
+        let retry_at = delay.map(|delay| now + delay);
+        if let Some(queue) = self.for_rest_of(&mut item, view, now) {
+            queue.put_back(item, retry_at, view.progress(&queue.name));
+        }
+    }
+
+    pub(crate) fn count_waiting(&self) -> WaitCount {
+        let mut count = WaitCount::default();
+        for queue in self.by_epoch.values() {
+            if queue.is_paused {
+                count.paused += queue.history.waits.len();
+            } else {
+                count.unpaused += queue.count_waiting();
+            }
+        }
+        count
+    }
+
+    /// The first wait of each partition that is not paused.
+    pub(crate) fn first_waits(&self) -> impl Iterator<Item = &Wait> {
+        self.by_epoch.values().filter_map(PartitionQueue::first_wait)
+    }
+
+    /// Ends the holds that have passed, and those of topics that have no waiting item left.
+    pub(crate) fn end_holds(&mut self, retries: &mut RetryController, view: &HandlerView<'_>, now: Instant) {
+        let waiting = self.by_epoch.values().filter(|queue| queue.first_wait().is_some());
+        let topics: BTreeSet<_> = waiting.map(|queue| &queue.name.topic).collect();
+        // During a rebalance, the partitions may return with their waiting items.
+        let has_released = retries.release_holds(now, |topic| topics.contains(topic) || !view.is_settled());
+        if has_released {
+            self.update_claims(retries);
+        }
+    }
+
+    /// Whether at least two items wait because they have reported an outage. Those of paused partitions count only if the
+    /// queue of `epoch` is paused too.
+    pub(crate) fn are_several_unavailable(&self, epoch: AssignmentEpoch) -> bool {
+        let counts_paused = self.is_paused(epoch);
+        let queues = self.by_epoch.values().filter(|queue| counts_paused || !queue.is_paused);
+        let waits = queues.flat_map(|queue| queue.history.waits.values());
+        waits.filter(|wait| wait.reason == WaitReason::Unavailable).nth(1).is_some()
+    }
+
+    pub(crate) fn is_paused(&self, epoch: AssignmentEpoch) -> bool {
+        self.get(epoch).is_some_and(|queue| queue.is_paused)
+    }
+
+    /// Lets the waiting item start whose turn comes first, if it is due and the pace of retries allows it.
+    pub(crate) fn release_next_waiting(&mut self, retries: &mut RetryController, now: Instant) -> Release {
+        let pacer = retries.pacer();
+        let candidates = self.by_epoch.iter_mut().filter_map(|(epoch, queue)| {
+            let turn = queue.next_retry(pacer)?;
+            Some((turn, *epoch, queue))
+        });
+        let Some((turn, epoch, queue)) = candidates.min_by_key(|(turn, _, _)| *turn) else {
+            return Release::NothingWaits;
+        };
+        if now < turn.start {
+            return Release::NotBefore(turn.start);
+        }
+
+        let call_time = queue.lanes.release_waiting().unwrap_or_default();
+        queue.recent_calls.on_retry(now);
+        let health = queue.health(pacer);
+        retries.on_retry(health, turn.start, call_time);
+        Release::Released(epoch)
+    }
+
+    /// Gives exhausted items another call, because the waiting item `recovered` has succeeded.
+    pub(crate) fn retry_exhausted(&mut self, recovered: &Item, scope: ExtraCalls, retries: &RetryController) {
+        let gets_call = |item: &Item| retries.gets_extra_call(item, scope);
+        match scope {
+            ExtraCalls::AllBudgeted => {
+                for queue in self.by_epoch.values_mut() {
+                    queue.retry_exhausted(0, gets_call);
+                }
+            }
+            ExtraCalls::InPartition => {
+                if let Some(queue) = self.get_mut(recovered.epoch()) {
+                    queue.retry_exhausted(recovered.offset(), gets_call);
+                }
+            }
+        }
+    }
+}
+
+#[inline]
+fn offer(
+    queue: &mut PartitionQueue,
+    epoch: AssignmentEpoch,
+    shares: &mut FairShare,
+    timers: &mut QueueTimers,
+    pacer: &Pacer,
+) -> Option<Instant> {
+    let claim = queue.claim(pacer);
+    shares.update(queue.share, claim);
+    if claim.is_ready {
+        return None;
+    }
+    let due = queue.lanes.next_deadline();
+    timers.set(epoch, &mut queue.due, due);
+    due
+}

@@ -1,0 +1,323 @@
+//! Decides what follows a failed call, from the run's options and from what its other calls have shown.
+
+use std::sync::Arc;
+
+use cursus_net::Randomness;
+use cursus_wire::Topic;
+use tokio::time::{Duration, Instant};
+
+use super::budget::{FailureBudget, MINUTE};
+use super::holds::Holds;
+use super::outage::{FailedCall, FailureKind, OutageEvidence};
+use super::pacer::{PacedFailure, Pacer, PartitionHealth};
+use super::waiting::{WaitCount, WaitingRecords};
+use crate::handler::call::{Action, Ending, Failed, Item, Policy, Wait, WaitReason, messages};
+use crate::handler::errors::Retry;
+
+/// How often the recovery of other records gives an exhausted item another call.
+const MAX_EXTRA_CALLS: u8 = 3;
+
+/// The state of the run and of the call's partition when a call failed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Circumstances {
+    pub(crate) took: Duration,
+    pub(crate) is_stopping: bool,
+    pub(crate) health: PartitionHealth,
+    pub(crate) is_paused: bool,
+    /// At least two items, which may include this one, wait because their previous call reported an outage.
+    pub(crate) are_several_unavailable: bool,
+}
+
+/// What [`RetryController::on_failure`] has found out, for [`RetryController::verdict`].
+pub(crate) struct Assessment {
+    wait_reason: Option<WaitReason>,
+    previous_failure: Option<Arc<Failed>>,
+}
+
+/// What follows a failed call.
+#[derive(Debug)]
+pub(crate) enum Verdict {
+    /// Call the handler again later, without spending an attempt.
+    Wait(WaitReason),
+    /// Make the next attempt after this delay.
+    Retry(Duration),
+    /// Call the handler with each half of the batch.
+    Split,
+    /// No attempt is left. Give the item up once the records before it are finished.
+    Exhausted,
+    /// The item was given up, but the failure callback reported an outage. Call that again, without using the budget twice.
+    ReportAgain,
+    /// Leave the item uncommitted, because its call failed after a stop. The application may have closed what the handler
+    /// needs, and that can cause the same error as a bad record does.
+    LeaveToNextOwner,
+    EndRun(Ending),
+}
+
+/// Which exhausted items get another call after a waiting item has succeeded. They may have failed for the same reason.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ExtraCalls {
+    /// The later ones of its partition.
+    InPartition,
+    /// Those of all partitions that count towards the budget, because the item waited for the budget.
+    AllBudgeted,
+}
+
+/// The state of a run's failures: the count of waiting items, the holds, the pace, the evidence of an outage and the budget.
+pub(crate) struct RetryController {
+    policy: Arc<Policy>,
+    randomness: Arc<dyn Randomness>,
+    waiting: WaitingRecords,
+    holds: Holds,
+    pacer: Pacer,
+    outage: OutageEvidence,
+    budget: Option<FailureBudget>,
+}
+
+impl RetryController {
+    /// `call_interval` is the time between calls that the rate limit requires.
+    pub(crate) fn new(policy: Arc<Policy>, randomness: Arc<dyn Randomness>, call_interval: Duration) -> Self {
+        let options = &policy.options;
+        let ratio = options.max_failure_ratio.unwrap_or(0.0);
+        Self {
+            randomness,
+            waiting: WaitingRecords::default(),
+            holds: Holds::default(),
+            pacer: Pacer::new(options.concurrency, call_interval),
+            outage: OutageEvidence::new(options.max_failure_ratio.is_some()),
+            budget: options.max_failures_per_minute.map(|limit| FailureBudget::new(limit, ratio)),
+            policy,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn pacer(&self) -> &Pacer {
+        &self.pacer
+    }
+
+    pub(crate) fn holds(&self) -> &Holds {
+        &self.holds
+    }
+
+    pub(crate) fn outage(&self) -> &OutageEvidence {
+        &self.outage
+    }
+
+    #[inline]
+    pub(crate) fn waiting(&self) -> &WaitingRecords {
+        &self.waiting
+    }
+
+    /// Notes that a partition of this health starts a call.
+    #[inline]
+    pub(crate) fn on_call(&mut self, health: PartitionHealth, now: Instant) {
+        self.pacer.on_call(health, now);
+    }
+
+    /// Records a failure in its item, and counts it towards the pace. Ask for the [`verdict`](Self::verdict) next, unless
+    /// a seek or a rebalance has discarded the item.
+    pub(crate) fn on_failure(
+        &mut self,
+        item: &mut Item,
+        failed: Arc<Failed>,
+        circumstances: Circumstances,
+        now: Instant,
+    ) -> Assessment {
+        let previous_failure = item.failed.replace(failed);
+
+        // The shutdown may have broken a call that was already running. Without a destination, a failure gives up nothing.
+        let is_callback = item.action == Action::Report;
+        let may_be_broken_by_stop = circumstances.is_stopping && !is_callback && !item.is_permanent();
+        if may_be_broken_by_stop && self.policy.can_give_up() {
+            item.follows_stop = true;
+        }
+
+        let failure = PacedFailure {
+            health: circumstances.health,
+            is_unavailable: item.is_unavailable(),
+            took: circumstances.took,
+            expected: item.current_wait().map(|wait| wait.call_time),
+        };
+        self.pacer.on_failure(failure, now);
+
+        let wait_reason = self.reason_to_wait(item, circumstances);
+        let waits_for_budget = item.current_wait().is_some_and(|wait| wait.reason == WaitReason::OverBudget);
+        item.is_waiting = wait_reason.is_some() || waits_for_budget;
+        Assessment { wait_reason, previous_failure }
+    }
+
+    /// Why an item must wait after its failed call, if an outage is the likely cause.
+    fn reason_to_wait(&self, item: &Item, circumstances: Circumstances) -> Option<WaitReason> {
+        let kind = match item.retry() {
+            Retry::WhenAvailable(_) => FailureKind::Unavailable,
+            Retry::Never => FailureKind::Permanent,
+            Retry::After(_) => FailureKind::RetryRequested,
+            Retry::WithBackoff if item.has_timed_out() => FailureKind::Timeout,
+            Retry::WithBackoff => FailureKind::Unclassified,
+        };
+        // A paused partition's items are not retried, so their waits may be out of date. They count only for a call that
+        // was still running when its own partition was paused.
+        let count = if circumstances.is_paused { self.waiting.count_with_paused() } else { self.waiting.count() };
+        self.outage.reason_to_wait(FailedCall {
+            kind,
+            wait: item.wait.as_deref(),
+            is_given_up: item.is_given_up,
+            do_others_wait: count > usize::from(item.is_waiting),
+            are_several_unavailable: circumstances.are_several_unavailable,
+        })
+    }
+
+    pub(crate) fn verdict(&self, item: &Item, assessment: &Assessment) -> Verdict {
+        if let Some(reason) = assessment.wait_reason {
+            return Verdict::Wait(reason);
+        }
+        if item.action == Action::Report {
+            let handler_cause = assessment.previous_failure.as_ref().map(|failed| failed.cause.clone());
+            return Verdict::EndRun(Ending::CallbackFailed { handler_cause: handler_cause.unwrap_or_default() });
+        }
+        if item.is_given_up {
+            return if item.follows_stop { Verdict::LeaveToNextOwner } else { Verdict::ReportAgain };
+        }
+        if let Some(delay) = self.policy.retry_delay(item, &*self.randomness) {
+            return Verdict::Retry(delay);
+        }
+
+        // Without a destination the budget is zero, so an item that counts towards it waits instead of ending the run.
+        let can_wait_for_budget = self.budget.is_some() && !item.is_permanent();
+        if item.follows_stop {
+            Verdict::LeaveToNextOwner
+        } else if self.policy.splits(item) {
+            Verdict::Split
+        } else if self.policy.can_give_up() || can_wait_for_budget {
+            Verdict::Exhausted
+        } else {
+            Verdict::EndRun(Ending::NoRetryLeft)
+        }
+    }
+
+    /// Makes a failed item wait, and holds its topic if its failure asks for that. `since` is when the item first had to
+    /// wait. Returns the delay before its next call.
+    pub(crate) fn begin_wait(
+        &mut self,
+        item: &mut Item,
+        reason: WaitReason,
+        call_time: Duration,
+        since: Instant,
+        now: Instant,
+    ) -> Duration {
+        let failed_retries = item.wait.as_ref().map_or(0, |wait| wait.failed_retries.saturating_add(1));
+        let mut delay = self.policy.wait_delay(item, failed_retries, &*self.randomness);
+        if reason == WaitReason::OverBudget {
+            // `max_failures_per_minute` allows further dead letters after a minute at most.
+            delay = delay.min(MINUTE);
+        }
+
+        if item.holds_topic() {
+            self.holds.add(&item.partition().topic, delay, now);
+        }
+        if reason == WaitReason::Unavailable {
+            self.outage.on_outage_reported();
+        }
+        self.waiting.on_change();
+
+        let earlier_reports = item.wait.as_ref().map_or(0, |wait| wait.unavailable_calls);
+        let wait = Wait {
+            reason,
+            unavailable_calls: earlier_reports.saturating_add(item.is_unavailable().into()),
+            since,
+            due: now + delay,
+            failed_retries,
+            call_time,
+            has_timed_out: item.has_timed_out(),
+            message: messages::failure_message(item),
+        };
+        item.wait = Some(Arc::new(wait));
+        item.is_waiting = true;
+        delay
+    }
+
+    /// Notes that a waiting item is released for a retry from `start` on. Its last call took `call_time`.
+    pub(crate) fn on_retry(&mut self, health: PartitionHealth, start: Instant, call_time: Duration) {
+        self.pacer.on_retry(health, start, call_time);
+    }
+
+    /// Notes a successful call while items wait, in a partition that had this health.
+    pub(crate) fn on_success(&mut self, item: &Item, health: PartitionHealth, now: Instant) -> Option<ExtraCalls> {
+        if !item.is_waiting {
+            self.outage.on_success(self.pacer.is_backing_off(), now);
+            return None;
+        }
+        self.outage.on_recovery(now);
+
+        let wait = item.wait.as_deref()?;
+        self.pacer.on_recovery(health, wait);
+        match wait.reason {
+            WaitReason::OverBudget => Some(ExtraCalls::AllBudgeted),
+            WaitReason::Unavailable | WaitReason::Suspected => Some(ExtraCalls::InPartition),
+        }
+    }
+
+    pub(crate) fn gets_extra_call(&self, exhausted: &Item, scope: ExtraCalls) -> bool {
+        let has_calls_left = exhausted.extra_calls < MAX_EXTRA_CALLS;
+        match scope {
+            ExtraCalls::InPartition => !exhausted.is_permanent() && has_calls_left,
+            // Only permanent failures are limited here. Others would be given up after the repair, for an outdated error.
+            ExtraCalls::AllBudgeted => {
+                self.policy.is_budgeted(exhausted) && (!exhausted.is_permanent() || has_calls_left)
+            }
+        }
+    }
+
+    /// Notes that an item may have begun or ended a wait, so that the waiting items must be counted again.
+    pub(crate) fn request_review(&mut self) {
+        self.waiting.on_change();
+    }
+
+    pub(crate) fn begin_review(&mut self) {
+        self.waiting.on_review();
+    }
+
+    /// Notes how many items wait. Returns true if that begins or ends the run's backoff.
+    pub(crate) fn on_counted(&mut self, count: WaitCount, now: Instant) -> bool {
+        self.waiting.on_counted(count);
+        if self.waiting.count_with_paused() == 0 {
+            self.outage.on_waits_ended();
+        }
+        self.pacer.set_waiting(count.unpaused, now)
+    }
+
+    /// Ends the holds that have passed or are not needed. Returns true if there were any.
+    pub(crate) fn release_holds(&mut self, now: Instant, is_needed: impl Fn(&Topic) -> bool) -> bool {
+        self.holds.release(now, is_needed)
+    }
+
+    /// Whether handled records add to the budget.
+    #[inline]
+    pub(crate) fn has_failure_ratio(&self) -> bool {
+        self.policy.options.max_failure_ratio.is_some()
+    }
+
+    #[inline]
+    pub(crate) fn refill_budget(&mut self, topic: &Topic, handled: u64) {
+        if let Some(budget) = &mut self.budget {
+            budget.refill(topic, handled);
+        }
+    }
+
+    /// Whether giving up on this item needs [`try_give_up`](Self::try_give_up).
+    pub(crate) fn needs_budget(&self, item: &Item) -> bool {
+        self.budget.is_some() && self.policy.is_budgeted(item)
+    }
+
+    /// Takes the item's records from the budget and returns true, if that allows giving them up.
+    pub(crate) fn try_give_up(&mut self, item: &Item, now: Instant) -> bool {
+        let Some(budget) = &mut self.budget else { return true };
+        budget.try_acquire(&item.partition().topic, item.len(), now)
+    }
+
+    /// Forgets the budgets of the topics that the run no longer reads.
+    pub(crate) fn retain_topics(&mut self, is_read: impl Fn(&Topic) -> bool) {
+        if let Some(budget) = &mut self.budget {
+            budget.retain_topics(is_read);
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! What the scheduler hands to a worker, and what the worker reports back.
+
+use std::sync::{Arc, OnceLock};
+
+use tokio::time::Instant;
+
+use crate::batch::MemberInfo;
+use crate::delivery::Lease;
+use crate::error::Result;
+use crate::handler::call::{Failed, Item};
+use crate::handler::dispatch::{CancelReason, Cancellation, SlotKey};
+use crate::handler::errors::Retry;
+
+/// The record or batch that a worker is working on.
+#[derive(Debug)]
+pub(crate) struct Work {
+    pub(crate) slot: SlotKey,
+    pub(crate) item: Item,
+    pub(crate) member: Option<Arc<MemberInfo>>,
+    pub(crate) lease: Option<Arc<Lease>>,
+    /// How many records the worker has taken from `lease` after `item`. The success or failure that the worker reports
+    /// applies to the last of those records.
+    pub(crate) claimed: usize,
+    /// When the worker yielded to its executor while taking records from `lease`. The wait that follows does not count as
+    /// handler time.
+    pub(crate) suspended_at: OnceLock<Instant>,
+}
+
+pub(crate) enum Outcome {
+    Succeeded,
+    Failed(Arc<Failed>),
+    /// The call's result does not count.
+    Cancelled(CancelReason),
+    NotStarted,
+    /// The worker ended early. The text describes the panic that ended it, if one did.
+    Dropped(Option<String>),
+}
+
+impl Outcome {
+    pub(super) fn reports_outage(&self) -> bool {
+        matches!(self, Self::Failed(failed) if matches!(failed.retry, Retry::WhenAvailable(_)))
+    }
+}
+
+pub(crate) enum Event {
+    Start(Cancellation, Work),
+    Cancel(u64),
+    End(Result<()>),
+}
