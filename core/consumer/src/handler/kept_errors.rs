@@ -19,7 +19,8 @@ struct Errors<E> {
     kept: BTreeMap<u64, E>,
     last_id: u64,
     /// The ids of the failures that the scheduler has dropped.
-    unused: (Sender<u64>, Receiver<u64>),
+    unused: Receiver<u64>,
+    sender: Sender<u64>,
 }
 
 impl<E> KeptErrors<E> {
@@ -33,20 +34,27 @@ impl<E> KeptErrors<E> {
         let errors = &mut *self.lock();
         errors.last_id += 1;
         errors.kept.insert(errors.last_id, error);
-        KeptError { id: errors.last_id, unused: errors.unused.0.clone() }
+        KeptError { id: errors.last_id, unused: errors.sender.clone() }
     }
 
     /// Removes and returns the errors that no job will ask for, which the caller can drop where that is safe. Call it
     /// when a job ends.
     pub fn take_unused(&self) -> Vec<E> {
         let errors = &mut *self.lock();
-        errors.unused.1.try_iter().filter_map(|id| errors.kept.remove(&id)).collect()
+        let mut unused = Vec::new();
+        for id in errors.unused.try_iter() {
+            if let Some(error) = errors.kept.remove(&id) {
+                unused.push(error);
+            }
+        }
+        unused
     }
 
     /// Removes and returns the error for the job's `Report` or `Fail` action. There is none after a
     /// [timeout](Job::timeout_error).
     pub fn take(&self, job: &Job) -> Option<E> {
-        self.lock().kept.remove(&job.failed()?.kept.as_ref()?.id)
+        let id = job.failed()?.kept.as_ref()?.id;
+        self.lock().kept.remove(&id)
     }
 
     /// Removes and returns all errors, once the run has ended.
@@ -61,7 +69,8 @@ impl<E> KeptErrors<E> {
 
 impl<E> Default for KeptErrors<E> {
     fn default() -> Self {
-        Self(Mutex::new(Errors { kept: BTreeMap::new(), last_id: 0, unused: channel() }))
+        let (sender, unused) = channel();
+        Self(Mutex::new(Errors { kept: BTreeMap::new(), last_id: 0, unused, sender }))
     }
 }
 

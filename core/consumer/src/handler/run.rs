@@ -70,8 +70,14 @@ impl RunState {
         requests.push(self.check_topic().boxed());
         loop {
             let changed = self.shared.delivery.lifecycle.changed();
-            let (timer, writes) = self.with(|scheduler, view| (scheduler.tick(view), scheduler.take_writes()));
-            requests.extend(writes.into_iter().map(|write| self.write(write).boxed()));
+            let (timer, writes) = self.with(|scheduler, view| {
+                let timer = scheduler.tick(view);
+                (timer, scheduler.take_writes())
+            });
+            for write in writes {
+                requests.push(self.write(write).boxed());
+            }
+
             let changed = match timer {
                 ControlFlow::Break(()) => return,
                 ControlFlow::Continue(None) => changed.left_future(),
@@ -104,8 +110,9 @@ impl RunState {
     /// Sends a request for the dead-letter topic. Returns `None` without such a topic, or if the consumer closes, as it
     /// does after a fatal error. That ends the run too.
     async fn ask_engine(&self, letters: Option<Letters>) -> Option<Result<()>> {
+        let topic = self.policy.dead_letter_topic.clone()?;
         let (responder, response) = oneshot::channel();
-        (self.send)(Message::Query(Query::DeadLetters(self.policy.dead_letter_topic.clone()?, letters, responder)));
+        (self.send)(Message::Query(Query::DeadLetters(topic, letters, responder)));
         match response.await.ok()? {
             Err(error) if error.is_fatal() => {
                 (self.send)(Message::Fail(error));
@@ -138,8 +145,8 @@ impl Run {
         policy: Policy,
         send: impl Fn(Message) + Send + Sync + 'static,
     ) -> Result<Self> {
-        let order = if policy.options.ordering == Ordering::Partition { RunOrder::ByOffset } else { RunOrder::Any };
-        let (delivery, policy) = (&shared.delivery, Arc::new(policy));
+        let delivery = &shared.delivery;
+        let policy = Arc::new(policy);
         if let Some(topic) = &policy.dead_letter_topic {
             let matches =
                 delivery.subscription.pattern().is_some_and(|subscribed| subscribed.pattern.matches(topic.as_str()));
@@ -147,8 +154,11 @@ impl Run {
                 return Err(loop_error(&shared.settings, topic));
             }
         }
-        let refetch =
-            delivery.handlers.attach(order, shared.settings.group_id().is_some(), policy.dead_letter_topic.clone())?;
+
+        let order = if policy.options.ordering == Ordering::Partition { RunOrder::ByOffset } else { RunOrder::Any };
+        let has_group = shared.settings.group_id().is_some();
+        let refetch = delivery.handlers.attach(order, has_group, policy.dead_letter_topic.clone())?;
+
         let state = Arc::new(RunState {
             shared: shared.clone(),
             policy: policy.clone(),
@@ -158,7 +168,9 @@ impl Run {
         let has_handler_timeout = state.policy.options.handler_timeout.is_some();
         delivery.handlers.access(|view| view.activity().has_handler_timeout = has_handler_timeout);
         state.request(EngineRequests { refetch, ..EngineRequests::default() });
-        shared.environment.runtime.spawn(state.clone().supervise(delivery.polls.begin_wait()));
+
+        let wait_guard = delivery.polls.begin_wait();
+        shared.environment.runtime.spawn(state.clone().supervise(wait_guard));
         Ok(Self(state))
     }
 
@@ -170,14 +182,18 @@ impl Run {
     /// a job was dropped, the run was aborted or too many cancelled calls never returned; the error of a dead
     /// letter that cannot be written; the consumer's fatal error.
     pub fn try_next(&self) -> Result<Option<RunEvent>> {
-        let event = self.0.with(Scheduler::next_event).map(|event| match event {
+        let Some(event) = self.0.with(Scheduler::next_event) else { return Ok(None) };
+        let event = match event {
             Event::Start(cancellation, work) => {
-                Ok(RunEvent::Start(Job { run: self.0.clone(), cancellation, work, last_failure: Weak::new() }))
+                RunEvent::Start(Job { run: self.0.clone(), cancellation, work, last_failure: Weak::new() })
             }
-            Event::Cancel(id) => Ok(RunEvent::Cancel(id)),
-            Event::End(result) => result.map(|()| RunEvent::End),
-        });
-        event.transpose()
+            Event::Cancel(id) => RunEvent::Cancel(id),
+            Event::End(result) => {
+                result?;
+                RunEvent::End
+            }
+        };
+        Ok(Some(event))
     }
 
     /// Like [`try_next`](Self::try_next), but returns only the job id of the next [`RunEvent::Cancel`], and leaves all
@@ -273,9 +289,12 @@ impl Job {
     /// Reports the result of the current action, and returns the next. A cancelled call never counts as a success.
     #[inline]
     pub fn finish(&mut self, succeeded: bool) -> Action {
-        if succeeded && self.work.lease.as_deref().and_then(Lease::claim).is_some() {
-            self.work.claimed += 1;
-            return Action::Handle;
+        if succeeded && let Some(lease) = &self.work.lease {
+            let next = lease.claim();
+            if next.is_some() {
+                self.work.claimed += 1;
+                return Action::Handle;
+            }
         }
         self.last_failure = Weak::new();
         if succeeded { self.report(Outcome::Succeeded) } else { self.fail(Failure::unlocated("no cause was given")) }
@@ -300,7 +319,8 @@ impl Job {
     /// Ends the run because the current call has panicked, and names the panic in the log and in health checks.
     pub(crate) fn fail_with_panic(mut self, payload: &(dyn Any + Send)) {
         let text = payload.downcast_ref::<String>().map(String::as_str).or(payload.downcast_ref::<&str>().copied());
-        let (batch, record) = (self.batch(), self.record());
+        let batch = self.batch();
+        let record = self.record();
         let text = redaction::cause(text.unwrap_or("no message"), batch.iter().map(|record| record.value()));
         let caller = if self.action() == Action::Report { "the failure callback" } else { "the handler" };
         let message = format!("{caller} panicked at offset {} of {}: {text}", record.offset(), record.partition());
@@ -341,7 +361,10 @@ impl Job {
     #[inline]
     pub fn record_id(&self) -> RecordId {
         let first = &self.work.item.slices[0];
-        self.leased().map_or(RecordId::new(first, first.records.start), |(lease, index)| lease.part().id(index))
+        match self.leased() {
+            Some((lease, index)) => lease.part().id(index),
+            None => RecordId::new(first, first.records.start),
+        }
     }
 
     /// Returns the current record as an index into a lease, if the job claimed it from one. A binding can then share

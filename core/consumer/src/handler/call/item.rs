@@ -177,18 +177,24 @@ impl Item {
 
     /// Returns the first half of a batch, which the second half will follow.
     pub(crate) fn split(self) -> Self {
-        let (mut first, mut second, mut left) = (Vec::new(), Vec::new(), self.len() / 2);
+        let mut first = Vec::new();
+        let mut second = Vec::new();
+        let mut left = self.len() / 2;
         for slice in self.slices.iter() {
             let middle = slice.records.end.min(slice.records.start + left);
             left -= middle - slice.records.start;
-            first.push(slice.with_records(slice.records.start..middle));
-            second.push(slice.with_records(middle..slice.records.end));
+            if slice.records.start < middle {
+                first.push(slice.with_records(slice.records.start..middle));
+            }
+            if middle < slice.records.end {
+                second.push(slice.with_records(middle..slice.records.end));
+            }
         }
-        let nonempty = |slices: Vec<Slice>| slices.into_iter().filter(|slice| !slice.records.is_empty()).collect();
+
         let follows_timeout = self.has_timed_out();
         let mut later_parts = self.later_parts.unwrap_or_default();
-        later_parts.push(nonempty(second));
-        let part = Self::new(self.lane, nonempty(first));
+        later_parts.push(second.into());
+        let part = Self::new(self.lane, first.into());
         Self { later_parts: Some(later_parts), follows_timeout, wait: self.wait, ..part }
     }
 

@@ -19,8 +19,9 @@ pub(crate) fn waiting_message(
     policy: &Policy,
     settings: &Settings,
 ) -> String {
-    let [topic, ratio, limit] =
-        ["dead_letter_topic", "max_failure_ratio", "max_failures_per_minute"].map(|it| settings.spelled(it));
+    let topic = settings.spelled("dead_letter_topic");
+    let ratio = settings.spelled("max_failure_ratio");
+    let limit = settings.spelled("max_failures_per_minute");
     let explanation = if oldest.reason != WaitReason::OverBudget {
         "a dependency is unavailable. They are retried until they succeed".to_owned()
     } else if policy.can_give_up() {
@@ -31,7 +32,8 @@ pub(crate) fn waiting_message(
         format!("the run has no {topic} or failure callback for a failed record: fix the handler or its dependency")
     };
     let state = if is_backing_off { " and the run is backing off" } else { "" };
-    let (time, last) = (oldest.since.elapsed().as_secs(), &oldest.message);
+    let time = oldest.since.elapsed().as_secs();
+    let last = &oldest.message;
     format!("records are waiting ({count}){state}, because {explanation}. The oldest has waited {time} s: {last}")
 }
 

@@ -54,35 +54,53 @@ impl Policy {
         batching: Option<Batching>,
         has_failure_callback: bool,
     ) -> Result<Self> {
-        let mut options = options.resolve(settings)?;
-        let size = batching.map_or(1, |batching| batching.max_records);
-        let (least, lanes) =
-            if options.ordering == Ordering::Partition { (1_000, 1) } else { (10_000, options.concurrency) };
-        let max_in_calls = size.saturating_mul(lanes);
-        let default = max_in_calls.saturating_mul(4).clamp(least, MAX_PENDING);
+        let options = options.resolve(settings)?;
+        check_timeout(&options, settings)?;
+        let dead_letter_topic = options.dead_letter_topic.as_ref().map(|name| topic(name, settings)).transpose()?;
+
+        let is_sequential = options.ordering == Ordering::Partition;
+        let lanes = if is_sequential { 1 } else { options.concurrency };
+        let batch_size = batching.map_or(1, |batching| batching.max_records);
+        let max_in_calls = batch_size.saturating_mul(lanes);
+        let least_pending = if is_sequential { 1_000 } else { 10_000 };
+        let default_pending = max_in_calls.saturating_mul(4).clamp(least_pending, MAX_PENDING);
+        let max_pending = options.max_pending.unwrap_or(default_pending);
         // If calls end out of order, finished records take up a part of the window.
         let needed_records = if lanes == 1 { max_in_calls } else { max_in_calls.saturating_mul(2) };
-        let max_pending = options.max_pending.unwrap_or(default);
-        let interval = settings.max_poll_interval();
-        if let Some(timeout) = options.handler_timeout.filter(|timeout| (interval..MAX_DURATION).contains(timeout)) {
-            let (name, setting) = (timeout_name(settings), settings.spelled("max_poll_interval_ms"));
-            let message = format!(
-                "a {name} of {timeout:?} would not expire before {setting} ({interval:?}): lower it, or raise that setting"
-            );
-            return Err(Error::new(ErrorKind::InvalidArgument, message));
+
+        let mut policy = Self {
+            options,
+            batching,
+            has_failure_callback,
+            dead_letter_topic,
+            max_pending,
+            needed_records,
+            profile: Profile::Standard,
+        };
+        policy.resolve_failure_limits();
+        Ok(policy)
+    }
+
+    /// Applies the defaults of the failure budget and of `max_consecutive_failures`.
+    fn resolve_failure_limits(&mut self) {
+        let can_give_up = self.can_give_up();
+        let options = &mut self.options;
+        if options.max_failure_ratio.is_some() {
+            options.max_failures_per_minute.get_or_insert(DEFAULT_FAILURES_PER_MINUTE);
         }
-        let dead_letter_topic = options.dead_letter_topic.as_ref().map(|name| topic(name, settings)).transpose()?;
-        let mut budget =
-            options.max_failures_per_minute.or(options.max_failure_ratio.and(Some(DEFAULT_FAILURES_PER_MINUTE)));
-        if !has_failure_callback && dead_letter_topic.is_none() {
-            budget = budget.and(Some(0));
+
+        let has_budget = options.max_failures_per_minute.is_some();
+        if has_budget && !can_give_up {
+            options.max_failures_per_minute = Some(0);
             options.max_failure_ratio = None;
         }
-        options.max_failures_per_minute = budget;
-        let default_limit = (dead_letter_topic.is_some() && budget.is_none()).then_some(DEFAULT_MAX_FAILURES);
-        options.max_consecutive_failures = options.max_consecutive_failures.or(default_limit).filter(|it| *it > 0);
-        let profile = Profile::Standard;
-        Ok(Self { options, batching, has_failure_callback, dead_letter_topic, max_pending, needed_records, profile })
+
+        if self.dead_letter_topic.is_some() && !has_budget {
+            options.max_consecutive_failures.get_or_insert(DEFAULT_MAX_FAILURES);
+        }
+        if options.max_consecutive_failures == Some(0) {
+            options.max_consecutive_failures = None;
+        }
     }
 
     /// The policy of `Consumer::run` and `run_on`.
@@ -124,7 +142,8 @@ impl Policy {
     /// Returns the delay before the next call of a waiting item.
     pub(crate) fn wait_delay(&self, item: &Item, failed_retries: u32, random: &dyn Randomness) -> Duration {
         let first = self.options.retry_backoff.max(MIN_WAIT);
-        item.retry().delay().unwrap_or_else(|| self.backoff(first, failed_retries, random)).max(MIN_WAIT)
+        let delay = item.retry().delay().unwrap_or_else(|| self.backoff(first, failed_retries, random));
+        delay.max(MIN_WAIT)
     }
 
     fn backoff(&self, first: Duration, doublings: u32, random: &dyn Randomness) -> Duration {
@@ -139,7 +158,7 @@ impl Policy {
         let exceeds_budget =
             options.max_failures_per_minute.is_some_and(|limit| limit > 0 && item.len() > limit as usize);
         let always = options.split_on_failure || options.max_failure_ratio.is_some();
-        item.len() > 1 && (always || item.is_part() || exceeds_budget && !item.is_permanent())
+        item.len() > 1 && (always || item.is_part() || (exceeds_budget && !item.is_permanent()))
     }
 
     /// Whether a worker may take consecutive records without locking the scheduler for each one. A timeout rules that out,
@@ -148,6 +167,20 @@ impl Policy {
         let options = &self.options;
         options.ordering == Ordering::Partition && self.batching.is_none() && options.handler_timeout.is_none()
     }
+}
+
+fn check_timeout(options: &RunOptions, settings: &Settings) -> Result<()> {
+    let Some(timeout) = options.handler_timeout else { return Ok(()) };
+    let interval = settings.max_poll_interval();
+    if !(interval..MAX_DURATION).contains(&timeout) {
+        return Ok(());
+    }
+    let name = timeout_name(settings);
+    let setting = settings.spelled("max_poll_interval_ms");
+    let message = format!(
+        "a {name} of {timeout:?} would not expire before {setting} ({interval:?}): lower it, or raise that setting"
+    );
+    Err(Error::new(ErrorKind::InvalidArgument, message))
 }
 
 fn topic(name: &str, settings: &Settings) -> Result<Topic> {

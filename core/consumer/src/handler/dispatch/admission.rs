@@ -94,7 +94,8 @@ impl Gate {
         }
         // A new worker leaves the rate limit's next calls to the workers that are suspended.
         let ahead = if last_turn.is_none() { self.suspended } else { 0 };
-        match self.rate.as_ref().map(|rate| rate.start_at(ahead, now)).max(paced) {
+        let rate_limited = self.rate.as_ref().map(|rate| rate.start_at(ahead, now));
+        match rate_limited.max(paced) {
             Some(time) if now < time => Admission::Held(time),
             None if self.grants_leases => Admission::Now { lease: last_turn.map_or(0, lease_after) },
             _ => Admission::Now { lease: 0 },

@@ -52,12 +52,14 @@ impl LoopWatch {
     /// The longest time for a call, if the loop is working through calls rather than stuck. It leaves time for a
     /// cancellation to arrive within twice the timeout.
     pub(crate) fn take_limit(&mut self) -> Option<Duration> {
-        (std::mem::take(&mut self.has_progress) && !self.blocked.is_zero()).then_some(self.handler_timeout * 3 / 2)
+        let had_progress = std::mem::take(&mut self.has_progress);
+        let is_working = had_progress && !self.blocked.is_zero();
+        is_working.then_some(self.handler_timeout * 3 / 2)
     }
 
     /// How long the loop has been blocked with hardly a break, if that deserves a warning.
     pub(crate) fn long_block(&self) -> Option<Duration> {
-        Some(self.blocked).filter(|blocked| *blocked > self.handler_timeout / 2)
+        (self.blocked > self.handler_timeout / 2).then_some(self.blocked)
     }
 }
 

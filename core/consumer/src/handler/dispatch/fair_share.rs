@@ -1,8 +1,8 @@
 //! Chooses the partition that gets a free slot, so that slow or failing calls cannot take the slots of the others.
 //!
 //! The slot goes to the topic with the fewest running calls, and there to the partition with the fewest. Ties go in turn.
-//! Partitions of each [`PartitionHealth`] are ranked separately. Otherwise a topic's healthy calls would count against its one
-//! troubled partition, which would lose every slot that it may have to a topic that is down.
+//! Partitions of each [`PartitionHealth`] are ranked separately. Otherwise a topic's healthy calls would count against its
+//! one troubled partition, which would lose every slot that it may have to a topic that is down.
 //!
 //! No call is interrupted, so a slot is kept free for a topic without a running call.
 
@@ -117,10 +117,10 @@ impl FairShare {
     }
 
     pub(crate) fn add(&mut self, topic: &Topic, epoch: AssignmentEpoch) -> ShareKey {
-        let topic =
-            *self.topic_indexes.entry(topic.clone()).or_insert_with(|| self.topics.insert(TopicShare::default()));
-        let partition =
-            self.topics[topic].partitions.insert(PartitionShare { epoch, claim: Claim::NONE, last_call: 0 });
+        let entry = self.topic_indexes.entry(topic.clone());
+        let topic = *entry.or_insert_with(|| self.topics.insert(TopicShare::default()));
+        let share = PartitionShare { epoch, claim: Claim::NONE, last_call: 0 };
+        let partition = self.topics[topic].partitions.insert(share);
         ShareKey { topic, partition }
     }
 
@@ -143,7 +143,9 @@ impl FairShare {
         if claim == previous {
             return;
         }
-        let (from, to) = (previous.health as usize, claim.health as usize);
+
+        let from = previous.health as usize;
+        let to = claim.health as usize;
         if claim.running > previous.running {
             self.calls += 1;
             partition.last_call = self.calls;
@@ -153,14 +155,17 @@ impl FairShare {
             groups[from].running -= previous.running;
             groups[to].running += claim.running;
         }
-        let (was_busy, was_active) = (topic.running > 0, topic.active_partitions > 0);
+
+        let was_busy = topic.running > 0;
+        let was_active = topic.active_partitions > 0;
         topic.running = topic.running + claim.running - previous.running;
         recount(&mut topic.active_partitions, previous.is_active(), claim.is_active());
         recount(&mut self.ready_partitions, previous.is_ready, claim.is_ready);
         recount(&mut self.busy_topics, was_busy, topic.running > 0);
         recount(&mut self.active_topics, was_active, topic.active_partitions > 0);
 
-        let (last_call, rivals) = (partition.last_call, self.active_topics * topic.active_partitions);
+        let last_call = partition.last_call;
+        let rivals = self.active_topics * topic.active_partitions;
         let rank = Rank { load: self.load(claim.running, rivals), last_call, index: key.partition };
         self.set_rank(key, claim.health, claim.is_ready.then_some(rank));
         if from != to {
@@ -174,8 +179,10 @@ impl FairShare {
         let load = self.load(self.topics[key.topic].groups[health as usize].running, self.active_topics);
         let group = &mut self.topics[key.topic].groups[health as usize];
         group.ready.set(key.partition, rank);
+
+        let is_topic_ready = group.ready.min().is_some();
         let topic_rank = Rank { load, last_call: group.last_call, index: key.topic };
-        self.groups[health as usize].ready.set(key.topic, group.ready.min().and(Some(topic_rank)));
+        self.groups[health as usize].ready.set(key.topic, is_topic_ready.then_some(topic_rank));
     }
 
     /// The running calls that count against one of `rivals` topics or partitions. Under a rate limit, those below their
@@ -232,7 +239,12 @@ impl FairShare {
     fn first(&self, health: PartitionHealth, is_reserved: bool) -> Option<Candidate> {
         let ready = &self.groups[health as usize].ready;
         let is_eligible = |rank: &Rank| !is_reserved || self.topics[rank.index].running == 0;
-        let topic = Some(ready.min()?).filter(is_eligible).or_else(|| ready.values().filter(is_eligible).min())?.index;
+        let mut topic_rank = ready.min()?;
+        if !is_eligible(&topic_rank) {
+            topic_rank = ready.values().filter(is_eligible).min()?;
+        }
+
+        let topic = topic_rank.index;
         let rank = self.topics[topic].groups[health as usize].ready.min()?;
         Some(Candidate { key: ShareKey { topic, partition: rank.index }, rank })
     }

@@ -7,7 +7,7 @@ use slab::Slab;
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::admission::Turn;
+use super::{admission::Turn, timers::earlier};
 use crate::batch::AssignmentEpoch;
 use crate::delivery::{Activity, Lease};
 use crate::handler::call::{Action, Item};
@@ -77,8 +77,12 @@ impl Slot {
 
     /// The first offset of the running call.
     fn offset(&self) -> u64 {
-        let leased = self.lease.as_ref().and_then(|lease| Some(lease.record(lease.claimed().checked_sub(1)?)));
-        leased.map_or(self.item.offset(), |record| record.offset())
+        if let Some(lease) = &self.lease
+            && let Some(last) = lease.claimed().checked_sub(1)
+        {
+            return lease.record(last).offset();
+        }
+        self.item.offset()
     }
 
     pub(crate) fn is_due(&self, now: Instant) -> bool {
@@ -165,7 +169,9 @@ impl Slots {
     }
 
     pub(crate) fn insert(&mut self, slot: Slot) -> SlotKey {
-        SlotKey { worker: slot.worker.id, index: self.slots.insert(slot) }
+        let worker = slot.worker.id;
+        let index = self.slots.insert(slot);
+        SlotKey { worker, index }
     }
 
     /// Frees the slot of a worker whose call has returned. Returns `None` if the worker was abandoned or the run aborted.
@@ -201,7 +207,7 @@ impl Slots {
                 slot.worker.cancellation.cancel(reason);
                 self.cancellations.push_back(slot.worker.id);
             }
-            slot.deadline = slot.deadline.into_iter().chain(abandon_at).min();
+            slot.deadline = earlier(slot.deadline, abandon_at);
         }
     }
 
@@ -217,10 +223,13 @@ impl Slots {
     pub(crate) fn abandon_overdue(&mut self, now: Instant) -> Vec<Slot> {
         let due = self.slots.iter().filter(|(_, slot)| slot.is_cancelled() && slot.is_due(now));
         let indexes: Vec<_> = due.map(|(index, _)| index).collect();
-        let overdue: Vec<_> = indexes.into_iter().map(|index| self.slots.remove(index)).collect();
-        for slot in &overdue {
+
+        let mut overdue = Vec::new();
+        for index in indexes {
+            let slot = self.slots.remove(index);
             if self.abandoned.is_empty() {
-                let (partition, offset) = (slot.item.partition(), slot.offset());
+                let partition = slot.item.partition();
+                let offset = slot.offset();
                 tracing::warn!(
                     target: "cursus_consumer::stalled",
                     "a cancelled handler of {partition} (from offset {offset}) did not return and was abandoned. It may overlap \
@@ -228,6 +237,7 @@ impl Slots {
                 );
             }
             self.abandoned.insert(slot.worker.id);
+            overdue.push(slot);
         }
         overdue
     }

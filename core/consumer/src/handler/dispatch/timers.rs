@@ -75,7 +75,10 @@ impl QueueTimers {
     /// Makes a queue expire by `time`. The queue stores its time in `due`, so that most calls need no lookup.
     #[inline]
     pub(crate) fn set(&mut self, epoch: AssignmentEpoch, due: &mut Option<Instant>, time: Option<Instant>) {
-        let Some(time) = time.filter(|time| due.is_none_or(|due| *time < due)) else { return };
+        let Some(time) = time else { return };
+        if due.is_some_and(|due| due <= time) {
+            return;
+        }
         if let Some(later) = due.replace(time) {
             self.0.remove(&(later, epoch));
         }

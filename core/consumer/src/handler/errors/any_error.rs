@@ -44,8 +44,12 @@ impl AnyError {
 impl<E: Into<Box<dyn Error + Send + Sync>> + 'static> From<E> for AnyError {
     fn from(error: E) -> Self {
         let mut error = Some(error);
-        let anyhow = (&mut error as &mut dyn Any).downcast_mut::<Option<anyhow::Error>>().and_then(Option::take);
-        Self(anyhow.map_or_else(|| Original::Boxed(error.expect("it was not taken").into()), Original::Anyhow))
+        if let Some(slot) = (&mut error as &mut dyn Any).downcast_mut::<Option<anyhow::Error>>()
+            && let Some(error) = slot.take()
+        {
+            return Self(Original::Anyhow(error));
+        }
+        Self(Original::Boxed(error.expect("it was not taken").into()))
     }
 }
 

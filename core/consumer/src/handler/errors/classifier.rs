@@ -33,8 +33,11 @@ impl<E: 'static> Classifier<E> {
             Some(classify) => classify(error),
             None => read(error).unwrap_or_else(|| self.name_type()),
         };
-        let error = (error as &dyn Any).downcast_ref::<AnyError>();
-        let Some(error) = error.filter(|_| failure.retry == Retry::WithBackoff) else { return failure };
+        if failure.retry != Retry::WithBackoff {
+            return failure;
+        }
+
+        let Some(error) = (error as &dyn Any).downcast_ref::<AnyError>() else { return failure };
         let matches = |predicates: &[Predicate]| chain(&**error).any(|cause| predicates.iter().any(|it| it(cause)));
         if matches(&self.unavailable_on) {
             failure.with_retry(Retry::WhenAvailable(None))

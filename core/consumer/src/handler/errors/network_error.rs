@@ -64,7 +64,8 @@ fn is_outage_message(message: &str) -> bool {
 /// Returns the operating system's error that has exactly this message.
 fn os_error(message: &str) -> Option<io::Error> {
     let (_, code) = message.strip_suffix(')')?.rsplit_once("(os error ")?;
-    Some(io::Error::from_raw_os_error(code.parse().ok()?)).filter(|error| error.to_string() == message)
+    let error = io::Error::from_raw_os_error(code.parse().ok()?);
+    (error.to_string() == message).then_some(error)
 }
 
 #[cfg(test)]

@@ -77,15 +77,19 @@ pub(crate) fn traceback<'a>(text: &str, values: impl Iterator<Item = &'a [u8]>) 
 
 fn redact<'a>(whole: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
     let text = &whole[..whole.floor_char_boundary(MAX_SEARCHED)];
-    let (is_cut, has_escapes) = (text.len() < whole.len(), text.contains('\\'));
+    let is_cut = text.len() < whole.len();
+    let has_escapes = text.contains('\\');
     let has_list = text.contains('[');
+
     let mut hidden = vec![false; text.len()];
     for value in values.filter(|value| value.len() >= MIN_HIDDEN) {
         let start = value.trim_ascii();
         let start = &start[..start.len().min(text.len() + size_of::<char>())];
         mark(text, is_cut, String::from_utf8_lossy(start).trim(), &mut hidden);
         if has_escapes {
-            escaped_forms(start).iter().for_each(|form| mark(text, is_cut, form, &mut hidden));
+            for form in escaped_forms(start) {
+                mark(text, is_cut, &form, &mut hidden);
+            }
         }
         if has_list && start.len() >= MIN_HIDDEN {
             for form in list_forms(start) {
@@ -93,6 +97,7 @@ fn redact<'a>(whole: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
             }
         }
     }
+
     let mut redacted = String::with_capacity(text.len());
     for (index, character) in text.char_indices() {
         if !hidden[index] {
@@ -110,7 +115,9 @@ fn mark(text: &str, is_cut: bool, value: &str, hidden: &mut [bool]) {
         return;
     }
     if text.contains(value) {
-        text.match_indices(value).for_each(|(start, _)| hidden[start..start + value.len()].fill(true));
+        for (start, _) in text.match_indices(value) {
+            hidden[start..start + value.len()].fill(true);
+        }
     }
     if is_cut {
         let mut starts = text.len().saturating_sub(value.len())..text.len();

@@ -16,6 +16,14 @@ struct ScheduledRetry {
     records: usize,
 }
 
+/// The count of consecutive failures, as of the record that was last given up.
+#[derive(Clone, Copy)]
+pub(crate) struct Streak {
+    /// The offset after that record.
+    pub(crate) next_offset: u64,
+    pub(crate) count: u32,
+}
+
 #[derive(Default)]
 pub(crate) struct FailureHistory {
     /// Each failed item's latest retry, by the item's first offset.
@@ -24,14 +32,13 @@ pub(crate) struct FailureHistory {
     pub(crate) waits: BTreeMap<u64, Arc<Wait>>,
     /// Since when a record's key has been waiting, if the record before it was given up while it waited.
     pub(crate) inherited: BTreeMap<u64, Instant>,
-    /// The offset after the record that was last given up, and the count of consecutive failures there.
-    pub(crate) consecutive: Option<(u64, u32)>,
+    pub(crate) streak: Option<Streak>,
 }
 
 impl FailureHistory {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.retries.is_empty() && self.inherited.is_empty() && self.consecutive.is_none()
+        self.retries.is_empty() && self.inherited.is_empty() && self.streak.is_none()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -41,7 +48,11 @@ impl FailureHistory {
     pub(crate) fn add_retry(&mut self, item: &Item, due: Instant) {
         self.forget(item);
         self.retries.insert(item.offset(), ScheduledRetry { attempt: item.attempt, due, records: item.len() });
-        self.waits.extend(item.wait.clone().filter(|_| item.is_waiting).map(|wait| (item.offset(), wait)));
+        if item.is_waiting
+            && let Some(wait) = &item.wait
+        {
+            self.waits.insert(item.offset(), wait.clone());
+        }
     }
 
     /// Makes an item a retry and returns its time, if its records failed under an earlier assignment. A batch that has
@@ -66,17 +77,25 @@ impl FailureHistory {
     }
 
     pub(crate) fn forget(&mut self, item: &Item) {
-        item.slices.iter().for_each(|slice| self.remove(slice.offsets()));
+        for slice in item.slices.iter() {
+            self.remove(slice.offsets());
+        }
     }
 
     pub(crate) fn forget_below(&mut self, offset: u64) {
         self.remove(0..offset);
-        self.consecutive.take_if(|(next, _)| *next < offset);
+        self.streak.take_if(|streak| streak.next_offset < offset);
     }
 
     fn remove(&mut self, offsets: Range<u64>) {
-        self.retries.extract_if(offsets.clone(), |_, _| true).for_each(drop);
-        self.waits.extract_if(offsets.clone(), |_, _| true).for_each(drop);
-        self.inherited.extract_if(offsets, |_, _| true).for_each(drop);
+        remove_range(&mut self.retries, &offsets);
+        remove_range(&mut self.waits, &offsets);
+        remove_range(&mut self.inherited, &offsets);
+    }
+}
+
+fn remove_range<T>(map: &mut BTreeMap<u64, T>, offsets: &Range<u64>) {
+    for entry in map.extract_if(offsets.clone(), |_, _| true) {
+        drop(entry);
     }
 }

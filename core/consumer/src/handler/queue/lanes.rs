@@ -11,28 +11,47 @@ use tokio::time::{Duration, Instant};
 use crate::batch::{Batching, Slice};
 use crate::handler::Ordering;
 use crate::handler::call::{Item, Policy};
+use crate::handler::dispatch::earlier;
 
 /// The memory that a record needs in a lane of its own or while it waits for a retry, rounded up.
 const BYTES_PER_RECORD: usize = 400;
 
+struct Queued {
+    slice: Slice,
+    /// When the records left the delivery buffer.
+    since: Instant,
+}
+
 #[derive(Default)]
 struct Lane {
-    /// Records and the time at which they were dequeued.
-    queue: VecDeque<(Slice, Instant)>,
+    queue: VecDeque<Queued>,
     len: usize,
     /// The lane is listed in `Lanes::ready`, or a record or batch taken from it has not completed.
     is_scheduled: bool,
 }
 
 impl Lane {
+    fn push(&mut self, slice: Slice, now: Instant) {
+        self.len += slice.records.len();
+        self.queue.push_back(Queued { slice, since: now });
+    }
+
+    fn front(&self) -> Option<&Slice> {
+        self.queue.front().map(|queued| &queued.slice)
+    }
+
     /// Removes up to `max` records of one frame, all below `limit`.
     fn pop(&mut self, max: usize, limit: u64) -> Option<Slice> {
-        let (front, _) = self.queue.front_mut().filter(|(front, _)| max > 0 && front.first_offset() < limit)?;
+        let front = &mut self.queue.front_mut()?.slice;
+        if max == 0 || front.first_offset() >= limit {
+            return None;
+        }
         let end = if front.next_offset() <= limit { front.records.end } else { front.frame.batch.position_of(limit) };
         let records = front.records.start..end.min(front.records.start.saturating_add(max));
+
         self.len -= records.len();
         if records == front.records {
-            return self.queue.pop_front().map(|(slice, _)| slice);
+            return self.queue.pop_front().map(|queued| queued.slice);
         }
         front.records.start = records.end;
         Some(Slice { records, ..front.clone() })
@@ -45,8 +64,12 @@ impl Lane {
         if left == 0 {
             return Some(Arc::new([first]));
         }
-        let others = std::iter::from_fn(|| self.pop(left, limit).inspect(|slice| left -= slice.records.len()));
-        Some(std::iter::once(first).chain(others).collect())
+        let mut slices = vec![first];
+        while let Some(slice) = self.pop(left, limit) {
+            left -= slice.records.len();
+            slices.push(slice);
+        }
+        Some(slices.into())
     }
 }
 
@@ -103,14 +126,13 @@ impl Lanes {
         if self.ordering != Ordering::Key {
             return self.push_to(0, slice, now);
         }
-        self.unsorted.len += slice.records.len();
-        self.unsorted.queue.push_back((slice, now));
+        self.unsorted.push(slice, now);
         self.sort(now);
     }
 
     /// Moves unsorted records into their lanes, up to the first that can start without one.
     fn sort(&mut self, now: Instant) {
-        while let Some((front, _)) = self.unsorted.queue.front() {
+        while let Some(front) = self.unsorted.front() {
             self.unsorted_lane = self.lane_of(front);
             if self.batching.max_records == 1 && !self.lanes.contains_key(&self.unsorted_lane) {
                 return;
@@ -135,8 +157,7 @@ impl Lanes {
             // Most lanes of a topic with many keys never have a second record waiting.
             lane.queue.reserve_exact(1);
         }
-        lane.len += slice.records.len();
-        lane.queue.push_back((slice, now));
+        lane.push(slice, now);
         if !lane.is_scheduled {
             self.schedule(id, now);
         }
@@ -147,12 +168,16 @@ impl Lanes {
     fn schedule(&mut self, id: u64, now: Instant) {
         let Entry::Occupied(mut entry) = self.lanes.entry(id) else { return };
         let lane = entry.get_mut();
-        let Some((front, since)) = lane.queue.front() else { return drop(entry.remove()) };
-        let due = *since + self.batching.max_wait;
+        let Some(front) = lane.queue.front() else {
+            entry.remove();
+            return;
+        };
+
+        let due = front.since + self.batching.max_wait;
         lane.is_scheduled = lane.len >= self.batching.max_records || due <= now;
         if lane.is_scheduled {
             self.filling.remove(&(due, id));
-            self.ready.insert(front.first_offset(), Ready::Lane(id));
+            self.ready.insert(front.slice.first_offset(), Ready::Lane(id));
         } else {
             self.filling.insert((due, id));
         }
@@ -163,7 +188,7 @@ impl Lanes {
     }
 
     pub(crate) fn first_ready(&self) -> Option<u64> {
-        self.ready.keys().next().copied().or_else(|| self.unsorted.queue.front().map(|(it, _)| it.first_offset()))
+        self.ready.keys().next().copied().or_else(|| self.unsorted.front().map(Slice::first_offset))
     }
 
     pub(crate) fn has_incomplete_batch(&self) -> bool {
@@ -183,7 +208,8 @@ impl Lanes {
             }
             Some((_, Ready::Again(item))) => Some(*item),
             None => {
-                let item = Item::new(self.unsorted_lane, Arc::new([self.unsorted.pop(1, u64::MAX)?]));
+                let record = self.unsorted.pop(1, u64::MAX)?;
+                let item = Item::new(self.unsorted_lane, Arc::new([record]));
                 self.lanes.insert(item.lane, Lane { is_scheduled: true, ..Lane::default() });
                 self.sort(now);
                 Some(item)
@@ -199,13 +225,15 @@ impl Lanes {
     /// Lets the first waiting item start when it is due. Returns how long its last call took.
     pub(crate) fn release_waiting(&mut self) -> Option<Duration> {
         let (key, item) = self.waiting.pop_first()?;
-        self.retries.entry(key).or_insert(item).wait.as_ref().map(|wait| wait.call_time)
+        let item = self.retries.entry(key).or_insert(item);
+        item.wait.as_ref().map(|wait| wait.call_time)
     }
 
     /// Up to `max` of the records that follow `item` in its lane, without removing them.
     pub(crate) fn peek(&self, item: &Item, max: usize) -> Option<Slice> {
-        let (next, _) = self.lanes.get(&item.lane)?.queue.front()?;
-        Some(next.with_records(next.records.start..next.records.end.min(next.records.start + max)))
+        let next = self.lanes.get(&item.lane)?.front()?;
+        let end = next.records.end.min(next.records.start + max);
+        Some(next.with_records(next.records.start..end))
     }
 
     /// Removes the first `count` records of the result of [`peek`](Self::peek).
@@ -224,10 +252,15 @@ impl Lanes {
     /// Requeues a record or batch, to be taken again immediately or at the given time. Records ordered after it keep
     /// waiting.
     pub(crate) fn put_back(&mut self, item: Item, at: Option<Instant>) {
-        match at {
-            Some(at) if item.is_waiting => drop(self.waiting.insert((at, item.offset()), item)),
-            Some(at) => drop(self.retries.insert((at, item.offset()), item)),
-            None => drop(self.ready.insert(item.offset(), Ready::Again(Box::new(item)))),
+        let offset = item.offset();
+        let Some(at) = at else {
+            self.ready.insert(offset, Ready::Again(Box::new(item)));
+            return;
+        };
+        if item.is_waiting {
+            self.waiting.insert((at, offset), item);
+        } else {
+            self.retries.insert((at, offset), item);
         }
     }
 
@@ -235,18 +268,29 @@ impl Lanes {
     /// running calls and kept items stay occupied.
     pub(crate) fn discard_queued(&mut self, keep: impl Fn(&mut Item) -> bool) {
         self.unsorted = Lane::default();
-        let mut idle: Vec<_> = std::mem::take(&mut self.filling).into_iter().map(|(_, id)| id).collect();
-        idle.extend(self.retries.extract_if(.., |_, item| !keep(item)).map(|(_, item)| item.lane));
-        idle.extend(self.waiting.extract_if(.., |_, item| !keep(item)).map(|(_, item)| item.lane));
-        for (offset, mut ready) in std::mem::take(&mut self.ready) {
-            match &mut ready {
-                Ready::Lane(id) => idle.push(*id),
-                Ready::Again(item) => match keep(item) {
-                    true => drop(self.ready.insert(offset, ready)),
-                    false => idle.push(item.lane),
-                },
+
+        let mut idle = Vec::new();
+        for (_, id) in std::mem::take(&mut self.filling) {
+            idle.push(id);
+        }
+        for delayed in [&mut self.retries, &mut self.waiting] {
+            for (_, item) in delayed.extract_if(.., |_, item| !keep(item)) {
+                idle.push(item.lane);
             }
         }
+        for (offset, ready) in std::mem::take(&mut self.ready) {
+            match ready {
+                Ready::Lane(id) => idle.push(id),
+                Ready::Again(mut item) => {
+                    if keep(&mut item) {
+                        self.ready.insert(offset, Ready::Again(item));
+                    } else {
+                        idle.push(item.lane);
+                    }
+                }
+            }
+        }
+
         for id in idle {
             self.lanes.remove(&id);
         }
@@ -262,26 +306,40 @@ impl Lanes {
     }
 
     /// Marks the retries whose backoff has ended, and the incomplete batches whose wait has ended, as ready to start.
-    /// With `flushes`, all incomplete batches become ready.
     #[inline]
-    pub(crate) fn expire(&mut self, now: Instant, flushes: bool) {
+    pub(crate) fn expire(&mut self, now: Instant) {
         if !self.retries.is_empty() || !self.filling.is_empty() {
-            self.make_ready(now, flushes);
+            self.make_ready(now);
         }
     }
 
-    fn make_ready(&mut self, now: Instant, flushes: bool) {
-        while let Some(due) = self.retries.first_entry().filter(|retry| retry.key().0 <= now) {
-            let item = due.remove();
+    fn make_ready(&mut self, now: Instant) {
+        while let Some(retry) = self.retries.first_entry() {
+            let (due, _) = *retry.key();
+            if due > now {
+                break;
+            }
+            let item = retry.remove();
             self.put_back(item, None);
         }
-        while let Some(&(due, id)) = self.filling.first().filter(|(due, _)| flushes || *due <= now) {
+        while let Some(&(due, id)) = self.filling.first()
+            && due <= now
+        {
+            self.schedule(id, due);
+        }
+    }
+
+    /// Marks all incomplete batches as ready to start.
+    pub(crate) fn flush(&mut self) {
+        while let Some(&(due, id)) = self.filling.first() {
             self.schedule(id, due);
         }
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.retries.keys().next().into_iter().chain(self.filling.first()).map(|(due, _)| *due).min()
+        let retry = self.retries.keys().next().map(|(due, _)| *due);
+        let batch = self.filling.first().map(|(due, _)| *due);
+        earlier(retry, batch)
     }
 }
 
@@ -326,9 +384,9 @@ mod tests {
         let mut lanes = keyed("aab", now);
         let failed = lanes.take(u64::MAX, now).unwrap();
         lanes.put_back(failed, Some(due));
-        lanes.expire(now, false);
+        lanes.expire(now);
         assert_eq!((take_all(&mut lanes, now), lanes.next_deadline()), (vec![2], Some(due)));
-        lanes.expire(due, false);
+        lanes.expire(due);
         assert_eq!((take_all(&mut lanes, due), lanes.next_deadline()), (vec![0], None));
     }
 }

@@ -25,14 +25,19 @@ pub(crate) struct Write {
     pub(crate) cancellation: CancellationToken,
 }
 
+struct InFlight {
+    slices: Vec<Slice>,
+    /// Cancels the write.
+    _guard: DropGuard,
+}
+
 /// One write is in flight at a time. Records that are given up meanwhile share the next.
 #[derive(Default)]
 pub(crate) struct LetterQueue {
     /// The records that wait for earlier ones, by offset. With key ordering, other records lie between those of a batch.
     waiting: BTreeMap<u64, FailedRecords>,
     ready: Vec<FailedRecords>,
-    /// The records of the write in flight, and the guard that cancels it.
-    in_flight: Option<(Vec<Slice>, DropGuard)>,
+    in_flight: Option<InFlight>,
     abandon_at: Option<Instant>,
 }
 
@@ -40,8 +45,12 @@ impl LetterQueue {
     pub(crate) fn push(&mut self, item: &Item) {
         let failed = item.failed.as_ref().expect("only a failed item is given up");
         for slice in item.slices.iter() {
-            let (cause, location) = (failed.cause.clone(), failed.location.clone());
-            let records = FailedRecords { slice: slice.clone(), attempts: item.attempt, cause, location };
+            let records = FailedRecords {
+                slice: slice.clone(),
+                attempts: item.attempt,
+                cause: failed.cause.clone(),
+                location: failed.location.clone(),
+            };
             self.waiting.insert(slice.first_offset(), records);
         }
     }
@@ -59,7 +68,7 @@ impl LetterQueue {
     /// Readies the letters that need not wait any longer. Returns the first offset that is neither finished nor given up.
     pub(crate) fn advance(&mut self, progress: &Progress) -> u64 {
         loop {
-            let in_flight = self.in_flight.as_ref().and_then(|(slices, _)| slices.last());
+            let in_flight = self.in_flight.as_ref().and_then(|write| write.slices.last());
             let last = self.ready.last().map(|records| &records.slice).or(in_flight);
             let first = progress.next_unfinished(last.map_or(0, Slice::next_offset));
             match self.waiting.first_entry() {
@@ -71,27 +80,39 @@ impl LetterQueue {
 
     /// Returns the next write, unless one is in flight or no letter is ready.
     pub(crate) fn next_write(&mut self) -> Option<Write> {
-        let epoch = self.ready.first().filter(|_| self.in_flight.is_none())?.slice.epoch;
+        if self.in_flight.is_some() {
+            return None;
+        }
+        let epoch = self.ready.first()?.slice.epoch;
+
         let slices = self.ready.iter().map(|records| records.slice.clone()).collect();
         let cancellation = CancellationToken::new();
-        self.in_flight = Some((slices, cancellation.clone().drop_guard()));
-        Some(Write { epoch, letters: Letters::new(std::mem::take(&mut self.ready)), cancellation })
+        self.in_flight = Some(InFlight { slices, _guard: cancellation.clone().drop_guard() });
+
+        let letters = Letters::new(std::mem::take(&mut self.ready));
+        Some(Write { epoch, letters, cancellation })
     }
 
     /// Notes that the write in flight has succeeded, and returns its records.
     pub(crate) fn on_written(&mut self) -> Vec<Slice> {
-        self.in_flight.take().map(|(slices, _)| slices).unwrap_or_default()
+        self.in_flight.take().map(|write| write.slices).unwrap_or_default()
     }
 
     /// Removes the records that a seek has discarded. If that leaves none in the write in flight, it is cancelled.
     pub(crate) fn retain_valid(&mut self, view: &HandlerView<'_>) {
-        let retain = |slice: &mut Slice| view.valid_part(slice).map(|valid| *slice = valid).is_some();
+        let retain = |slice: &mut Slice| {
+            let Some(valid) = view.valid_part(slice) else { return false };
+            *slice = valid;
+            true
+        };
         self.waiting.retain(|_, records| retain(&mut records.slice));
         self.ready.retain_mut(|records| retain(&mut records.slice));
-        self.in_flight.take_if(|(slices, _)| {
-            slices.retain_mut(retain);
-            slices.is_empty()
-        });
+
+        let Some(write) = &mut self.in_flight else { return };
+        write.slices.retain_mut(retain);
+        if write.slices.is_empty() {
+            self.in_flight = None;
+        }
     }
 
     /// Limits the time for writes, because the handlers must give up the partition.
@@ -103,7 +124,7 @@ impl LetterQueue {
     /// When to [abandon](Self::abandon) the letters, if some are being written and their time is limited.
     #[inline]
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.abandon_at.filter(|_| self.is_writing())
+        if self.is_writing() { self.abandon_at } else { None }
     }
 
     /// Cancels the write in flight, and leaves all records unfinished. No further call may start in the partition.

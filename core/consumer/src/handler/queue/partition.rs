@@ -7,7 +7,13 @@ use std::collections::BTreeMap;
 use tokio::time::{Duration, Instant};
 
 use super::{consecutive::ConsecutiveFailures, drain::Drain};
-use super::{history::FailureHistory, lanes::Lanes, letters::LetterQueue, window::Window, window_pool::WindowPool};
+use super::{
+    history::{FailureHistory, Streak},
+    lanes::Lanes,
+    letters::LetterQueue,
+    window::Window,
+    window_pool::WindowPool,
+};
 use crate::batch::Slice;
 use crate::delivery::{HandlerView, HeldPartition, Progress};
 use crate::handler::Ordering;
@@ -72,14 +78,14 @@ impl PartitionQueue {
         progress: &Progress,
         share: ShareKey,
     ) -> Self {
-        let consecutive = history.consecutive.filter(|(next, _)| *next == progress.first_unfinished());
+        let streak = history.streak.filter(|streak| streak.next_offset == progress.first_unfinished());
         Self {
             name: partition.name.clone(),
             seek_epoch: partition.seek_epoch,
             lanes: Lanes::new(policy),
             window: Window::new(policy.max_pending, policy.needed_records, Lanes::overhead(policy)),
             exhausted: BTreeMap::new(),
-            consecutive_failures: ConsecutiveFailures::after(consecutive.map_or(0, |(_, count)| count)),
+            consecutive_failures: ConsecutiveFailures::after(streak.map_or(0, |streak| streak.count)),
             history,
             letters: LetterQueue::default(),
             is_sequential: policy.options.ordering == Ordering::Partition,
@@ -107,17 +113,20 @@ impl PartitionQueue {
 
     /// Discards the queued records if the partition has been repositioned since they were fetched.
     pub(crate) fn follow_seek(&mut self, seek_epoch: u64, view: &HandlerView<'_>, now: Instant) {
-        if seek_epoch != self.seek_epoch {
-            self.seek_epoch = seek_epoch;
-            self.lanes.discard_queued(|item| item.retain_valid(view));
-            for (_, item) in self.exhausted.extract_if(.., |_, item| !item.retain_valid(view)) {
-                self.lanes.complete(&item, now);
-            }
-            self.letters.retain_valid(view);
-            self.history = FailureHistory::default();
-            self.window.release_below(u64::MAX);
-            self.window.pass(u64::MAX);
+        if seek_epoch == self.seek_epoch {
+            return;
         }
+        self.seek_epoch = seek_epoch;
+
+        self.lanes.discard_queued(|item| item.retain_valid(view));
+        for (_, item) in self.exhausted.extract_if(.., |_, item| !item.retain_valid(view)) {
+            self.lanes.complete(&item, now);
+        }
+        self.letters.retain_valid(view);
+
+        self.history = FailureHistory::default();
+        self.window.release_below(u64::MAX);
+        self.window.pass(u64::MAX);
     }
 
     /// Whether the item was fetched since the last seek.
@@ -147,19 +156,21 @@ impl PartitionQueue {
 
     #[inline]
     pub(crate) fn is_drained(&self, view: &mut HandlerView<'_>) -> bool {
-        self.drain.is_some()
-            && self.running == 0
-            && !self.is_blocked
-            && !self.letters.is_writing()
-            && !self.has_ready()
-            && !self.awaits_retry(view.progress(&self.name))
+        if !self.is_draining() {
+            return false;
+        }
+        let is_busy = self.running > 0 || self.is_blocked || self.letters.is_writing();
+        !is_busy && !self.has_ready() && !self.awaits_retry(view.progress(&self.name))
     }
 
     /// Whether a stop or revocation should wait for a retry, because later records have finished and cannot be
     /// committed without it.
     fn awaits_retry(&self, progress: &Progress) -> bool {
+        if self.is_paused || self.is_suspended {
+            return false;
+        }
         let limit = self.limit().min(progress.finished_end());
-        !self.is_paused && !self.is_suspended && self.lanes.retries().any(|(_, item)| item.offset() < limit)
+        self.lanes.retries().any(|(_, item)| item.offset() < limit)
     }
 
     #[inline]
@@ -169,7 +180,8 @@ impl PartitionQueue {
             None => self.has_oversized || self.lanes.has_ready(),
         };
         let awaits_letter = self.is_sequential && !self.letters.is_empty();
-        has_record && !self.is_paused && !self.is_suspended && !self.is_blocked && !awaits_letter
+        let is_stopped = self.is_paused || self.is_suspended || self.is_blocked;
+        has_record && !is_stopped && !awaits_letter
     }
 
     #[inline]
@@ -198,11 +210,19 @@ impl PartitionQueue {
             // The window is full now, so the background task must time its stall.
             view.mark_changed(&self.name);
         }
-        self.lanes.expire(now, is_oversized);
+        self.lanes.expire(now);
+        if is_oversized {
+            self.lanes.flush();
+        }
+
         let mut item = self.lanes.take(self.limit(), now)?;
         let progress = view.progress(&self.name);
-        item.slices.iter().for_each(|slice| progress.deliver(slice.offsets(), now));
+        for slice in item.slices.iter() {
+            progress.deliver(slice.offsets(), now);
+        }
         self.running += 1;
+
+        // Records that failed under an earlier assignment keep the time of their retry.
         if !self.history.is_empty()
             && item.is_first_call()
             && let Some(due) = self.history.restore(&mut item)
@@ -262,7 +282,10 @@ impl PartitionQueue {
     /// Takes the exhausted item at `first_unfinished`, unless it may be too late to commit it.
     pub(crate) fn take_exhausted(&mut self, first_unfinished: u64, now: Instant) -> Option<Item> {
         let can_commit = !self.is_suspended && self.drain.is_none_or(|drain| now < drain.until);
-        let entry = self.exhausted.first_entry().filter(|entry| can_commit && *entry.key() <= first_unfinished)?;
+        let entry = self.exhausted.first_entry()?;
+        if !can_commit || *entry.key() > first_unfinished {
+            return None;
+        }
         self.running += 1;
         Some(entry.remove())
     }
@@ -286,15 +309,17 @@ impl PartitionQueue {
         self.window.pass(item.slices[0].next_offset());
         let records: Vec<_> = item.slices.iter().filter_map(|slice| self.window.sequence_of(slice)).collect();
         let count = self.consecutive_failures.add(&records);
-        self.history.consecutive = item.slices.last().map(|last| (last.next_offset(), count));
+        self.history.streak = item.slices.last().map(|last| Streak { next_offset: last.next_offset(), count });
     }
 
     /// The records after `item` that its worker may take without locking: at most `max`, and none after a retry or during a
     /// drain. Taking one finishes all earlier records, so this needs partition ordering.
     pub(crate) fn leasable(&self, item: &Item, max: usize) -> Option<Slice> {
-        let is_allowed =
-            item.is_first_call() && self.history.is_empty() && self.drain.is_none() && self.is_source_of(item);
-        is_allowed.then(|| self.lanes.peek(item, max)).flatten()
+        let has_failures = !item.is_first_call() || !self.history.is_empty();
+        if has_failures || self.is_draining() || !self.is_source_of(item) {
+            return None;
+        }
+        self.lanes.peek(item, max)
     }
 
     /// Removes the records that the worker of `item` has taken from the result of [`leasable`](Self::leasable).
@@ -307,7 +332,9 @@ impl PartitionQueue {
 
     /// Finishes a record or batch.
     pub(crate) fn complete(&mut self, item: Item, view: &mut HandlerView<'_>, now: Instant) {
-        item.slices.iter().for_each(|slice| view.finish(slice));
+        for slice in item.slices.iter() {
+            view.finish(slice);
+        }
         self.continue_after(item, view, now);
     }
 
@@ -345,7 +372,9 @@ impl PartitionQueue {
     pub(crate) fn put_back_unstarted(&mut self, item: Item, progress: &mut Progress) {
         self.recent_calls.on_not_started();
         if item.is_first_call() {
-            item.slices.iter().for_each(|slice| progress.put_back(slice.offsets()));
+            for slice in item.slices.iter() {
+                progress.put_back(slice.offsets());
+            }
         }
         self.put_back(item, None, progress);
     }
@@ -358,7 +387,9 @@ impl PartitionQueue {
         if let Some(due) = retry_at {
             self.history.add_retry(&item, due);
         }
-        if let Some((due, drain)) = retry_at.zip(self.drain.as_mut()) {
+        if let Some(due) = retry_at
+            && let Some(drain) = &mut self.drain
+        {
             let is_last = self.running == 0 && progress.finished_end() <= item.offset();
             if is_last || !drain.allows_retry(&item, due) {
                 drain.stop_at(item.offset());
@@ -379,13 +410,16 @@ impl PartitionQueue {
         if self.letters.deadline().is_some_and(|deadline| deadline <= now) {
             self.letters.abandon();
         }
+
         let progress = view.progress(&self.name);
         if let Some(drain) = &mut self.drain {
             let has_time = now < drain.until;
-            drain.limit = if has_time { drain.limit.min(progress.delivered_end()) } else { 0 };
-            self.lanes.expire(now, true);
-            return has_time.then_some(drain.until).or(self.letters.deadline());
+            drain.stop_at(if has_time { progress.delivered_end() } else { 0 });
+            self.lanes.expire(now);
+            self.lanes.flush();
+            return if has_time { Some(drain.until) } else { self.letters.deadline() };
         }
+
         let first_unfinished = progress.first_unfinished();
         self.window.release_below(first_unfinished);
         if !self.history.is_empty() {
@@ -393,20 +427,32 @@ impl PartitionQueue {
         }
         self.refill(pool, view, now);
         let throttle_at = self.throttle_if_stalled(view, now);
-        // If the window is full and no call is running or ready, the incomplete batches cannot grow, so deliver them now.
-        let flushes =
-            self.full_since.is_some() && self.running == 0 && !self.letters.is_writing() && !self.lanes.has_ready();
-        self.has_cut_batch |= flushes && self.lanes.has_incomplete_batch();
-        let is_last = self.lanes.has_incomplete_batch() && view.is_dequeued_to_end(&self.name);
-        self.lanes.expire(now, flushes || is_last);
+
+        // Incomplete batches are delivered early if they cannot grow.
+        let mut must_flush = false;
+        if self.lanes.has_incomplete_batch() {
+            let is_stuck = self.full_since.is_some() && self.is_idle();
+            self.has_cut_batch |= is_stuck;
+            must_flush = is_stuck || view.is_dequeued_to_end(&self.name);
+        }
+        self.lanes.expire(now);
+        if must_flush {
+            self.lanes.flush();
+        }
         throttle_at
+    }
+
+    /// Whether no call is running or ready, and no letter is being written.
+    fn is_idle(&self) -> bool {
+        self.running == 0 && !self.letters.is_writing() && !self.lanes.has_ready()
     }
 
     fn refill(&mut self, pool: &mut WindowPool, view: &mut HandlerView<'_>, now: Instant) {
         self.window.borrow(pool);
         while !self.window.is_full() {
             self.full_since = None;
-            if std::mem::take(&mut self.is_throttled) {
+            if self.is_throttled {
+                self.is_throttled = false;
                 view.set_throttled(&self.name, false);
             }
             let Some(size) = view.next_record_size(&self.name) else { return };
@@ -420,9 +466,10 @@ impl PartitionQueue {
     }
 
     fn dequeue(&mut self, view: &mut HandlerView<'_>, now: Instant) {
-        let (records, bytes) = self.window.step();
-        if let Some(slice) = view.dequeue(&self.name, records, bytes) {
-            self.lanes.push(self.window.add(slice), now);
+        let dequeued = view.dequeue(&self.name, self.window.step_records(), self.window.step_bytes());
+        if let Some(slice) = dequeued {
+            let slice = self.window.add(slice);
+            self.lanes.push(slice, now);
         }
     }
 

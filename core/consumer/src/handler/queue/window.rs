@@ -53,7 +53,8 @@ impl Window {
     /// Moves the window to a new pool.
     pub(crate) fn join(&mut self, pool: &mut WindowPool) {
         self.equal_share = pool.equal_share();
-        self.step_records = (self.max_records / 8).min(self.equal_share / 8 / self.overhead.max(1)).clamp(1, MAX_STEP);
+        let fitting_records = self.step_bytes() / self.overhead.max(1);
+        self.step_records = fitting_records.min(self.max_records / 8).clamp(1, MAX_STEP);
         self.loan = 0;
         self.borrow(pool);
     }
@@ -75,7 +76,8 @@ impl Window {
 
     /// Whether the next records must wait for earlier ones to finish.
     pub(crate) fn is_full(&self) -> bool {
-        !self.is_empty() && (self.len() + self.step_records > self.max_records || !self.has_room())
+        let has_room_for_step = self.len() + self.step_records <= self.max_records;
+        !self.is_empty() && (!has_room_for_step || !self.has_room())
     }
 
     /// Notes the size of the partition's next record, and returns whether it fits.
@@ -88,30 +90,41 @@ impl Window {
         self.bytes + self.next_size + self.overhead <= self.max_bytes
     }
 
-    /// The most records and bytes to take from the buffer at a time. The amounts are constant, because taking exactly
-    /// the free space would produce ever smaller slices.
-    pub(crate) fn step(&self) -> (usize, usize) {
-        (self.step_records, self.equal_share / 8)
+    /// The most records to take from the buffer at a time. The amount is constant, because taking exactly the free space
+    /// would produce ever smaller slices.
+    pub(crate) fn step_records(&self) -> usize {
+        self.step_records
+    }
+
+    /// Like [`step_records`](Self::step_records), in bytes.
+    pub(crate) fn step_bytes(&self) -> usize {
+        self.equal_share / 8
     }
 
     /// Counts records, and returns them. They are copied if keeping their whole frame in memory would crowd the window.
     pub(crate) fn add(&mut self, mut slice: Slice) -> Slice {
-        let (records, size) = (slice.records.len(), slice.frame.batch.encoded_length(slice.records.clone()));
-        let mut step =
-            Step { slice: slice.clone(), sequence: self.taken, bytes: records * self.overhead, frame_bytes: 0 };
+        let records = slice.records.len();
+        let bytes = records * self.overhead;
+        let mut step = Step { slice: slice.clone(), sequence: self.taken, bytes, frame_bytes: 0 };
+
         let frame_bytes = slice.frame.bytes() as usize;
         // Memory beyond the equal share is only for records.
         let own_bytes = self.max_bytes.min(self.equal_share);
-        if let Some(previous) = self.steps.back_mut().filter(|previous| previous.slice.shares_frame(&slice)) {
+        let has_room_for_frame = self.bytes + frame_bytes <= own_bytes - own_bytes / 4;
+        let is_whole_frame = records == slice.frame.batch.len();
+        if let Some(previous) = self.steps.back_mut()
+            && previous.slice.shares_frame(&slice)
+        {
             step.frame_bytes = std::mem::take(&mut previous.frame_bytes);
             self.bytes -= step.frame_bytes;
-        } else if self.bytes + frame_bytes <= own_bytes - own_bytes / 4 || records == slice.frame.batch.len() {
+        } else if has_room_for_frame || is_whole_frame {
             step.frame_bytes = frame_bytes;
         } else {
-            step.bytes += size;
+            step.bytes += slice.frame.batch.encoded_length(slice.records.clone());
             slice = slice.detach();
             step.slice = slice.clone();
         }
+
         self.taken += records as u64;
         self.granted = self.max_bytes;
         self.bytes += step.bytes + step.frame_bytes;

@@ -42,7 +42,8 @@ impl FailureBudget {
     }
 
     pub(crate) fn refill(&mut self, topic: &Topic, handled: u64) {
-        let add = |tokens: f64| (tokens + handled as f64).min(CAPACITY.max(self.tokens_per_letter));
+        let capacity = CAPACITY.max(self.tokens_per_letter);
+        let add = |tokens: f64| (tokens + handled as f64).min(capacity);
         self.tokens = add(self.tokens);
         if let Some(tokens) = self.topic_tokens.get_mut(topic) {
             *tokens = add(*tokens);
@@ -58,9 +59,13 @@ impl FailureBudget {
 
     /// Counts the records and returns true, if they may be given up.
     pub(crate) fn try_acquire(&mut self, topic: &Topic, records: usize, now: Instant) -> bool {
-        self.spent.drain(..self.spent.partition_point(|time| *time + MINUTE <= now));
+        let expired = self.spent.partition_point(|time| *time + MINUTE <= now);
+        self.spent.drain(..expired);
+
         let cost = self.tokens_per_letter * records as f64;
-        if let Some(tokens) = self.topic_tokens.get_mut(topic).filter(|tokens| cost <= tokens.min(self.tokens)) {
+        if let Some(tokens) = self.topic_tokens.get_mut(topic)
+            && cost <= tokens.min(self.tokens)
+        {
             *tokens -= cost;
             self.tokens -= cost;
         } else if self.spent.len() + records <= self.per_minute {

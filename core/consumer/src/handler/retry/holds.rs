@@ -20,7 +20,8 @@ impl Holds {
     /// Topics that are held at the same time may share a server that renews its block after an early call. If their holds
     /// ended at different times, each would renew the block for the others.
     pub(crate) fn add(&mut self, topic: &Topic, delay: Duration, now: Instant) {
-        self.0.entry(topic.clone()).or_insert(Hold { delay, end: now }).delay = delay;
+        let own = self.0.entry(topic.clone()).or_insert(Hold { delay, end: now });
+        own.delay = delay;
         for hold in self.0.values_mut() {
             hold.end = hold.end.max(now + hold.delay.min(delay));
         }

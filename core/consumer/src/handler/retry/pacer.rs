@@ -169,7 +169,10 @@ impl Pacer {
     /// `running` calls that may fail too.
     #[inline]
     pub(crate) fn next_call(&self, health: PartitionHealth, running: impl FnOnce() -> usize) -> Option<Instant> {
-        let backoff = self.backoff.filter(|_| health != PartitionHealth::Healthy)?;
+        let backoff = self.backoff?;
+        if health == PartitionHealth::Healthy {
+            return None;
+        }
         // The failures of healthy partitions can renew the debt forever, and must not end the retries of the others.
         let next_failure = backoff.next_failure.min(backoff.last_paced_call + MAX_DEBT);
         Some(next_failure + FAILURE_INTERVAL * running() as u32)
@@ -178,20 +181,25 @@ impl Pacer {
     /// Notes that a partition of this health starts a call.
     #[inline]
     pub(crate) fn on_call(&mut self, health: PartitionHealth, now: Instant) {
-        if let Some(backoff) = self.backoff.as_mut().filter(|_| health != PartitionHealth::Healthy) {
+        if health != PartitionHealth::Healthy
+            && let Some(backoff) = &mut self.backoff
+        {
             backoff.last_paced_call = now;
         }
     }
 
     pub(crate) fn on_failure(&mut self, failure: PacedFailure, now: Instant) {
-        if failure.health == PartitionHealth::Healthy && (!failure.is_unavailable || failure.expected.is_some()) {
+        let is_first_report = failure.is_unavailable && failure.expected.is_none();
+        if failure.health == PartitionHealth::Healthy && !is_first_report {
             // A healthy partition's bad records and unpaced retries could otherwise use up the pace.
             return;
         }
         if let Some(expected) = failure.expected {
             // The next retry was scheduled as if this call took as long as the item's previous one.
-            self.retry_sooner(self.retry_interval(expected).saturating_sub(self.retry_interval(failure.took)));
+            let overestimate = self.retry_interval(expected).saturating_sub(self.retry_interval(failure.took));
+            self.retry_sooner(overestimate);
         }
+
         let Some(RunBackoff { start, next_failure, .. }) = &mut self.backoff else { return };
         // A run saves up enough failures to keep all its slots busy.
         let saved = (now - *next_failure).min(FAILURE_INTERVAL * 2 * self.concurrency as u32);
@@ -218,7 +226,10 @@ impl Pacer {
 
     /// When a waiting item may be retried, if its own delay ends at `due`.
     pub(crate) fn retry_start(&self, health: PartitionHealth, due: Instant) -> Instant {
-        self.next_retry.filter(|_| health != PartitionHealth::Healthy).map_or(due, |next| next.max(due))
+        match self.next_retry {
+            Some(next) if health != PartitionHealth::Healthy => next.max(due),
+            _ => due,
+        }
     }
 
     /// Notes a retry from `start` on, of an item whose last call took `call_time`.
@@ -230,8 +241,9 @@ impl Pacer {
 
     /// The time from one waiting item's retry to the next. Retries thus get half of the slots, the rate and the failures.
     fn retry_interval(&self, call_time: Duration) -> Duration {
-        let failure_interval = self.backoff.map_or(Duration::ZERO, |_| FAILURE_INTERVAL);
-        2 * call_time.div_f64(self.concurrency as f64).max(self.call_interval).max(failure_interval)
+        let failure_interval = if self.is_backing_off() { FAILURE_INTERVAL } else { Duration::ZERO };
+        let slot_interval = call_time.div_f64(self.concurrency as f64);
+        2 * slot_interval.max(self.call_interval).max(failure_interval)
     }
 
     fn retry_sooner(&mut self, time: Duration) {
