@@ -163,7 +163,7 @@ impl Item {
     }
 
     /// Whether the item is a part of a failed batch that was split.
-    pub(crate) fn is_part(&self) -> bool {
+    pub(super) fn is_part(&self) -> bool {
         self.later_parts.is_some()
     }
 

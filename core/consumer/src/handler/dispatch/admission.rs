@@ -123,7 +123,7 @@ impl Gate {
     }
 
     /// Takes back a call whose worker has yet to begin it. Workers that wait for a busy thread would otherwise all call at once.
-    pub(crate) fn on_suspended(&mut self) {
+    pub(super) fn on_suspended(&mut self) {
         self.suspended += 1;
         if let Some(rate) = &mut self.rate {
             rate.refund();
@@ -131,7 +131,7 @@ impl Gate {
     }
 
     /// Notes that a suspended worker has left its slot.
-    pub(crate) fn on_resumed(&mut self) {
+    pub(super) fn on_resumed(&mut self) {
         self.suspended -= 1;
     }
 }

@@ -8,7 +8,7 @@ use tokio::time::{Duration, Instant};
 /// A shorter delay is that of a busy loop, and prolongs no timeout.
 const MIN_BLOCK: Duration = Duration::from_millis(20);
 
-pub(crate) struct LoopWatch {
+pub(super) struct LoopWatch {
     handler_timeout: Duration,
     /// The time from an answer to the next ping. A block can go unnoticed for this long.
     interval: Duration,
@@ -16,30 +16,30 @@ pub(crate) struct LoopWatch {
     /// The total delay of the answers since the last prompt one.
     blocked: Duration,
     /// A call has returned since the last answer.
-    pub(crate) has_progress: bool,
+    pub(super) has_progress: bool,
 }
 
 impl LoopWatch {
-    pub(crate) fn new(handler_timeout: Duration) -> Self {
+    pub(super) fn new(handler_timeout: Duration) -> Self {
         let interval = (handler_timeout / 100).clamp(Duration::from_millis(5), Duration::from_millis(100));
         Self { handler_timeout, interval, pinged_at: None, blocked: Duration::ZERO, has_progress: false }
     }
 
-    pub(crate) fn next_ping(&self, now: Instant) -> Instant {
+    pub(super) fn next_ping(&self, now: Instant) -> Instant {
         now + self.interval
     }
 
-    pub(crate) fn ping(&mut self, now: Instant) {
+    pub(super) fn ping(&mut self, now: Instant) {
         self.pinged_at.get_or_insert(now);
     }
 
     /// Whether the loop may be blocked right now.
-    pub(crate) fn awaits_answer(&self) -> bool {
+    pub(super) fn awaits_answer(&self) -> bool {
         self.pinged_at.is_some()
     }
 
     /// Returns how long the loop was blocked, if it answers a ping.
-    pub(crate) fn answer(&mut self, now: Instant) -> Option<Duration> {
+    pub(super) fn answer(&mut self, now: Instant) -> Option<Duration> {
         let delay = now - self.pinged_at.take()?;
         if delay <= self.interval.max(MIN_BLOCK) {
             self.blocked = Duration::ZERO;
@@ -51,14 +51,14 @@ impl LoopWatch {
 
     /// The longest time for a call, if the loop is working through calls rather than stuck. It leaves time for a
     /// cancellation to arrive within twice the timeout.
-    pub(crate) fn take_limit(&mut self) -> Option<Duration> {
+    pub(super) fn take_limit(&mut self) -> Option<Duration> {
         let had_progress = std::mem::take(&mut self.has_progress);
         let is_working = had_progress && !self.blocked.is_zero();
         is_working.then_some(self.handler_timeout * 3 / 2)
     }
 
     /// How long the loop has been blocked with hardly a break, if that deserves a warning.
-    pub(crate) fn long_block(&self) -> Option<Duration> {
+    pub(super) fn long_block(&self) -> Option<Duration> {
         (self.blocked > self.handler_timeout / 2).then_some(self.blocked)
     }
 }

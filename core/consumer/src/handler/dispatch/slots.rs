@@ -143,7 +143,7 @@ impl Slots {
 
     /// Postpones the timeouts of the running calls, which could make no progress in the last `time`. `longest` limits a
     /// call's whole time, and is given if other calls have returned meanwhile.
-    pub(crate) fn postpone_timeouts(&mut self, time: Duration, longest: Option<Duration>, now: Instant) {
+    pub(super) fn postpone_timeouts(&mut self, time: Duration, longest: Option<Duration>, now: Instant) {
         for (_, slot) in self.slots.iter_mut().filter(|(_, slot)| !slot.is_cancelled()) {
             let Some(deadline) = &mut slot.deadline else { continue };
             let postponed = *deadline + time.min(now - slot.since);

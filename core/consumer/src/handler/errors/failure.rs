@@ -123,7 +123,7 @@ impl Failure {
         self
     }
 
-    pub(crate) fn with_retry(self, retry: Retry) -> Self {
+    pub(super) fn with_retry(self, retry: Retry) -> Self {
         Self { retry, ..self }.with_root()
     }
 
@@ -150,7 +150,7 @@ impl Failure {
     }
 
     /// Describes an error by its message and causes. A `Failure` among them gives the classification and the location.
-    pub(crate) fn of_chain(error: &(dyn Error + 'static)) -> Self {
+    pub(super) fn of_chain(error: &(dyn Error + 'static)) -> Self {
         match chain(error).find_map(|cause| cause.downcast_ref::<Self>()) {
             Some(failure) => failure.copy_with_cause(message(error)).with_root(),
             None => Self::unlocated(message(error)),
@@ -158,7 +158,7 @@ impl Failure {
     }
 
     /// Like [`of_chain`](Self::of_chain). It also finds a `Failure` that was attached as context, which is no source.
-    pub(crate) fn of_anyhow(error: &anyhow::Error) -> Self {
+    pub(super) fn of_anyhow(error: &anyhow::Error) -> Self {
         let from_sources = Self::of_chain(error.as_ref());
         let is_outage = matches!(from_sources.retry, Retry::WhenAvailable(_));
         match error.downcast_ref::<Self>() {

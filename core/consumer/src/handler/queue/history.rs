@@ -45,7 +45,7 @@ impl FailureHistory {
         self.retries.len()
     }
 
-    pub(crate) fn add_retry(&mut self, item: &Item, due: Instant) {
+    pub(super) fn add_retry(&mut self, item: &Item, due: Instant) {
         self.forget(item);
         self.retries.insert(item.offset(), ScheduledRetry { attempt: item.attempt, due, records: item.len() });
         if item.is_waiting
@@ -57,7 +57,7 @@ impl FailureHistory {
 
     /// Makes an item a retry and returns its time, if its records failed under an earlier assignment. A batch that has
     /// formed differently starts at attempt 1, because some of its records may have had no attempt.
-    pub(crate) fn restore(&self, item: &mut Item) -> Option<Instant> {
+    pub(super) fn restore(&self, item: &mut Item) -> Option<Instant> {
         let retries = item.slices.iter().flat_map(|slice| self.retries.range(slice.offsets()));
         let (offset, last) = retries.max_by_key(|(_, retry)| retry.due)?;
         let same = self.retries.get(&item.offset()).filter(|retry| retry.records >= item.len());
@@ -76,13 +76,13 @@ impl FailureHistory {
         }
     }
 
-    pub(crate) fn forget(&mut self, item: &Item) {
+    pub(super) fn forget(&mut self, item: &Item) {
         for slice in item.slices.iter() {
             self.remove(slice.offsets());
         }
     }
 
-    pub(crate) fn forget_below(&mut self, offset: u64) {
+    pub(super) fn forget_below(&mut self, offset: u64) {
         self.remove(0..offset);
         self.streak.take_if(|streak| streak.next_offset < offset);
     }

@@ -78,7 +78,7 @@ enum Ready {
     Again(Box<Item>),
 }
 
-pub(crate) struct Lanes {
+pub(super) struct Lanes {
     ordering: Ordering,
     batching: Batching,
     /// The number of lanes (ordered queues) that keys are hashed into. Only batching limits it: a batch comes from
@@ -102,7 +102,7 @@ pub(crate) struct Lanes {
 }
 
 impl Lanes {
-    pub(crate) fn new(policy: &Policy) -> Self {
+    pub(super) fn new(policy: &Policy) -> Self {
         Self {
             ordering: policy.options.ordering,
             batching: policy.batching.unwrap_or(Batching { max_records: 1, max_wait: Duration::ZERO }),
@@ -118,11 +118,11 @@ impl Lanes {
     }
 
     /// The memory that the lanes may need for each record, besides the record itself.
-    pub(crate) fn overhead(policy: &Policy) -> usize {
+    pub(super) fn overhead(policy: &Policy) -> usize {
         if policy.options.ordering == Ordering::Partition { 0 } else { BYTES_PER_RECORD }
     }
 
-    pub(crate) fn push(&mut self, slice: Slice, now: Instant) {
+    pub(super) fn push(&mut self, slice: Slice, now: Instant) {
         if self.ordering != Ordering::Key {
             return self.push_to(0, slice, now);
         }
@@ -183,21 +183,21 @@ impl Lanes {
         }
     }
 
-    pub(crate) fn has_ready(&self) -> bool {
+    pub(super) fn has_ready(&self) -> bool {
         !self.ready.is_empty() || self.unsorted.len > 0
     }
 
-    pub(crate) fn first_ready(&self) -> Option<u64> {
+    pub(super) fn first_ready(&self) -> Option<u64> {
         self.ready.keys().next().copied().or_else(|| self.unsorted.front().map(Slice::first_offset))
     }
 
-    pub(crate) fn has_incomplete_batch(&self) -> bool {
+    pub(super) fn has_incomplete_batch(&self) -> bool {
         !self.filling.is_empty()
     }
 
     /// Takes the ready record or batch with the lowest offset, which the caller has checked to be below `limit`. A
     /// newly formed batch contains only offsets below `limit`.
-    pub(crate) fn take(&mut self, limit: u64, now: Instant) -> Option<Item> {
+    pub(super) fn take(&mut self, limit: u64, now: Instant) -> Option<Item> {
         match self.ready.pop_first() {
             Some((_, Ready::Lane(id))) => {
                 let slices = self.lanes.get_mut(&id)?.pop_item(self.batching.max_records, limit)?;
@@ -218,32 +218,32 @@ impl Lanes {
     }
 
     /// When the first waiting item is due.
-    pub(crate) fn next_waiting(&self) -> Option<Instant> {
+    pub(super) fn next_waiting(&self) -> Option<Instant> {
         self.waiting.keys().next().map(|(due, _)| *due)
     }
 
     /// Lets the first waiting item start when it is due. Returns how long its last call took.
-    pub(crate) fn release_waiting(&mut self) -> Option<Duration> {
+    pub(super) fn release_waiting(&mut self) -> Option<Duration> {
         let (key, item) = self.waiting.pop_first()?;
         let item = self.retries.entry(key).or_insert(item);
         item.wait.as_ref().map(|wait| wait.call_time)
     }
 
     /// Up to `max` of the records that follow `item` in its lane, without removing them.
-    pub(crate) fn peek(&self, item: &Item, max: usize) -> Option<Slice> {
+    pub(super) fn peek(&self, item: &Item, max: usize) -> Option<Slice> {
         let next = self.lanes.get(&item.lane)?.front()?;
         let end = next.records.end.min(next.records.start + max);
         Some(next.with_records(next.records.start..end))
     }
 
     /// Removes the first `count` records of the result of [`peek`](Self::peek).
-    pub(crate) fn skip(&mut self, item: &Item, count: usize) {
+    pub(super) fn skip(&mut self, item: &Item, count: usize) {
         if let Some(lane) = self.lanes.get_mut(&item.lane) {
             lane.pop(count, u64::MAX);
         }
     }
 
-    pub(crate) fn complete(&mut self, item: &Item, now: Instant) {
+    pub(super) fn complete(&mut self, item: &Item, now: Instant) {
         if self.ordering != Ordering::None {
             self.schedule(item.lane, now);
         }
@@ -251,7 +251,7 @@ impl Lanes {
 
     /// Requeues a record or batch, to be taken again immediately or at the given time. Records ordered after it keep
     /// waiting.
-    pub(crate) fn put_back(&mut self, item: Item, at: Option<Instant>) {
+    pub(super) fn put_back(&mut self, item: Item, at: Option<Instant>) {
         let offset = item.offset();
         let Some(at) = at else {
             self.ready.insert(offset, Ready::Again(Box::new(item)));
@@ -266,7 +266,7 @@ impl Lanes {
 
     /// Discards all records that wait for their first call, and the requeued items that `keep` rejects. The lanes of
     /// running calls and kept items stay occupied.
-    pub(crate) fn discard_queued(&mut self, keep: impl Fn(&mut Item) -> bool) {
+    pub(super) fn discard_queued(&mut self, keep: impl Fn(&mut Item) -> bool) {
         self.unsorted = Lane::default();
 
         let mut idle = Vec::new();
@@ -301,13 +301,13 @@ impl Lanes {
     }
 
     /// The records and batches that wait for a retry, each with the time of that retry.
-    pub(crate) fn retries(&self) -> impl Iterator<Item = (Instant, &Item)> {
+    pub(super) fn retries(&self) -> impl Iterator<Item = (Instant, &Item)> {
         self.retries.iter().chain(&self.waiting).map(|((due, _), item)| (*due, item))
     }
 
     /// Marks the retries whose backoff has ended, and the incomplete batches whose wait has ended, as ready to start.
     #[inline]
-    pub(crate) fn expire(&mut self, now: Instant) {
+    pub(super) fn expire(&mut self, now: Instant) {
         if !self.retries.is_empty() || !self.filling.is_empty() {
             self.make_ready(now);
         }
@@ -330,13 +330,13 @@ impl Lanes {
     }
 
     /// Marks all incomplete batches as ready to start.
-    pub(crate) fn flush(&mut self) {
+    pub(super) fn flush(&mut self) {
         while let Some(&(due, id)) = self.filling.first() {
             self.schedule(id, due);
         }
     }
 
-    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
         let retry = self.retries.keys().next().map(|(due, _)| *due);
         let batch = self.filling.first().map(|(due, _)| *due);
         earlier(retry, batch)

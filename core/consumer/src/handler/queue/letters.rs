@@ -61,7 +61,7 @@ impl LetterQueue {
     }
 
     #[inline]
-    pub(crate) fn is_writing(&self) -> bool {
+    pub(super) fn is_writing(&self) -> bool {
         self.in_flight.is_some() || !self.ready.is_empty()
     }
 

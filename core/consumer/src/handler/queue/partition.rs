@@ -39,7 +39,7 @@ pub(crate) struct PartitionQueue {
     pub(crate) name: TopicPartition,
     /// The seek epoch of the queued records.
     seek_epoch: u64,
-    pub(crate) lanes: Lanes,
+    pub(super) lanes: Lanes,
     pub(crate) window: Window,
     /// The items that have failed their last attempt and wait for the earlier records, by offset. Each occupies its lane.
     exhausted: BTreeMap<u64, Item>,
@@ -112,7 +112,7 @@ impl PartitionQueue {
     }
 
     /// Discards the queued records if the partition has been repositioned since they were fetched.
-    pub(crate) fn follow_seek(&mut self, seek_epoch: u64, view: &HandlerView<'_>, now: Instant) {
+    pub(super) fn follow_seek(&mut self, seek_epoch: u64, view: &HandlerView<'_>, now: Instant) {
         if seek_epoch == self.seek_epoch {
             return;
         }
@@ -130,7 +130,7 @@ impl PartitionQueue {
     }
 
     /// Whether the item was fetched since the last seek.
-    pub(crate) fn is_source_of(&self, item: &Item) -> bool {
+    pub(super) fn is_source_of(&self, item: &Item) -> bool {
         item.slices[0].seek_epoch == self.seek_epoch
     }
 
@@ -155,7 +155,7 @@ impl PartitionQueue {
     }
 
     #[inline]
-    pub(crate) fn is_drained(&self, view: &mut HandlerView<'_>) -> bool {
+    pub(super) fn is_drained(&self, view: &mut HandlerView<'_>) -> bool {
         if !self.is_draining() {
             return false;
         }
@@ -174,7 +174,7 @@ impl PartitionQueue {
     }
 
     #[inline]
-    pub(crate) fn has_ready(&self) -> bool {
+    pub(super) fn has_ready(&self) -> bool {
         let has_record = match self.drain {
             Some(drain) => self.lanes.first_ready().is_some_and(|offset| offset < drain.limit),
             None => self.has_oversized || self.lanes.has_ready(),
@@ -190,7 +190,7 @@ impl PartitionQueue {
     }
 
     /// Whether the partition has started a call during the backoff, and is not known to be healthy or down yet.
-    pub(crate) fn is_on_trial(&self, pacer: &Pacer) -> bool {
+    pub(super) fn is_on_trial(&self, pacer: &Pacer) -> bool {
         self.history.waits.is_empty() && self.health(pacer) == PartitionHealth::Troubled
     }
 
@@ -323,7 +323,7 @@ impl PartitionQueue {
     }
 
     /// Removes the records that the worker of `item` has taken from the result of [`leasable`](Self::leasable).
-    pub(crate) fn remove_leased(&mut self, item: &Item, count: usize) {
+    pub(super) fn remove_leased(&mut self, item: &Item, count: usize) {
         // A seek has already discarded the queued copies.
         if self.is_source_of(item) {
             self.lanes.skip(item, count);
@@ -363,7 +363,7 @@ impl PartitionQueue {
     }
 
     /// Lets the records that are ordered after a worker's record or batch start.
-    pub(crate) fn forget(&mut self, item: &Item, now: Instant) {
+    pub(super) fn forget(&mut self, item: &Item, now: Instant) {
         self.running -= 1;
         self.lanes.complete(item, now);
     }
@@ -400,7 +400,7 @@ impl PartitionQueue {
 
     /// Takes more records from the buffer, up to the pending limit, and applies expired timers. Returns the time at which
     /// the window stalls or the drain ends.
-    pub(crate) fn advance(
+    pub(super) fn advance(
         &mut self,
         pool: &mut WindowPool,
         view: &mut HandlerView<'_>,

@@ -51,7 +51,7 @@ impl Window {
     }
 
     /// Moves the window to a new pool.
-    pub(crate) fn join(&mut self, pool: &mut WindowPool) {
+    pub(super) fn join(&mut self, pool: &mut WindowPool) {
         self.equal_share = pool.equal_share();
         let fitting_records = self.step_bytes() / self.overhead.max(1);
         self.step_records = fitting_records.min(self.max_records / 8).clamp(1, MAX_STEP);
@@ -61,7 +61,7 @@ impl Window {
 
     /// Tells the pool what the window holds, and updates its limit. Call it after adding or releasing records.
     #[inline]
-    pub(crate) fn borrow(&mut self, pool: &mut WindowPool) {
+    pub(super) fn borrow(&mut self, pool: &mut WindowPool) {
         let needs_more = self.len() < self.needed_records;
         self.max_bytes = pool.lend(&mut self.loan, self.bytes.min(self.granted), needs_more);
     }
@@ -75,13 +75,13 @@ impl Window {
     }
 
     /// Whether the next records must wait for earlier ones to finish.
-    pub(crate) fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         let has_room_for_step = self.len() + self.step_records <= self.max_records;
         !self.is_empty() && (!has_room_for_step || !self.has_room())
     }
 
     /// Notes the size of the partition's next record, and returns whether it fits.
-    pub(crate) fn fits(&mut self, size: usize) -> bool {
+    pub(super) fn fits(&mut self, size: usize) -> bool {
         self.next_size = size;
         self.has_room()
     }
@@ -92,12 +92,12 @@ impl Window {
 
     /// The most records to take from the buffer at a time. The amount is constant, because taking exactly the free space
     /// would produce ever smaller slices.
-    pub(crate) fn step_records(&self) -> usize {
+    pub(super) fn step_records(&self) -> usize {
         self.step_records
     }
 
     /// Like [`step_records`](Self::step_records), in bytes.
-    pub(crate) fn step_bytes(&self) -> usize {
+    pub(super) fn step_bytes(&self) -> usize {
         self.equal_share / 8
     }
 
@@ -134,7 +134,7 @@ impl Window {
     }
 
     /// The sequence numbers of records in the window. Unlike offsets, they have no gaps.
-    pub(crate) fn sequence_of(&self, slice: &Slice) -> Option<Range<u64>> {
+    pub(super) fn sequence_of(&self, slice: &Slice) -> Option<Range<u64>> {
         let index = self.steps.partition_point(|step| step.slice.next_offset() <= slice.first_offset());
         let step = self.steps.get(index).filter(|step| step.slice.shares_frame(slice))?;
         let first = step.sequence + slice.records.start.checked_sub(step.slice.records.start)? as u64;
@@ -153,7 +153,7 @@ impl Window {
     }
 
     /// Stops counting the records that were taken together and all lie below `offset`.
-    pub(crate) fn release_below(&mut self, offset: u64) {
+    pub(super) fn release_below(&mut self, offset: u64) {
         while let Some(step) = self.steps.front().filter(|step| step.slice.next_offset() <= offset) {
             self.bytes -= step.bytes + step.frame_bytes;
             self.steps.pop_front();

@@ -4,7 +4,7 @@
 //! the other halves form the *pool*.
 
 #[derive(Default)]
-pub(crate) struct WindowPool {
+pub(super) struct WindowPool {
     /// The bytes that each window may hold whatever the others do.
     reserved: usize,
     size: usize,
@@ -13,19 +13,19 @@ pub(crate) struct WindowPool {
 }
 
 impl WindowPool {
-    pub(crate) fn new(bytes: usize, partitions: usize) -> Self {
+    pub(super) fn new(bytes: usize, partitions: usize) -> Self {
         let reserved = bytes / partitions.max(1) / 2;
         Self { reserved, size: bytes - reserved * partitions, lent: 0 }
     }
 
-    pub(crate) fn equal_share(&self) -> usize {
+    pub(super) fn equal_share(&self) -> usize {
         2 * self.reserved
     }
 
     /// Replaces a window's `loan` with the one for the bytes that it holds now, and returns the most that it may hold.
     /// That is its equal share if the pool has enough left. If it `needs_more`, it may take half of what the others leave.
     #[inline]
-    pub(crate) fn lend(&mut self, loan: &mut usize, held: usize, needs_more: bool) -> usize {
+    pub(super) fn lend(&mut self, loan: &mut usize, held: usize, needs_more: bool) -> usize {
         self.lent -= *loan;
         let available = self.size.saturating_sub(self.lent);
         *loan = held.saturating_sub(self.reserved);

@@ -58,7 +58,7 @@ impl FailureBudget {
     }
 
     /// Counts the records and returns true, if they may be given up.
-    pub(crate) fn try_acquire(&mut self, topic: &Topic, records: usize, now: Instant) -> bool {
+    pub(super) fn try_acquire(&mut self, topic: &Topic, records: usize, now: Instant) -> bool {
         let expired = self.spent.partition_point(|time| *time + MINUTE <= now);
         self.spent.drain(..expired);
 

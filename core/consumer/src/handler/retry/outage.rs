@@ -57,7 +57,7 @@ impl OutageEvidence {
         }
     }
 
-    pub(crate) fn on_outage_reported(&mut self) {
+    pub(super) fn on_outage_reported(&mut self) {
         self.reports_since_success += 1;
         self.may_be_total = true;
     }
@@ -85,12 +85,12 @@ impl OutageEvidence {
     }
 
     /// Forgets the outage, because no item waits any more.
-    pub(crate) fn on_waits_ended(&mut self) {
+    pub(super) fn on_waits_ended(&mut self) {
         *self = Self::new(self.has_failure_ratio);
     }
 
     /// Why the item must wait after this call. `None` means that the failure counts against the item.
-    pub(crate) fn reason_to_wait(&self, call: FailedCall<'_>) -> Option<WaitReason> {
+    pub(super) fn reason_to_wait(&self, call: FailedCall<'_>) -> Option<WaitReason> {
         let is_suspected = match call.kind {
             FailureKind::Unavailable => return Some(WaitReason::Unavailable),
             FailureKind::Permanent => false,

@@ -122,7 +122,7 @@ impl Pacer {
     }
 
     /// Begins or ends the backoff, for this number of waiting items. Returns true if it did either.
-    pub(crate) fn set_waiting(&mut self, items: usize, now: Instant) -> bool {
+    pub(super) fn set_waiting(&mut self, items: usize, now: Instant) -> bool {
         if items == 0 {
             self.next_retry = None;
         }
