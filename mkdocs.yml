@@ -71,6 +71,7 @@ nav:
       - docs/command-line.md
   - Internals:
       - docs/internals/architecture.md
+      - docs/internals/fetching.md
       - docs/internals/scheduler.md
       - docs/internals/wire-protocols.md
       - docs/internals/subscription-groups.md
