@@ -18,7 +18,8 @@ pub(crate) fn endpoint(text: &str) -> Cow<'_, str> {
 pub(crate) fn host(text: &str) -> Option<&str> {
     let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     let is_forbidden = |c: char| c.is_whitespace() || c.is_control() || c == '/';
-    ((1..=MAX_HOST_LENGTH).contains(&bare.len()) && !bare.contains(is_forbidden)).then_some(bare)
+    let is_valid = (1..=MAX_HOST_LENGTH).contains(&bare.len()) && !bare.contains(is_forbidden);
+    is_valid.then_some(bare)
 }
 
 #[cfg(test)]

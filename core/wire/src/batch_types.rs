@@ -37,6 +37,15 @@ pub(crate) const UNKNOWN: &str = "unknown ";
 /// The start of [`CorruptBatch::problem`] for an unknown record version. The version number follows.
 pub(crate) const UNKNOWN_VERSION: &str = "unknown record version ";
 
+/// Where a batch comes from, which determines how it is validated.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// A broker. The offsets must be strictly increasing.
+    Fetched,
+    /// A producer. The records have no offsets yet.
+    Published,
+}
+
 impl CorruptBatch {
     /// Returns the record version if the batch failed to decode because this client does not know that version.
     /// Fetching the batch again cannot help in that case.

@@ -85,8 +85,10 @@ impl Compression {
             Self::Gzip => read_all(flate2::bufread::MultiGzDecoder::new(compressed), limit, body),
             Self::Snappy if compressed.starts_with(XERIAL) => read_xerial(compressed, limit, body),
             Self::Snappy => read_block(compressed, limit, body),
-            Self::Lz4 if lz4::decompress(compressed, limit, body)? => Ok(()),
-            Self::Lz4 => Err(too_long(limit)),
+            Self::Lz4 => {
+                let fits = lz4::decompress(compressed, limit, body)?;
+                if fits { Ok(()) } else { Err(too_long(limit)) }
+            }
         }
     }
 }
@@ -103,13 +105,17 @@ fn read_all(mut from: impl Read, limit: usize, body: &mut Vec<u8>) -> io::Result
     from.by_ref().take(limit as u64).read_to_end(body)?;
     // At the limit, try to read one more byte. That detects an oversized body, and makes the decoder verify the
     // checksum at the end of a body that fits exactly.
-    if body.len() == limit && from.read(&mut [0])? > 0 { Err(too_long(limit)) } else { Ok(()) }
+    if body.len() == limit && from.read(&mut [0])? > 0 {
+        return Err(too_long(limit));
+    }
+    Ok(())
 }
 
 /// Decompresses a snappy block and appends it to `body`. The declared length is untrusted, so it is checked before
 /// allocating.
 fn read_block(block: &[u8], limit: usize, body: &mut Vec<u8>) -> io::Result<()> {
-    let (before, length) = (body.len(), snap::raw::decompress_len(block)?);
+    let before = body.len();
+    let length = snap::raw::decompress_len(block)?;
     if length > limit - before {
         return Err(too_long(limit));
     }

@@ -244,6 +244,7 @@ impl BrokerError {
         if code.is_empty() {
             return Err(FieldError::Missing("code"));
         }
+
         let mut error = Self::new(sanitize(code));
         for word in Fields::first_words(text, start + code.len(), MAX_WORDS)? {
             match word {
@@ -262,7 +263,8 @@ impl BrokerError {
 
     /// Adds a field that came from a broker, after truncating it and redacting any secret values.
     pub(crate) fn push_received(&mut self, key: &str, value: &str) {
-        self.fields.push((sanitize(key), if SECRETS.contains(&key) { HIDDEN.to_owned() } else { sanitize(value) }));
+        let value = if SECRETS.contains(&key) { HIDDEN.to_owned() } else { sanitize(value) };
+        self.fields.push((sanitize(key), value));
     }
 
     /// Returns the value of the first field with this key.
@@ -278,7 +280,9 @@ impl BrokerError {
     pub fn regression(&self) -> Option<(u32, u64)> {
         let reason = self.field("reason").filter(|reason| reason.contains("offset regression"))?;
         let number = |key| reason.split([' ', ':']).find_map(|word| word.strip_prefix(key)?.parse::<u64>().ok());
-        Some((u32::try_from(number("partition=")?).ok()?, number("current=")?))
+        let partition = u32::try_from(number("partition=")?).ok()?;
+        let current = number("current=")?;
+        Some((partition, current))
     }
 
     /// Whether the request may take effect despite the error, because it timed out, or its log write or replication
@@ -296,8 +300,8 @@ impl BrokerError {
     /// Whether the error is known to mean that the request itself is invalid, so that a retry is certain to fail. This
     /// is narrower than [`Meaning::Permanent`], which also covers unknown codes that may be temporary.
     pub fn is_invalid_request(&self) -> bool {
-        INVALID_REQUEST.iter().any(|code| self.is_or_wraps(code))
-            || self.code == "register_group_failed" && self.reason().contains("mismatch")
+        let is_registration_mismatch = self.code == "register_group_failed" && self.reason().contains("mismatch");
+        is_registration_mismatch || INVALID_REQUEST.iter().any(|code| self.is_or_wraps(code))
     }
 
     /// Whether the request failed because a transaction is in the middle of committing an offset for the partition.
@@ -370,12 +374,7 @@ impl BrokerError {
     fn leaf_meaning(&self) -> Meaning {
         let reason = self.reason();
         match self.code.as_str() {
-            "NOT_COORDINATOR" => {
-                Meaning::NotCoordinator(match (self.field("host").and_then(address::host), self.number("port")) {
-                    (Some(host), Some(port)) if (1..=65535).contains(&port) => Some((host.to_owned(), port as u16)),
-                    _ => None,
-                })
-            }
+            "NOT_COORDINATOR" => Meaning::NotCoordinator(self.coordinator()),
             "NOT_LEADER" | "NOT_PARTITION_LEADER" => {
                 Meaning::NotLeader(self.leader().map(|leader| address::endpoint(leader).into_owned()))
             }
@@ -430,6 +429,13 @@ impl BrokerError {
                 _ => Meaning::Permanent,
             },
         }
+    }
+
+    /// Returns the host and port that a `NOT_COORDINATOR` error names, if both are valid.
+    fn coordinator(&self) -> Option<(String, u16)> {
+        let host = address::host(self.field("host")?)?;
+        let port = u16::try_from(self.number("port")?).ok()?;
+        (port != 0).then(|| (host.to_owned(), port))
     }
 
     /// The address in either form of a leader redirect: `LEADER_IS host:port` or `leader=host:port`.

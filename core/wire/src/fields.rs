@@ -67,7 +67,9 @@ impl<'a> Fields<'a> {
     /// Creates a view that starts at byte `from`. Fails if a quote or bracket is unclosed.
     pub(crate) fn parse(text: &'a str, from: usize) -> Result<Self, FieldError> {
         let fields = Self { text, from };
-        fields.words().try_for_each(|word| word.map(drop))?;
+        for word in fields.words() {
+            word?;
+        }
         Ok(fields)
     }
 
@@ -112,6 +114,7 @@ fn next_word(text: &str, at: usize) -> Result<(Word<'_>, usize), FieldError> {
     let Some((key, plain)) = word.split_once('=') else {
         return Ok(((None, word.into()), at + word.len()));
     };
+
     let start = at + key.len() + 1;
     let after = &text[start..];
     let (value, length) = match after.as_bytes().first() {

@@ -33,7 +33,8 @@ struct Descriptor {
 
 /// Decompresses a frame into an empty buffer. Returns false if it would exceed `limit` bytes.
 pub(crate) fn decompress(mut frame: &[u8], limit: usize, body: &mut Vec<u8>) -> io::Result<bool> {
-    let descriptor @ Descriptor { flags, content_size, .. } = read_descriptor(&mut frame)?;
+    let descriptor = read_descriptor(&mut frame)?;
+    let Descriptor { flags, content_size, .. } = descriptor;
     while let size @ 1.. = frame.try_get_u32_le()? {
         let block = frame.split_off(..(size & !STORED) as usize).ok_or_else(|| invalid("a block is cut off"))?;
         if flags & BLOCK_CHECKSUMS != 0 {
@@ -45,6 +46,7 @@ pub(crate) fn decompress(mut frame: &[u8], limit: usize, body: &mut Vec<u8>) -> 
             return Ok(false);
         }
     }
+
     if flags & CONTENT_CHECKSUM != 0 {
         verify(&mut frame, body)?;
     }
@@ -58,12 +60,14 @@ fn read_descriptor(frame: &mut &[u8]) -> io::Result<Descriptor> {
     if frame.try_get_u32_le()? != MAGIC {
         return Err(invalid("the magic number is wrong"));
     }
+
     let descriptor = *frame;
     let [flags, sizes] = frame.try_get_u16()?.to_be_bytes();
     if flags & !(INDEPENDENT_BLOCKS | BLOCK_CHECKSUMS | CONTENT_SIZE | CONTENT_CHECKSUM) != VERSION_1 {
         return Err(invalid("it has an unknown version or needs a dictionary"));
     }
     let content_size = if flags & CONTENT_SIZE == 0 { None } else { Some(frame.try_get_u64_le()?) };
+
     let checksum = XxHash32::oneshot(0, &descriptor[..descriptor.len() - frame.len()]);
     if frame.try_get_u8()? != checksum.to_le_bytes()[1] {
         return Err(invalid("the checksum of the header is wrong"));
@@ -82,11 +86,13 @@ fn append(block: &[u8], limit: usize, body: &mut Vec<u8>) -> bool {
 
 fn expand(block: &[u8], descriptor: &Descriptor, limit: usize, body: &mut Vec<u8>) -> io::Result<bool> {
     let start = body.len();
-    body.resize(limit.min(start + block.len().saturating_mul(MAX_EXPANSION).min(descriptor.block_size)), 0);
+    let max_length = block.len().saturating_mul(MAX_EXPANSION).min(descriptor.block_size);
+    body.resize(limit.min(start + max_length), 0);
     let (earlier, output) = body.split_at_mut(start);
-    let result = match descriptor.flags & INDEPENDENT_BLOCKS {
-        0 => decompress_into_with_dict(block, output, earlier),
-        _ => decompress_into(block, output),
+    let result = if descriptor.flags & INDEPENDENT_BLOCKS == 0 {
+        decompress_into_with_dict(block, output, earlier)
+    } else {
+        decompress_into(block, output)
     };
     match result {
         Ok(length) => body.truncate(start + length),

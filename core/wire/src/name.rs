@@ -103,9 +103,10 @@ fn check(kind: &'static str, value: &str, rule: &'static str) -> Result<(), Inva
     let opening = || value.char_indices().next().filter(|(_, c)| matches!(c, '"' | '['));
     let wrong =
         if rule == NAME_RULE { forbidden_in_name(value) } else { opening().or_else(|| forbidden_in_credential(value)) };
-    wrong.map_or(Ok(()), |(at, character)| {
-        Err(InvalidName::Character { kind, value: value.to_owned(), character, at, rule })
-    })
+    match wrong {
+        Some((at, character)) => Err(InvalidName::Character { kind, value: value.to_owned(), character, at, rule }),
+        None => Ok(()),
+    }
 }
 
 macro_rules! names {

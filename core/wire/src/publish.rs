@@ -146,7 +146,8 @@ impl PublishEvents {
     /// needs it.
     pub(crate) fn encode_v2(&self) -> Bytes {
         let entries: Vec<_> = self.events.iter().map(NewEvent::entry).collect();
-        let needs_v3 = entries.iter().any(|entry| entry.details.event_id.or(entry.details.payload_digest).is_some());
+        let has_v3_field = |details: &RecordDetails<'_>| details.event_id.is_some() || details.payload_digest.is_some();
+        let needs_v3 = entries.iter().any(|entry| has_v3_field(&entry.details));
         let version = if needs_v3 { RecordVersion::V3 } else { RecordVersion::V2 };
         binary::batch::encode(version, self.topic.as_str(), self.partition, self.acks, false, &entries)
     }

@@ -17,6 +17,7 @@ use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use crate::batch_types::Source;
 use crate::binary::batch::Scanned;
 use crate::binary::record::Indexed;
 use crate::{WireVersion, binary};
@@ -57,7 +58,7 @@ impl RecordBatch {
     ///
     /// The batch is malformed, or its offsets are not strictly increasing.
     pub fn parse(frame: Bytes) -> Result<Self, CorruptBatch> {
-        Self::scan(frame, true)
+        Self::scan(frame, Source::Fetched)
     }
 
     /// Like [`parse`](Self::parse), for a producer's batch, whose records have no offsets yet.
@@ -66,7 +67,7 @@ impl RecordBatch {
     ///
     /// The batch is malformed.
     pub fn parse_published(frame: Bytes) -> Result<Self, CorruptBatch> {
-        Self::scan(frame, false)
+        Self::scan(frame, Source::Published)
     }
 
     /// Builds a batch from a header and the concatenated bytes of its records, as [`encoded`](Self::encoded) returns
@@ -85,11 +86,11 @@ impl RecordBatch {
         Self::parse(out.freeze())
     }
 
-    fn scan(frame: Bytes, is_fetched: bool) -> Result<Self, CorruptBatch> {
+    fn scan(frame: Bytes, source: Source) -> Result<Self, CorruptBatch> {
         if !frame.starts_with(&binary::batch::MAGIC) {
-            return scan::scan(frame, is_fetched);
+            return scan::scan(frame, source);
         }
-        let Scanned { topic, acks, partition, idempotent, index, largest } = binary::batch::scan(&frame, is_fetched)?;
+        let Scanned { topic, acks, partition, idempotent, index, largest } = binary::batch::scan(&frame, source)?;
         Ok(Self { frame, layout: WireVersion::V2, topic, acks, partition, idempotent, index, largest })
     }
 
@@ -154,7 +155,8 @@ impl RecordBatch {
     /// Decodes record `i`. Panics if `i` is out of range.
     pub fn record(&self, i: usize) -> Record<'_> {
         if self.layout == WireVersion::V2 {
-            let (Payload { offset, producer_id, key, value }, details) = (self.payload(i), self.details(i));
+            let Payload { offset, producer_id, key, value } = self.payload(i);
+            let details = self.details(i);
             return Record {
                 offset,
                 sequence: details.sequence.unwrap_or_default(),
@@ -273,6 +275,7 @@ impl RecordBatch {
         // rewritten below.
         let head = &self.frame[..self.start_of(0) - 20];
         let encoded = &self.frame[self.start_of(records.start)..self.start_of(records.end)];
+
         let mut out = BytesMut::with_capacity(head.len() + 20 + encoded.len());
         out.put_slice(head);
         out.put_u64(self.record(records.start).sequence);

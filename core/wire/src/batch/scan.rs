@@ -5,6 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::{CorruptBatch, MAGIC, RecordBatch, SMALLEST_RECORD, be_u64};
+use crate::batch_types::Source;
 use crate::{MAX_BODY, WireVersion};
 
 /// The size of the fields after the value if a record has no event data: the event type's length (2 bytes), the schema
@@ -90,8 +91,8 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// Validates and indexes a frame. If `rising` is set, offsets must be strictly increasing.
-pub(super) fn scan(frame: Bytes, rising: bool) -> Result<RecordBatch, CorruptBatch> {
+/// Validates and indexes a frame. A fetched batch must have strictly increasing offsets.
+pub(super) fn scan(frame: Bytes, source: Source) -> Result<RecordBatch, CorruptBatch> {
     let mut cursor = Cursor { frame: &frame, at: 0 };
     if frame.len() > MAX_BODY {
         return Err(cursor.corrupt(MAX_BODY, format!("the batch is over the limit of {MAX_BODY} bytes")));
@@ -99,20 +100,24 @@ pub(super) fn scan(frame: Bytes, rising: bool) -> Result<RecordBatch, CorruptBat
     if cursor.array("the magic number")? != MAGIC {
         return Err(cursor.corrupt(0, "it doesn't begin with BA7C".to_owned()));
     }
+
     let topic = cursor.short("the topic")?;
     if let Err(error) = std::str::from_utf8(&frame[topic.clone()]) {
         return Err(cursor.corrupt(topic.start + error.valid_up_to(), "the topic is not UTF-8".to_owned()));
     }
+
     let number_at = cursor.at;
     let partition = i32::from_be_bytes(cursor.array("the partition")?);
     let Ok(partition) = u32::try_from(partition) else {
         return Err(cursor.corrupt(number_at, format!("the partition is {partition}")));
     };
+
     let [length] = cursor.array("the acks field")?;
     let acks = cursor.at..cursor.at + usize::from(length);
     cursor.bytes(acks.len(), "the acks field")?;
     let [idempotent] = cursor.array("the idempotent flag")?;
     cursor.bytes(16, "the sequence range")?;
+
     let count_at = cursor.at;
     let count = i32::from_be_bytes(cursor.array("the count")?);
     // Bound the index allocation by the remaining bytes, not by the declared count.
@@ -120,15 +125,17 @@ pub(super) fn scan(frame: Bytes, rising: bool) -> Result<RecordBatch, CorruptBat
     let Some(count) = usize::try_from(count).ok().filter(|count| *count <= capacity) else {
         return Err(cursor.corrupt(count_at, format!("the count is {count}, and there is room for {capacity} records")));
     };
+
     let mut index = Vec::with_capacity(count);
-    let (mut least, mut largest) = (0, 0);
+    let mut least = 0;
+    let mut largest = 0;
     for i in 0..count {
         let start = cursor.at;
         cursor.skip_record().map_err(|missing| {
             let error = CorruptBatch::from(missing);
             CorruptBatch { problem: format!("record {i}: {}", error.problem), ..error }
         })?;
-        if rising {
+        if source == Source::Fetched {
             let offset = be_u64(&frame, start);
             if offset < least {
                 return Err(cursor.corrupt(start, format!("record {i}: offset {offset} follows offset {}", least - 1)));
@@ -141,6 +148,7 @@ pub(super) fn scan(frame: Bytes, rising: bool) -> Result<RecordBatch, CorruptBat
         largest = largest.max(cursor.at - start);
         index.push(start as u32);
     }
+
     if cursor.at != frame.len() {
         let left = frame.len() - cursor.at;
         return Err(cursor.corrupt(cursor.at, format!("{left} bytes follow the last record")));

@@ -13,7 +13,7 @@ use super::frame::MAX_PAYLOAD;
 use super::primitives::{Reader, ensure, put_str};
 use super::record::{self, Entry, Indexed, RecordVersion};
 use super::{CodecError, VERSION};
-use crate::batch_types::{CorruptBatch, Head, UNKNOWN, UNKNOWN_VERSION};
+use crate::batch_types::{CorruptBatch, Head, Source, UNKNOWN, UNKNOWN_VERSION};
 use crate::record::RecordDetails;
 
 /// The first four bytes of a batch.
@@ -51,7 +51,9 @@ pub fn encode(
     let count = u32::try_from(entries.len()).unwrap_or(u32::MAX);
     let mut out = BytesMut::new();
     put_head(&mut out, &Head { topic, partition, acks, idempotent, sequences, count });
-    entries.iter().for_each(|entry| record::put(&mut out, version, topic, partition, entry));
+    for entry in entries {
+        record::put(&mut out, version, topic, partition, entry);
+    }
     out.freeze()
 }
 
@@ -68,20 +70,22 @@ pub(crate) struct Scanned {
 }
 
 /// Validates and indexes a batch that starts with [`MAGIC`]. A fetched batch must have strictly increasing offsets. A
-/// producer's batch (`is_fetched` is false) has no offsets yet, and its records may have only the transaction states,
-/// markers and control types that brokers accept.
-pub(crate) fn scan(frame: &Bytes, is_fetched: bool) -> Result<Scanned, CorruptBatch> {
+/// producer's batch has no offsets yet, and its records may have only the transaction states, markers and control types
+/// that brokers accept.
+pub(crate) fn scan(frame: &Bytes, source: Source) -> Result<Scanned, CorruptBatch> {
     let mut location = CorruptBatch { at: 0, length: frame.len(), problem: String::new() };
-    index(frame, is_fetched, &mut location).map_err(|CodecError(problem)| CorruptBatch { problem, ..location })
+    index(frame, source, &mut location).map_err(|CodecError(problem)| CorruptBatch { problem, ..location })
 }
 
-fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result<Scanned, CodecError> {
+fn index(frame: &Bytes, source: Source, location: &mut CorruptBatch) -> Result<Scanned, CodecError> {
     ensure!(frame.len() <= MAX_PAYLOAD, "it exceeds the limit of {MAX_PAYLOAD} bytes");
     let position = |reader: &Reader<'_>| frame.len() - reader.0.len();
     let mut reader = Reader(&frame[MAGIC.len()..]);
-    let (version, flags) = (reader.u16()?, reader.u16()?);
+    let version = reader.u16()?;
+    let flags = reader.u16()?;
     ensure!(version == VERSION, "{UNKNOWN}batch version {version}");
     ensure!(flags <= 1, "{UNKNOWN}batch flags {flags:#x}");
+
     let topic_start = position(&reader);
     ensure!(std::str::from_utf8(reader.str()?).is_ok(), "the topic is not UTF-8");
     let topic = topic_start + 4..position(&reader);
@@ -89,18 +93,22 @@ fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result
     ensure!(partition >= 0, "the partition is {partition}");
     // Every record repeats the encoded topic and partition of its batch.
     let topic_and_partition = &frame[topic_start..position(&reader)];
+
     let acks_start = position(&reader) + 4;
     ensure!(ACKS.contains(&reader.str()?), "the acks field has an unknown value");
     let acks = acks_start..position(&reader);
     reader.bytes(16)?;
+
     let count = reader.u32()? as usize;
     let prefix = Indexed::prefix_length(topic.len());
     // The declared record count is untrusted, so check it against the remaining bytes before allocating the index.
     let limit = MAX_RECORDS.min(reader.0.len() / (prefix + 8 + 4));
     ensure!(count <= limit, "the record count is {count}, but at most {limit} records fit in the batch");
 
+    let is_fetched = source == Source::Fetched;
     let mut index = Vec::with_capacity(count);
-    let (mut next_offset, mut largest) = (0, 0);
+    let mut next_offset = 0;
+    let mut largest = 0;
     while index.len() < count {
         let start = position(&reader);
         location.at = start;
@@ -111,6 +119,7 @@ fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result
         };
         let bits = fields.u64()?;
         ensure!(bits <= version.known_bits(), "{UNKNOWN}record fields {:#x}", bits & !version.known_bits());
+
         let repeated = fields.bytes(topic_and_partition.len())?;
         ensure!(repeated == topic_and_partition, "the record has another topic or partition than its batch");
         let offset = record::skip(bits, &mut fields)?;
@@ -121,6 +130,7 @@ fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result
         } else {
             check_transaction_fields(&Indexed::at(frame, start + prefix, topic.len()).details())?;
         }
+
         largest = largest.max(position(&reader) - start);
         index.push((start + prefix) as u32);
         if is_fetched {
@@ -128,6 +138,7 @@ fn index(frame: &Bytes, is_fetched: bool, location: &mut CorruptBatch) -> Result
             (reader.0, next_offset, largest) = run.index(reader.0, next_offset, largest, &mut index, count);
         }
     }
+
     location.at = position(&reader);
     reader.finish()?;
     Ok(Scanned { topic, acks, partition: partition.unsigned_abs(), idempotent: flags == 1, index, largest })
@@ -159,7 +170,9 @@ impl Run<'_> {
             && (next_offset..u64::MAX).contains(&offset)
         {
             index.push((self.frame_length - rest.len() + 4 + self.prefix.len()) as u32);
-            (largest, next_offset, rest) = (largest.max(rest.len() - after.len()), offset + 1, after);
+            largest = largest.max(rest.len() - after.len());
+            next_offset = offset + 1;
+            rest = after;
         }
         (rest, next_offset, largest)
     }
@@ -173,7 +186,7 @@ impl Run<'_> {
         // most 32 bytes, so comparing its first and last 16 bytes is enough and avoids a call to memcmp.
         let ends_match = prefix.first_chunk::<16>()? == self.prefix.first_chunk::<16>()?
             && prefix.last_chunk::<16>()? == self.prefix.last_chunk::<16>()?;
-        if !ends_match || prefix.len() > 32 && prefix != self.prefix {
+        if !ends_match || (prefix.len() > 32 && prefix != self.prefix) {
             return None;
         }
         let offset = record::skip(self.bits, &mut fields).ok()?;

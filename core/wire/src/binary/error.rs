@@ -33,9 +33,11 @@ pub fn encode(error: &BrokerError) -> Vec<u8> {
     let retryable = error.retryable.unwrap_or(matches!(class, ErrorClass::Routing | ErrorClass::Availability));
     let named = error.fields.iter().filter(|(name, _)| !name.is_empty());
     let fields: BTreeMap<_, _> = named.take(MAX_FIELDS).map(|(name, value)| (name, value)).collect();
+    let class_number = 1 + CLASSES.iter().take_while(|known| **known != class).count() as u8;
+
     let mut out = Vec::new();
     put_str(&mut out, error.code.as_bytes());
-    out.put_u8(1 + CLASSES.iter().take_while(|known| **known != class).count() as u8);
+    out.put_u8(class_number);
     out.put_u8(retryable.into());
     put_str(&mut out, error.words.join(" ").as_bytes());
     out.put_u16(fields.len() as u16);
@@ -56,13 +58,17 @@ pub fn decode(payload: &[u8]) -> Result<BrokerError, CodecError> {
     let mut reader = Reader(payload);
     let mut error = BrokerError::new(text(reader.str()?));
     ensure!(!error.code.is_empty(), "the error has no code");
-    error.class = CLASSES.get(usize::from(reader.u8()?).wrapping_sub(1)).copied();
+
+    let class_number = usize::from(reader.u8()?);
+    error.class = CLASSES.get(class_number.wrapping_sub(1)).copied();
     let retryable = reader.u8()?;
     ensure!(retryable <= 1, "the error's retryable flag is {retryable}, expected 0 or 1");
     error.retryable = Some(retryable == 1);
+
     error.words = text(reader.str()?).split_whitespace().take(MAX_WORDS).map(str::to_owned).collect();
     for _ in 0..reader.u16()? {
-        let (name, value) = (reader.str()?, reader.str()?);
+        let name = reader.str()?;
+        let value = reader.str()?;
         if error.fields.len() < MAX_WORDS {
             error.push_received(&text(name), &text(value));
         }

@@ -99,6 +99,7 @@ impl Envelope {
             check_length(compressed.len())?;
             &compressed
         };
+
         let header = Header {
             envelope: self,
             length: sent.len(),
@@ -124,6 +125,7 @@ impl Envelope {
             Kind::Stream => status != Status::None,
         };
         ensure!(status_fits, "a {kind:?} frame cannot have status {status:?}");
+
         let command_fits = self.is_negotiation() == (command == CommandId::NEGOTIATE)
             && (kind != Kind::Stream || command == CommandId::STREAM);
         ensure!(command_fits, "a {kind:?} frame cannot have command {command:?}");
@@ -156,7 +158,11 @@ impl Header {
         ensure!(reader.bytes(MAGIC.len())? == MAGIC, "the frame does not start with CRS2");
         let version = reader.u16()?;
         ensure!(version == VERSION, "the frame has version {version}, expected {VERSION}");
-        let (kind, flags, command, status) = (reader.u8()?, reader.u8()?, reader.u16()?, reader.u16()?);
+
+        let kind = reader.u8()?;
+        let flags = reader.u8()?;
+        let command = reader.u16()?;
+        let status = reader.u16()?;
         let unknown = |field: &str, value: u16| CodecError(format!("the frame has unknown {field} {value}"));
         let kinds = [Kind::NegotiationRequest, Kind::NegotiationResponse, Kind::Request, Kind::Response, Kind::Stream];
         let statuses = [Status::None, Status::Ok, Status::Error, Status::StreamEnd];
@@ -169,7 +175,9 @@ impl Header {
         };
         ensure!(flags == envelope.flags(), "a {:?} frame cannot have flags {flags}", envelope.kind);
         envelope.validate()?;
-        let (length, decompressed_length) = (reader.u32()? as usize, reader.u32()? as usize);
+
+        let length = reader.u32()? as usize;
+        let decompressed_length = reader.u32()? as usize;
         check_length(length.max(decompressed_length))?;
         ensure!(
             envelope.compression != Compression::None || length == decompressed_length,
@@ -200,7 +208,8 @@ impl Header {
     /// # Errors
     /// The checksum or the decompressed size is wrong, or the payload cannot be decompressed.
     pub fn decode(&self, sent: Bytes) -> Result<Bytes, CodecError> {
-        Ok(self.decode_into(&sent, Vec::with_capacity)?.map_or(sent, Bytes::from))
+        let decompressed = self.decode_into(&sent, Vec::with_capacity)?;
+        Ok(decompressed.map_or(sent, Bytes::from))
     }
 
     /// Like [`decode`](Self::decode), but decompresses into an empty buffer that `allocate` provides. Returns `None` if
@@ -219,10 +228,13 @@ impl Header {
             "the payload has checksum {actual:08x}, but its header says {:08x}",
             self.checksum
         );
-        let (compression, expected) = (self.envelope.compression, self.decompressed_length);
+
+        let compression = self.envelope.compression;
+        let expected = self.decompressed_length;
         if compression == Compression::None {
             return Ok(None);
         }
+
         let mut payload = allocate(expected);
         compression.decompress_into(sent, expected, &mut payload).map_err(|error| {
             CodecError(format!("the {} payload cannot be decompressed: {error}", compression.name()))
@@ -244,7 +256,9 @@ fn check_length(length: usize) -> Result<(), CodecError> {
 /// Returns the CRC-32C of the concatenated parts.
 pub fn checksum<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u32 {
     let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
-    parts.into_iter().for_each(|part| digest.update(part));
+    for part in parts {
+        digest.update(part);
+    }
     digest.finalize() as u32
 }
 
@@ -253,10 +267,13 @@ pub fn checksum<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u32 {
 /// # Errors
 /// As for [`Header::parse`] and [`Header::decode`].
 pub fn take(buffer: &mut BytesMut) -> Result<Option<(Envelope, Bytes)>, CodecError> {
-    let Some(header) = buffer.first_chunk().map(Header::parse).transpose()? else { return Ok(None) };
+    let Some(bytes) = buffer.first_chunk() else { return Ok(None) };
+    let header = Header::parse(bytes)?;
     if buffer.len() < HEADER + header.length {
         return Ok(None);
     }
+
     buffer.advance(HEADER);
-    Ok(Some((header.envelope, header.decode(buffer.split_to(header.length).freeze())?)))
+    let sent = buffer.split_to(header.length).freeze();
+    Ok(Some((header.envelope, header.decode(sent)?)))
 }

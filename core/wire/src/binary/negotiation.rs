@@ -39,9 +39,12 @@ pub fn encode_request(offered: &[Compression]) -> Vec<u8> {
 /// The payload is malformed, names an unknown compression, or its range of wire versions excludes 2.
 pub fn decode_request(payload: &[u8]) -> Result<Vec<Compression>, CodecError> {
     let mut reader = Reader(payload);
-    let (lowest, highest, count) = (reader.u16()?, reader.u16()?, reader.u16()?);
+    let lowest = reader.u16()?;
+    let highest = reader.u16()?;
+    let count = reader.u16()?;
     ensure!(lowest > 0 && (lowest..=highest).contains(&VERSION), "versions {lowest} to {highest} are not supported");
     ensure!(count > 0, "no compression is offered");
+
     let mut offered = Vec::new();
     for _ in 0..count {
         let compression = compression_from_id(reader.u8()?)?;
@@ -63,7 +66,8 @@ pub fn encode_response(selected: Compression) -> Vec<u8> {
 /// The payload is malformed, or selects an unknown compression or a wire version other than 2.
 pub fn decode_response(payload: &[u8]) -> Result<Compression, CodecError> {
     let mut reader = Reader(payload);
-    let (version, id) = (reader.u16()?, reader.u8()?);
+    let version = reader.u16()?;
+    let id = reader.u8()?;
     ensure!(version == VERSION, "the broker selected version {version}, expected {VERSION}");
     reader.finish()?;
     compression_from_id(id)

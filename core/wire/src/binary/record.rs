@@ -71,7 +71,7 @@ macro_rules! fields_after_key {
         /// Writes the optional fields that follow the key. Returns a mask with the presence bit of each field written.
         fn put_after_key(out: &mut BytesMut, version: RecordVersion, details: &RecordDetails<'_>) -> u64 {
             let mut bits = 0;
-            $(if let Some(value) = details.$name.filter(|_| version.known_bits() & (1 << $bit) != 0) {
+            $(if let Some(value) = details.$name && version.known_bits() & (1 << $bit) != 0 {
                 bits |= 1 << $bit;
                 $put(out, value);
             })*
@@ -99,13 +99,15 @@ fields_after_key! {
 
 /// Appends a record with its length prefix. Fields that `version` does not define are omitted.
 pub fn put(out: &mut BytesMut, version: RecordVersion, topic: &str, partition: u32, entry: &Entry<'_>) {
-    let (start, details) = (out.len(), &entry.details);
+    let start = out.len();
+    let details = &entry.details;
     // The length, version and presence bits are filled in last.
     out.put_bytes(0, 4 + 2 + 8);
     put_str(out, topic.as_bytes());
     out.put_u32(partition);
     out.put_u64(entry.offset);
     put_str(out, entry.value);
+
     let mut bits = 0;
     if let Some(timestamp) = details.timestamp {
         bits |= TIMESTAMP;
@@ -122,6 +124,7 @@ pub fn put(out: &mut BytesMut, version: RecordVersion, topic: &str, partition: u
         put_str(out, entry.key);
     }
     bits |= put_after_key(out, version, details);
+
     let length = u32::try_from(out.len() - start - 4).unwrap_or(u32::MAX);
     let mut prefix = &mut out[start..];
     prefix.put_u32(length);
@@ -133,7 +136,8 @@ pub fn put(out: &mut BytesMut, version: RecordVersion, topic: &str, partition: u
 /// skip decoding the fields that a caller does not use.
 #[inline(always)]
 fn read_through_key<'a>(bits: u64, reader: &mut Reader<'a>) -> Result<Entry<'a>, Truncated> {
-    let (offset, value) = (reader.u64()?, reader.str()?);
+    let offset = reader.u64()?;
+    let value = reader.str()?;
     let mut details = RecordDetails::default();
     if bits & TIMESTAMP != 0 {
         details.timestamp = Some(reader.i64()?);
@@ -187,8 +191,8 @@ impl<'a> Indexed<'a> {
 
     #[inline(always)]
     pub(crate) fn payload(&self) -> MarkedPayload<'a> {
-        let Entry { offset, key, value, details } =
-            read_through_key(self.bits, &mut Reader(self.from_offset)).expect(VALIDATED);
+        let mut reader = Reader(self.from_offset);
+        let Entry { offset, key, value, details } = read_through_key(self.bits, &mut reader).expect(VALIDATED);
         let producer_id = details.producer_id.unwrap_or_default();
         MarkedPayload {
             payload: Payload { offset, producer_id, key, value },

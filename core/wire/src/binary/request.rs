@@ -39,7 +39,10 @@ impl<'a> Arguments<'a> {
     /// # Errors
     /// Wire v2 has no such command.
     pub fn from_line(line: &'a str) -> Result<(CommandId, Self), CodecError> {
-        let (head, message) = line.split_once(" message=").map_or((line, None), |(head, tail)| (head, Some(tail)));
+        let (head, message) = match line.split_once(" message=") {
+            Some((head, message)) => (head, Some(message)),
+            None => (line, None),
+        };
         let mut words = head.split_ascii_whitespace();
         let name = words.next().unwrap_or_default();
         let command = CommandId::from_name(name).filter(|command| *command != CommandId::NEGOTIATE);
@@ -51,7 +54,9 @@ impl<'a> Arguments<'a> {
                 None => arguments.positionals.push(word.as_bytes()),
             }
         }
-        arguments.fields.extend(message.map(|message| (&b"message"[..], message.as_bytes())));
+        if let Some(message) = message {
+            arguments.fields.push((b"message", message.as_bytes()));
+        }
         Ok((command, arguments))
     }
 
@@ -75,12 +80,17 @@ impl<'a> Arguments<'a> {
         // memory.
         let size: usize = self.positionals.iter().chain(fields.clone()).map(|part| 4 + part.len()).sum();
         let mut out = Vec::with_capacity(10 + size);
+
         out.put_slice(&MAGIC);
         out.put_u16(VERSION);
         out.put_u16(self.positionals.len() as u16);
-        self.positionals.iter().for_each(|positional| put_str(&mut out, positional));
+        for positional in &self.positionals {
+            put_str(&mut out, positional);
+        }
         out.put_u16(self.fields.len() as u16);
-        fields.for_each(|part| put_str(&mut out, part));
+        for part in fields {
+            put_str(&mut out, part);
+        }
         Ok(Zeroizing::new(out))
     }
 
@@ -98,7 +108,9 @@ impl<'a> Arguments<'a> {
             arguments.positionals.push(reader.str()?);
         }
         for _ in 0..reader.u16()? {
-            arguments.fields.push((reader.str()?, reader.str()?));
+            let name = reader.str()?;
+            let value = reader.str()?;
+            arguments.fields.push((name, value));
         }
         reader.finish()?;
         arguments.validate()?;
@@ -112,11 +124,13 @@ impl<'a> Arguments<'a> {
             let is_word = !positional.is_empty() && !positional.iter().any(|byte| b" \t\r\n".contains(byte));
             ensure!(is_word, "positional argument {i} is empty or contains whitespace");
         }
+
         let mut names = BTreeSet::new();
         for (i, (name, _)) in self.fields.iter().enumerate() {
             let is_name = matches!(name, [b'a'..=b'z' | b'_', ..])
                 && name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
-            ensure!(is_name && names.insert(name), "the name of field {i} is invalid or repeated");
+            let is_first = names.insert(name);
+            ensure!(is_name && is_first, "the name of field {i} is invalid or repeated");
         }
         Ok(())
     }
@@ -130,11 +144,13 @@ pub fn encode(command: &AnyCommand, request_id: u64, compression: Compression) -
     if let Some(batch) = command.events() {
         return Envelope::request(CommandId::PUBLISH, request_id, compression).encode(&batch.encode_v2());
     }
+
     let line = Zeroizing::new(command.text());
     let (id, mut arguments) = Arguments::from_line(&line)?;
     match command.base() {
         Some(Command::BatchCommit(_) | Command::SendOffsetsToTxn(_)) => {
-            arguments.fields.push((b"offsets", arguments.positionals.pop().unwrap_or_default()));
+            let offsets = arguments.positionals.pop().unwrap_or_default();
+            arguments.fields.push((b"offsets", offsets));
         }
         Some(Command::FetchOffset(_)) => arguments.fields.push((b"include_found", b"true")),
         _ => {}

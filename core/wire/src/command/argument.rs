@@ -178,11 +178,15 @@ impl Argument for Partitions {
     }
     fn read(command: &'static str, key: &'static str, value: Option<&str>) -> Result<Self, CommandError> {
         let value = value.ok_or_else(|| missing(command, key))?;
+        if value == "-" {
+            return Ok(Self(Vec::new()));
+        }
+
         let entry = |entry: &str| {
             let (topic, partition) = entry.split_once(':')?;
             Some((number("topic", topic).ok()?, number("partition", partition).ok()?))
         };
-        let entries = value.split(',').filter(|_| value != "-").map(entry).collect::<Option<_>>();
+        let entries = value.split(',').map(entry).collect::<Option<_>>();
         entries.map(Self).ok_or_else(|| invalid(command, key, value, "<topic id>:<partition>,… or -"))
     }
 }

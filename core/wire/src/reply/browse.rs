@@ -42,6 +42,7 @@ impl Reply for BrowsePage {
             let error = error.trim_start_matches(BrokerError::PREFIX).trim_start();
             return Err(BrokerError::parse_from(error, 0).map_or_else(malformed, ReplyError::Broker));
         }
-        status_ok(&status).and_then(|()| json(text)).map_err(malformed)
+        status_ok(&status).map_err(malformed)?;
+        json(text).map_err(malformed)
     }
 }

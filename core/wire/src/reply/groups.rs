@@ -84,15 +84,18 @@ impl TextReply for Assignment {
         let fields = ok(text)?;
         // The reply for a multi-topic group has `topic_assignments` instead of `assignments`. Parse it as an empty
         // assignment; the caller can recognise such a group with GROUP_STATUS.
-        let assignments = fields
-            .require("assignments")
-            .or_else(|missing| fields.get("topic_assignments").map(|_| "[]".into()).ok_or(missing))?;
+        let assignments = match fields.require("assignments") {
+            Ok(assignments) => assignments,
+            Err(_) if fields.get("topic_assignments").is_some() => "[]".into(),
+            Err(missing) => return Err(missing),
+        };
         let bad = |expected| invalid("assignments", &assignments, expected);
         let inner = assignments.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+        let inner = inner.ok_or_else(|| bad("partitions in brackets"))?;
         // Accept both separators: the broker writes spaces, but its documentation says commas.
-        let words =
-            inner.ok_or_else(|| bad("partitions in brackets"))?.split([' ', ',']).filter(|word| !word.is_empty());
+        let words = inner.split([' ', ',']).filter(|word| !word.is_empty());
         let partitions: Vec<u32> = parse_entries("assignments", words, |word| number("assignments", word))?;
+
         let mut sorted = partitions.clone();
         sorted.sort_unstable();
         if sorted.windows(2).any(|pair| pair[0] == pair[1]) {

@@ -63,21 +63,25 @@ pub struct TopicAssignment {
 impl TextReply for TopicAssignment {
     const OF: &'static str = "a multi-topic group request";
     fn from_text(text: &str) -> Result<Self, FieldError> {
-        let (fields, mut partitions) = (ok(text)?, BTreeMap::<Topic, Vec<u32>>::new());
+        let fields = ok(text)?;
         fields.require("topic_assignments")?;
+
+        let mut partitions = BTreeMap::<Topic, Vec<u32>>::new();
         for entry in list(&fields, "topic_assignments")? {
             let parsed =
                 entry.rsplit_once(":P").and_then(|(topic, number)| topic.parse().ok().zip(number.parse().ok()));
             let (topic, number) = parsed.ok_or_else(|| invalid("topic_assignments", &entry, "topic:P0"))?;
             partitions.entry(topic).or_default().push(number);
         }
+
         let resumed = fields.get("resumed").as_deref() == Some("true");
         Ok(Self { generation: fields.number("generation")?, member: name(&fields, "member")?, partitions, resumed })
     }
     fn to_text(&self) -> String {
         let Self { generation, member, partitions, resumed } = self;
         let entries = partitions.iter().flat_map(|(topic, all)| all.iter().map(move |one| format!("{topic}:P{one}")));
-        let (entries, resumed) = (Vec::from_iter(entries).join(","), if *resumed { " resumed=true" } else { "" });
+        let entries = Vec::from_iter(entries).join(",");
+        let resumed = if *resumed { " resumed=true" } else { "" };
         format!("OK generation={generation} member={member} topic_assignments={entries}{resumed}")
     }
 }
@@ -90,7 +94,10 @@ impl TextReply for RegistrationEpoch {
     const OF: &'static str = "FETCH_OFFSET";
     fn from_text(text: &str) -> Result<Self, FieldError> {
         let fields = ok(text)?;
-        fields.get("registration_epoch").map(|_| fields.number("registration_epoch")).transpose().map(Self)
+        if fields.get("registration_epoch").is_none() {
+            return Ok(Self(None));
+        }
+        Ok(Self(Some(fields.number("registration_epoch")?)))
     }
     fn to_text(&self) -> String {
         self.0.map_or_else(|| "OK".to_owned(), |epoch| format!("OK registration_epoch={epoch}"))

@@ -42,7 +42,8 @@ impl TextReply for Negotiated {
         })
     }
     fn to_text(&self) -> String {
-        let (enabled, unsupported) = (self.enabled.join(","), self.unsupported.join(","));
+        let enabled = self.enabled.join(",");
+        let unsupported = self.unsupported.join(",");
         format!("OK protocol_version={} enabled={enabled} unsupported={unsupported}", self.version)
     }
 }

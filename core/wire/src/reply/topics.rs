@@ -119,8 +119,10 @@ impl TextReply for Metadata {
         let partitions: usize = fields.number("partitions")?;
         let leaders = fields.require("leaders")?;
         let epochs = fields.get("epochs").unwrap_or_default();
+
         // Keep empty entries: they are leaderless partitions, and the list is indexed by partition.
-        let entries = leaders.split(',').take(if partitions == 0 && leaders.is_empty() { 0 } else { usize::MAX });
+        let has_no_entries = partitions == 0 && leaders.is_empty();
+        let entries = leaders.split(',').take(if has_no_entries { 0 } else { usize::MAX });
         if count_entries("leaders", entries.clone())? != partitions {
             return Err(invalid("leaders", &leaders, "one address per partition"));
         }
@@ -135,7 +137,8 @@ impl TextReply for Metadata {
     }
     fn to_text(&self) -> String {
         let epochs: Vec<String> = self.epochs.iter().map(u64::to_string).collect();
-        let (partitions, leaders) = (self.leaders.len(), self.leaders.join(","));
+        let partitions = self.leaders.len();
+        let leaders = self.leaders.join(",");
         format!(
             "OK topic={} partitions={partitions} leaders={leaders} epochs={} {POLICY}",
             self.topic,
