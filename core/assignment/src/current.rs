@@ -113,8 +113,11 @@ impl Reconciliation<'_> {
         let mut is_subscribed = self.is_subscribed();
         let mut next = CurrentAssignment { epoch: current.epoch, state: current.state, ..Default::default() };
         for (partition, epoch) in &current.assigned {
-            let kept = is_subscribed(partition.topic);
-            if kept { &mut next.assigned } else { &mut next.pending_revocation }.insert(*partition, *epoch);
+            if is_subscribed(partition.topic) {
+                next.assigned.insert(*partition, *epoch);
+            } else {
+                next.pending_revocation.insert(*partition, *epoch);
+            }
         }
         if next.pending_revocation.is_empty() {
             return None;
@@ -143,7 +146,11 @@ impl Reconciliation<'_> {
         let mut last = None;
         move |topic| match last {
             Some((known, subscribed)) if known == topic => subscribed,
-            _ => last.insert((topic, self.subscribed.contains(topic))).1,
+            _ => {
+                let subscribed = self.subscribed.contains(topic);
+                last = Some((topic, subscribed));
+                subscribed
+            }
         }
     }
 }

@@ -82,7 +82,9 @@ impl Subscriber {
             return None;
         }
         self.sequence += 1;
-        let (epoch, sequence, subscription) = (self.epoch, self.sequence, self.subscription.clone());
+        let epoch = self.epoch;
+        let sequence = self.sequence;
+        let subscription = self.subscription.clone();
         Some(Heartbeat { epoch, sequence, subscription, owned: Some(owned) })
     }
 
@@ -93,7 +95,9 @@ impl Subscriber {
         }
         self.epoch = answer.epoch;
         self.names.extend(answer.names);
-        let revoke = self.stop(self.reading.difference(&answer.assigned).copied().collect());
+
+        let unassigned = self.reading.difference(&answer.assigned).copied().collect();
+        let revoke = self.stop(unassigned);
         // If a partition is assigned again while the application is still releasing it, do not start reading it until
         // the release is complete.
         let is_new = |partition: &Partition| !self.reading.contains(partition) && !self.revoking.contains(partition);

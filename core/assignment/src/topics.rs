@@ -36,7 +36,10 @@ impl Topics {
     /// Adds a topic or updates its partition count. Replaces any other topic with the same name.
     pub fn insert(&mut self, id: TopicId, name: &str, partitions: u32) {
         let name: Arc<str> = name.into();
-        if let Some(before) = self.by_name.insert(name.clone(), id).filter(|before| *before != id) {
+        let before = self.by_name.insert(name.clone(), id);
+        if let Some(before) = before
+            && before != id
+        {
             self.by_id.remove(&before);
         }
         self.by_id.insert(id, Topic { name, partitions });

@@ -35,7 +35,8 @@ impl Network for Tcp {
             if let Ok(address) = host.parse() {
                 return Ok(vec![SocketAddr::new(address, port)]);
             }
-            Ok(tokio::net::lookup_host((host, port)).await.map_err(cause_of_failed_lookup)?.collect())
+            let addresses = tokio::net::lookup_host((host, port)).await.map_err(cause_of_failed_lookup)?;
+            Ok(addresses.collect())
         })
     }
 
@@ -47,8 +48,11 @@ impl Network for Tcp {
         Box::pin(async move {
             // Reserve the port with a second socket that is bound but never listens. Only Linux lets a listener share
             // its address with such a socket.
-            let reservation = cfg!(target_os = "linux").then(|| bind_idle(address)).transpose()?;
-            let address = reservation.as_ref().map_or(Ok(address), TcpSocket::local_addr)?;
+            let reservation = if cfg!(target_os = "linux") { Some(bind_idle(address)?) } else { None };
+            let address = match &reservation {
+                Some(socket) => socket.local_addr()?,
+                None => address,
+            };
             let listener = ShutdownOnDrop::new(TcpListener::bind(address).await?);
             Ok(Box::new(TcpAcceptor { listener, reservation: reservation.map(Arc::new) }) as Box<dyn Listener>)
         })
@@ -66,7 +70,10 @@ pub fn is_out_of_descriptors(error: &io::Error) -> bool {
 
 /// A resolver that cannot open its files may report an unknown name, so this checks for a free descriptor.
 fn cause_of_failed_lookup(reported: io::Error) -> io::Error {
-    TcpSocket::new_v4().err().filter(is_out_of_descriptors).unwrap_or(reported)
+    match TcpSocket::new_v4() {
+        Err(error) if is_out_of_descriptors(&error) => error,
+        _ => reported,
+    }
 }
 
 /// Binds a socket that never listens. The kernel skips its port when it chooses a free one.

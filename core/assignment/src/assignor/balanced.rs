@@ -5,6 +5,7 @@
 //! and pass one on. When no such chain remains, no assignment is more even (in graph theory, an *optimal
 //! semi-matching*).
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Assignable, TargetAssignment};
@@ -67,7 +68,8 @@ impl<'a> Balancer<'a> {
     /// can reach has at most one fewer, and later transfers do not change that.
     fn balance(&mut self) {
         let counts = self.shares.iter().map(BTreeSet::len);
-        let (least, most) = (counts.clone().min().unwrap_or_default(), counts.max().unwrap_or_default());
+        let least = counts.clone().min().unwrap_or_default();
+        let most = counts.max().unwrap_or_default();
         for count in (least + 2..=most).rev() {
             for member in 0..self.shares.len() {
                 if self.shares[member].len() == count {
@@ -91,11 +93,12 @@ impl<'a> Balancer<'a> {
                 }
                 let subscribers = &self.subscribers[&partition.topic];
                 for to in subscribers {
-                    reached.entry(*to).or_insert_with(|| {
+                    if let Entry::Vacant(entry) = reached.entry(*to) {
+                        entry.insert(Some(Transfer { partition: *partition, from }));
                         open.push_back(*to);
-                        Some(Transfer { partition: *partition, from })
-                    });
+                    }
                 }
+
                 let least = subscribers.iter().min_by_key(|to| self.shares[**to].len());
                 if let Some(to) = least.filter(|to| self.shares[**to].len() <= enough) {
                     return self.apply_transfers(&reached, *to);

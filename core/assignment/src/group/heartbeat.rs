@@ -51,7 +51,8 @@ impl Group {
     pub fn heartbeat(&mut self, id: &str, heartbeat: Heartbeat) -> Result<&Member, Refusal> {
         let is_join = heartbeat.epoch == 0;
         if !is_join {
-            self.members.get(id).ok_or(Refusal::UnknownMember)?.check(&heartbeat)?;
+            let member = self.members.get(id).ok_or(Refusal::UnknownMember)?;
+            member.check(&heartbeat)?;
         } else if heartbeat.owned.as_ref().is_none_or(|owned| !owned.is_empty()) {
             return Err(Refusal::FencedEpoch);
         } else if self.members.get(id).is_some_and(|member| heartbeat.sequence <= member.sequence) {
@@ -80,11 +81,13 @@ impl Group {
         }
         let before = std::mem::replace(&mut member.subscription, subscription);
         member.consistent_at = None;
+
         let pattern = &member.subscription.pattern;
         let is_new = before.pattern != *pattern;
         if is_new {
             self.forget_unless_used(before.pattern.as_ref());
         }
+
         let is_unresolved = pattern.as_ref().is_some_and(|pattern| !self.is_resolved(pattern));
         self.resolution_due |= is_unresolved;
         let waits = is_new && is_unresolved;
@@ -119,7 +122,9 @@ impl Group {
         if let Some(next) = reconciliation.next(&member.current) {
             let goes_on = |partition| next.pending_revocation.contains_key(partition);
             let acknowledged = !member.current.pending_revocation.keys().any(goes_on);
-            member.revocations += u64::from(next.state == MemberState::UnrevokedPartitions && acknowledged);
+            if next.state == MemberState::UnrevokedPartitions && acknowledged {
+                member.revocations += 1;
+            }
             self.replace_assignment(id, member, next);
         }
         member.consistent_at = Some(self.facts);

@@ -121,22 +121,20 @@ impl Group {
             return;
         }
         let before = std::mem::replace(&mut self.topics, topics);
-        let changed: Vec<&Arc<str>> = before
-            .names()
-            .chain(self.topics.names())
-            .filter(|name| {
-                let topic = |topics: &Topics| {
-                    let id = topics.id(name)?;
-                    Some((id, topics.get(id)?.partitions))
-                };
-                topic(&before) != topic(&self.topics)
-            })
-            .collect();
+        let id_and_count = |topics: &Topics, name: &str| {
+            let id = topics.id(name)?;
+            Some((id, topics.get(id)?.partitions))
+        };
+        let has_changed = |name: &str| id_and_count(&before, name) != id_and_count(&self.topics, name);
+        let names = before.names().chain(self.topics.names());
+        let changed: Vec<&Arc<str>> = names.filter(|name| has_changed(name)).collect();
         if changed.is_empty() {
             return;
         }
+
         self.facts += 1;
         self.resolution_due = self.members.values().any(|member| member.subscription.pattern.is_some());
+
         let resolved = &self.resolved;
         let is_wanted = |name: &Arc<str>, Subscription { names, pattern }: &Subscription| {
             let matched = pattern.as_ref().and_then(|pattern| resolved.get(pattern.as_str()));

@@ -96,6 +96,7 @@ impl Group {
             last = Some((&member.subscription, topics.clone()));
             members.insert(id.clone(), topics);
         }
+
         let wanted: BTreeSet<TopicId> = members.values().flat_map(|topics| topics.iter().copied()).collect();
         let count = |topic: &TopicId| self.topics.get(*topic).map_or(0, |topic| topic.partitions);
         let partitions = wanted.iter().map(|topic| (*topic, count(topic))).collect();
