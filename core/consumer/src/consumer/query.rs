@@ -240,8 +240,8 @@ impl Consumer {
         let member = only_value(&status.members);
         Statistics {
             state: self.state(),
-            member: member.map(|(member, _)| member.clone()),
-            generation: member.map(|(_, generation)| *generation),
+            member: member.map(|member| member.id.clone()),
+            generation: member.map(|member| member.generation),
             local_generation: delivery.assignment.local_generation(),
             coordinator: only_value(&status.coordinators).cloned(),
             coordinator_unreachable_seconds: unreachable,

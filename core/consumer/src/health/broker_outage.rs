@@ -27,7 +27,10 @@ struct State {
 
 impl State {
     fn deadline(&self) -> Option<Instant> {
-        self.since.filter(|_| !self.is_reported).map(|since| since + WARN_AFTER)
+        if self.is_reported {
+            return None;
+        }
+        self.since.map(|since| since + WARN_AFTER)
     }
 }
 
@@ -38,8 +41,10 @@ impl BrokerOutage {
 
     /// Records that a leader or coordinator served a request, which ends the outage.
     pub(crate) fn record_progress(&self) {
-        let ended =
-            std::mem::replace(&mut *self.state(), State { last_progress: Some(Instant::now()), ..State::default() });
+        let mut state = self.state();
+        let ended = std::mem::take(&mut *state);
+        state.last_progress = Some(Instant::now());
+        drop(state);
         if ended.is_reported {
             tracing::info!(target: "cursus_consumer::outage", "a broker is usable again");
         }
@@ -48,7 +53,8 @@ impl BrokerOutage {
     /// Records that a broker responded, but only with metadata or an error.
     pub(crate) fn record_response(&self) {
         let mut state = self.state();
-        (state.has_response, state.unreachable) = (true, None);
+        state.has_response = true;
+        state.unreachable = None;
     }
 
     /// Forgets the failures so far, so that only new ones lead to a warning.
@@ -70,7 +76,8 @@ impl BrokerOutage {
     pub(crate) fn record_failure(&self, started: Instant, cause: String) {
         let mut state = self.state();
         if state.since.is_none() {
-            (state.since, state.has_response) = (state.last_progress.max(Some(started)), false);
+            state.since = state.last_progress.max(Some(started));
+            state.has_response = false;
         }
         state.cause = cause;
     }
@@ -91,8 +98,10 @@ impl BrokerOutage {
             state.since = None;
             return;
         }
+
         state.is_reported = true;
-        let (seconds, cause) = (WARN_AFTER.as_secs(), state.cause.clone());
+        let seconds = WARN_AFTER.as_secs();
+        let cause = state.cause.clone();
         drop(state);
         tracing::warn!(
             target: "cursus_consumer::outage",

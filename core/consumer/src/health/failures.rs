@@ -110,10 +110,15 @@ impl OngoingFailures {
         if unchanged.is_none() {
             tracing::warn!(target: "cursus_consumer::brokers", "{operation} failed: {reason}");
         }
+
         let since = known.map_or_else(Instant::now, |failure| failure.since);
         let unreachable = cause == Cause::NoResponse || unchanged.is_some_and(|failure| failure.unreachable);
-        let unreachable_since = known.and_then(|failure| failure.unreachable_since);
-        let unreachable_since = unreachable.then(|| unreachable_since.unwrap_or_else(Instant::now));
+        let unreachable_since = if unreachable {
+            let earlier = known.and_then(|failure| failure.unreachable_since);
+            Some(earlier.unwrap_or_else(Instant::now))
+        } else {
+            None
+        };
         let failure = OngoingFailure { reason: reason.to_owned(), since, unreachable, unreachable_since, cause };
         self.0.insert(operation, failure);
     }
@@ -121,7 +126,8 @@ impl OngoingFailures {
     /// Records that the broker responded to a failing operation, although with an error.
     pub(super) fn record_response(&mut self, operation: &Operation, error: &BrokerError) {
         if let Some(failure) = self.0.get_mut(operation) {
-            (failure.unreachable, failure.unreachable_since) = (false, None);
+            failure.unreachable = false;
+            failure.unreachable_since = None;
             failure.cause = Cause::of(error);
         }
     }

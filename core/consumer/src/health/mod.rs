@@ -12,6 +12,7 @@ use cursus_wire::{BrokerError, Group};
 use broker_outage::BrokerOutage;
 use failures::Cause;
 pub(crate) use failures::Operation;
+pub(crate) use status::JoinedMember;
 use status::Status;
 pub(crate) use warnings::Repeats;
 
@@ -135,7 +136,8 @@ impl Health {
     pub(crate) fn forget_group(&self, group: &Group) {
         self.status().members.remove(group);
         self.status().coordinators.remove(group);
-        [Operation::Membership, Operation::Coordinator].iter().for_each(|of| self.cancelled(&of(group.clone())));
+        self.cancelled(&Operation::Membership(group.clone()));
+        self.cancelled(&Operation::Coordinator(group.clone()));
     }
 
     /// Clears the failure of an operation that is no longer needed.

@@ -9,10 +9,16 @@ use super::warnings::Warnings;
 use crate::histogram::Histogram;
 use crate::types::TopicPartition;
 
+/// The consumer's identity in a group that it has joined.
+#[derive(Clone)]
+pub(crate) struct JoinedMember {
+    pub(crate) id: String,
+    pub(crate) generation: u64,
+}
+
 #[derive(Default, Clone)]
 pub(crate) struct Status {
-    /// The member id and generation in each group.
-    pub(crate) members: BTreeMap<Group, (String, u64)>,
+    pub(crate) members: BTreeMap<Group, JoinedMember>,
     pub(crate) coordinators: BTreeMap<Group, String>,
     pub(crate) leaders: BTreeMap<TopicPartition, String>,
     /// The wire version of the last successful handshake.

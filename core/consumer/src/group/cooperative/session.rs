@@ -16,7 +16,7 @@ use crate::group::lookup::{JoinError, check_not_closing};
 use crate::group::member::{Event, Identity, TopicMember};
 use crate::group::{added_partitions, errors::classify, interface::Response, membership::MembershipFailure};
 use crate::transport::{RequestError, is_retryable};
-use crate::{backoff::Backoff, health::Operation, offsets::GroupFate};
+use crate::{backoff::Backoff, health::JoinedMember, health::Operation, offsets::GroupFate};
 
 /// The maximum number of attempts to leave the group while the coordinator is unreachable.
 const MAX_LEAVE_ATTEMPTS: u32 = 6;
@@ -276,7 +276,8 @@ impl GroupSession {
             member.pending.has_changed |= self.current.as_ref() != Some(&reply);
             let Identity { group, id, .. } = &self.identity;
             self.cx.health.recovered(&Operation::Membership(group.clone()));
-            self.cx.health.status().members.insert(group.clone(), (id.to_string(), reply.revision));
+            let joined = JoinedMember { id: id.to_string(), generation: reply.revision };
+            self.cx.health.status().members.insert(group.clone(), joined);
         } else {
             self.due = Some(Instant::now());
         }
@@ -459,7 +460,7 @@ impl GroupSession {
     /// group again as a new member.
     pub(super) fn dispose(self) {
         let Identity { group, id, .. } = &self.identity;
-        let has_rejoined = self.cx.health.status().members.get(group).is_some_and(|(member, _)| member != id.as_str());
+        let has_rejoined = self.cx.health.status().members.get(group).is_some_and(|member| member.id != id.as_str());
         if !has_rejoined {
             self.cx.health.forget_group(group);
         }

@@ -25,10 +25,11 @@ use super::errors::{classify, is_superseded, multi_topic};
 use super::lookup::{JoinError, Kind};
 use super::membership::{Action, Event as Input, Membership, MembershipFailure};
 use crate::context::{Context, Spawner};
+use crate::health::{JoinedMember, Operation};
 use crate::offsets::{GroupFate, GroupOffsets, Handover, MemberGeneration, OffsetResolver, QueryClient, StartOffsets};
 use crate::transport::{Coordinator, RequestError};
 use crate::types::{OffsetMap, TopicPartition};
-use crate::{backoff::Backoff, batch::MemberInfo, delivery::Refetch, health::Operation, protocol::Fencing};
+use crate::{backoff::Backoff, batch::MemberInfo, delivery::Refetch, protocol::Fencing};
 pub(crate) use identity::Identity;
 pub(crate) use messages::{Event, Response};
 use {requests::ClassicRequest, rules::ProtocolRules, tenure::Tenure};
@@ -508,7 +509,8 @@ impl TopicMember {
     fn record_membership(&mut self) {
         let Identity { group, machine, .. } = &self.identity;
         if let Some((member, generation)) = machine.identity() {
-            self.cx.health.status().members.insert(group.clone(), (member.to_string(), generation));
+            let joined = JoinedMember { id: member.to_string(), generation };
+            self.cx.health.status().members.insert(group.clone(), joined);
             return;
         }
 

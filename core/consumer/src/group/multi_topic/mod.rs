@@ -18,7 +18,8 @@ use super::lookup::{JoinError, Kind, unsupported};
 use super::member::{Event as MemberEvent, Identity, take_fenced};
 use super::membership::{Action, Event, MembershipFailure};
 use crate::context::{Context, Spawner};
-use crate::{backoff::Backoff, health::Operation, protocol::Fencing, transport::RequestError, types::take_topic};
+use crate::health::{JoinedMember, Operation};
+use crate::{backoff::Backoff, protocol::Fencing, transport::RequestError, types::take_topic};
 use crate::{error::Result, offsets::GroupFate};
 
 pub(super) struct MultiTopic {
@@ -93,7 +94,9 @@ impl MultiTopic {
         let Identity { group, machine, .. } = &self.identity;
         let mut status = self.cx.health.status();
         match machine.identity() {
-            Some((id, generation)) => status.members.insert(group.clone(), (id.to_string(), generation)),
+            Some((id, generation)) => {
+                status.members.insert(group.clone(), JoinedMember { id: id.to_string(), generation })
+            }
             None => status.members.remove(group),
         };
     }

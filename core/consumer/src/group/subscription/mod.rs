@@ -18,7 +18,7 @@ use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{RequestError, is_retryable};
 use crate::types::{OffsetMap, take_topic};
-use crate::{backoff::Backoff, health::Operation, protocol::Fencing};
+use crate::{backoff::Backoff, health::JoinedMember, health::Operation, protocol::Fencing};
 use reconciler::Reconciler;
 
 /// The maximum number of UNSUBSCRIBE retries while the coordinator is unreachable.
@@ -115,7 +115,8 @@ impl SubscriptionGroup {
         }
         self.subscriber.answered(sequence, answer);
 
-        self.cx.health.status().members.insert(group.clone(), (id.to_string(), self.subscriber.epoch()));
+        let joined = JoinedMember { id: id.to_string(), generation: self.subscriber.epoch() };
+        self.cx.health.status().members.insert(group.clone(), joined);
         for member in members {
             member.identity.machine.set_generation(self.subscriber.epoch());
             member.publish_metadata();
