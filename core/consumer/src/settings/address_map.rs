@@ -26,10 +26,12 @@ impl AddressMap {
         if to.contains('=') {
             return Err("it has more than one \"=\": separate the entries with commas".to_owned());
         }
+
         let parse = |text: &str, side: &str| {
             text.trim().parse::<Address>().map_err(|problem| format!("the {side} address is not host:port: {problem}"))
         };
-        let (from, to) = (parse(from, "advertised")?, parse(to, "reachable")?);
+        let from = parse(from, "advertised")?;
+        let to = parse(to, "reachable")?;
         match self.get(&from) {
             Some(earlier) if *earlier != to => return Err(format!("{from} is already mapped to {earlier}: keep one")),
             Some(_) => {}
@@ -51,6 +53,7 @@ impl Field for AddressMap {
         let entries = texts.iter().flat_map(|text| text.split([',', ';', '\n'])).map(str::trim);
         // User information or a query string may contain a secret, so do not print any part of such text.
         let may_be_secret = texts.iter().any(|text| text.contains(['@', '?']));
+
         let mut map = Self::default();
         for entry in entries.filter(|entry| !entry.is_empty()) {
             map.add(entry).map_err(|problem| {

@@ -53,25 +53,30 @@ impl SettingsBuilder {
             };
             return Ok(self);
         }
-        let spell = |row: Setting| self.spelling.spell(row.name);
-        let Some(row) = SETTINGS.iter().copied().find(|row| spell(*row) == name) else {
-            if let Some(option) = RUN_OPTIONS.iter().find(|row| self.spelling.spell(row.setting_name) == name) {
-                let message = format!(
-                    "{name} is a run option: set it with RunOptions::{}, or call with_run_options on the settings builder first",
-                    option.name
-                );
-                return Err(Error::new(ErrorKind::InvalidSetting, message));
-            }
-            let near =
-                nearest(name, self.run_options).map(|near| format!("did you mean {}? ", self.spelling.spell(near)));
-            let hint = usage_hint(name, self.spelling);
-            let all: Vec<_> = self.rows().map(spell).collect();
-            let (near, all, name) = (near.unwrap_or_default(), all.join(", "), cut(name));
-            let message = format!("there is no setting {name:?}: {near}{hint}The settings are {all}");
-            return Err(Error::new(ErrorKind::InvalidSetting, message));
+
+        let Some(row) = SETTINGS.iter().copied().find(|row| self.spelling.spell(row.name) == name) else {
+            return Err(Error::new(ErrorKind::InvalidSetting, self.explain_unknown(name)));
         };
         self.given.set(Context { row, spelling: self.spelling }, value.into())?;
         Ok(self)
+    }
+
+    /// Returns the error message for a name that this builder does not accept.
+    fn explain_unknown(&self, name: &str) -> String {
+        if let Some(option) = RUN_OPTIONS.iter().find(|row| self.spelling.spell(row.setting_name) == name) {
+            return format!(
+                "{name} is a run option: set it with RunOptions::{}, or call with_run_options on the settings builder first",
+                option.name
+            );
+        }
+
+        let near = match nearest(name, self.run_options) {
+            Some(near) => format!("did you mean {}? ", self.spelling.spell(near)),
+            None => String::new(),
+        };
+        let hint = usage_hint(name, self.spelling);
+        let all = Vec::from_iter(self.rows().map(|row| self.spelling.spell(row.name))).join(", ");
+        format!("there is no setting {:?}: {near}{hint}The settings are {all}", cut(name))
     }
 
     /// Applies the defaults and returns the validated settings.
@@ -83,6 +88,7 @@ impl SettingsBuilder {
         if let Some(wrong) = self.wrong {
             return Err(wrong);
         }
+
         let missing = SETTINGS.iter().filter(|row| row.default.is_none() && !self.given.has(row.name));
         let named =
             |row: &Setting| format!("{} ({})", self.spelling.spell(row.name), row.doc.trim().trim_end_matches('.'));
@@ -91,6 +97,7 @@ impl SettingsBuilder {
             let message = format!("required settings are missing: {}", missing.join("; "));
             return Err(Error::new(ErrorKind::InvalidSetting, message));
         }
+
         if let Some(Some(mode)) = &self.given.commit_mode {
             self.given.enable_auto_commit.get_or_insert(mode == "auto");
         }

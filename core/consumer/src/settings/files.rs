@@ -19,8 +19,10 @@ const EXTENSIONS: [&str; 6] = ["cer", "cert", "crt", "der", "key", "pem"];
 /// shows only the nearest parent directory that exists.
 pub(super) fn file_error(settings: &Settings, name: &'static str, path: &str, reason: &str) -> Error {
     // A token is any text, so it may end like a file's name.
-    let is_shown = Path::new(path).symlink_metadata().is_ok() || name != "auth_token_file" && has_known_extension(path);
-    let (name, path) = (settings.spelled(name), Path::new(path));
+    let looks_like_path = name != "auth_token_file" && has_known_extension(path);
+    let is_shown = Path::new(path).symlink_metadata().is_ok() || looks_like_path;
+    let name = settings.spelled(name);
+    let path = Path::new(path);
     let message = if is_shown {
         format!("{name}={path:?} can't be used: {reason}")
     } else {
@@ -39,8 +41,9 @@ fn has_known_extension(path: &str) -> bool {
 }
 
 pub(crate) fn incomplete_credentials(settings: &Settings) -> Error {
-    let (principal, token, file) =
-        (settings.spelled("principal"), settings.spelled("auth_token"), settings.spelled("auth_token_file"));
+    let principal = settings.spelled("principal");
+    let token = settings.spelled("auth_token");
+    let file = settings.spelled("auth_token_file");
     let message =
         format!("incomplete or conflicting credentials: set {principal} and exactly one of {token} and {file}");
     Error::new(ErrorKind::InvalidSetting, message)
@@ -64,10 +67,10 @@ pub(super) fn read(path: &str, limit: u64) -> Result<Contents, String> {
     if !metadata.is_file() {
         return Err("it is not a regular file".to_owned());
     }
+
     let mut contents = Contents::new(Vec::with_capacity(metadata.len().min(limit) as usize + 1));
-    File::open(path)
-        .and_then(|file| file.take(limit + 1).read_to_end(&mut contents))
-        .map_err(|error| error.to_string())?;
+    let file = File::open(path).map_err(|error| error.to_string())?;
+    file.take(limit + 1).read_to_end(&mut contents).map_err(|error| error.to_string())?;
     if contents.len() as u64 > limit {
         return Err(format!("it has more than {limit} bytes"));
     }
@@ -93,6 +96,7 @@ fn normalize_lines(mut text: &[u8]) -> Contents {
         separated.push(*byte);
         text = rest;
     }
+
     let lines: Vec<_> = separated.split(|byte| b"\r\n".contains(byte)).map(<[u8]>::trim_ascii).collect();
     Contents::new(lines.join(&b'\n'))
 }

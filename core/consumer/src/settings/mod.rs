@@ -383,25 +383,34 @@ impl Settings {
                 shown("expected_session_timeout_ms", self.expected_session_timeout_ms)
             ));
         }
-        if let Some(mode) = self.commit_mode().filter(|mode| (*mode == "auto") != self.enable_auto_commit) {
-            let (name, auto) = (self.spelled("commit_mode"), self.spelled("enable_auto_commit"));
+        if let Some(mode) = self.commit_mode()
+            && (mode == "auto") != self.enable_auto_commit
+        {
+            let name = self.spelled("commit_mode");
+            let auto = self.spelled("enable_auto_commit");
             return contradiction(format!(
                 "{name}={mode} contradicts {auto}={}: leave out {auto}",
                 self.enable_auto_commit
             ));
         }
+
         if self.group_template.is_some() && self.group_id.is_none() {
-            let (template, group) = (self.spelled("group_template"), self.spelled("group_id"));
+            let template = self.spelled("group_template");
+            let group = self.spelled("group_id");
             return contradiction(format!("{template} is given without {group}: set both"));
         }
         self.check_group_protocol().or_else(contradiction)?;
         if self.topic.is_none() && self.group_id.is_none() {
-            let (topic, group) = (self.spelled("topic"), self.spelled("group_id"));
+            let topic = self.spelled("topic");
+            let group = self.spelled("group_id");
             return contradiction(format!("{topic} is missing: set it, or set {group} and subscribe later"));
         }
-        if let Some(Err(error)) = self.topic.as_ref().map(|topic| self.group_of(topic)) {
+        if let Some(topic) = &self.topic
+            && let Err(error) = self.group_of(topic)
+        {
             return contradiction(error.to_string());
         }
+
         if self.fetch_wait_ms >= self.request_timeout_ms {
             return contradiction(format!(
                 "{} is not below {}: an idle fetch would time out",
@@ -428,33 +437,44 @@ impl Settings {
             ("tls_key_file", self.tls_key_file.is_some()),
             ("tls_server_name", self.tls_server_name.is_some()),
         ];
-        if let Some((name, _)) = given.into_iter().find(|(_, given)| *given && !self.tls) {
-            let (name, tls) = (self.spelled(name), self.spelled("tls"));
+        if !self.tls
+            && let Some((name, _)) = given.into_iter().find(|(_, given)| *given)
+        {
+            let name = self.spelled(name);
+            let tls = self.spelled("tls");
             return contradiction(format!("{name} is given without {tls}=true: connections would not be encrypted"));
         }
         if self.tls_cert_file.is_some() != self.tls_key_file.is_some() {
-            let (cert, key) = (self.spelled("tls_cert_file"), self.spelled("tls_key_file"));
+            let cert = self.spelled("tls_cert_file");
+            let key = self.spelled("tls_key_file");
             return contradiction(format!("set both {cert} and {key}, or neither"));
         }
+
         let tokens = usize::from(self.auth_token.is_some()) + usize::from(self.auth_token_file.is_some());
         if tokens != usize::from(self.principal.is_some()) {
             return Err(incomplete_credentials(self));
         }
+
         let is_exposed = self.principal.is_some() && !self.tls && !self.send_token_unencrypted;
         let map = self.mapped_addresses();
         let mut targets = self.brokers.addresses.iter().map(|broker| map.get(broker).unwrap_or(broker));
-        if let Some(broker) = targets.find(|broker| is_exposed && !broker.is_loopback_name()) {
+        if is_exposed && let Some(broker) = targets.find(|broker| !broker.is_loopback_name()) {
             return Err(self.exposed_token(ErrorKind::InvalidSetting, broker));
         }
+
         if self.tls {
             TlsLoader { settings: self }.check()?;
         }
-        self.auth_token_file().map_or(Ok(()), |path| read_token(self, path).map(drop))
+        if let Some(path) = self.auth_token_file() {
+            read_token(self, path)?;
+        }
+        Ok(())
     }
 
     /// Returns the error for a token that would be sent to a remote broker in plain text.
     pub(crate) fn exposed_token(&self, kind: ErrorKind, broker: &impl fmt::Display) -> Error {
-        let (tls, anyway) = (self.spelled("tls"), self.spelled("send_token_unencrypted"));
+        let tls = self.spelled("tls");
+        let anyway = self.spelled("send_token_unencrypted");
         let message = format!(
             "the token isn't sent to {broker} without encryption: set {tls}, or {anyway} if the network is trusted"
         );
@@ -560,28 +580,37 @@ impl Settings {
     }
 
     fn check_group_protocol(&self) -> Result<(), String> {
-        let [name, template, group, glob, topic, require] =
-            ["group_protocol", "group_template", "group_id", "topic_glob", "topic", "require_existing_group"]
-                .map(|name| self.spelled(name));
-        let (kind, protocol) = (self.protocol(), format!("{name}={}", self.group_protocol));
-        Err(match kind {
-            GroupKind::Subscription | GroupKind::MultiTopic if self.group_template.is_some() => {
-                format!("{protocol} has one group for all topics, and {template} one for each: unset one of them")
-            }
-            _ if kind != GroupKind::Classic && self.group_id.is_none() => {
-                format!("{protocol} is given without {group}: set {group}")
-            }
-            _ if self.require_existing_group && self.group_id.is_none() => {
-                format!("{require} is given without {group}: set {group}")
-            }
-            GroupKind::Subscription if self.require_existing_group => {
-                format!("{require} cannot check a group with {protocol}: unset one of them")
-            }
-            _ if self.topic_glob.is_some() && (kind != GroupKind::MultiTopic || self.topic.is_some()) => {
-                format!("{glob} needs {name}=multi_topic, and cannot be combined with {topic}")
-            }
-            _ => return Ok(()),
-        })
+        let name = self.spelled("group_protocol");
+        let template = self.spelled("group_template");
+        let group = self.spelled("group_id");
+        let require = self.spelled("require_existing_group");
+        let protocol = format!("{name}={}", self.group_protocol);
+        let kind = self.protocol();
+
+        let has_one_group = matches!(kind, GroupKind::Subscription | GroupKind::MultiTopic);
+        if has_one_group && self.group_template.is_some() {
+            return Err(format!(
+                "{protocol} has one group for all topics, and {template} one for each: unset one of them"
+            ));
+        }
+        if kind != GroupKind::Classic && self.group_id.is_none() {
+            return Err(format!("{protocol} is given without {group}: set {group}"));
+        }
+
+        if self.require_existing_group && self.group_id.is_none() {
+            return Err(format!("{require} is given without {group}: set {group}"));
+        }
+        if self.require_existing_group && kind == GroupKind::Subscription {
+            return Err(format!("{require} cannot check a group with {protocol}: unset one of them"));
+        }
+
+        let allows_glob = kind == GroupKind::MultiTopic && self.topic.is_none();
+        if self.topic_glob.is_some() && !allows_glob {
+            let glob = self.spelled("topic_glob");
+            let topic = self.spelled("topic");
+            return Err(format!("{glob} needs {name}=multi_topic, and cannot be combined with {topic}"));
+        }
+        Ok(())
     }
 
     pub(crate) fn wire_glob(&self) -> Option<&Text> {

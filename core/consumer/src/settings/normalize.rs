@@ -43,9 +43,13 @@ fn parse(kind: Kind, text: &str) -> Option<Value> {
         _ if text.is_empty() => Some(Value::Unset),
         Kind::Text | Kind::Path => None,
         Kind::Integer { min, max } => {
-            text.replace('_', "").parse().ok().filter(|number| (min..=max).contains(number)).map(u64::into)
+            let number: u64 = text.replace('_', "").parse().ok()?;
+            (min..=max).contains(&number).then(|| number.into())
         }
-        Kind::Number => text.replace('_', "").parse().ok().filter(|number: &f64| number.is_finite()).map(Value::Number),
+        Kind::Number => {
+            let number: f64 = text.replace('_', "").parse().ok()?;
+            number.is_finite().then_some(Value::Number(number))
+        }
         Kind::Boolean => match &*text.to_ascii_lowercase() {
             "true" | "t" | "yes" | "y" | "on" | "1" => Some(true.into()),
             "false" | "f" | "no" | "n" | "off" | "0" => Some(false.into()),
@@ -57,7 +61,8 @@ fn parse(kind: Kind, text: &str) -> Option<Value> {
         }
         // Require the closing bracket too: an IPv6 address also starts with `[`, but it ends with its port.
         Kind::List if text.starts_with('[') && text.ends_with(']') => {
-            serde_json::from_str::<Vec<String>>(text).ok().map(|entries| list(entries.iter().map(String::as_str)))
+            let entries: Vec<String> = serde_json::from_str(text).ok()?;
+            Some(list(entries.iter().map(String::as_str)))
         }
         Kind::List => Some(list([text])),
     }

@@ -142,6 +142,7 @@ impl RunOption {
         if value == Value::Unset {
             return Ok(None);
         }
+
         let given = value.clone();
         let parsed = match self.kind {
             OptionKind::Size | OptionKind::Count => OptionValue::Integer(Field::from_value(context, given)?),
@@ -159,7 +160,10 @@ impl RunOption {
 
     /// Checks the range of an argument.
     pub(crate) fn check(&self, value: &OptionValue, spelling: Spelling) -> Result<()> {
-        self.broken_rule(value).map_or(Ok(()), |rule| Err(self.rejection(value, &rule, spelling)))
+        match self.broken_rule(value) {
+            Some(rule) => Err(self.rejection(value, &rule, spelling)),
+            None => Ok(()),
+        }
     }
 
     /// Describes the valid range if `value` is outside it.

@@ -82,16 +82,21 @@ pub(super) fn nearest(typed: &str, options: &[RunOption]) -> Option<&'static str
     let typed = typed.to_lowercase().replace(['-', '.', '_'], "");
     let all = || SETTINGS.iter().map(|row| row.name).chain(options.iter().map(|row| row.setting_name));
     let names = || all().map(|name| (name.replace('_', ""), name));
-    let option = options.iter().find(|row| row.name.replace('_', "") == typed).map(|row| row.setting_name);
-    let kafka_name = KAFKA_NAMES.iter().find(|(name, _)| *name == typed).map(|(_, name)| *name);
-    if kafka_name.is_some() {
-        return all().find(|name| Some(*name) == kafka_name);
+
+    if let Some((_, setting)) = KAFKA_NAMES.iter().find(|(name, _)| *name == typed) {
+        return all().find(|name| name == setting);
     }
-    let longer =
-        || names().filter(|(name, _)| typed.len() >= 4 && name.contains(&typed)).min_by_key(|(name, _)| name.len());
-    let similar = || {
-        let nearest = names().map(|(name, row)| (strsim::levenshtein(&typed, &name), row)).min();
-        nearest.filter(|(d, _)| *d <= 3 && 2 * d <= typed.len())
-    };
-    option.or_else(|| longer().map(|(_, name)| name)).or_else(|| similar().map(|(_, name)| name))
+    if let Some(option) = options.iter().find(|row| row.name.replace('_', "") == typed) {
+        return Some(option.setting_name);
+    }
+
+    let longer = names().filter(|(plain, _)| typed.len() >= 4 && plain.contains(&typed));
+    if let Some((_, name)) = longer.min_by_key(|(plain, _)| plain.len()) {
+        return Some(name);
+    }
+
+    let distances = names().map(|(plain, name)| (strsim::levenshtein(&typed, &plain), name));
+    let (distance, name) = distances.min()?;
+    let is_similar = distance <= 3 && 2 * distance <= typed.len();
+    is_similar.then_some(name)
 }

@@ -22,8 +22,14 @@ const MAX_PEM_FILE: u64 = 8 << 20;
 #[derive(Clone, PartialEq)]
 pub(crate) struct TlsFiles {
     ca: Option<Contents>,
-    /// The client certificate and its key.
-    identity: Option<(Contents, Contents)>,
+    identity: Option<ClientIdentity>,
+}
+
+/// The client certificate and its private key, in PEM format.
+#[derive(Clone, PartialEq)]
+struct ClientIdentity {
+    cert: Contents,
+    key: Contents,
 }
 
 /// Parses a host for certificate matching, without the trailing dot of a fully qualified name.
@@ -54,7 +60,9 @@ impl TlsLoader<'_> {
         };
         let cert = read("tls_cert_file", settings.tls_cert_file())?;
         let key = read("tls_key_file", settings.tls_key_file())?;
-        Ok(TlsFiles { ca: read("tls_ca_file", settings.tls_ca_file())?, identity: cert.zip(key) })
+        let ca = read("tls_ca_file", settings.tls_ca_file())?;
+        let identity = cert.zip(key).map(|(cert, key)| ClientIdentity { cert, key });
+        Ok(TlsFiles { ca, identity })
     }
 
     pub(crate) fn config(&self, files: &TlsFiles) -> Result<ClientConfig> {
@@ -63,11 +71,13 @@ impl TlsLoader<'_> {
         let (roots, pinned) = self.trusted(files)?;
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
         let verifier = verifier.map_err(|error| self.file_error("tls_ca_file", &error.to_string()))?;
+
         let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(versions);
         let builder = builder.map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))?;
-        let builder =
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(PinningVerifier::new(verifier, pinned)));
-        let Some((cert, key)) = &files.identity else { return Ok(builder.with_no_client_auth()) };
+        let verifier = Arc::new(PinningVerifier::new(verifier, pinned));
+        let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
+
+        let Some(ClientIdentity { cert, key }) = &files.identity else { return Ok(builder.with_no_client_auth()) };
         let chain = self.certificates("tls_cert_file", cert)?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| {
             self.file_error(
@@ -76,19 +86,23 @@ impl TlsLoader<'_> {
             )
         })?;
         let unsupported = unsupported_type(&key);
-        builder.with_client_auth_cert(chain, key).map_err(|error| {
-            if matches!(error, rustls::Error::InvalidCertificate(_)) {
-                return self.file_error("tls_cert_file", "its first certificate is damaged, or is not X.509 version 3");
+        builder.with_client_auth_cert(chain, key).map_err(|error| self.identity_error(&error, unsupported))
+    }
+
+    /// Explains why the client certificate or its key was rejected. `unsupported` names the key's type, if that is
+    /// not supported.
+    fn identity_error(&self, error: &rustls::Error, unsupported: Option<String>) -> Error {
+        if matches!(error, rustls::Error::InvalidCertificate(_)) {
+            return self.file_error("tls_cert_file", "its first certificate is damaged, or is not X.509 version 3");
+        }
+        let reason = match (unsupported, error) {
+            (Some(name), _) => format!("its key type ({name}) is not supported: use {SUPPORTED}"),
+            (None, rustls::Error::InconsistentKeys(_)) => {
+                format!("it isn't the key of {}: {error}", self.settings.spelled("tls_cert_file"))
             }
-            let reason = match (unsupported, &error) {
-                (Some(name), _) => format!("its key type ({name}) is not supported: use {SUPPORTED}"),
-                (None, rustls::Error::InconsistentKeys(_)) => {
-                    format!("it isn't the key of {}: {error}", self.settings.spelled("tls_cert_file"))
-                }
-                (None, _) => format!("its key is damaged, or of an unsupported type: use {SUPPORTED}"),
-            };
-            self.file_error("tls_key_file", &reason)
-        })
+            (None, _) => format!("its key is damaged, or of an unsupported type: use {SUPPORTED}"),
+        };
+        self.file_error("tls_key_file", &reason)
     }
 
     /// Returns the trust roots, and the certificates of the CA file. Without a CA file, the roots come from the
@@ -108,6 +122,7 @@ impl TlsLoader<'_> {
             }
             return Ok((roots, Vec::new()));
         };
+
         let pinned = self.certificates("tls_ca_file", ca)?;
         for certificate in &pinned {
             roots.add(certificate.clone()).map_err(|error| self.file_error("tls_ca_file", &error.to_string()))?;

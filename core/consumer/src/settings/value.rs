@@ -129,7 +129,8 @@ impl Context {
 
     /// Whether a rejected value must not be shown. A path setting may have been given the contents of its file.
     fn may_be_secret(self, value: &Value) -> bool {
-        self.row.secret || self.row.kind == Kind::Path && matches!(value, Value::Text(_) | Value::List(_))
+        let is_text = matches!(value, Value::Text(_) | Value::List(_));
+        self.row.secret || (self.row.kind == Kind::Path && is_text)
     }
 
     /// Returns the string in `value`, or the setting's error if it has another type.
@@ -150,7 +151,11 @@ impl Context {
             Value::List(list) => Ok(list),
             // Normalization has turned all other text into a list, so this is a malformed JSON array. It is not shown,
             // because it may contain credentials.
-            Value::Text(_) => self.reject(&Value::Other("[…]".to_owned()), "it is not a JSON array of strings: put each entry in double quotes, or separate the entries with commas"),
+            Value::Text(_) => {
+                let accepted = "it is not a JSON array of strings: put each entry in double quotes, or separate the \
+                                entries with commas";
+                self.reject(&Value::Other("[…]".to_owned()), accepted)
+            }
             other => self.reject(&other, "it must be a list of strings or a comma-separated string"),
         }
     }
@@ -277,16 +282,18 @@ impl Field for GroupTemplate {
 
     fn from_value(context: Context, value: Value) -> Result<Self> {
         let template = context.text(value)?;
-        let (plain, topics) = (template.replace("{group}", ""), template.matches("{topic}").count());
-        let rest = plain.replace("{topic}", "");
+        let has_topic = template.contains("{topic}");
+        let rest = template.replace("{group}", "").replace("{topic}", "");
         let problem = match rest.find(['{', '}']) {
-            Some(at) => {
-                Some(format!("{:?} is not a placeholder", &rest[at..=rest[at..].find('}').map_or(at, |end| at + end)]))
+            Some(start) => {
+                let end = rest[start..].find('}').map_or(start, |length| start + length);
+                Some(format!("{:?} is not a placeholder", &rest[start..=end]))
             }
             None if rest.is_empty() => None,
             None => Group::new(&rest).err().map(|problem| problem.to_string()),
         };
-        if topics == 0 || problem.is_some() {
+
+        if !has_topic || problem.is_some() {
             let accepted = "it must be a group name with {topic} in it, and optionally {group}: \"{group}.{topic}\"";
             let problem = problem.map(|problem| format!(". Here {problem}")).unwrap_or_default();
             return context.reject(&Value::Text(template), format_args!("{accepted}{problem}"));
@@ -373,7 +380,10 @@ impl Field for FilePath {
             return Err(Error::new(ErrorKind::InvalidSetting, message));
         }
         let absolute = std::path::absolute(&text).ok().and_then(|path| path.into_os_string().into_string().ok());
-        absolute.map(Self).map_or_else(|| context.reject(&Value::Text(text), "it must be the path of a file"), Ok)
+        match absolute {
+            Some(path) => Ok(Self(path)),
+            None => context.reject(&Value::Text(text), "it must be the path of a file"),
+        }
     }
 
     fn given(&self) -> &str {
@@ -400,7 +410,8 @@ impl Field for Features {
     fn from_value(context: Context, value: Value) -> Result<Self> {
         let written = context.list(value)?;
         let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
-        let names = written.iter().map(|name| name.chars().all(is_plain).then(|| Text::new(name).ok())?).collect();
+        let parse = |name: &String| if name.chars().all(is_plain) { Text::new(name).ok() } else { None };
+        let names = written.iter().map(parse).collect();
         match names {
             Some(names) => Ok(Self { written, names }),
             None => context.reject(&Value::List(written), "expected feature names such as subscription_groups_v1"),
@@ -456,10 +467,10 @@ impl Field for u64 {
     fn from_value(context: Context, value: Value) -> Result<Self> {
         let Kind::Integer { min, max } = context.row.kind else { unreachable!("an integer field has an integer row") };
         let number = match &value {
-            Value::Integer(number) => Some(*number),
+            Value::Integer(number) => Self::try_from(*number).ok(),
             _ => None,
         };
-        match number.and_then(|number| Self::try_from(number).ok()) {
+        match number {
             Some(number) if (min..=max).contains(&number) => Ok(number),
             _ => context.reject(&value, format_args!("it must be a whole number from {min} to {max}")),
         }

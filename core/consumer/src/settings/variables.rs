@@ -22,7 +22,8 @@ impl SettingsBuilder {
         let mut builder = self.with_run_options();
         for (variable, text) in std::env::vars_os() {
             let not_text = |_| Value::Other("text that is not UTF-8".to_owned());
-            builder.set_variable(&variable.to_string_lossy(), text.into_string().map_or_else(not_text, Value::Text))?;
+            let value = text.into_string().map_or_else(not_text, Value::Text);
+            builder.set_variable(&variable.to_string_lossy(), value)?;
         }
         Ok(builder)
     }
@@ -40,6 +41,7 @@ impl SettingsBuilder {
         let invalid = |problem: &str| {
             Error::new(ErrorKind::InvalidSetting, format!("environment variable {}: {problem}", cut(variable)))
         };
+
         self.run_options = RUN_OPTIONS;
         let Some(row) = self.rows().find(|row| row.name.eq_ignore_ascii_case(suffix)) else {
             let near =
@@ -48,7 +50,9 @@ impl SettingsBuilder {
             let near = near.unwrap_or_default() + &usage_hint(suffix, self.spelling);
             return Err(invalid(&format!("there is no such setting: {near}The names after {PREFIX} are {all}")));
         };
-        let (name, value) = (self.spelling.spell(row.name), value.into());
+
+        let name = self.spelling.spell(row.name);
+        let value = value.into();
         if row.normalize(value.clone()) == Value::Unset {
             return Ok(None);
         }

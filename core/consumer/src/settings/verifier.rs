@@ -39,7 +39,8 @@ impl ServerCertVerifier for PinningVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let verified = self.authorities.verify_server_cert(certificate, intermediates, name, ocsp, now);
-        if !verified.as_ref().is_err_and(is_authority) || !self.pinned.contains(certificate) {
+        let is_pinned_authority = verified.as_ref().is_err_and(is_authority) && self.pinned.contains(certificate);
+        if !is_pinned_authority {
             return verified;
         }
         verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;

@@ -20,7 +20,8 @@ impl RunOptions {
     pub(crate) fn resolve(&self, settings: &Settings) -> Result<Self> {
         let mut options = self.clone();
         for row in RUN_OPTIONS {
-            let (argument, setting) = (self.given.get(row.name), settings.run_option(row));
+            let argument = self.given.get(row.name);
+            let setting = settings.run_option(row);
             if let Some(argument) = argument {
                 row.check(argument, settings.spelling())?;
             }
