@@ -32,14 +32,17 @@ impl Absence {
         if waited >= timeout(shared) && !is_extended {
             return true;
         }
-        if is_doubtful && waited >= WARN_AFTER && sightings.take_warning(&self.subject) {
+
+        let is_long_wait = is_doubtful && waited >= WARN_AFTER;
+        if is_long_wait && sightings.take_warning(&self.subject) {
             self.warn_of_wait(shared);
         }
         false
     }
 
     fn warn_of_wait(&self, shared: &Shared) {
-        let (subject, minutes) = (&self.subject, RECOVERY_TIMEOUT.as_secs() / 60);
+        let subject = &self.subject;
+        let minutes = RECOVERY_TIMEOUT.as_secs() / 60;
         let wait = if shared.settings.is_missing_timeout_explicit() {
             format!("{} s", timeout(shared).as_secs())
         } else if shared.health.sightings.has_vanished_in_a_restart(subject) {
@@ -81,8 +84,9 @@ impl Absence {
 
     /// Shortens a retry's delay so that a request is sent when `topic_missing_timeout_ms` expires.
     pub(crate) fn limit_delay(&self, shared: &Shared, delay: Duration) -> Duration {
-        let remaining = self.duration().map(|duration| timeout(shared).saturating_sub(duration));
-        remaining.filter(|remaining| !remaining.is_zero()).map_or(delay, |remaining| remaining.min(delay))
+        let Some(duration) = self.duration() else { return delay };
+        let remaining = timeout(shared).saturating_sub(duration);
+        if remaining.is_zero() { delay } else { remaining.min(delay) }
     }
 }
 

@@ -52,6 +52,7 @@ impl FromStr for Address {
         if text.contains("://") {
             return Err("leave out the scheme before :// and anything after the port; for encryption, set tls");
         }
+
         let (host, port) = text.rsplit_once(':').ok_or("the port is missing")?;
         let host = match host.strip_prefix('[') {
             Some(rest) => rest.strip_suffix(']').ok_or("the bracket is never closed")?,
@@ -67,6 +68,7 @@ impl FromStr for Address {
         if host.contains(|c: char| c.is_whitespace() || c.is_control() || "/\"'\u{feff}\u{200b}".contains(c)) {
             return Err("the host name contains an invalid character");
         }
+
         if !port.bytes().all(|b| b.is_ascii_digit()) {
             return Err("the port is not a number");
         }

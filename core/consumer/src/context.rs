@@ -31,9 +31,16 @@ impl Context {
         negotiator: Arc<Negotiator>,
         tasks: TaskTracker,
     ) -> Self {
-        let (scratch_groups, localities, dead_letter_leaders) = Default::default();
-        let cooperative_support = Mutex::new(Absence::of(Subject::CooperativeGroups));
-        Self { shared, pool, negotiator, scratch_groups, localities, dead_letter_leaders, cooperative_support, tasks }
+        Self {
+            shared,
+            pool,
+            negotiator,
+            scratch_groups: LocalScratchGroups::default(),
+            localities: Localities::default(),
+            dead_letter_leaders: RecentLeaders::default(),
+            cooperative_support: Mutex::new(Absence::of(Subject::CooperativeGroups)),
+            tasks,
+        }
     }
 }
 

@@ -63,7 +63,8 @@ impl Environment {
 
     /// Like tokio's `timeout_at`, for callers that may be on another executor. They borrow this runtime's timer.
     pub(crate) fn timeout_at<F: Future>(&self, deadline: Instant, future: F) -> Timeout<F> {
-        let _entered = tokio::runtime::Handle::try_current().is_err().then(|| self.runtime.enter());
+        let is_in_runtime = tokio::runtime::Handle::try_current().is_ok();
+        let _entered = if is_in_runtime { None } else { Some(self.runtime.enter()) };
         tokio::time::timeout_at(deadline, future)
     }
 

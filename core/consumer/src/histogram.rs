@@ -42,7 +42,8 @@ impl Histogram {
     pub(crate) fn observe_many(&mut self, count: u64, total: Duration) {
         if count > 0 {
             let total = total.as_secs_f64();
-            self.counts[BOUNDS.iter().take_while(|bound| **bound * (count as f64) < total).count()] += count;
+            let bucket = BOUNDS.iter().take_while(|bound| **bound * (count as f64) < total).count();
+            self.counts[bucket] += count;
             self.sum += total;
         }
     }

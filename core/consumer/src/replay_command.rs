@@ -10,11 +10,15 @@ pub(crate) fn new_group(settings: &Settings) -> String {
 }
 
 pub(crate) fn replay_command(settings: &Settings, topic: &Topic) -> String {
-    let (old, new, brokers) =
-        (settings.group_id().unwrap_or_default(), new_group(settings), settings.brokers().join(","));
+    let old = settings.group_id().unwrap_or_default();
+    let new = new_group(settings);
+    let brokers = settings.brokers().join(",");
+
     let mut words = vec!["cursus-consumer", topic.as_str(), "--brokers", &brokers, "--group", old, "--replay", &new];
     let template = settings.group_template().map(|template| format!("group_template={template}"));
-    words.extend(template.iter().flat_map(|template| ["--set", template]));
+    if let Some(template) = &template {
+        words.extend(["--set", template]);
+    }
     Vec::from_iter(words.into_iter().map(shell_word)).join(" ")
 }
 

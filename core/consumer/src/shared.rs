@@ -62,6 +62,7 @@ impl Shared {
             settings.effective_commit_mode(),
             settings.spelling(),
         ));
+
         let is_classic = matches!(settings.protocol(), GroupKind::Classic | GroupKind::Cooperative);
         let single_topic = if is_classic { OnceLock::from(SingleTopic::Configured) } else { OnceLock::new() };
         let only_topic = settings.topic().cloned().map_or_else(OnceLock::new, OnceLock::from);
@@ -103,12 +104,21 @@ impl Shared {
     /// the configured one, or else the first one subscribed to. `only` is the subscription's topic, or `None` for
     /// several topics or a pattern. Any subscription passes while the group protocol is undecided.
     pub(crate) fn check_topics(&self, only: Option<&Topic>) -> Result<()> {
-        let Some(reason) = self.single_topic.get().filter(|_| self.settings.group_template().is_none()) else {
-            return Ok(());
-        };
-        if only.is_some_and(|topic| self.only_topic.get_or_init(|| topic.clone()) == topic) {
+        let Some(&reason) = self.single_topic.get() else { return Ok(()) };
+        if self.settings.group_template().is_some() {
             return Ok(());
         }
+        if let Some(topic) = only {
+            let first = self.only_topic.get_or_init(|| topic.clone());
+            if first == topic {
+                return Ok(());
+            }
+        }
+        Err(self.single_topic_error(reason, only))
+    }
+
+    /// Explains why the group reads only one topic, and how to read others.
+    fn single_topic_error(&self, reason: SingleTopic, only: Option<&Topic>) -> Error {
         let [template, protocol] = ["group_template", "group_protocol"].map(|name| self.settings.spelled(name));
         let group = self.settings.group_id().unwrap_or_default();
         let topic = self.only_topic.get().map_or("orders", Topic::as_str);
@@ -131,7 +141,7 @@ impl Shared {
             "group {group:?} reads one topic{which}: {reason}. Set {template} to \"{{group}}.{{topic}}\" to give each topic its own \
              group and committed offsets, such as {group}.{topic}{alone}"
         );
-        Err(Error::new(ErrorKind::InvalidState, message))
+        Error::new(ErrorKind::InvalidState, message)
     }
 
     pub(crate) fn set_registered(&self, topics: &BTreeSet<Topic>) {
@@ -149,7 +159,10 @@ impl Shared {
         }
         match self.registered.get() {
             Some(registered) => self.check_registered(registered, topics).map_err(|error| invalid(error.to_string())),
-            None => self.check_topics(topics.filter(|topics| topics.len() == 1).and_then(BTreeSet::first)),
+            None => {
+                let only = topics.filter(|topics| topics.len() == 1).and_then(BTreeSet::first);
+                self.check_topics(only)
+            }
         }
     }
 

@@ -65,7 +65,8 @@ impl Sightings {
     }
 
     pub(crate) fn on_seen(&self, subject: Subject) {
-        let (mut state, now) = (self.state(), Instant::now());
+        let mut state = self.state();
+        let now = Instant::now();
         state.doubts.remove(&subject);
         state.last_seen.insert(subject, now);
         state.resumed.get_or_insert(now);
@@ -115,14 +116,16 @@ impl Sightings {
 
     /// Records a denial, and returns whether a restart may still explain it.
     pub(crate) fn doubts_denial(&self, subject: &Subject) -> bool {
-        let (state, now) = (&mut *self.state(), Instant::now());
+        let mut state = self.state();
+        let now = Instant::now();
         if !state.suspects_restart(subject) {
             return false;
         }
+
+        let last_disconnect = state.last_disconnect;
         let first = || Doubt { since: now, last_denial: now, has_warned: false };
         let doubt = state.doubts.entry(subject.clone()).or_insert_with(first);
-        let is_another_outage =
-            state.last_disconnect > Some(doubt.last_denial) && now > doubt.last_denial + REPLAY_TIME;
+        let is_another_outage = last_disconnect > Some(doubt.last_denial) && now > doubt.last_denial + REPLAY_TIME;
         if is_another_outage {
             *doubt = first();
         }
@@ -132,7 +135,11 @@ impl Sightings {
 
     /// Returns true once for each series of doubted denials.
     pub(crate) fn take_warning(&self, subject: &Subject) -> bool {
-        self.state().doubts.get_mut(subject).is_some_and(|doubt| !std::mem::replace(&mut doubt.has_warned, true))
+        let mut state = self.state();
+        let Some(doubt) = state.doubts.get_mut(subject) else { return false };
+        let is_first = !doubt.has_warned;
+        doubt.has_warned = true;
+        is_first
     }
 }
 

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use tokio::{sync::mpsc::unbounded_channel, time::Duration};
 
 use super::client::{Admin, name, transport};
-use super::groups::summary;
+use super::groups::{GroupSummary, summary};
 use crate::transport::{Diagnosis, Finding, Layer, RequestError};
 use crate::{address::Address, error::Result, metadata::LogClient, shared::Shared};
 
@@ -42,6 +42,7 @@ impl Admin {
         let diagnoses = join_all(bootstrap.iter().map(|address| self.diagnose(address))).await;
         let is_usable = diagnoses.iter().any(|diagnosis| diagnosis.failed.is_none());
         let known: Diagnoses = bootstrap.iter().cloned().zip(diagnoses.iter().cloned()).collect();
+
         let mut results = Vec::new();
         for (Diagnosis { passed, failed, .. }, address) in diagnoses.into_iter().zip(&bootstrap) {
             for Finding { layer, text } in passed {
@@ -51,6 +52,7 @@ impl Admin {
                 results.push(CheckResult::new(layer.name(), address, Err(text)));
             }
         }
+
         if is_usable && let Some(group) = self.configured_group() {
             results.extend(self.check_group(&group, topic.as_ref(), &known).await);
         }
@@ -83,7 +85,9 @@ impl Admin {
             None => self.diagnose(address).await,
         };
         let Some(Finding { layer, text: reason }) = diagnosis.failed else { return Ok(diagnosis.caveat) };
-        let (name, target) = (self.cx.settings.spelled("address_map"), self.cx.pool.routes().target(address));
+
+        let name = self.cx.settings.spelled("address_map");
+        let target = self.cx.pool.routes().target(address);
         let remedy = match self.suggest_entry(address, is_same).await {
             Some(remedy) => remedy,
             None if target != address => format!(". {name} maps it to {target}"),
@@ -103,10 +107,10 @@ impl Admin {
     ) -> Option<String> {
         let mut bootstrap = self.cx.settings.bootstrap();
         bootstrap.retain(|broker| broker != address);
-        let position =
-            join_all(bootstrap.iter().cloned().map(is_same)).await.into_iter().position(|is_same| is_same)?;
-        let (name, target) =
-            (self.cx.settings.spelled("address_map"), self.cx.pool.routes().target(&bootstrap[position]));
+        let answers = join_all(bootstrap.iter().cloned().map(is_same)).await;
+        let position = answers.into_iter().position(|is_same| is_same)?;
+        let name = self.cx.settings.spelled("address_map");
+        let target = self.cx.pool.routes().target(&bootstrap[position]);
         Some(format!(". That broker responds at {target}: add {address}={target} to {name}"))
     }
 
@@ -123,21 +127,18 @@ impl Admin {
             Ok((found, source)) => self.cx.pool.routes().locate_coordinator(found, &source),
             Err(error) => return vec![CheckResult::new("coordinator", group, Err(explain(&error)))],
         };
+
         let mut caveat = String::new();
         let lookup = async {
             caveat = self.check_advertised(&address, known, |broker| self.coordinates(broker, group)).await?;
             summary(&self.coordinator(group)).await.map_err(|error| explain(&error))
         };
-        let outcome = match (lookup.await, topic) {
-            (Err(reason), _) => return vec![CheckResult::new("coordinator", &address, Err(reason))],
-            (Ok(None), _) => Err("no such group: check its name, unless no consumer has joined it yet".to_owned()),
-            (Ok(Some(found)), Some(topic))
-                if !found.topics.is_empty() && !found.topics.contains(&topic.to_string()) =>
-            {
-                Err(format!("the group reads {}, not {topic}: use another group", found.topics.join(", ")))
-            }
-            (Ok(Some(_)), _) => Ok("exists".to_owned()),
+        let found = match lookup.await {
+            Ok(found) => found,
+            Err(reason) => return vec![CheckResult::new("coordinator", &address, Err(reason))],
         };
+
+        let outcome = check_summary(found.as_ref(), topic);
         let coordinator = CheckResult::new("coordinator", &address, Ok(format!("coordinates {group}{caveat}")));
         vec![coordinator, CheckResult::new("group", group, outcome)]
     }
@@ -148,6 +149,7 @@ impl Admin {
             Ok(metadata) => metadata.leaders,
             Err(failure) => return vec![CheckResult::new("topic", topic, Err(explain(&failure.error)))],
         };
+
         let mut results = vec![CheckResult::new("topic", topic, Ok("exists".to_owned()))];
         let mut by_leader: BTreeMap<Option<Address>, Vec<u32>> = BTreeMap::new();
         for (leader, partition) in leaders.into_iter().zip(0..) {
@@ -170,12 +172,14 @@ impl Admin {
             let reason = format!("partitions {partitions:?} have no leader: check that their brokers are running");
             return CheckResult::new("leader", &logs.topic, Err(reason));
         };
+
         let leads = |broker| async move { fetch_at_end(logs, &broker, partitions).await.is_ok() };
         let outcome = async {
             let caveat = self.check_advertised(leader, known, leads).await?;
             if let Err(error) = fetch_at_end(logs, leader, partitions).await {
                 // Another broker may be listening at the advertised address.
-                return Err(explain(&error) + &self.suggest_entry(leader, leads).await.unwrap_or_default());
+                let remedy = self.suggest_entry(leader, leads).await.unwrap_or_default();
+                return Err(explain(&error) + &remedy);
             }
             Ok(format!("serves partitions {partitions:?}{caveat}"))
         };
@@ -187,7 +191,8 @@ impl Admin {
 /// client may read. The fetch names a throwaway group, which brokers do not create.
 async fn fetch_at_end(logs: &LogClient, leader: &Address, partitions: &[u32]) -> Result<(), RequestError> {
     let connection = logs.prober(leader).connect(partitions).await?;
-    let offsets = connection.call(&ListOffsets { topic: logs.topic.clone(), partition: None }, Duration::ZERO).await?;
+    let list_offsets = ListOffsets { topic: logs.topic.clone(), partition: None };
+    let offsets = connection.call(&list_offsets, Duration::ZERO).await?;
     for &partition in partitions {
         let bounds = offsets.partitions.iter().find(|bounds| bounds.partition == partition);
         let request = Consume {
@@ -214,4 +219,18 @@ fn explain(error: &RequestError) -> String {
     } else {
         error.to_string()
     }
+}
+
+/// Checks that a group exists, and that it reads the topic if its topics are known.
+fn check_summary(found: Option<&GroupSummary>, topic: Option<&Topic>) -> Result<String, String> {
+    let Some(GroupSummary { topics, .. }) = found else {
+        return Err("no such group: check its name, unless no consumer has joined it yet".to_owned());
+    };
+    if let Some(topic) = topic
+        && !topics.is_empty()
+        && !topics.contains(&topic.to_string())
+    {
+        return Err(format!("the group reads {}, not {topic}: use another group", topics.join(", ")));
+    }
+    Ok("exists".to_owned())
 }

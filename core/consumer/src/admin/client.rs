@@ -30,10 +30,13 @@ impl Admin {
     pub fn new(settings: Settings, environment: Environment, timeout: Duration) -> Self {
         let shared = Arc::new(Shared::new(settings, environment));
         let (fatal, handshake_errors) = mpsc::unbounded_channel();
-        let (tasks, cancelled) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
+        let cancelled = CancellationToken::new();
         let resolver = Arc::new(Resolver::new(&shared.environment, tasks.clone(), cancelled.clone()));
         let (transport, negotiator) = transport(&shared, &resolver, fatal);
-        let (runtime, bootstrap) = (shared.environment.runtime.clone(), shared.settings.bootstrap());
+
+        let runtime = shared.environment.runtime.clone();
+        let bootstrap = shared.settings.bootstrap();
         let pool = ConnectionPool::new(Arc::new(transport), runtime, tasks.clone(), cancelled.clone(), bootstrap, 1, 0);
         Self {
             cx: Arc::new(Context::new(shared, Arc::new(pool), negotiator, tasks)),
@@ -47,7 +50,10 @@ impl Admin {
     /// Returns the group name that requests use: `group_id`, or `group_template` expanded for the configured topic.
     pub fn configured_group(&self) -> Option<Group> {
         let settings = &self.cx.settings;
-        settings.topic().map_or_else(|| settings.group().cloned(), |topic| settings.group_of(topic).ok().flatten())
+        match settings.topic() {
+            Some(topic) => settings.group_of(topic).ok().flatten(),
+            None => settings.group().cloned(),
+        }
     }
 
     pub(super) fn coordinator(&self, group: &Group) -> Coordinator {
@@ -67,9 +73,12 @@ impl Admin {
             Some(error) = async { self.handshake_errors.lock().await.recv().await } => return Err(error),
             result = timeout(limit, operation) => result,
         };
+
         // If the brokers rejected the settings, the operation may have failed before the handshake error arrived.
         // Prefer the handshake error, because it includes the remedy.
-        if let Some(error) = self.handshake_errors.try_lock().ok().and_then(|mut errors| errors.try_recv().ok()) {
+        if let Ok(mut errors) = self.handshake_errors.try_lock()
+            && let Ok(error) = errors.try_recv()
+        {
             return Err(error);
         }
         result.unwrap_or_else(|_| {

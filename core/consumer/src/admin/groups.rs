@@ -39,6 +39,7 @@ impl Admin {
     pub async fn groups(&self) -> Result<GroupListing> {
         let pool = &self.cx.pool;
         let (first, source) = self.retry("list the groups", || pool.call_any(&ListGroups {})).await?;
+
         let mut brokers = BTreeSet::from_iter(self.cx.settings.bootstrap());
         // Ignore a failure to list the cluster: it fails on a standalone broker, and without the admin permission.
         if let Ok(cluster) = pool.call(&source, &ListCluster {}, None).await {
@@ -46,19 +47,26 @@ impl Admin {
             brokers.extend(addresses.map(|address| pool.routes().locate(address, &source)));
         }
         brokers.remove(&source);
-        let (mut names, mut listing) = (BTreeSet::from_iter(first.groups), GroupListing::default());
+
+        let mut names = BTreeSet::from_iter(first.groups);
+        let mut listing = GroupListing::default();
         for reply in join_all(brokers.iter().map(|broker| pool.call(broker, &ListGroups {}, None))).await {
             match reply {
                 Ok(reply) => names.extend(reply.groups),
-                Err(error) => drop(listing.problems.insert(error.to_string())),
+                Err(error) => {
+                    listing.problems.insert(error.to_string());
+                }
             }
         }
+
         let lookups = names.iter().map(|name| async move {
             let Ok(group) = Group::new(name) else { return Ok(None) };
             summary(&self.coordinator(&group)).await
         });
         for (result, name) in join_all(lookups).await.into_iter().zip(&names) {
-            listing.problems.extend(result.as_ref().err().map(ToString::to_string));
+            if let Err(error) = &result {
+                listing.problems.insert(error.to_string());
+            }
             listing.groups.insert(name.clone(), result.ok().flatten().unwrap_or_default());
         }
         Ok(listing)
@@ -68,7 +76,8 @@ impl Admin {
     /// as missing, so the lookup is repeated for `topic_missing_timeout_ms`, and at least once. With Wire v2, whose
     /// brokers report that they are recovering instead, it is repeated only once.
     pub async fn find_group(&self, group: &str) -> Result<Option<GroupSummary>> {
-        let (coordinator, action) = (self.coordinator(&name(group)?), format!("look up group {group}"));
+        let coordinator = self.coordinator(&name(group)?);
+        let action = format!("look up group {group}");
         let mut absence = Absence::of(Subject::Group(coordinator.group().clone()));
         let mut is_repeated = false;
         loop {
@@ -76,6 +85,7 @@ impl Admin {
             if let Some(found) = self.retry(&action, || summary(&coordinator)).await? {
                 return Ok(Some(found));
             }
+
             let is_missing = self.cx.negotiator.protocol().reports_recovery() || absence.on_denial(&self.cx, requested);
             if is_missing && is_repeated {
                 return Ok(None);

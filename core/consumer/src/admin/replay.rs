@@ -33,13 +33,19 @@ impl Admin {
             let message = format!("{error}. Group {group} may exist without the chosen offsets: use another name");
             Error::new(error.kind(), message)
         };
-        let (topic, member) = (client.logs.topic.clone(), client.logs.member.clone());
-        let request = JoinGroup { topic, group: client.group.clone(), member, generation: None };
+
+        let request = JoinGroup {
+            topic: client.logs.topic.clone(),
+            group: client.group.clone(),
+            member: client.logs.member.clone(),
+            generation: None,
+        };
         // Do not retry the join: if the first one took effect, the group would have two members, and the second could
         // not commit every partition.
         let joined = client.coordinator.join(&request).await;
         let joined = joined
             .map_err(|error| incomplete(Error::new(ErrorKind::Broker, format!("cannot join the group: {error}"))))?;
+
         let result = self.commit_as_only_member(&client, &joined.member, offsets).await;
         // If leaving fails, the member expires with its session, and the offsets are still valid.
         let _ = self.retry("leave the group", || leave(&client, &joined.member)).await;
@@ -62,12 +68,14 @@ impl Admin {
             }
         };
         let status = self.retry("confirm the join", joined).await?;
+
         let existing = self.retry("get the group's offsets", || committed(client)).await?;
         if status.members.len() > 1 || existing.iter().any(Option::is_some) {
             let message =
                 "another client has used the group while it was being created, so its start offsets were not committed";
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
+
         let request = BatchCommit {
             topic: client.logs.topic.clone(),
             group: client.group.clone(),
@@ -75,7 +83,8 @@ impl Admin {
             generation: Some(status.generation),
             commits: Commits(offsets.clone().into_iter().collect()),
         };
-        let (protocol, always) = (self.cx.negotiator.protocol(), Arc::new(Precondition::new(|| true)));
+        let protocol = self.cx.negotiator.protocol();
+        let always = Arc::new(Precondition::new(|| true));
         let commit = || async {
             protocol.commit(&client.coordinator, request.clone(), &Fencing::Generation, &always).await.result
         };
@@ -91,6 +100,12 @@ impl Admin {
 
 async fn leave(client: &QueryClient, member: &Member) -> Result<(), RequestError> {
     let generation = Some(client.coordinator.status().await?.generation);
-    let (topic, group) = (client.logs.topic.clone(), client.group.clone());
-    client.coordinator.call(&LeaveGroup { topic, group, member: member.clone(), generation }).await.map(drop)
+    let request = LeaveGroup {
+        topic: client.logs.topic.clone(),
+        group: client.group.clone(),
+        member: member.clone(),
+        generation,
+    };
+    client.coordinator.call(&request).await?;
+    Ok(())
 }

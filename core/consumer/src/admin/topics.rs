@@ -46,7 +46,9 @@ impl Admin {
         let client = self.queries(None, &name(topic)?);
         let lookup = client.retry("the partitions", || client.logs.confirmed_metadata());
         let metadata = self.within(&format!("describe topic {topic}"), Box::pin(lookup)).await?;
-        let (logs, problem) = client.logs.verified(&metadata, &(0..metadata.leaders.len() as u32).collect()).await;
+
+        let numbers = (0..metadata.leaders.len() as u32).collect();
+        let (logs, problem) = client.logs.verified(&metadata, &numbers).await;
         let partitions = metadata.leaders.iter().zip(0..).map(|(leader, number)| PartitionSummary {
             leader: leader.as_ref().map(ToString::to_string),
             offsets: logs.get(&number).map(|log| (log.bounds.earliest, client.logs.end(&log.bounds))),

@@ -80,8 +80,9 @@ impl Slice {
     pub(crate) fn fenced_offsets(slices: &[Self]) -> FencedOffsets {
         let mut fenced_offsets = BTreeMap::new();
         for slice in slices {
-            let entry = fenced_offsets.entry(slice.partition.clone()).or_insert((slice.epoch, 0));
-            *entry = (slice.epoch.min(entry.0), slice.next_offset().max(entry.1));
+            let (epoch, next_offset) = fenced_offsets.entry(slice.partition.clone()).or_insert((slice.epoch, 0));
+            *epoch = slice.epoch.min(*epoch);
+            *next_offset = slice.next_offset().max(*next_offset);
         }
         fenced_offsets
     }
@@ -118,10 +119,13 @@ impl Slice {
 
     /// The records' offsets, as ranges without gaps.
     pub(crate) fn offset_runs(&self) -> impl Iterator<Item = Range<u64>> {
-        let (batch, mut records) = (&self.frame.batch, self.records.clone());
+        let batch = &self.frame.batch;
+        let mut records = self.records.clone();
         std::iter::from_fn(move || {
-            let mut run = records.next().map(|i| batch.offset(i)..batch.offset(i) + 1)?;
-            if self.next_offset() - run.end == records.len() as u64 {
+            let first = batch.offset(records.next()?);
+            let mut run = first..first + 1;
+            let is_rest_contiguous = self.next_offset() - run.end == records.len() as u64;
+            if is_rest_contiguous {
                 run.end = self.next_offset();
                 records = 0..0;
             }

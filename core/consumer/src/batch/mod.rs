@@ -209,7 +209,8 @@ impl<'a> Iterator for Views<'a> {
                 self.index += 1;
                 return Some(RecordView::new(slice, self.index - 1));
             }
-            (self.slices, self.index) = (rest, rest.first()?.records.start);
+            self.index = rest.first()?.records.start;
+            self.slices = rest;
         }
     }
 }

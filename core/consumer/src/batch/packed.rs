@@ -57,18 +57,22 @@ impl Batch {
         if (&packed[1..]).get_u64() != fnv1a(&packed[BODY_START..]) {
             return Err(invalid(packed, "checksum mismatch, the data is damaged"));
         }
+
         let mut rest = Bytes::copy_from_slice(&packed[BODY_START..]);
         let ends = |_: TryGetError| invalid(packed, "the data is truncated");
         let consumer = rest.try_get_u64().map_err(ends)?;
         let member = member(&mut rest).map_err(ends)?;
+
         let mut slices = Vec::new();
         while !rest.is_empty() {
-            let (epoch, seek_epoch) = (rest.try_get_u64().map_err(ends)?, rest.try_get_u64().map_err(ends)?);
+            let epoch = rest.try_get_u64().map_err(ends)?;
+            let seek_epoch = rest.try_get_u64().map_err(ends)?;
             let batch = RecordBatch::parse(part(&mut rest).map_err(ends)?);
             let batch = batch.map_err(|error| invalid(packed, &error.to_string()))?;
             let records = 0..batch.len();
             let Some((_, last)) = batch.bounds() else { return Err(invalid(packed, "a slice has no records")) };
             check_offset(last)?;
+
             let topic = Topic::new(batch.topic()).map_err(|error| invalid(packed, &error.to_string()))?;
             let partition = TopicPartition::new(topic, batch.partition());
             let frame = Arc::new(Frame::new(batch, Arc::default()));
@@ -90,13 +94,17 @@ fn pack(consumer: u64, member: Option<&MemberInfo>, slices: &[Slice]) -> Vec<u8>
     packed.put_u8(member.map_or(0, |member| 1 + u8::from(member.ownership.is_some())));
     if let Some(MemberInfo { metadata: GroupMetadata { group, topic, member, generation }, ownership }) = member {
         packed.put_u64(*generation);
-        [group, topic, member].into_iter().chain(ownership).for_each(|text| put_part(&mut packed, text.as_bytes()));
+        for text in [group, topic, member].into_iter().chain(ownership) {
+            put_part(&mut packed, text.as_bytes());
+        }
     }
+
     for slice in slices {
         packed.put_u64(slice.epoch.0);
         packed.put_u64(slice.seek_epoch);
         put_part(&mut packed, slice.copy_records().frame());
     }
+
     let checksum = fnv1a(&packed[BODY_START..]);
     packed[1..BODY_START].copy_from_slice(&checksum.to_be_bytes());
     packed
@@ -124,5 +132,6 @@ fn member(rest: &mut Bytes) -> Result<Option<MemberInfo>, TryGetError> {
     let generation = rest.try_get_u64()?;
     let mut text = || part(rest).map(|part| String::from_utf8_lossy(&part).into_owned());
     let metadata = GroupMetadata { group: text()?, topic: text()?, member: text()?, generation };
-    Ok(Some(MemberInfo { metadata, ownership: (kind == 2).then(text).transpose()? }))
+    let ownership = if kind == 2 { Some(text()?) } else { None };
+    Ok(Some(MemberInfo { metadata, ownership }))
 }

@@ -77,7 +77,8 @@ impl RecordId {
     /// Returns how many records after `first` this one is, or `None` if it is before it or in another frame.
     #[inline]
     pub fn distance_from(self, first: Self) -> Option<usize> {
-        self.index.checked_sub(first.index).filter(|_| self.frame == first.frame)
+        let distance = self.index.checked_sub(first.index)?;
+        if self.frame == first.frame { Some(distance) } else { None }
     }
 }
 

@@ -59,7 +59,8 @@ impl<'a> RecordView<'a> {
 
 impl fmt::Debug for RecordView<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (key, value) = (self.key().len(), self.value().len());
+        let key = self.key().len();
+        let value = self.value().len();
         write!(f, "Record({}@{}, key of {key} bytes, value of {value} bytes)", self.partition(), self.offset())
     }
 }
@@ -90,10 +91,8 @@ impl Record {
     ///
     /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) if the record would exceed 64 MiB.
     pub fn with_details(&self, details: RecordDetails<'_>) -> Result<Self> {
-        Self::from_entry(
-            self.partition().clone(),
-            &Entry { offset: self.offset(), key: self.key(), value: self.value(), details },
-        )
+        let entry = Entry { offset: self.offset(), key: self.key(), value: self.value(), details };
+        Self::from_entry(self.partition().clone(), &entry)
     }
 
     /// Constructs a record that cannot be committed, in the one layout that has every optional field.
@@ -118,7 +117,7 @@ impl Record {
         check_offset(offset)?;
         check_partition(&partition)?;
         let record = cursus_wire::Record { offset, key, value, ..Default::default() };
-        let frame = cursus_wire::batch::fits(&record).then(|| single(&partition, &record)).and_then(Result::ok);
+        let frame = if cursus_wire::batch::fits(&record) { single(&partition, &record).ok() } else { None };
         let Some(frame) = frame else {
             return Err(invalid_argument(format!(
                 "a record with a key of {} bytes and a value of {} bytes doesn't fit the protocol: the limit is \
@@ -220,13 +219,17 @@ fn single(partition: &TopicPartition, record: &cursus_wire::Record<'_>) -> Resul
 }
 
 fn check_partition(partition: &TopicPartition) -> Result<()> {
-    let too_large =
-        |_| invalid_argument(format!("partition={} is not accepted: it must be below 2**31", partition.partition));
-    i32::try_from(partition.partition).map(drop).map_err(too_large)
+    let number = partition.partition;
+    if i32::try_from(number).is_err() {
+        return Err(invalid_argument(format!("partition={number} is not accepted: it must be below 2**31")));
+    }
+    Ok(())
 }
 
 /// Rejects `u64::MAX`, because the offset to commit for it would overflow.
 pub(crate) fn check_offset(offset: u64) -> Result<()> {
-    let invalid = || invalid_argument(format!("offset={offset} is not accepted: it must be below 2**64 - 1"));
-    if offset == u64::MAX { Err(invalid()) } else { Ok(()) }
+    if offset == u64::MAX {
+        return Err(invalid_argument(format!("offset={offset} is not accepted: it must be below 2**64 - 1")));
+    }
+    Ok(())
 }

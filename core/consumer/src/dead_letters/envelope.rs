@@ -28,6 +28,7 @@ impl Envelope {
         let earlier = Self::parse(record).filter(|envelope| envelope.open(record).is_some());
         let mut envelope = earlier.unwrap_or_else(|| Self::of_origin(record, group));
         let time_ms = time.duration_since(UNIX_EPOCH).ok().and_then(|time| u64::try_from(time.as_millis()).ok());
+
         envelope.set("attempts", failed.attempts);
         envelope.set("cause", &*failed.cause);
         envelope.set("location", failed.location.as_deref());
@@ -63,6 +64,7 @@ impl Envelope {
             group => Some(group.as_str().filter(|name| name.len() <= cursus_wire::name::MAX_NAME)?.to_owned()),
         };
         let time_ms = self.number("time_ms").filter(|time| *time < END_OF_TIME_MS);
+
         let saved = saved_details::Saved::read(self.0.get("details").unwrap_or(&Value::Null));
         let details = saved.restore(letter.details());
         let entry = Entry { offset, key: letter.key(), value: letter.value(), details };

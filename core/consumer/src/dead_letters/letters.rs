@@ -46,7 +46,8 @@ impl Letters {
 
     /// Builds the letters of the request that follows the first `written` records.
     pub(super) fn request(&self, written: usize, topic: &Topic, cx: &Context) -> Arc<[NewEvent]> {
-        let (mut letters, mut bytes) = (Vec::new(), 0);
+        let mut letters = Vec::new();
+        let mut bytes = 0;
         let all = self.failed.iter().flat_map(|failed| failed.slice.records.clone().map(move |index| (failed, index)));
         for (failed, index) in all.skip(written) {
             let record = RecordView::new(&failed.slice, index);
@@ -64,10 +65,12 @@ impl Letters {
 fn letter(record: RecordView<'_>, failed: &FailedRecords, topic: &Topic, cx: &Context) -> NewEvent {
     let event = NewEvent::new(record.key(), record.value(), &record.details());
     let room = cx.negotiator.protocol().metadata_room(topic, &event);
-    let mut envelope = Envelope::new(record, cx.settings.group_id(), failed, (cx.environment.wall_clock)());
+    let now = (cx.environment.wall_clock)();
+    let mut envelope = Envelope::new(record, cx.settings.group_id(), failed, now);
     if let Ok(metadata) = envelope.encode(room) {
         return event.with_metadata(metadata);
     }
+
     if envelope.reduce() {
         tracing::warn!(
             "the dead letter for offset {} of {} omits the record's metadata, producer and transaction fields, because it \

@@ -12,8 +12,13 @@ macro_rules! saved_fields {
         /// Returns the fields that are present, by name.
         pub(super) fn save(details: &RecordDetails<'_>) -> Map<String, Value> {
             let mut saved = Map::new();
-            $(saved.extend(details.$bytes.map(|bytes| save_bytes(stringify!($bytes), bytes)));)*
-            $(saved.extend(details.$number.map(|number| (stringify!($number).to_owned(), number.into())));)*
+            $(if let Some(bytes) = details.$bytes {
+                let (name, value) = save_bytes(stringify!($bytes), bytes);
+                saved.insert(name, value);
+            })*
+            $(if let Some(number) = details.$number {
+                saved.insert(stringify!($number).to_owned(), number.into());
+            })*
             saved
         }
 

@@ -50,7 +50,8 @@ impl DeadLetterWriter {
     }
 
     async fn send(&self, records: Arc<[NewEvent]>) -> Result<()> {
-        let (health, mut backoff) = (&self.cx.health, self.cx.backoff());
+        let health = &self.cx.health;
+        let mut backoff = self.cx.backoff();
         let mut absence = Absence::of(Subject::Topic(self.topic.clone()));
         loop {
             let requested = Instant::now();
@@ -58,11 +59,13 @@ impl DeadLetterWriter {
                 health.recovered(&self.operation());
                 return Ok(());
             };
+
             self.cx.dead_letter_leaders.forget();
             let is_denied = error.means(&Meaning::TopicNotFound);
             if !is_denied {
                 absence.clear();
             }
+
             match error {
                 RequestError::Broker(cause) if is_denied && absence.on_denial(&self.cx, requested) => {
                     return Err(self.error(ErrorKind::UnknownTopic, "it does not exist, so create it first", cause));
@@ -98,6 +101,7 @@ impl DeadLetterWriter {
         let Some(Some(leader)) = leaders.get(partition as usize) else {
             return Err(RequestError::Unsent(format!("no broker leads {}-{partition}", self.topic)));
         };
+
         let batch = PublishEvents { topic: self.topic.clone(), partition, acks: "all", events: records };
         let connection = pool.control(leader, Purpose::DeadLetters);
         let Err(error) = self.cx.negotiator.protocol().publish(&connection, batch).await else { return Ok(()) };
@@ -157,10 +161,12 @@ impl DeadLetterWriter {
     }
 
     fn message(&self, problem: &str) -> String {
-        let (name, topic) = (self.cx.settings.spelled("dead_letter_topic"), self.topic.as_str());
-        let what =
-            self.letters.as_ref().map(|letters| format!(" offset {} of {}", letters.first_offset(), letters.origin()));
-        let what = what.unwrap_or_default();
+        let name = self.cx.settings.spelled("dead_letter_topic");
+        let topic = self.topic.as_str();
+        let what = match &self.letters {
+            Some(letters) => format!(" offset {} of {}", letters.first_offset(), letters.origin()),
+            None => String::new(),
+        };
         format!("cannot write{what} to {name}={topic:?}: {problem}")
     }
 }

@@ -83,6 +83,7 @@ impl LogClient {
         let (reply, source) = quorum::describe_topic(&self.pool, &self.topic).await?;
         let leaders = self.pool.locate_leaders(&reply.metadata, &source).await?;
         let metadata = MetadataSnapshot::new(&reply, leaders);
+
         self.pool.add_brokers(metadata.leaders.iter().flatten());
         if metadata.is_from_cluster() {
             let leaders = metadata.leaders.iter().flatten().cloned().collect();
@@ -99,7 +100,10 @@ impl LogClient {
     ) -> Result<BTreeMap<u32, Watermarks>, RequestError> {
         let metadata = self.confirmed_metadata().await?;
         let (logs, problem) = self.verified(&metadata, partitions).await;
-        problem.map_or(Ok(logs), Err)
+        match problem {
+            Some(error) => Err(error),
+            None => Ok(logs),
+        }
     }
 
     /// Returns the watermarks that were confirmed as safe to start from or to commit, by partition. The error is set if
@@ -114,13 +118,16 @@ impl LogClient {
         for Watermarks { leader, bounds } in reported.into_values() {
             by_leader.entry(leader).or_default().push(bounds);
         }
+
         let protocol = self.negotiator.protocol();
         let checks = by_leader.iter().map(|(leader, bounds)| protocol.verify_bounds(self.prober(leader), bounds));
         let mut logs = BTreeMap::new();
         for (verified, leader) in join_all(checks).await.into_iter().zip(by_leader.keys()) {
             for result in verified {
                 match result {
-                    Ok(bounds) => drop(logs.insert(bounds.partition, Watermarks { leader: leader.clone(), bounds })),
+                    Ok(bounds) => {
+                        logs.insert(bounds.partition, Watermarks { leader: leader.clone(), bounds });
+                    }
                     Err(error) => problem = Some(error),
                 }
             }
@@ -150,22 +157,27 @@ impl LogClient {
         let mut by_leader: BTreeMap<&Address, BTreeSet<u32>> = BTreeMap::new();
         for partition in partitions {
             match metadata.leaders.get(*partition as usize) {
-                Some(Some(leader)) => drop(by_leader.entry(leader).or_default().insert(*partition)),
+                Some(Some(leader)) => {
+                    by_leader.entry(leader).or_default().insert(*partition);
+                }
                 Some(None) => {
                     problem = Some(RequestError::Unsent(format!("no broker leads {}-{partition}", self.topic)));
                 }
                 None => {}
             }
         }
-        let responses = join_all(by_leader.into_iter().map(|(leader, wanted)| async move {
+
+        let requests = by_leader.into_iter().map(|(leader, wanted)| async move {
             let partition = if wanted.len() == 1 { wanted.first().copied() } else { None };
             let request = ListOffsets { topic: self.topic.clone(), partition };
             let mut reported = self.pool.call(leader, &request, None).await?.partitions;
             reported.retain(|bounds| wanted.contains(&bounds.partition));
-            reported.iter().for_each(|bounds| on_bounds(leader, bounds));
+            for bounds in &reported {
+                on_bounds(leader, bounds);
+            }
             Ok((leader, reported))
-        }))
-        .await;
+        });
+        let responses = join_all(requests).await;
         let mut logs = BTreeMap::new();
         for response in responses {
             match response {

@@ -15,16 +15,19 @@ impl LogClient {
         if !newest.is_from_cluster() {
             return Ok(newest);
         }
+
         let request = DetailedMetadata { topic: self.topic.clone() };
         for (reply, witness) in Box::pin(quorum::ask_witnesses(&self.pool, &source, &request)).await? {
-            newest.merge(MetadataSnapshot::new(&reply, self.pool.locate_leaders(&reply.metadata, &witness).await?));
+            let leaders = self.pool.locate_leaders(&reply.metadata, &witness).await?;
+            newest.merge(MetadataSnapshot::new(&reply, leaders));
         }
         self.pool.add_brokers(newest.leaders.iter().flatten());
         Ok(newest)
     }
 
     pub(crate) async fn confirmed_leader(&self, partition: u32) -> Result<Address, RequestError> {
-        let leader = self.confirmed_metadata().await?.leaders.into_iter().nth(partition as usize).flatten();
+        let metadata = self.confirmed_metadata().await?;
+        let leader = metadata.leaders.into_iter().nth(partition as usize).flatten();
         leader.ok_or_else(|| RequestError::Unsent(format!("no broker leads {}-{partition}", self.topic)))
     }
 }
@@ -37,7 +40,8 @@ impl MetadataSnapshot {
                 self.leaders.push(leader);
                 self.epochs.push(epoch);
             } else if epoch > self.epochs[number] {
-                (self.leaders[number], self.epochs[number]) = (leader, epoch);
+                self.leaders[number] = leader;
+                self.epochs[number] = epoch;
             }
         }
     }

@@ -36,7 +36,9 @@ impl Leaders {
 
     /// Resets the known leader epochs, so that the next metadata response is accepted even if its epochs are lower.
     pub(crate) fn forget_epochs(&mut self) {
-        self.by_partition.iter_mut().for_each(|leader| leader.epoch = 0);
+        for leader in &mut self.by_partition {
+            leader.epoch = 0;
+        }
     }
 
     /// Stores the leaders from a metadata response, except those whose epoch is lower than the known one.

@@ -22,7 +22,8 @@ impl LifecycleEpoch {
             return false;
         }
         self.stale_responses = 0;
-        self.epoch.replace(reported).is_some_and(|known| known != reported)
+        let previous = self.epoch.replace(reported);
+        previous.is_some_and(|known| known != reported)
     }
 }
 

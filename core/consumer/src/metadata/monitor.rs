@@ -45,6 +45,14 @@ impl Response {
     }
 }
 
+/// A fetch position that differed from the log end.
+#[derive(Clone, Copy)]
+struct OffEnd {
+    position: u64,
+    /// The log end at which the partition's stream was last reopened, if it was.
+    reopened_at: Option<u64>,
+}
+
 pub(crate) struct LogMonitor {
     cx: Arc<Context>,
     spawner: Spawner<Response>,
@@ -52,9 +60,8 @@ pub(crate) struct LogMonitor {
     group: Group,
     is_checking: bool,
     is_probing: bool,
-    /// The partitions whose fetch position differed from the log end at the last check. Each entry has that position,
-    /// and the log end at which the partition's stream was last reopened, if it was.
-    off_end: BTreeMap<TopicPartition, (u64, Option<u64>)>,
+    /// The partitions whose fetch position differed from the log end at the last check.
+    off_end: BTreeMap<TopicPartition, OffEnd>,
     /// How many of the topic's partitions the group assigned when it was last described.
     group_partitions: Option<usize>,
 }
@@ -80,15 +87,18 @@ impl LogMonitor {
         coordinator: Option<Arc<Coordinator>>,
         before_watermarks: impl Future + Send + 'static,
     ) {
-        if std::mem::replace(&mut self.is_checking, true) {
+        if self.is_checking {
             return;
         }
-        let (client, positions) = (self.client.clone(), self.positions());
+        self.is_checking = true;
+        let client = self.client.clone();
+        let positions = self.positions();
         let short_logs = self.spawner.child(|(partition, broker, end)| Response::ShortLog(partition, broker, end));
         let report = async move {
             let metadata = client.metadata().await?;
             let partitions = positions.keys().map(|partition| partition.partition).collect();
             before_watermarks.await;
+
             let requested = Instant::now();
             let on_bounds = |broker: &Address, bounds: &Bounds| {
                 let partition = TopicPartition::new(client.topic.clone(), bounds.partition);
@@ -98,8 +108,15 @@ impl LogMonitor {
                 }
             };
             let (watermarks, _) = client.unverified_with(&metadata, &partitions, &on_bounds).await;
-            let count = async { assigned_count(&coordinator?.status().await.ok()?, &client.topic) };
-            Ok(Report { metadata, positions, requested, watermarks, group_partitions: count.await })
+
+            let group_partitions = match coordinator {
+                Some(coordinator) => {
+                    let status = coordinator.status().await.ok();
+                    status.and_then(|status| assigned_count(&status, &client.topic))
+                }
+                None => None,
+            };
+            Ok(Report { metadata, positions, requested, watermarks, group_partitions })
         };
         self.spawner.spawn(async { Response::Check(report.await) });
     }
@@ -112,11 +129,14 @@ impl LogMonitor {
     /// Requests metadata after a delay unless a record arrives first. This detects a deleted topic, because brokers
     /// leave the streams of a deleted topic open.
     pub(crate) fn probe(&mut self) {
-        if !self.cx.settings.is_streaming() || std::mem::replace(&mut self.is_probing, true) {
+        if !self.cx.settings.is_streaming() || self.is_probing {
             return;
         }
+        self.is_probing = true;
         let delay = Duration::from_millis(self.cx.settings.metadata_refresh_ms()) / PROBES_PER_REFRESH;
-        let (client, cx, before) = (self.client.clone(), self.cx.clone(), self.positions());
+        let client = self.client.clone();
+        let cx = self.cx.clone();
+        let before = self.positions();
         self.spawner.spawn(async move {
             sleep(delay.max(MIN_PROBE_INTERVAL)).await;
             let fetched = |partition| cx.delivery.assignment.get(partition).map(|state| state.fetched);
@@ -147,32 +167,48 @@ impl LogMonitor {
         let Ok(Report { metadata, positions, requested, watermarks, group_partitions }) = report else {
             return unverified;
         };
+
         let before = std::mem::take(&mut self.off_end);
         for (partition, position) in positions {
             let Some(Watermarks { bounds, .. }) = watermarks.get(&partition.partition) else { continue };
             let end = bounds.log_end;
             let retained = (position <= end).then(|| bounds.earliest..self.client.end(bounds));
             self.cx.delivery.statistics.set_bounds(&partition, retained, position, requested);
-            if position <= end && !self.report_uncommittable(&partition) {
-                self.cx.health.recovered(&Operation::Position(partition.clone()));
+            if position <= end {
+                let is_uncommittable = self.report_uncommittable(&partition);
+                if !is_uncommittable {
+                    self.cx.health.recovered(&Operation::Position(partition.clone()));
+                }
             }
             if position == end {
                 continue;
             }
+
             let state = self.cx.delivery.assignment.get(&partition).filter(|state| state.fetched == position);
             // Report only what two consecutive checks find at the same position, because a new leader may briefly
             // report an outdated log end.
-            let Some(&(_, mut reopened_at)) = before.get(&partition).filter(|(last, _)| *last == position) else {
-                unverified.extend(state.filter(|_| end == 0).map(|state| (partition.clone(), state.epoch)));
-                self.off_end.insert(partition, (position, None));
+            let last = before.get(&partition).filter(|last| last.position == position);
+            let Some(&OffEnd { mut reopened_at, .. }) = last else {
+                if end == 0
+                    && let Some(state) = state
+                {
+                    unverified.push((partition.clone(), state.epoch));
+                }
+                self.off_end.insert(partition, OffEnd { position, reopened_at: None });
                 continue;
             };
             // The position is stuck, so the stream may still be attached to a topic that was deleted and recreated:
             // reopen it. But a log can also end with records that are never sent (aborted or control records), so
             // reopen the stream again only if the log end has changed.
             let has_grown = reopened_at.is_none_or(|before| before != end && position < end);
-            if has_grown && state.is_some_and(|state| state.buffered == 0 && reopen(&partition, state.epoch)) {
-                reopened_at = Some(end);
+            if has_grown
+                && let Some(state) = state
+                && state.buffered == 0
+            {
+                let has_reopened = reopen(&partition, state.epoch);
+                if has_reopened {
+                    reopened_at = Some(end);
+                }
             }
             // A fetcher reports a truncated log itself, which leaves the positions that the application has chosen.
             let is_reported = self.cx.health.status().failures.contains(&Operation::Partition(partition.clone()));
@@ -183,9 +219,12 @@ impl LogMonitor {
                 );
                 self.cx.health.failed(Operation::Position(partition.clone()), &reason);
             }
-            self.off_end.insert(partition, (position, reopened_at));
+            self.off_end.insert(partition, OffEnd { position, reopened_at });
         }
-        group_partitions.inspect(|assigned| self.report_unassigned(metadata.leaders.len(), *assigned));
+
+        if let Some(assigned) = group_partitions {
+            self.report_unassigned(metadata.leaders.len(), assigned);
+        }
         unverified
     }
 
@@ -194,7 +233,8 @@ impl LogMonitor {
     pub(crate) fn report_uncommittable(&self, partition: &TopicPartition) -> bool {
         let state = self.cx.delivery.assignment.get(partition);
         let Some(committed) = state.and_then(|state| state.unreached_commit()) else { return false };
-        let (group, policy) = (&self.group, self.cx.settings.spelled("auto_offset_reset"));
+        let group = &self.group;
+        let policy = self.cx.settings.spelled("auto_offset_reset");
         let reason = format!(
             "group {group} has committed {partition} up to {committed}, beyond the end that its log had, because the broker has lost \
              records or the topic was recreated. New records are delivered, but none can be committed before {committed}. \
@@ -206,11 +246,13 @@ impl LogMonitor {
 
     fn report_unassigned(&mut self, count: usize, assigned: usize) {
         self.group_partitions = Some(assigned);
-        let (topic, group) = (&self.client.topic, &self.group);
+        let topic = &self.client.topic;
+        let group = &self.group;
         let operation = Operation::UnassignedPartitions(topic.clone());
         if assigned == 0 || assigned >= count {
             return self.cx.health.recovered(&operation);
         }
+
         let command = replay_command(&self.cx.settings, topic);
         let reason = format!(
             "topic {topic} has {count} partitions, but group {group} assigns only the {assigned} that existed when it was created. \

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cursus_wire::Meaning;
-use tokio::time::{Duration, sleep};
+use cursus_wire::{BrokerError, Meaning};
+use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot};
 use super::{leaders::Leaders, lifecycle::LifecycleEpoch};
@@ -71,9 +71,10 @@ impl TopicMetadata {
 
     /// Requests the metadata after a backoff, unless a refresh is already pending.
     pub(crate) fn refresh(&mut self) {
-        if std::mem::replace(&mut self.is_refreshing, true) {
+        if self.is_refreshing {
             return;
         }
+        self.is_refreshing = true;
         let delay = self.absence.limit_delay(&self.cx, self.backoff.next()) + self.extra_delay();
         let client = self.client.clone();
         self.spawner.spawn(async move {
@@ -92,7 +93,7 @@ impl TopicMetadata {
     /// and no fetch would report that again (`is_unfetched`). Otherwise clears the failure.
     pub(crate) fn retry(&mut self, is_awaited: bool, is_unfetched: bool) {
         self.end_refresh();
-        if is_awaited || is_unfetched && self.absence.duration().is_some() {
+        if is_awaited || (is_unfetched && self.absence.duration().is_some()) {
             self.refresh();
         } else {
             self.clear_failure();
@@ -122,31 +123,45 @@ impl TopicMetadata {
         MetadataError { requested, error }: &MetadataError,
         is_optional: bool,
     ) -> Result<()> {
-        let (health, subscription, topic) = (&self.cx.health, &self.cx.delivery.subscription, &self.client.topic);
-        let operation = Operation::Topic(topic.clone());
+        let health = &self.cx.health;
+        let operation = Operation::Topic(self.client.topic.clone());
         match error {
             RequestError::Unsent(reason) | RequestError::Lost(reason) => health.unreachable(operation, reason),
             other => health.failed(operation, &other.to_string()),
         }
-        let (RequestError::Broker(cause), true) = (error, error.means(&Meaning::TopicNotFound)) else {
-            self.absence.clear();
-            self.is_skipped = false;
-            return Ok(());
-        };
+        match error {
+            RequestError::Broker(cause) if error.means(&Meaning::TopicNotFound) => {
+                self.on_denial(cause, *requested, is_optional)
+            }
+            _ => {
+                self.absence.clear();
+                self.is_skipped = false;
+                Ok(())
+            }
+        }
+    }
+
+    /// Handles a broker's report that the topic does not exist.
+    fn on_denial(&mut self, cause: &BrokerError, requested: Instant, is_optional: bool) -> Result<()> {
+        let subscription = &self.cx.delivery.subscription;
+        let topic = &self.client.topic;
+
         self.was_missing = true;
         if self.is_skipped {
-            health.on_denial();
-        } else if !self.absence.on_denial(&self.cx, *requested) {
+            self.cx.health.on_denial();
+        } else if !self.absence.on_denial(&self.cx, requested) {
             // The wait after a restart has a warning of its own.
             if self.absence.duration() >= Some(WARN_AFTER) && !self.absence.follows_restart(&self.cx) {
                 self.warn_of_absence();
             }
             return Ok(());
         }
+
         if !self.is_skipped && subscription.pattern().is_some() {
             self.absence.leave_incomplete_if_restarted(&self.cx);
         }
-        if is_optional || subscription.pattern().is_some() || subscription.topics().len() > 1 {
+        let may_skip = is_optional || subscription.pattern().is_some() || subscription.topics().len() > 1;
+        if may_skip {
             subscription.set_missing(topic, true);
             self.is_skipped = true;
             // A job names its missing topics when it ends.
@@ -155,6 +170,7 @@ impl TopicMetadata {
             }
             return Ok(());
         }
+
         let message = format!(
             "topic {:?} does not exist: all reachable brokers reported it missing for {:.0?}",
             topic.as_str(),
@@ -165,7 +181,8 @@ impl TopicMetadata {
 
     /// Warns once until the topic appears. A pattern's topics may be deleted without any fault.
     fn warn_of_absence(&mut self) {
-        if self.cx.delivery.subscription.pattern().is_none() && !std::mem::replace(&mut self.has_warned, true) {
+        if self.cx.delivery.subscription.pattern().is_none() && !self.has_warned {
+            self.has_warned = true;
             tracing::warn!(
                 target: "cursus_consumer::stalled",
                 "cannot read topic {:?}, because the brokers report it as missing. Check its name, or create it",

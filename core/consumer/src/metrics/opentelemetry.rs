@@ -66,7 +66,9 @@ fn callback(
                 SampleValue::Histogram(histogram) => part(&histogram),
             };
             let mut attributes = attributes(labels);
-            attributes.extend(operation(metric).map(|name| KeyValue::new("messaging.operation.name", name)));
+            if let Some(name) = operation(metric) {
+                attributes.push(KeyValue::new("messaging.operation.name", name));
+            }
             instrument.observe(value, &attributes);
         }
     }
@@ -148,14 +150,14 @@ impl CallSpan {
         offset: u64,
     ) -> Self {
         let mut attributes = attributes(labels.clone().of(partition));
-        attributes
-            .extend(["messaging.operation.name", "messaging.operation.type"].map(|key| KeyValue::new(key, "process")));
-        attributes.extend(i64::try_from(offset).map(|offset| KeyValue::new("messaging.cursus.offset", offset)));
-        let builder = tracer.span_builder(format!("process {}", partition.topic)).with_kind(SpanKind::Consumer);
-        Self {
-            context: Context::current_with_span(builder.with_attributes(attributes).start(tracer)),
-            has_returned: false,
+        attributes.push(KeyValue::new("messaging.operation.name", "process"));
+        attributes.push(KeyValue::new("messaging.operation.type", "process"));
+        if let Ok(offset) = i64::try_from(offset) {
+            attributes.push(KeyValue::new("messaging.cursus.offset", offset));
         }
+        let builder = tracer.span_builder(format!("process {}", partition.topic)).with_kind(SpanKind::Consumer);
+        let span = builder.with_attributes(attributes).start(tracer);
+        Self { context: Context::current_with_span(span), has_returned: false }
     }
 
     fn run<F, E>(mut self, call: impl FnOnce() -> F) -> BoxFuture<'static, Result<(), E>>
@@ -168,7 +170,10 @@ impl CallSpan {
         Box::pin(async move {
             let result = future.await;
             self.has_returned = true;
-            result.inspect_err(|error| self.fail(std::any::type_name::<E>(), error.to_string()))
+            if let Err(error) = &result {
+                self.fail(std::any::type_name::<E>(), error.to_string());
+            }
+            result
         })
     }
 
@@ -238,7 +243,9 @@ impl CallTimer {
 
 impl Drop for CallTimer {
     fn drop(&mut self) {
-        self.attributes.extend(self.error_type.map(|name| KeyValue::new("error.type", name)));
+        if let Some(name) = self.error_type {
+            self.attributes.push(KeyValue::new("error.type", name));
+        }
         self.histogram.record(self.started.elapsed().as_secs_f64(), &self.attributes);
     }
 }

@@ -32,6 +32,7 @@ pub fn register(consumer: &Consumer, registry: &Registry) -> Result<Box<dyn Coll
             .map(rehash)
     };
     let descriptions = METRICS.iter().map(describe).collect::<Result<_>>()?;
+
     let collector = Box::new(ConsumerCollector { consumer: consumer.downgrade(), descriptions });
     registry.register(collector.clone())?;
     Ok(collector)
@@ -55,7 +56,8 @@ impl Collector for ConsumerCollector {
     }
 
     fn collect(&self) -> Vec<proto::MetricFamily> {
-        self.consumer.upgrade().iter().flat_map(Consumer::metrics).map(family).collect()
+        let Some(consumer) = self.consumer.upgrade() else { return Vec::new() };
+        consumer.metrics().into_iter().map(family).collect()
     }
 }
 

@@ -21,18 +21,21 @@ pub fn exposition(families: &[MetricFamily]) -> String {
         let (_, series) = merged.entry(metric.name).or_insert((metric, BTreeMap::new()));
         series.extend(samples.iter().map(|sample| (&sample.labels, sample)));
     }
+
     let mut text = String::new();
     for (name, (metric, series)) in merged {
         let _ = writeln!(text, "# HELP {name} {}\n# TYPE {name} {}", metric.help, metric.kind().name());
-        let _ = series.values().try_for_each(|sample| write_sample(&mut text, name, sample));
+        for sample in series.values() {
+            let _ = write_sample(&mut text, name, sample);
+        }
     }
     text
 }
 
 fn write_sample(text: &mut String, name: &str, sample: &Sample) -> fmt::Result {
     let escaped = |value: &str| value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-    let labels =
-        Vec::from_iter(sample.labels.iter().map(|(name, value)| format!("{name}=\"{}\"", escaped(value)))).join(",");
+    let labels = sample.labels.iter().map(|(name, value)| format!("{name}=\"{}\"", escaped(value)));
+    let labels = Vec::from_iter(labels).join(",");
     match &sample.value {
         SampleValue::Number(value) => writeln!(text, "{name}{{{labels}}} {value}"),
         SampleValue::Histogram(histogram) => {

@@ -31,6 +31,7 @@ impl Fencing {
 
     /// Returns all fencing tokens, encoded for a transactional offset commit. `None` outside a cooperative group.
     pub(crate) fn ownership(&self) -> Option<String> {
-        if let Self::Tokens(tokens) = self { Some(encode(&Vec::from_iter(tokens.values()))) } else { None }
+        let Self::Tokens(tokens) = self else { return None };
+        Some(encode(&Vec::from_iter(tokens.values())))
     }
 }

@@ -22,6 +22,7 @@ impl Localities {
         let mut answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         answers.retain(|_, answer| answer.asked.elapsed() < max_age);
         let new = || Answer { asked: Instant::now(), is_remote: Arc::default() };
-        Arc::clone(&answers.entry((leader.clone(), group.clone())).or_insert_with(new).is_remote)
+        let answer = answers.entry((leader.clone(), group.clone())).or_insert_with(new);
+        Arc::clone(&answer.is_remote)
     }
 }

@@ -71,8 +71,10 @@ impl Negotiator {
 
     async fn attempt(&self, version: WireVersion, dialer: &Dialer<'_>) -> Result<FramedSocket, HandshakeError> {
         let result = self.adapter(version).connect(dialer).await;
-        self.has_timed_out.store(matches!(result, Err(HandshakeError::TimedOut(_))), Ordering::Relaxed);
+        let has_timed_out = matches!(result, Err(HandshakeError::TimedOut(_)));
+        self.has_timed_out.store(has_timed_out, Ordering::Relaxed);
         let connection = result?;
+
         let previous = self.health.status().wire_version.replace(version);
         if previous == Some(other(version)) {
             tracing::warn!(target: "cursus_consumer::brokers", "the cluster was replaced and now speaks Wire v{version}; discarding all positions");
@@ -90,7 +92,8 @@ impl Negotiator {
     }
 
     async fn connect_pinned(&self, version: WireVersion, dialer: &Dialer<'_>) -> Result<FramedSocket, HandshakeError> {
-        let (setting, other) = (&self.setting, other(version));
+        let setting = &self.setting;
+        let other = other(version);
         self.attempt(version, dialer).await.map_err(|refusal| match refusal {
             HandshakeError::ClosedSilently(reason) | HandshakeError::TimedOut(reason) => {
                 HandshakeError::Retryable(format!(

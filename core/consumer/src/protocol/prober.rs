@@ -95,10 +95,13 @@ impl Prober<'_> {
         let connection = self.connect(&partitions).await?;
         let mut committed = Vec::new();
         for chunk in partitions.chunks(CONCURRENCY) {
-            let probes =
-                try_join_all(chunk.iter().map(|number| self.fetch(&connection, *number, ends[number]))).await?;
-            let results = chunk.iter().zip(probes);
-            committed.extend(results.filter_map(|(number, probe)| probe.is_before(ends[number]).then_some(*number)));
+            let fetches = chunk.iter().map(|number| self.fetch(&connection, *number, ends[number]));
+            let probes = try_join_all(fetches).await?;
+            for (number, probe) in chunk.iter().zip(probes) {
+                if probe.is_before(ends[number]) {
+                    committed.push(*number);
+                }
+            }
         }
         Ok(committed)
     }
@@ -130,7 +133,9 @@ impl RangeSearch {
                 checks.push(is_empty(partition, range).map_ok(move |is_empty| is_empty.then_some(partition)));
             }
             while let Some(result) = checks.next().await {
-                self.empty.extend(result?);
+                if let Some(partition) = result? {
+                    self.empty.push(partition);
+                }
             }
         }
         Ok(())

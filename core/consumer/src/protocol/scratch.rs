@@ -72,6 +72,7 @@ impl LocalScratchGroups {
             }
             Ok(name(0))
         };
+
         match timeout(pool.hedge_delay(), choice.group.get_or_try_init(choose)).await {
             Ok(Ok(group)) => group.clone(),
             _ => name(0),

@@ -49,6 +49,7 @@ impl BinaryCodec {
         if response != request.response(status) {
             return Err(format!("the response header {response:?} does not match its {:?} request", request.command));
         }
+
         if command != CommandId::STREAM {
             self.in_flight.remove(&request_id);
         }
@@ -89,16 +90,20 @@ impl Codec for BinaryCodec {
         if received.first_chunk().is_some_and(|start| *start != MAGIC) {
             return Err("the response is not a Wire v2 frame".to_owned());
         }
+
         let Some(bytes) = received.first_chunk() else { return Ok(None) };
         let header = Header::parse(bytes).map_err(|error| error.to_string())?;
         let Header { envelope, length, decompressed_length, .. } = header;
-        let (command, size) = (envelope.command.name(), length.max(decompressed_length));
+        let command = envelope.command.name();
+        let size = length.max(decompressed_length);
         if size > MAX_CONTROL_RESPONSE && !matches!(command, "CONSUME" | "STREAM") {
             return Err(format!("a {command} response of {size} bytes exceeds the limit of {MAX_CONTROL_RESPONSE}"));
         }
+
         self.current = Some(header);
         let decompressed_length = (envelope.compression != Compression::None).then_some(decompressed_length);
-        Ok(Some(Head { correlation: self.correlate(envelope)?, header_length: HEADER, length, decompressed_length }))
+        let correlation = self.correlate(envelope)?;
+        Ok(Some(Head { correlation, header_length: HEADER, length, decompressed_length }))
     }
 
     fn decode_payload(&mut self, payload: Bytes, buffers: &Arc<BufferPool>) -> Result<Response, String> {

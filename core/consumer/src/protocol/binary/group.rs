@@ -47,6 +47,7 @@ async fn send(
         let tokens = fencing.tokens(request.commits.0.iter().map(|(partition, _)| *partition));
         return coordinator.call_if(&Fenced(request, tokens), precondition).await;
     };
+
     let BatchCommit { topic, group, member, generation, commits } = request;
     let offsets = commits.0.into_iter().map(|(partition, offset)| PartitionOffset { partition, offset }).collect();
     let topic_offsets = Json([(topic.to_string(), offsets)].into());
@@ -90,13 +91,21 @@ pub(super) async fn reject_multi_topic_group(
         // The broker refuses to describe the group. That must not fail a member that simply has no partitions, so find
         // out the group's kind with another request.
         Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => {
-            coordinator.is_multi_topic().await?.then(String::new)
+            if !coordinator.is_multi_topic().await? {
+                return Ok(Ok(()));
+            }
+            String::new()
         }
-        result => Some(result?)
-            .filter(|status| !status.topics.is_empty() && status.members.iter().all(|it| it.assignments.is_empty()))
-            .map(|status| format!(" (of {:?})", cut(&status.topics.join(", ")))),
+        Err(error) => return Err(error),
+        Ok(status) => {
+            let assigns_nothing = status.members.iter().all(|member| member.assignments.is_empty());
+            if status.topics.is_empty() || !assigns_nothing {
+                return Ok(Ok(()));
+            }
+            format!(" (of {:?})", cut(&status.topics.join(", ")))
+        }
     };
-    let Some(topics) = topics else { return Ok(Ok(())) };
+
     let message = format!(
         "group {:?} is a multi-topic group{topics}, but this consumer joined it as a single-topic group: restart the consumer, so that it detects the group's type again",
         group.as_str()

@@ -15,11 +15,13 @@ pub(super) async fn connect(settings: &Settings, dialer: &Dialer<'_>) -> Result<
     let handshake = dialer.handshake();
     let mut offered = vec![settings.compressed_as(), Compression::None];
     offered.dedup();
-    let frame =
-        negotiation::REQUEST.encode(&negotiation::encode_request(&offered)).map_err(|error| error.to_string())?;
+    let payload = negotiation::encode_request(&offered);
+    let frame = negotiation::REQUEST.encode(&payload).map_err(|error| error.to_string())?;
+
     let mut connection = dialer.dial(BinaryCodec::new()).await?;
     connection.exchange(frame).await?.map_err(|error| handshake.describe_reply(error.into()))?;
     connection.authenticate(|_| None).await?;
+
     if !settings.required().is_empty() {
         match connection.request(Help {}).await? {
             Ok(capabilities) => handshake.check_features(|feature| has_feature(&capabilities, feature))?,

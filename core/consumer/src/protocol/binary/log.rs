@@ -34,6 +34,7 @@ pub(super) async fn verify_bounds(prober: Prober<'_>, reported: &[Bounds]) -> Ve
             _ => Ok(bounds),
         }
     };
+
     let mut verified = Vec::new();
     for chunk in reported.chunks(PIPELINE_DEPTH) {
         verified.extend(join_all(chunk.iter().copied().map(verify)).await);
@@ -44,7 +45,10 @@ pub(super) async fn verify_bounds(prober: Prober<'_>, reported: &[Bounds]) -> Ve
 /// Lowers `latest` to the last stable offset, so that a consumer that starts there receives whole transactions.
 async fn with_stable_end(prober: Prober<'_>, connection: &Connection, bounds: Bounds) -> Result<Bounds, RequestError> {
     match browse(prober, connection, bounds.partition, bounds.latest..bounds.latest).await {
-        Ok(page) => Ok(Bounds { latest: page.readable_end_offset.max(bounds.earliest).min(bounds.latest), ..bounds }),
+        Ok(page) => {
+            let latest = page.readable_end_offset.max(bounds.earliest).min(bounds.latest);
+            Ok(Bounds { latest, ..bounds })
+        }
         Err(RequestError::Broker(error)) if !is_retryable(&error.meaning()) => Ok(bounds),
         Err(error) => Err(RequestError::Unsent(error.to_string())),
     }
@@ -84,6 +88,7 @@ async fn fetch_then_list(
     if has_records {
         connection.mark_served(&[TopicPartition::new(prober.topic.clone(), partition)]);
     }
+
     // The partition serves fetches, so it has recovered by now: ask for its bounds again.
     let request = ListOffsets { topic: prober.topic.clone(), partition: Some(partition) };
     let reply = connection.call(&request, Duration::ZERO).await?;
@@ -109,7 +114,7 @@ async fn connect_to_browse(prober: Prober<'_>) -> Result<Option<Arc<ProbeConnect
         return Ok(None);
     }
     let connection = prober.pool.probe(prober.leader, ProbeKind::Browse, &[]).await?;
-    Ok(can_browse(&connection).await?.then_some(connection))
+    if can_browse(&connection).await? { Ok(Some(connection)) } else { Ok(None) }
 }
 
 /// Whether the broker's HELP response lists BROWSE_MESSAGES. Just trying the command is unsafe, because a broker closes

@@ -103,7 +103,8 @@ impl Protocol for BinaryProtocol {
 
     fn committed(&self, reply: Offset) -> Option<u64> {
         self.omits_found.fetch_or(reply.committed.is_none(), Ordering::Relaxed);
-        reply.committed.unwrap_or(reply.offset > 0).then_some(reply.offset)
+        let is_committed = reply.committed.unwrap_or(reply.offset > 0);
+        is_committed.then_some(reply.offset)
     }
 
     /// Completes immediately, because an acknowledged commit is already visible on all brokers: the coordinator updates

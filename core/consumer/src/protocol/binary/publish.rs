@@ -17,8 +17,10 @@ pub(super) async fn publish(leader: &Connection, batch: PublishEvents) -> Result
         Err(RequestError::Broker(error)) if is_standalone_refusal(&error) => {}
         result => return result.map(drop),
     }
+
     let batch = PublishEvents { acks: "1", ..batch };
     let last = leader.call(&batch, Duration::ZERO).await?.last_offset;
+
     // Ask on the same connection. A restart, which may lose the records and reuse their offsets, then fails the write.
     let request = ListOffsets { topic: batch.topic, partition: Some(batch.partition) };
     for _ in 0..WATERMARK_CHECKS {

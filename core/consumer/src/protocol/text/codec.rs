@@ -20,6 +20,7 @@ impl TextCodec {
             let body = batch.encode_v1().ok_or_else(|| io::Error::other("a record exceeds the limits of Wire v1"))?;
             return frame::encode(&self.0.compress(&body)?).map_err(io::Error::other);
         }
+
         let text = Zeroizing::new(command.text());
         let mut padding = Vec::new();
         loop {
@@ -29,9 +30,9 @@ impl TextCodec {
             // Version detection needs a v2 broker to reject this frame, which it does only after reading as many bytes
             // as a v2 header has. NEGOTIATE is always that long, but AUTH with very short credentials needs trailing
             // spaces, which v1 brokers ignore.
-            if !matches!(command, AnyCommand::Base(Command::Auth(_)))
-                || frame::HEADER + body.len() >= binary::frame::HEADER
-            {
+            let is_auth = matches!(command, AnyCommand::Base(Command::Auth(_)));
+            let needs_padding = is_auth && frame::HEADER + body.len() < binary::frame::HEADER;
+            if !needs_padding {
                 return frame::encode(&body).map_err(io::Error::other);
             }
             padding.push(b' ');

@@ -12,16 +12,20 @@ use crate::transport::{Dialer, FramedSocket, HandshakeError};
 pub(super) async fn connect(settings: &Settings, dialer: &Dialer<'_>) -> Result<FramedSocket, HandshakeError> {
     let handshake = dialer.handshake();
     let mut connection = authenticated(settings, dialer).await?;
+
     let structured_errors = Text::new(STRUCTURED_ERRORS).expect("the feature's name is a plain word");
     let features = [&[structured_errors], settings.required()].concat();
-    match connection.request(Negotiate { version: 1, features: Some(features), require_features: None }).await? {
+    let request = Negotiate { version: 1, features: Some(features), require_features: None };
+    match connection.request(request).await? {
         Ok(agreed) => {
             handshake.check_features(|feature| agreed.enabled.iter().any(|enabled| enabled == feature))?;
             Ok(connection)
         }
         // A broker that predates NEGOTIATE rejects it and closes the connection, but works without it.
         Err(ReplyError::Broker(error)) if error.meaning() != Meaning::Transient => {
-            compression_mismatch(settings, &error).map_or(Ok(()), Err)?;
+            if let Some(mismatch) = compression_mismatch(settings, &error) {
+                return Err(mismatch);
+            }
             handshake.check_features(|_| false)?;
             authenticated(settings, dialer).await
         }
@@ -39,9 +43,11 @@ async fn authenticated(settings: &Settings, dialer: &Dialer<'_>) -> Result<Frame
 /// compression. The opposite mismatch is not detectable here: a broker that expects compression closes the connection
 /// without a response.
 fn compression_mismatch(settings: &Settings, error: &BrokerError) -> Option<HandshakeError> {
-    (error.code == "decode_failed" && settings.compressed_as() != Compression::None).then(|| {
-        let (name, value) = (settings.spelled("compression"), settings.compression());
-        let message = format!("the broker does not accept {name}={value}: unset {name}");
-        HandshakeError::Settings(Error::new(ErrorKind::Unsupported, message))
-    })
+    if error.code != "decode_failed" || settings.compressed_as() == Compression::None {
+        return None;
+    }
+    let name = settings.spelled("compression");
+    let value = settings.compression();
+    let message = format!("the broker does not accept {name}={value}: unset {name}");
+    Some(HandshakeError::Settings(Error::new(ErrorKind::Unsupported, message)))
 }

@@ -5,6 +5,7 @@ mod handshake;
 
 use std::collections::BTreeMap;
 use std::future::ready;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -80,10 +81,8 @@ impl Protocol for TextProtocol {
         precondition: &'a Arc<Precondition>,
     ) -> BoxFuture<'a, CommitOutcome> {
         Box::pin(async move {
-            CommitOutcome {
-                result: coordinator.call_if(&request, Arc::clone(precondition)).await,
-                may_be_stored: false,
-            }
+            let result = coordinator.call_if(&request, Arc::clone(precondition)).await;
+            CommitOutcome { result, may_be_stored: false }
         })
     }
 
@@ -121,11 +120,11 @@ impl Protocol for TextProtocol {
     fn find_empty_ranges<'a>(&'a self, prober: Prober<'a>, search: &'a mut RangeSearch) -> Call<'a, ()> {
         Box::pin(async move {
             let connection = &prober.connect(&search.partitions()).await?;
-            search
-                .run(|partition, range| async move {
-                    Ok(!prober.fetch(connection, partition, range.start).await?.is_before(range.end))
-                })
-                .await
+            let is_empty = |partition, range: Range<u64>| async move {
+                let probe = prober.fetch(connection, partition, range.start).await?;
+                Ok(!probe.is_before(range.end))
+            };
+            search.run(is_empty).await
         })
     }
 
