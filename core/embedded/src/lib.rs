@@ -56,7 +56,7 @@ pub use cursus_wire::{BrokerError, GroupMetadata, Meaning, RecordDetails, WireVe
 pub use error::ControlError;
 pub use options::{ClusterConfig, Options, SubscriptionGroups};
 pub use state::faults::Hold;
+pub use state::groups::WriteOutcome;
 pub use state::journal::Request;
 pub use state::subscriptions::{SubscriptionGroupView, SubscriptionMemberView};
-pub use state::write_fault::WriteOutcome;
 pub use writer::{TransactionalWriter, WriterError};

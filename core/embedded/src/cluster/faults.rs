@@ -7,7 +7,7 @@ use super::lookup;
 use crate::error::ControlError;
 use crate::options::MAX_DURATION;
 use crate::state::faults::Hold;
-use crate::state::write_fault::WriteOutcome;
+use crate::state::groups::WriteOutcome;
 
 impl Cluster {
     /// Answers the next `times` requests of a command, on any broker, with `ERROR: ` and this text instead of executing

@@ -7,8 +7,7 @@ use serde::Serialize;
 use super::handle::Cluster;
 use super::lookup::check_broker;
 use crate::error::ControlError;
-use crate::state::cooperative::Ownership;
-use crate::state::registration::Registration;
+use crate::state::groups::{Ownership, Registration};
 use crate::state::subscriptions::SubscriptionGroupView;
 
 /// A consumer group as its coordinator sees it.

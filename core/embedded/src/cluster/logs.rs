@@ -13,10 +13,8 @@ use super::handle::Cluster;
 use super::lookup::{self, check_broker, topic};
 use crate::error::ControlError;
 use crate::options::ClusterConfig;
-use crate::state::layout::{Layout, to_record};
-use crate::state::markers::append_marker;
-use crate::state::producers::Producers;
-use crate::state::topics::{MAX_PARTITIONS, PartitionLog, Topic, check_name};
+use crate::state::topics::{Layout, MAX_PARTITIONS, PartitionLog, Producers, Topic, check_name, to_record};
+use crate::state::transactions::append_marker;
 
 /// The producer id of records written by [`Cluster::produce`] and [`Cluster::fill`].
 const PRODUCER: &[u8] = b"embedded";

@@ -8,9 +8,8 @@ use cursus_wire::command::Isolation;
 use super::arguments::{Arguments, signed, unsigned};
 use super::context::{Answer, Context, Session, StreamRequest};
 use crate::quote::quote;
-use crate::state::layout::Slices;
 use crate::state::patterns;
-use crate::state::topics::PartitionLog;
+use crate::state::topics::{PartitionLog, Slices};
 use crate::state::{At, DEFAULT_GROUP, State};
 
 /// The maximum number of records per reply if the request has no `batch`.

@@ -13,8 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::quote::quote;
 use crate::shared::Shared;
-use crate::state::layout::{Layout, Slices};
-use crate::state::topics::PartitionLog;
+use crate::state::topics::{Layout, PartitionLog, Slices};
 use crate::state::{At, Endpoint, State};
 
 /// A command's error.

@@ -12,8 +12,7 @@ use super::arguments::{Arguments, signed, unsigned};
 use super::context::{Answer, Context, Refused, TextResult};
 use super::forwarding::reach;
 use crate::quote::quote;
-use crate::state::layout::{Layout, to_entry, to_record};
-use crate::state::topics::PartitionLog;
+use crate::state::topics::{Layout, PartitionLog, to_entry, to_record};
 use crate::state::{INTERNAL_TOPIC, State};
 
 /// The real broker's on-disk overhead per record, derived from its error for an oversized record.

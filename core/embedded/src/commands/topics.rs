@@ -7,8 +7,7 @@ use super::arguments::{Arguments, signed};
 use super::context::TextResult;
 use super::forwarding::check_raft_leader;
 use crate::quote::quote;
-use crate::state::log::Log;
-use crate::state::topics::{MAX_PARTITIONS, Partition, Policy, Topic, check_name};
+use crate::state::topics::{Log, MAX_PARTITIONS, Partition, Policy, Topic, check_name};
 use crate::state::{At, DEFAULT_GROUP, INTERNAL_TOPIC, State};
 
 pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextResult {

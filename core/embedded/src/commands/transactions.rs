@@ -14,13 +14,10 @@ use super::publish::{check_size, invalid_number, number};
 use super::subscriptions;
 use crate::quote::quote;
 use crate::state::groups::{Caller, Regression};
-use crate::state::layout::to_entry;
-use crate::state::log::TransactionKey;
-use crate::state::markers::marker;
 use crate::state::patterns;
-use crate::state::topics::Partition;
+use crate::state::topics::{Partition, TransactionKey, to_entry};
 use crate::state::transactions::{
-    BeginError, Owner, Scope, StagedOffsets, StagedRecord, Transaction, TransactionState, coordinator_key,
+    BeginError, Owner, Scope, StagedOffsets, StagedRecord, Transaction, TransactionState, coordinator_key, marker,
 };
 use crate::state::{At, State};
 

@@ -5,24 +5,14 @@
 
 pub(crate) mod access;
 mod brokers;
-pub(crate) mod cooperative;
 pub(crate) mod faults;
 pub(crate) mod groups;
 pub(crate) mod journal;
-pub(crate) mod layout;
-pub(crate) mod log;
-pub(crate) mod markers;
 pub(crate) mod patterns;
-pub(crate) mod producers;
-mod raft;
-pub(crate) mod registration;
-mod stale;
-mod sticky;
 pub(crate) mod subscriptions;
 mod timers;
 pub(crate) mod topics;
 pub(crate) mod transactions;
-pub(crate) mod write_fault;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -32,19 +22,17 @@ use std::time::{Duration, SystemTime};
 use cursus_assignment::Partition;
 use tokio::time::Instant;
 
-pub(crate) use brokers::{Broker, ConnectionHandle, Endpoint, Pause, Running, SharedListener, is_host};
-pub(crate) use raft::Leaderless;
+pub(crate) use brokers::{Broker, ConnectionHandle, Endpoint, Leaderless, Pause, Running, SharedListener, is_host};
 
 use crate::options::ClusterConfig;
 use crate::watch;
 use access::Access;
+use brokers::Raft;
 use faults::Faults;
 use groups::Groups;
 use journal::Journal;
-use layout::Layout;
-use raft::Raft;
 use subscriptions::Subscriptions;
-use topics::{Topic, Topics};
+use topics::{Layout, Topic, Topics};
 use transactions::Transactions;
 
 /// The brokers' internal offsets topic.

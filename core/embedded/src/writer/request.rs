@@ -6,7 +6,7 @@ use cursus_wire::compression::Compression;
 use cursus_wire::extended::{AnyCommand, AnyRequest};
 use cursus_wire::{Record, Reply, Topic, WireVersion, batch, frame, reply::Published};
 
-use crate::state::layout::to_entry;
+use crate::state::topics::to_entry;
 
 pub(super) trait Encode {
     type Reply: Reply;

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::consume::check_leader;
 use crate::commands::arguments::{Arguments, unsigned};
 use crate::commands::context::{Answer, Context};
-use crate::state::layout::MAX_PAGE_BYTES;
+use crate::state::topics::MAX_PAGE_BYTES;
 
 /// The bytes that the broker counts against `max_bytes` for each record, in addition to its fields.
 const RECORD_OVERHEAD: usize = 64;

@@ -15,8 +15,7 @@ use crate::commands::arguments::{Arguments, signed};
 use crate::commands::consume::{FetchArguments, StreamEnd, failed};
 use crate::commands::context::{Answer, Context, Refused, Session, StreamRequest};
 use crate::commands::forwarding::reach;
-use crate::state::layout::{MAX_PAGE_BYTES, Slices};
-use crate::state::topics::PartitionLog;
+use crate::state::topics::{MAX_PAGE_BYTES, PartitionLog, Slices};
 use crate::state::{At, State};
 
 const MAX_BATCH: u64 = 8_192;

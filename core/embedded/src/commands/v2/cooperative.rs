@@ -9,8 +9,7 @@ use super::groups::{UNAVAILABLE, wait_until_stored};
 use crate::commands::arguments::{Arguments, unsigned};
 use crate::commands::context::{Context, Refused, TextResult, check_coordinator};
 use crate::commands::forwarding::check_quorum;
-use crate::state::cooperative::Ownership;
-use crate::state::groups::{Group, Refusal};
+use crate::state::groups::{Group, Ownership, Refusal};
 use crate::state::{At, State};
 
 pub(super) const INVALID: &str = "invalid_cooperative_payload";

@@ -13,8 +13,7 @@ use crate::commands::context::{Context, Refused, TextResult, check_coordinator};
 use crate::commands::forwarding::check_quorum;
 use crate::commands::groups::{REPLICATION_FAILED, generation, member_id};
 use crate::quote::quote;
-use crate::state::groups::Caller;
-use crate::state::registration::Registration;
+use crate::state::groups::{Caller, Registration};
 use crate::state::{At, State, patterns};
 
 const MAX_PATTERN_BYTES: usize = 256;

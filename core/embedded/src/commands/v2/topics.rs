@@ -5,7 +5,7 @@ use crate::commands::context::{Refused, TextResult};
 use crate::commands::forwarding::check_raft_leader;
 use crate::commands::topics;
 use crate::quote::quote;
-use crate::state::registration::Registration;
+use crate::state::groups::Registration;
 use crate::state::topics::Topic;
 use crate::state::transactions::TransactionState;
 use crate::state::{At, INTERNAL_TOPIC, State};

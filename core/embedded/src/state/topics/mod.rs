@@ -1,18 +1,23 @@
-//! Topics with their partitions, leaders and policies.
+//! Topics with their partitions, leaders and policies, and each partition's log and producer sequence numbers.
+
+mod layout;
+mod log;
+mod producers;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::quote::quote;
-use crate::watch;
 use cursus_assignment::TopicId;
 use cursus_wire::partition_of;
 use tokio::time::Instant;
 
-use super::layout::Layout;
-use super::log::Log;
-use super::producers::Producers;
+pub(crate) use layout::{Layout, MAX_PAGE_BYTES, Slices, to_entry, to_record};
+pub(crate) use log::{Log, TransactionKey};
+pub(crate) use producers::Producers;
+
+use crate::quote::quote;
+use crate::watch;
 
 /// The partition limit per topic, which keeps a mistyped count from exhausting memory.
 pub(crate) const MAX_PARTITIONS: u32 = 10_000;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::topics::{Partition, PartitionLog};
-use super::{At, State};
+use crate::state::topics::{Partition, PartitionLog};
+use crate::state::{At, State};
 
 impl State {
     /// Saves the logs that a broker leads as it goes down.
@@ -19,7 +19,7 @@ impl State {
         }
     }
 
-    pub(super) fn has_stale_leaders(&self, at: At) -> bool {
+    pub(in crate::state) fn has_stale_leaders(&self, at: At) -> bool {
         let elapsed = self.recovered(at.broker).and_then(|recovered| at.now.checked_duration_since(recovered));
         elapsed.is_some_and(|elapsed| elapsed < self.options.stale_leadership)
     }

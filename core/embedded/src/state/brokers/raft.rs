@@ -3,10 +3,10 @@
 
 use tokio::time::Instant;
 
-use super::State;
+use crate::state::State;
 
 #[derive(Debug)]
-pub(super) struct Raft {
+pub(in crate::state) struct Raft {
     /// The last elected leader, which may be unavailable. `None` after the majority was lost.
     leader: Option<usize>,
     /// Whether the leader has been stopped or killed since its election. If so, it comes back as a follower, and a new
@@ -90,7 +90,7 @@ impl State {
     }
 
     /// Returns the time at which the current election completes.
-    pub(super) fn next_raft_leader(&self) -> Option<Instant> {
+    pub(in crate::state) fn next_raft_leader(&self) -> Option<Instant> {
         self.raft.vacant.map(|since| since + self.options.leader_election)
     }
 }

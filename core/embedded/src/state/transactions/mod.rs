@@ -1,4 +1,7 @@
-//! The transaction coordinator's state machine. The command handlers write the committed records.
+//! The transaction coordinator's state machine. The command handlers write the committed records, and `markers`
+//! the control records that end a transaction.
+
+mod markers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +10,9 @@ use bytes::Buf;
 use cursus_wire::cooperative::Token;
 use tokio::time::Instant;
 
-use super::log::TransactionKey;
+pub(crate) use markers::{append_marker, marker};
+
+use super::topics::TransactionKey;
 
 /// The state of a transaction. Wire v1 passes through `Committing`, and Wire v2 through the two prepared states.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

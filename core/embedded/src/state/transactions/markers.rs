@@ -6,10 +6,9 @@ use cursus_wire::batch::Record;
 use cursus_wire::command::Outcome;
 use tokio::time::Instant;
 
-use super::State;
-use super::layout::{Layout, to_entry};
-use super::log::{Log, TransactionKey};
-use super::transactions::{Transaction, TransactionState, coordinator_key};
+use super::{Transaction, TransactionState, coordinator_key};
+use crate::state::State;
+use crate::state::topics::{Layout, Log, TransactionKey, to_entry};
 
 /// The coordinator epoch in control records. It never changes in the embedded cluster.
 const COORDINATOR_EPOCH: u8 = 1;
@@ -96,7 +95,7 @@ impl State {
     }
 
     /// Completes prepared transactions and aborts those that have timed out. Returns whether any was completed.
-    pub(super) fn resolve_transactions(&mut self, now: Instant) -> bool {
+    pub(in crate::state) fn resolve_transactions(&mut self, now: Instant) -> bool {
         let timed_out = |found: &Transaction| {
             found.state == TransactionState::Open && found.deadline.is_some_and(|deadline| deadline <= now)
         };

@@ -1,4 +1,8 @@
-//! Per-broker state: addresses, liveness, and the controls for its tasks and connections.
+//! Per-broker state: addresses, liveness, and the controls for its tasks and connections. `raft` elects the
+//! Raft leader, and `stale` has what a restarted broker still believes about its partitions.
+
+mod raft;
+mod stale;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,6 +15,9 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+pub(crate) use raft::Leaderless;
+pub(super) use raft::Raft;
 
 use crate::error::ControlError;
 use crate::watch;

@@ -5,6 +5,11 @@
 //! the generation, which other members discover on their next request. A cooperative group tracks changes in an
 //! [`Ownership`] instead of a generation.
 
+mod cooperative;
+mod registration;
+mod sticky;
+mod write_fault;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
@@ -12,11 +17,13 @@ use std::time::Duration;
 use cursus_wire::cooperative::Token;
 use tokio::time::Instant;
 
-use super::cooperative::Ownership;
-use super::registration::Registration;
-use super::write_fault::WriteFault;
-use super::{patterns, sticky};
+pub(crate) use cooperative::Ownership;
+pub(crate) use registration::Registration;
+pub use write_fault::WriteOutcome;
+
+use super::patterns;
 use crate::quote::quote;
+use write_fault::WriteFault;
 
 /// A coordinator error. `Display` gives the text that follows `ERROR: `.
 #[derive(Debug, Clone, PartialEq, Eq)]
