@@ -57,7 +57,8 @@ struct Signed {
 fn parameters(names: Vec<String>, called: &str, years: (i32, i32)) -> Result<CertificateParams, rcgen::Error> {
     let mut parameters = CertificateParams::new(names)?;
     parameters.distinguished_name.push(DnType::CommonName, called);
-    (parameters.not_before, parameters.not_after) = (date_time_ymd(years.0, 1, 1), date_time_ymd(years.1, 1, 1));
+    parameters.not_before = date_time_ymd(years.0, 1, 1);
+    parameters.not_after = date_time_ymd(years.1, 1, 1);
     Ok(parameters)
 }
 
@@ -105,6 +106,7 @@ pub(crate) fn make(
         };
         Ok((authority, client, broker))
     };
+
     let (authority, client, broker) = made().map_err(io::Error::other)?;
     let trusted = if shown == Certificate::SelfSigned { &broker.certificate } else { &authority.pem };
     std::fs::write(folder.join("ca.pem"), trusted)?;

@@ -142,6 +142,7 @@ async fn run(arguments: Arguments) -> ExitCode {
     config.cooperative_groups = arguments.cooperative_groups;
     config.strict_cooperative_groups = arguments.strict_cooperative_groups;
     config.min_in_sync_replicas = arguments.min_in_sync_replicas;
+
     // Install the signal handlers before printing the ready line, since the parent may send a signal right after it.
     let shutdown_signal = match shutdown_signal() {
         Ok(signal) => signal,
@@ -154,13 +155,15 @@ async fn run(arguments: Arguments) -> ExitCode {
     if let Err(error) = set_up(&cluster, &arguments) {
         return refuse(&error);
     }
+
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, arguments.control_port.unwrap_or(0)));
-    let control = cluster.options().network.listen(address).await;
-    let (control, address) = match control.and_then(|control| control.local_address().map(|address| (control, address)))
-    {
+    let listening = cluster.options().network.listen(address).await;
+    let bound = listening.and_then(|control| control.local_address().map(|address| (control, address)));
+    let (control, address) = match bound {
         Ok(found) => found,
         Err(error) => return refuse(&format_args!("the control port on {address}: {error}")),
     };
+
     let line = serde_json::json!({ "brokers": cluster.brokers(), "control": address.to_string() });
     // Ignore a write error: a parent that has exited has closed standard input too, which stops the cluster.
     let _ = writeln!(io::stdout(), "{line}").and_then(|()| io::stdout().flush());
@@ -212,7 +215,8 @@ fn is_held(_: &io::Stdin) -> bool {
 #[cfg(unix)]
 fn shutdown_signal() -> io::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{SignalKind, signal};
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     Ok(async move {
         tokio::select! {
             biased;

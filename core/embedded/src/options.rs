@@ -167,7 +167,9 @@ impl Options {
     /// Sets a duration by name, in milliseconds. Returns false if the name is unknown.
     pub fn set_time(&mut self, name: &str, ms: u64) -> bool {
         let found = self.times().into_iter().find(|(known, _)| *known == name);
-        found.map(|(_, time)| *time = Duration::from_millis(ms)).is_some()
+        let Some((_, time)) = found else { return false };
+        *time = Duration::from_millis(ms);
+        true
     }
 }
 
@@ -215,14 +217,13 @@ pub struct ClusterConfig {
 
 impl From<Options> for ClusterConfig {
     fn from(options: Options) -> Self {
-        let (request_timeout, transaction_timeout) = (Duration::from_secs(30), Duration::from_secs(60));
         Self {
             options,
             wire_version: WireVersion::V1,
             record_version: 3,
             strict_cooperative_groups: false,
-            request_timeout,
-            transaction_timeout,
+            request_timeout: Duration::from_secs(30),
+            transaction_timeout: Duration::from_secs(60),
             cooperative_groups: false,
             min_in_sync_replicas: 1,
             stale_leadership: Duration::ZERO,
@@ -265,7 +266,9 @@ impl ClusterConfig {
     /// [`Options::set_time`], it also accepts the Wire v2 timeouts.
     pub fn set_time(&mut self, name: &str, ms: u64) -> bool {
         let found = self.times().into_iter().find(|(known, _)| *known == name);
-        found.map(|(_, time)| *time = Duration::from_millis(ms)).is_some()
+        let Some((_, time)) = found else { return false };
+        *time = Duration::from_millis(ms);
+        true
     }
 
     pub(crate) fn is_v2(&self) -> bool {

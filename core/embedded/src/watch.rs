@@ -53,8 +53,12 @@ pub(crate) fn channel<T>(value: T) -> (Sender<T>, Receiver<T>) {
 
 impl<T> Sender<T> {
     pub(crate) fn new(value: T) -> Self {
-        let (value, changed) = (RwLock::new(value), Notify::new());
-        Self(Arc::new(Channel { value, version: AtomicU64::new(0), changed, senders: AtomicUsize::new(1) }))
+        Self(Arc::new(Channel {
+            value: RwLock::new(value),
+            version: AtomicU64::new(0),
+            changed: Notify::new(),
+            senders: AtomicUsize::new(1),
+        }))
     }
 
     /// Creates a receiver. The current value counts as seen.

@@ -20,11 +20,14 @@ impl Cluster {
     /// The folder is not writable, or the cluster was stopped.
     pub fn use_tls(&self, folder: impl AsRef<Path>, shown: Certificate, clients: Clients) -> Result<(), ControlError> {
         self.check_running()?;
-        let (folder, options) = (folder.as_ref(), self.options());
+        let folder = folder.as_ref();
+        let options = self.options();
+
         let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned(), options.host.to_string()];
         let advertised =
             options.advertised.values().filter_map(|address| address.rsplit_once(':')).map(|(host, _)| host.to_owned());
         let hosts: BTreeSet<_> = hosts.into_iter().chain(options.advertised_host.clone()).chain(advertised).collect();
+
         let config = certificates::make(folder, hosts.into_iter().collect(), shown, clients);
         let config =
             config.map_err(|source| ControlError::Certificates { folder: folder.display().to_string(), source })?;
@@ -78,7 +81,8 @@ impl Cluster {
             lookup::topic(state, topic)?;
             if let Some(found) = state.topics.get_mut(topic) {
                 found.policy.auth = "acl".to_owned();
-                (found.policy.read_acl, found.policy.write_acl) = (readers.to_owned(), writers.to_owned());
+                found.policy.read_acl = readers.to_owned();
+                found.policy.write_acl = writers.to_owned();
             }
             Ok(())
         })

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::handle::Cluster;
 use super::lookup::check_broker;
 use crate::error::ControlError;
-use crate::server;
-use crate::state::{Pause, State};
+use crate::server::{self, Shutdown};
+use crate::state::{Pause, Recovery, State};
 
 /// How long a restarting broker retries binding its previous port.
 const REBIND: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ impl Cluster {
     ///
     /// No such broker, or it is already down.
     pub async fn stop_broker(&self, broker: usize) -> Result<(), ControlError> {
-        self.take_down(broker, true).await
+        self.take_down(broker, Shutdown::Graceful).await
     }
 
     /// Kills a broker: its connections are cut at once, requests in flight may or may not have been executed, and
@@ -46,14 +46,14 @@ impl Cluster {
     ///
     /// No such broker, or it is down already.
     pub async fn kill_broker(&self, broker: usize) -> Result<(), ControlError> {
-        self.take_down(broker, false).await
+        self.take_down(broker, Shutdown::Immediate).await
     }
 
-    async fn take_down(&self, broker: usize, gracefully: bool) -> Result<(), ControlError> {
+    async fn take_down(&self, broker: usize, shutdown: Shutdown) -> Result<(), ControlError> {
         self.shared().read(|state| check_broker(state, broker))?;
         let running = server::take_down(self.shared(), broker);
         let running = running.ok_or(ControlError::BrokerState { broker, state: "down" })?;
-        server::end(running, gracefully).await;
+        server::end(running, shutdown).await;
         self.shared().changed();
         Ok(())
     }
@@ -74,12 +74,14 @@ impl Cluster {
             if found.paused.is_some() {
                 return Err(ControlError::BrokerState { broker, state: "paused" });
             }
+
             found.paused = Some(Pause::default());
             found.unavailable_since = shared.clock.now();
             let switch = found.running.as_ref().map(|running| running.paused.clone());
             state.elect_raft_leader(shared.clock.now());
             Ok(switch)
         })?;
+
         // Set the broker's `paused` flag outside the state lock, to avoid a deadlock: `send_replace` blocks while a
         // connection's task is being polled, and that task may need the lock.
         if let Some(switch) = switch {
@@ -137,9 +139,11 @@ impl Cluster {
         if shared.root.is_cancelled() {
             return Err(ControlError::Stopped);
         }
+
         let listener = server::listen(&shared.options.network, address, REBIND).await;
         let refused = |source| ControlError::Listen { broker, address: address.to_string(), source };
         let listener = listener.map_err(refused)?;
+
         let now = shared.clock.now();
         shared.change(|state| {
             if shared.options.is_cluster() {
@@ -148,7 +152,7 @@ impl Cluster {
                 state.groups.on_coordinator_change(now, timeout, |name| of_this.iter().any(|group| group == name));
                 state.subscriptions.on_coordinator_change(now, |name| of_this.iter().any(|group| group == name));
                 if let Some(found) = state.brokers.get_mut(broker) {
-                    found.recovery = Some((now, now + shared.options.recovery));
+                    found.recovery = Some(Recovery { from: now, until: now + shared.options.recovery });
                     found.awaits_quorum = shared.options.recovery_needs_quorum;
                 }
             } else if shared.options.is_v2() {
@@ -158,6 +162,7 @@ impl Cluster {
                 state.subscriptions.forget_members();
             }
         });
+
         server::launch(shared, broker, listener);
         shared.change(|state| state.elect_raft_leader(now));
         Ok(())

@@ -19,7 +19,9 @@ impl Cluster {
     /// No such broker.
     pub fn cut_connections(&self, broker: Option<usize>) -> Result<(), ControlError> {
         self.shared().change(|state| {
-            chosen(state, broker)?.for_each(cut);
+            for broker in chosen(state, broker)? {
+                cut(broker);
+            }
             Ok(())
         })
     }
@@ -92,16 +94,21 @@ impl Cluster {
                 let found = state.brokers.get(broker).and_then(|broker| broker.acceptor.as_ref());
                 found.map(|acceptor| acceptor.borrow().clone()).ok_or(ControlError::Down { broker })
             };
-            let (listener_a, listener_b) = (acceptor(a)?, acceptor(b)?);
+            let listener_a = acceptor(a)?;
+            let listener_b = acceptor(b)?;
             if a == b {
                 return Ok(());
             }
+
             let address = |broker: usize| state.brokers.get(broker).map(|broker| broker.address);
-            let (address_of_a, address_of_b) = (address(a), address(b));
+            let address_of_a = address(a);
+            let address_of_b = address(b);
             for (broker, address, acceptor) in [(a, address_of_b, listener_b), (b, address_of_a, listener_a)] {
                 if let (Some(found), Some(address)) = (state.brokers.get_mut(broker), address) {
                     found.address = address;
-                    found.acceptor.iter().for_each(|mine| drop(mine.send_replace(acceptor.clone())));
+                    if let Some(current) = &found.acceptor {
+                        current.send_replace(acceptor.clone());
+                    }
                     cut(found);
                 }
             }
@@ -111,7 +118,9 @@ impl Cluster {
 }
 
 fn cut(broker: &Broker) {
-    broker.connections.values().for_each(|link| link.cut.cancel());
+    for connection in broker.connections.values() {
+        connection.cut.cancel();
+    }
 }
 
 /// Returns the given broker, or all brokers if `broker` is `None`.

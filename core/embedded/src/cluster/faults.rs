@@ -142,8 +142,8 @@ impl Cluster {
             return Err(ControlError::InvalidReason { reason: reason.to_owned() });
         }
         self.control(|state| {
-            for (_, close_sender) in state.streams.values() {
-                close_sender.send_replace(Some(reason.to_owned()));
+            for stream in state.streams.values() {
+                stream.close.send_replace(Some(reason.to_owned()));
             }
             Ok(())
         })

@@ -38,7 +38,7 @@ impl Cluster {
             check_broker(state, broker)?;
             let former = state.coordinator(group);
             if let Ok(found) = state.groups.find(group) {
-                found.former_coordinator = Some(former).filter(|former| *former != broker);
+                found.former_coordinator = (former != broker).then_some(former);
             }
             state.moved.insert(group.to_owned(), broker);
             let now = self.shared().clock.now();
@@ -85,7 +85,9 @@ impl Cluster {
     /// exist or reads another topic.
     pub fn committed(&self, group: &str, topic: &str) -> BTreeMap<u32, u64> {
         self.shared().read(|state| {
-            if let Some(id) = state.topics.image().id(topic).filter(|_| state.subscriptions.has(group)) {
+            if state.subscriptions.has(group)
+                && let Some(id) = state.topics.image().id(topic)
+            {
                 return state.subscriptions.committed(group, id);
             }
             state.groups.get(group).map(|found| found.committed(topic)).unwrap_or_default()

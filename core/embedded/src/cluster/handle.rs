@@ -12,7 +12,7 @@ use cursus_net::Listener;
 use crate::clock::Clock;
 use crate::error::ControlError;
 use crate::options::{ClusterConfig, Options};
-use crate::server;
+use crate::server::{self, Shutdown};
 use crate::shared::Shared;
 use crate::state::{Endpoint, INTERNAL_TOPIC, State, is_host};
 
@@ -80,16 +80,19 @@ impl Cluster {
         {
             return invalid(format!("the advertised host {host:?} is not a host name or IP address"));
         }
+
         let mut advertised = BTreeMap::new();
         for (broker, address) in &options.advertised {
             if *broker >= options.brokers {
                 return invalid(format!("there is no broker {broker} to advertise as {address:?}"));
             }
-            match Endpoint::parse(address) {
-                Ok(endpoint) => drop(advertised.insert(*broker, endpoint)),
+            let endpoint = match Endpoint::parse(address) {
+                Ok(endpoint) => endpoint,
                 Err(error) => return invalid(format!("broker {broker}: {error}")),
-            }
+            };
+            advertised.insert(*broker, endpoint);
         }
+
         let mut listeners: Vec<Box<dyn Listener>> = Vec::with_capacity(options.brokers);
         let mut addresses = Vec::with_capacity(options.brokers);
         for index in 0..options.brokers {
@@ -111,9 +114,11 @@ impl Cluster {
             addresses.push(listener.local_address()?);
             listeners.push(listener);
         }
+
         let clock = Clock::new();
         let state = State::new(Arc::new(options.bounded()), addresses, advertised, clock.now());
         let shared = Arc::new(Shared::new(state, clock));
+
         // Reserve the ports until the cluster stops. Otherwise a stopped broker's port could go to another test's
         // cluster, and this test's clients would connect to it.
         let reservations: Vec<_> = listeners.iter().filter_map(|listener| listener.reserve_port()).collect();
@@ -122,6 +127,7 @@ impl Cluster {
             stopped.await;
             drop(reservations);
         });
+
         for (index, listener) in listeners.into_iter().enumerate() {
             server::launch(&shared, index, listener);
         }
@@ -169,7 +175,7 @@ impl Cluster {
         let count = shared.read(|state| state.brokers.len());
         for index in 0..count {
             if let Some(running) = server::take_down(shared, index) {
-                server::end(running, false).await;
+                server::end(running, Shutdown::Immediate).await;
             }
         }
         shared.tasks.wait().await;
@@ -186,7 +192,8 @@ async fn run_timers(shared: Arc<Shared>) {
             () = shared.root.cancelled() => return,
             () = shared.timers.notified() => {}
             () = shared.clock.sleep_until(due) => {
-                if shared.change_quietly(|state| state.run_timers(shared.clock.now())) {
+                let has_changed = shared.change_quietly(|state| state.run_timers(shared.clock.now()));
+                if has_changed {
                     shared.changed();
                 }
             }
@@ -211,6 +218,7 @@ impl fmt::Debug for Cluster {
                     format!("{} {is}, {} connections", broker.address, broker.connections.len())
                 })
                 .collect();
+
             let topics: Vec<String> = state
                 .topics
                 .iter()
@@ -220,10 +228,10 @@ impl fmt::Debug for Cluster {
                     format!("{name} up to {ends:?}")
                 })
                 .collect();
+
             let groups: Vec<String> = state
                 .groups
-                .names()
-                .filter_map(|name| Some((name, state.groups.get(name)?)))
+                .iter()
                 .map(|(name, group)| {
                     let members: Vec<_> = group.members.iter().map(|(id, member)| (id, &member.partitions)).collect();
                     format!(
@@ -233,6 +241,7 @@ impl fmt::Debug for Cluster {
                     )
                 })
                 .collect();
+
             let now = shared.clock.now();
             let subscriptions: BTreeMap<_, _> =
                 state.subscriptions.names().map(|name| (name, state.subscription_group(name, now))).collect();

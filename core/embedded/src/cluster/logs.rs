@@ -13,7 +13,9 @@ use super::handle::Cluster;
 use super::lookup::{self, check_broker, topic};
 use crate::error::ControlError;
 use crate::options::ClusterConfig;
-use crate::state::topics::{Layout, MAX_PARTITIONS, PartitionLog, Producers, Topic, check_name, to_record};
+use crate::state::topics::{
+    Layout, MAX_PARTITIONS, PartitionLog, Producers, Topic, TransactionKey, check_name, to_record,
+};
 use crate::state::transactions::append_marker;
 
 /// The producer id of records written by [`Cluster::produce`] and [`Cluster::fill`].
@@ -212,8 +214,10 @@ impl Cluster {
         outcome: Outcome,
     ) -> Result<u64, ControlError> {
         let end = self.log_handle(topic, partition)?.write(|log, _| {
-            let transaction = ("embedded".to_owned(), 0);
-            records.iter().for_each(|record| log.append_undecided(&transaction, &record.as_written()));
+            let transaction = TransactionKey { id: "embedded".to_owned(), epoch: 0 };
+            for record in records {
+                log.append_undecided(&transaction, &record.as_written());
+            }
             append_marker(log, &transaction, outcome);
             log.end()
         });
@@ -246,16 +250,23 @@ impl Cluster {
             Ok(topic(state, topic_name)?.partitions.iter().map(|partition| partition.log_handle.clone()).collect())
         })?;
         check_value_size(self.config(), 0, value_size)?;
+
         let mut value = Vec::with_capacity(value_size.max(20));
-        for (first, _) in slice.clone().zip(&log_handles) {
-            log_handles[(first % log_handles.len() as u64) as usize].write(|log, _| {
+        for first in slice.clone().take(log_handles.len()) {
+            let log_handle = &log_handles[(first % log_handles.len() as u64) as usize];
+            log_handle.write(|log, _| {
                 for i in (first..slice.end).step_by(log_handles.len()) {
-                    let (key, digits) = (i.to_string(), format!("{i:020}"));
+                    let key = i.to_string();
+                    let digits = format!("{i:020}");
                     value.clear();
                     value.extend_from_slice(&digits.as_bytes()[digits.len().saturating_sub(value_size)..]);
                     value.resize(value_size, b'.');
-                    let (key, value) = (key.as_bytes(), &value[..]);
-                    log.append(&Record { producer_id: PRODUCER, key, value, ..Record::default() });
+                    log.append(&Record {
+                        producer_id: PRODUCER,
+                        key: key.as_bytes(),
+                        value: &value,
+                        ..Record::default()
+                    });
                 }
             });
         }
@@ -301,8 +312,9 @@ impl Cluster {
             *producers = Producers::default();
         });
         self.control(|state| {
-            let copies = lookup::partition(state, topic, partition)?.copies.values();
-            copies.for_each(|copy| copy.write(|log, _| log.lose_tail(end)));
+            for copy in lookup::partition(state, topic, partition)?.copies.values() {
+                copy.write(|log, _| log.lose_tail(end));
+            }
             Ok(())
         })?;
         // A client may have reconnected since the first cut, and seen the whole log.
@@ -323,11 +335,8 @@ impl Cluster {
     /// Returns the end offset of each partition. The map is empty if the topic does not exist.
     pub fn end_offsets(&self, topic: &str) -> BTreeMap<u32, u64> {
         self.shared().read(|state| {
-            let partitions = state.topics.get(topic).map(|topic| topic.partitions.iter());
-            (0..)
-                .zip(partitions.into_iter().flatten())
-                .map(|(number, found)| (number, found.log_handle.end()))
-                .collect()
+            let Some(topic) = state.topics.get(topic) else { return BTreeMap::new() };
+            (0..).zip(&topic.partitions).map(|(number, found)| (number, found.log_handle.end())).collect()
         })
     }
 

@@ -58,11 +58,13 @@ pub(super) fn check(state: &State, session: &mut Session, name: &str, arguments:
     if needed.is_empty() {
         return Ok(());
     }
+
     match (arguments.get("principal"), arguments.get("auth_token")) {
         (None, None) => {}
         (Some(principal), Some(token)) => log_in(state, session, principal, token)?,
         _ => return Err("invalid_auth reason=principal_and_auth_token_required".to_owned()),
     }
+
     let principal = session.principal.as_deref();
     if let Some(users) = &state.access.users {
         let principal = principal.ok_or_else(|| format!("authentication_required command={name}"))?;
@@ -75,10 +77,10 @@ pub(super) fn check(state: &State, session: &mut Session, name: &str, arguments:
     } else if !ALWAYS_CHECKED.contains(&name) {
         return Ok(());
     }
-    let topic = arguments.get("topic");
-    let Some((topic, policy)) = topic.and_then(|name| Some((name, &state.topics.get(name)?.policy))) else {
-        return Ok(());
-    };
+
+    let Some(topic) = arguments.get("topic") else { return Ok(()) };
+    let Some(found) = state.topics.get(topic) else { return Ok(()) };
+    let policy = &found.policy;
     for (permission, operation, may) in
         [(READ, "read", policy.may_read(principal)), (WRITE, "write", policy.may_write(principal))]
     {

@@ -9,7 +9,7 @@ use super::arguments::{Arguments, signed, unsigned};
 use super::context::{Answer, Context, Session, StreamRequest};
 use crate::quote::quote;
 use crate::state::patterns;
-use crate::state::topics::{PartitionLog, Slices};
+use crate::state::topics::{Bounds, PartitionLog, Slices};
 use crate::state::{At, DEFAULT_GROUP, State};
 
 /// The maximum number of records per reply if the request has no `batch`.
@@ -27,6 +27,13 @@ pub(super) struct FetchArguments<'a> {
     pub(super) offset: Option<u64>,
     pub(super) batch: u32,
     pub(super) isolation: Isolation,
+}
+
+/// A partition that a fetch reads, with its log.
+pub(super) struct Source {
+    pub(super) topic: String,
+    pub(super) partition: u32,
+    pub(super) log_handle: Arc<PartitionLog>,
 }
 
 pub(super) fn failed(reason: &str) -> String {
@@ -62,14 +69,15 @@ impl<'a> FetchArguments<'a> {
     }
 
     /// Returns the outdated log that this broker serves, if it is a former leader that has just restarted.
-    pub(super) fn find_stale(&self, state: &State, at: At) -> Option<(String, u32, Arc<PartitionLog>)> {
+    pub(super) fn find_stale(&self, state: &State, at: At) -> Option<Source> {
         let number = u32::try_from(self.partition).ok()?;
-        let copy = state.stale_copy(state.topic(self.topic, at)?.partition(number)?, at)?;
-        Some((self.topic.to_owned(), number, copy))
+        let partition = state.topic(self.topic, at)?.partition(number)?;
+        let log_handle = state.stale_copy(partition, at)?;
+        Some(Source { topic: self.topic.to_owned(), partition: number, log_handle })
     }
 
     /// Resolves the topic or pattern to the partition logs that this broker serves.
-    fn find(&self, context: &Context<'_>) -> Result<Vec<(String, u32, Arc<PartitionLog>)>, String> {
+    fn find(&self, context: &Context<'_>) -> Result<Vec<Source>, String> {
         context.shared.read(|state| {
             if let Some(stale) = self.find_stale(state, context.at()) {
                 return Ok(vec![stale]);
@@ -82,12 +90,15 @@ impl<'a> FetchArguments<'a> {
                 let partition = found.and_then(|(topic, number)| topic.partition(number));
                 let leader = partition.map_or(context.broker, |partition| partition.leader);
                 return match partition {
-                    Some(found) if leader == context.broker => {
-                        Ok(vec![(self.topic.to_owned(), number.unwrap_or_default(), found.log_handle.clone())])
-                    }
+                    Some(found) if leader == context.broker => Ok(vec![Source {
+                        topic: self.topic.to_owned(),
+                        partition: number.unwrap_or_default(),
+                        log_handle: found.log_handle.clone(),
+                    }]),
                     _ => Err(format!("NOT_LEADER LEADER_IS {}", state.endpoint(leader))),
                 };
             }
+
             let names: Vec<String> = if patterns::is_pattern(self.topic) {
                 state.topics.names().into_iter().filter(|name| patterns::matches(self.topic, name)).collect()
             } else {
@@ -100,43 +111,40 @@ impl<'a> FetchArguments<'a> {
         })
     }
 
-    pub(super) fn find_in(&self, state: &State, name: String) -> Result<(String, u32, Arc<PartitionLog>), String> {
+    pub(super) fn find_in(&self, state: &State, name: String) -> Result<Source, String> {
         let Some(topic) = state.topics.get(&name) else {
             return Err(failed(&format!("topic '{name}' does not exist")));
         };
-        let number = u32::try_from(self.partition).ok();
-        match number.and_then(|number| Some((number, topic.partition(number)?))) {
-            Some((number, partition)) => Ok((name, number, partition.log_handle.clone())),
-            None => {
-                let (partition, last) = (self.partition, i64::from(topic.count()) - 1);
-                Err(failed(&format!("partition {partition} out of range for topic '{name}' (0-{last})")))
-            }
+        if let Ok(number) = u32::try_from(self.partition)
+            && let Some(found) = topic.partition(number)
+        {
+            return Ok(Source { topic: name, partition: number, log_handle: found.log_handle.clone() });
         }
+
+        let partition = self.partition;
+        let last = i64::from(topic.count()) - 1;
+        Err(failed(&format!("partition {partition} out of range for topic '{name}' (0-{last})")))
     }
 
     /// Looks up the partition logs in `found` again, since a topic may be deleted or recreated during a long poll. It
     /// does not check that this broker still leads the partitions.
-    fn find_again(
-        &self,
-        context: &Context<'_>,
-        found: Vec<(String, u32, Arc<PartitionLog>)>,
-    ) -> Result<Vec<(String, u32, Arc<PartitionLog>)>, String> {
+    fn find_again(&self, context: &Context<'_>, found: Vec<Source>) -> Result<Vec<Source>, String> {
         context.shared.read(|state| match self.find_stale(state, context.at()) {
             Some(stale) => Ok(vec![stale]),
-            None => found.into_iter().map(|(name, ..)| self.find_in(state, name)).collect(),
+            None => found.into_iter().map(|source| self.find_in(state, source.topic)).collect(),
         })
     }
 
     fn read_from(&self, log_handle: &PartitionLog, start: u64, batch: u32) -> Result<Slices, String> {
-        read(log_handle, start, batch, self.isolation).map_err(|(earliest, latest)| {
-            format!("OFFSET_OUT_OF_RANGE requested={start} earliest={earliest} latest={latest}")
+        read(log_handle, start, batch, self.isolation).map_err(|Bounds { earliest, end }| {
+            format!("OFFSET_OUT_OF_RANGE requested={start} earliest={earliest} latest={end}")
         })
     }
 }
 
 /// Reads from a log, or returns its bounds if `start` is out of range. A start past the end is an error only with
 /// `read_uncommitted`; `read_committed` gets an empty result.
-fn read(log_handle: &PartitionLog, start: u64, batch: u32, isolation: Isolation) -> Result<Slices, (u64, u64)> {
+fn read(log_handle: &PartitionLog, start: u64, batch: u32, isolation: Isolation) -> Result<Slices, Bounds> {
     log_handle.read(|log| {
         log.check_range(start, isolation)?;
         Ok(match isolation {
@@ -155,7 +163,7 @@ pub(crate) enum StreamEnd {
 /// Reads a Wire v1 stream's next batch, which may be empty.
 pub(crate) fn read_stream(request: &StreamRequest, position: u64) -> Result<Slices, StreamEnd> {
     read(&request.log_handle, position, request.batch, request.isolation)
-        .map_err(|(earliest, latest)| StreamEnd::OutOfRange { requested: position, earliest, latest })
+        .map_err(|Bounds { earliest, end }| StreamEnd::OutOfRange { requested: position, earliest, latest: end })
 }
 
 pub(super) async fn consume(context: &Context<'_>, session: &mut Session, arguments: &Arguments) -> Answer {
@@ -171,20 +179,24 @@ async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &A
     let wait = arguments.get("wait_ms").and_then(signed).and_then(|ms| u64::try_from(ms).ok()).unwrap_or(0);
     let until = context.shared.clock.now() + Duration::from_millis(wait.min(u64::from(u32::MAX)));
     let mut found = wanted.find(context)?;
-    loop {
+
+    let slices = loop {
         let slices = read_all(context, session, &wanted, &found)?;
         let now = context.shared.clock.now();
-        let again = slices.count == 0 && now < until && context.pause(STEP.min(until - now)).await;
-        if !again {
-            let number = u32::try_from(wanted.partition).unwrap_or_default();
-            let head = context
-                .layout()
-                .batch_head(topic, number, &slices)
-                .map_err(|e| failed(&format!("failed to stream batch: {e}")))?;
-            return Ok(Answer::Records(head, slices));
+        if slices.count > 0 || now >= until {
+            break slices;
+        }
+        let has_waited = context.pause(STEP.min(until - now)).await;
+        if !has_waited {
+            break slices;
         }
         found = wanted.find_again(context, found)?;
-    }
+    };
+
+    let number = u32::try_from(wanted.partition).unwrap_or_default();
+    let head = context.layout().batch_head(topic, number, &slices);
+    let head = head.map_err(|problem| failed(&format!("failed to stream batch: {problem}")))?;
+    Ok(Answer::Records(head, slices))
 }
 
 /// Reads at most `wanted.batch` records in total from these partitions. The connection's read position in each
@@ -193,10 +205,10 @@ fn read_all(
     context: &Context<'_>,
     session: &mut Session,
     wanted: &FetchArguments<'_>,
-    found: &[(String, u32, Arc<PartitionLog>)],
+    found: &[Source],
 ) -> Result<Slices, String> {
     let mut all = Slices::default();
-    for (topic, number, log_handle) in found {
+    for Source { topic, partition: number, log_handle } in found {
         let cursor = format!("{topic}-{number}");
         // Start where this connection's previous CONSUME ended. Failing that, start at the group's committed offset,
         // and only then at the requested offset.
@@ -225,13 +237,14 @@ fn try_stream(context: &Context<'_>, arguments: &Arguments) -> Result<StreamRequ
     let wanted = FetchArguments::read(arguments, topic, partition)?;
     let found = wanted.find(context)?;
     // For a topic pattern, stream only the first matching topic. The broker's own clients never send a pattern here.
-    let Some((topic, partition, log_handle)) = found.into_iter().next() else {
+    let Some(Source { topic, partition, log_handle }) = found.into_iter().next() else {
         return Err("invalid_stream_syntax".to_owned());
     };
+
     let now = context.shared.clock.now();
     let committed = context.shared.read(|s| s.start(wanted.group, &topic, partition, now));
     let latest = arguments.get("autoOffsetReset").is_some_and(|reset| reset.eq_ignore_ascii_case("latest"));
     let start = committed.or(wanted.offset).unwrap_or_else(|| if latest { log_handle.end() } else { 0 });
-    let (group, batch, isolation) = (wanted.group.to_owned(), wanted.batch, wanted.isolation);
-    Ok(StreamRequest { topic, partition, group, token: None, log_handle, start, batch, isolation })
+    let FetchArguments { group, batch, isolation, .. } = wanted;
+    Ok(StreamRequest { topic, partition, group: group.to_owned(), token: None, log_handle, start, batch, isolation })
 }

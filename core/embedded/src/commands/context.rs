@@ -102,7 +102,7 @@ pub(super) fn check_coordinator(state: &State, at: At, group: &str) -> Result<()
     }
     // In the first half of its recovery after a restart, a broker returns `coordinator_not_available` for every group.
     // In the second half it does so only for subscription groups; `check_group` reports other groups as not found.
-    if state.is_starting(at) || state.is_recovering(at) && state.subscriptions.has(group) {
+    if state.is_starting(at) || (state.is_recovering(at) && state.subscriptions.has(group)) {
         return Err("coordinator_not_available".to_owned());
     }
     let coordinator = state.coordinator(group);
@@ -185,7 +185,11 @@ impl Context<'_> {
             if self.shared.read(|state| state.topic(topic, self.at()).is_some()) {
                 return Ok(());
             }
-            if round == times || !self.pause(Duration::from_millis(100)).await {
+            if round == times {
+                break;
+            }
+            let has_waited = self.pause(Duration::from_millis(100)).await;
+            if !has_waited {
                 break;
             }
         }

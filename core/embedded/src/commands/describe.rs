@@ -18,10 +18,7 @@ pub(super) fn topic(state: &State, at: At, arguments: &Arguments) -> TextResult 
     let mut out = format!("{{\n  \"status\": \"OK\",\n  \"topic\": {},\n  \"partitions\": [\n", json!(name));
     for (number, partition) in topic.partitions.iter().enumerate() {
         let end = partition.log_handle.end();
-        let leader = match state.is_cluster() {
-            true => state.raft_address(partition.leader),
-            false => String::new(),
-        };
+        let leader = if state.is_cluster() { state.raft_address(partition.leader) } else { String::new() };
         let comma = if number + 1 == topic.partitions.len() { "" } else { "," };
         let list = nested(&replicas);
         out.push_str(&format!(
@@ -29,6 +26,7 @@ pub(super) fn topic(state: &State, at: At, arguments: &Arguments) -> TextResult 
             json!(leader)
         ));
     }
+
     let policy = &topic.policy;
     out.push_str(&format!(
         "  ],\n  \"policy\": {{\n    \"cleanup_policy\": {},\n    \"partitioner\": {},\n    \"auth_policy\": {}\n  }}\n}}",
@@ -78,6 +76,7 @@ pub(super) fn cluster(state: &State, at: At) -> TextResult {
             json!({"id": id, "status": "active", "addr": addr, "client_addr": client})
         })
         .collect();
+
     let replicas = replicas(state);
     let partitions: Vec<Value> = state
         .topics
@@ -92,6 +91,7 @@ pub(super) fn cluster(state: &State, at: At) -> TextResult {
             })
         })
         .collect();
+
     let leaderless = partitions.iter().filter(|found| found["leader_available"] == false).count();
     let raft_state = match state.raft_leader() {
         Ok(leader) if leader == at.broker => "Leader",

@@ -106,16 +106,21 @@ pub(super) async fn join(context: &Context<'_>, arguments: &Arguments) -> TextRe
             })
             .await;
     }
+
     // A recovering broker delays the join until it has restored its groups.
-    let recovered =
-        context.shared.read(|state| state.recovered(context.broker).filter(|_| !state.is_starting(context.at())));
+    let recovered = context.shared.read(|state| {
+        let until = state.recovered(context.broker)?;
+        if state.is_starting(context.at()) { None } else { Some(until) }
+    });
     if let Some(recovered) = recovered {
         context.pause_until(recovered).await;
     }
-    let (generation, member, partitions) = context.execute(|state, at| enter(state, at, named)).await?;
+
+    let Joined { generation, member, partitions } = context.execute(|state, at| enter(state, at, named)).await?;
     if !partitions.is_empty() || !context.shared.options.is_cluster() {
         return Ok(membership(generation, &member, &partitions));
     }
+
     // In a cluster, the join may not have taken effect yet. Check up to ten times, 50 ms apart, whether the member has
     // partitions, and reply with them and the generation at that time.
     for _ in 0..10 {
@@ -135,21 +140,30 @@ pub(super) async fn join(context: &Context<'_>, arguments: &Arguments) -> TextRe
     Ok(membership(now, &member, &[]))
 }
 
+/// A new member's id, with the generation and its partitions right after the join was accepted.
+pub(super) struct Joined {
+    generation: i64,
+    pub(super) member: String,
+    partitions: Vec<u32>,
+}
+
 /// Adds a member whose id is the requested name plus four random digits.
-pub(super) fn enter(state: &mut State, at: At, named: MemberArguments<'_>) -> Result<(i64, String, Vec<u32>), Refused> {
+pub(super) fn enter(state: &mut State, at: At, named: MemberArguments<'_>) -> Result<Joined, Refused> {
     let MemberArguments { topic, group, member } = named;
     check_group(state, at, group, topic)?;
     check_classic(state, group)?;
     check_quorum(state, REPLICATION_FAILED)?;
+
     if state.groups.get(group).is_none() {
         let missing =
             || if state.is_cluster() { missing_in_cluster(topic) } else { format!("topic_not_found topic={topic}") };
         let partitions = state.topics.get(topic).ok_or_else(missing)?.count();
         state.groups.register(group, topic, partitions)?;
     }
+
     let member = member_id(state, member);
     let (generation, partitions) = state.groups.join(group, &member, at.now)?;
-    Ok((generation, member, partitions))
+    Ok(Joined { generation, member, partitions })
 }
 
 pub(super) fn member_id(state: &State, name: &str) -> String {
@@ -233,10 +247,14 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult
     let time = |when: Instant| rfc3339(Some(state.date_of(when)));
     check_coordinator(state, at, name)?;
     check_classic(state, name)?;
-    let group = state.groups.get(name).filter(|_| !state.is_recovering(at)).ok_or_else(|| {
-        let reason = format!("group '{name}' not found");
-        format!("group_status_failed reason={}", quote(&reason))
-    })?;
+    let group = match state.groups.get(name) {
+        Some(group) if !state.is_recovering(at) => group,
+        _ => {
+            let reason = format!("group '{name}' not found");
+            return Err(format!("group_status_failed reason={}", quote(&reason)).into());
+        }
+    };
+
     let members = group.members.iter().map(|(id, member)| MemberStatus {
         member_id: id,
         last_heartbeat: time(member.last_seen),
@@ -247,7 +265,7 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult
             .collect(),
     });
     let can_grow = group.cooperative.is_some() && !state.options.strict_cooperative_groups;
-    let grown = state.topics.get(&group.topic).filter(|_| can_grow);
+    let grown = if can_grow { state.topics.get(&group.topic) } else { None };
     let status = Status {
         status: "OK",
         group_name: name,
@@ -265,10 +283,14 @@ pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult
 }
 
 pub(super) fn list(state: &State, at: At) -> String {
+    if state.is_recovering(at) {
+        return Groups { groups: Vec::new() }.to_text();
+    }
+
     // On Wire v1, only the broker that executed the first CREATE, and so registered `default-group`, lists that group.
     // In a cluster, the current Raft leader is taken to be that broker.
     let knows = !state.is_cluster() || state.raft_leader() == Ok(at.broker);
     let groups = state.groups.names().filter(|name| knows || *name != DEFAULT_GROUP);
-    let groups = groups.chain(state.subscriptions.names()).filter(|_| !state.is_recovering(at));
+    let groups = groups.chain(state.subscriptions.names());
     Groups { groups: groups.cloned().collect() }.to_text()
 }

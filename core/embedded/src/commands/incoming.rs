@@ -110,15 +110,17 @@ impl<'a> Incoming<'a> {
                 return Self::Batch;
             }
         }
-        let bare = trim(body, false);
+
+        let bare = trim(body, BLANKS);
         if word(bare).is_some() {
             return Self::command(bare);
         }
+
         let Some((topic, rest)) = body.split_first_chunk::<2>() else { return Self::Undecodable("data too short") };
         let Some(payload) = rest.get(usize::from(u16::from_be_bytes(*topic))..) else {
             return Self::Undecodable("invalid topic length");
         };
-        let payload = trim(payload, true);
+        let payload = trim(payload, BLANKS_AND_NUL);
         if word(payload).is_some() { Self::command(payload) } else { Self::Malformed }
     }
 
@@ -128,14 +130,12 @@ impl<'a> Incoming<'a> {
 
     /// Classifies a command line that starts with `name`.
     pub(crate) fn named(name: &'static str, text: &'a [u8]) -> Self {
+        let may_be_bare = WITHOUT_ARGUMENTS.contains(&name);
+        let takes_arguments = !may_be_bare || matches!(name, "LIST_OFFSETS" | "NEGOTIATE");
         match text[name.len()..].split_first() {
             // Only a space may separate the name from the arguments.
-            Some((b' ', rest))
-                if !WITHOUT_ARGUMENTS.contains(&name) || matches!(name, "LIST_OFFSETS" | "NEGOTIATE") =>
-            {
-                Self::Command(name, rest)
-            }
-            None if WITHOUT_ARGUMENTS.contains(&name) => Self::Command(name, &[]),
+            Some((b' ', rest)) if takes_arguments => Self::Command(name, rest),
+            None if may_be_bare => Self::Command(name, &[]),
             _ => Self::Unknown(text),
         }
     }
@@ -154,13 +154,13 @@ impl<'a> Incoming<'a> {
 
 /// Returns a request's command line, for the request log.
 pub(crate) fn text(body: &[u8]) -> &[u8] {
-    let bare = trim(body, false);
-    if word(bare).is_some() { bare } else { trim(body.get(2..).unwrap_or_default(), true) }
+    let bare = trim(body, BLANKS);
+    if word(bare).is_some() { bare } else { trim(body.get(2..).unwrap_or_default(), BLANKS_AND_NUL) }
 }
 
 /// Returns the command name that the text starts with, ignoring case.
 fn word(text: &[u8]) -> Option<&'static str> {
-    let end = text.iter().position(|byte| b" \t\r\n".contains(byte)).unwrap_or(text.len());
+    let end = text.iter().position(|byte| BLANKS.contains(byte)).unwrap_or(text.len());
     let name = std::str::from_utf8(&text[..end]).ok()?;
     command_named(name)
 }
@@ -174,8 +174,14 @@ pub(crate) fn command_named(name: &str) -> Option<&'static str> {
         .filter(|word| !internal.contains(word) && !V2_ONLY.contains(word))
 }
 
-fn trim(bytes: &[u8], nul: bool) -> &[u8] {
-    let blank = |byte: &u8| b" \t\r\n".contains(byte) || (nul && *byte == 0);
+/// The bytes that are trimmed from a bare command line.
+const BLANKS: &[u8] = b" \t\r\n";
+
+/// The bytes that are trimmed from a command line in an envelope.
+const BLANKS_AND_NUL: &[u8] = b" \t\r\n\0";
+
+fn trim<'a>(bytes: &'a [u8], blanks: &[u8]) -> &'a [u8] {
+    let blank = |byte: &u8| blanks.contains(byte);
     let start = bytes.iter().position(|byte| !blank(byte)).unwrap_or(bytes.len());
     let end = bytes.iter().rposition(|byte| !blank(byte)).map_or(start, |end| end + 1);
     &bytes[start..end]

@@ -49,6 +49,7 @@ pub(crate) async fn execute(
         }
         Incoming::Command(name, text) => (name, text),
     };
+
     let arguments = Arguments::parse(text);
     if let Err(error) = context.shared.read(|state| access::check(state, session, name, &arguments)) {
         return Answer::from(Err(error.into()));
@@ -58,6 +59,7 @@ pub(crate) async fn execute(
     {
         return answer;
     }
+
     match name {
         // A broker without subscription groups does not recognise their commands.
         _ if subscriptions::is_subscription_command(name) && context.shared.options.subscription_groups.is_none() => {

@@ -7,7 +7,7 @@ use super::arguments::{Arguments, signed, unsigned};
 use super::context::{TextResult, check_coordinator, check_group};
 use super::forwarding::check_quorum;
 use super::groups::{MemberArguments, generation};
-use super::subscriptions;
+use super::subscriptions::{self, CommitMode, MemberEpoch};
 use crate::quote::quote;
 use crate::state::groups::Regression;
 use crate::state::{At, State};
@@ -30,11 +30,17 @@ pub(super) fn fetch(state: &mut State, at: At, arguments: &Arguments) -> TextRes
     check_coordinator(state, at, group)?;
     if state.subscriptions.has(group) {
         // A request without a member is only a lookup, so it needs no ownership check.
-        let member = arguments.get("member").map(|member| Ok::<_, String>((member, epoch(arguments, NAME)?)));
-        return subscriptions::fetch(state, at, (group, member.transpose()?), (topic, number));
+        let member = match arguments.get("member") {
+            Some(id) => Some(MemberEpoch { id, epoch: epoch(arguments, NAME)? }),
+            None => None,
+        };
+        return subscriptions::fetch(state, at, group, member, topic, number);
     }
-    let known = state.groups.get(group).filter(|_| !state.is_recovering(at));
-    let found = known.ok_or_else(|| format!("group_not_found group={group}"))?;
+
+    let found = match state.groups.get(group) {
+        Some(found) if !state.is_recovering(at) => found,
+        _ => return Err(format!("group_not_found group={group}").into()),
+    };
     state.groups.check_topic(group, topic)?;
     // Offset 0 is also the answer if nothing was committed or the partition does not exist.
     let offset = u32::try_from(number).ok().and_then(|number| found.seen(topic, number, at.now)).unwrap_or(0);
@@ -48,18 +54,22 @@ pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextRe
     let group = arguments.require("group", NAME)?;
     let offset = unsigned(arguments.require("offset", NAME)?).ok_or("invalid_offset")?;
     check_group(state, at, group, topic)?;
+
     let named = MemberArguments::read(arguments, NAME)?;
     if state.subscriptions.has(group) {
         let epoch = epoch(arguments, NAME)?;
         let dry_run = arguments.get("validate_only") == Some("true");
-        subscriptions::commit(state, at, named, epoch, &[(number, offset)], dry_run)?;
+        let mode = if dry_run { CommitMode::ValidateOnly } else { CommitMode::Store };
+        subscriptions::commit(state, at, named, epoch, &[(number, offset)], mode)?;
         return Ok(if dry_run { "OK validated=true".to_owned() } else { Done.to_text() });
     }
+
     let caller = named.caller(generation(arguments, NAME)?);
     state.groups.check_owner(caller, number)?;
     if arguments.get("validate_only") == Some("true") {
         return Ok("OK validated=true".to_owned());
     }
+
     check_quorum(state, "offset_sync_failed")?;
     let done = state.groups.commit(group, topic, &[(number, offset)], at.now, state.commit_lag())?;
     match done {
@@ -79,18 +89,21 @@ pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> 
     let caller = named.caller(generation(arguments, NAME)?);
     state.groups.check_topic(group, topic)?;
     check_group(state, at, group, topic)?;
+
     let entries = arguments.last_word().split(',').map(read_entry);
     if state.subscriptions.has(group) {
         let offsets: Vec<_> = entries.collect::<Result<_, _>>()?;
-        subscriptions::commit(state, at, named, epoch(arguments, NAME)?, &offsets, false)?;
+        subscriptions::commit(state, at, named, epoch(arguments, NAME)?, &offsets, CommitMode::Store)?;
         return Ok(BatchCommitted { count: offsets.len() }.to_text());
     }
+
     let mut offsets = Vec::new();
     for entry in entries {
         let (number, offset) = entry?;
         state.groups.check_owner(caller, number)?;
         offsets.push((number, offset));
     }
+
     check_quorum(state, "raft_batch_apply_failed")?;
     let done = state.groups.commit(group, topic, &offsets, at.now, state.commit_lag())?;
     match done {
@@ -111,9 +124,8 @@ pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> 
 /// Parses one `P<partition>:<offset>` entry of a batch commit.
 pub(super) fn read_entry(entry: &str) -> Result<(u32, u64), String> {
     let invalid = |code: &str| format!("{code} entry={}", quote(entry));
-    let (number, offset) = match entry.split(':').collect::<Vec<_>>()[..] {
-        [number, offset] => (number, offset),
-        _ => return Err(invalid("invalid_batch_commit_entry")),
+    let [number, offset] = entry.split(':').collect::<Vec<_>>()[..] else {
+        return Err(invalid("invalid_batch_commit_entry"));
     };
     let number = number.strip_prefix('P').and_then(partition).ok_or_else(|| invalid("invalid_partition"))?;
     let offset = unsigned(offset).ok_or_else(|| invalid("invalid_offset"))?;

@@ -33,8 +33,10 @@ fn owned(names: &[&str]) -> Vec<String> {
 
 /// Returns the supported features, sorted by name.
 fn features(options: &Options) -> Vec<&'static str> {
-    let more = options.subscription_groups.map(|_| SUBSCRIPTION_GROUPS);
-    let mut features: Vec<_> = FEATURES.into_iter().chain(more).collect();
+    let mut features = FEATURES.to_vec();
+    if options.subscription_groups.is_some() {
+        features.push(SUBSCRIPTION_GROUPS);
+    }
     features.sort_unstable();
     features
 }
@@ -72,6 +74,7 @@ pub(super) fn negotiate(options: &Options, session: &mut Session, arguments: &Ar
         "0" | "f" | "F" | "FALSE" | "false" | "False" => false,
         other => return refuse("invalid_require_features", format!("value={}", quote(other))),
     };
+
     let features = features(options);
     let asked: BTreeSet<&str> =
         arguments.get("features").unwrap_or_default().split(',').filter(|name| !name.is_empty()).collect();
@@ -87,6 +90,7 @@ pub(super) fn negotiate(options: &Options, session: &mut Session, arguments: &Ar
     if required && !unsupported.is_empty() {
         return refuse("UNSUPPORTED_FEATURE", format!("features={}", unsupported.join(",")));
     }
+
     // Each successful negotiation replaces the previous one.
     session.structured = enabled.contains(&STRUCTURED);
     Ok(Negotiated { version: 1, enabled: owned(&enabled), unsupported: owned(&unsupported) }.to_text())

@@ -2,6 +2,8 @@
 //!
 //! Any broker of a cluster accepts both, and forwards the records to the partition's leader.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use cursus_wire::TextReply;
 use cursus_wire::batch::{self, Record, RecordBatch, RecordDetails};
@@ -17,6 +19,15 @@ use crate::state::{INTERNAL_TOPIC, State};
 
 /// The real broker's on-disk overhead per record, derived from its error for an oversized record.
 const DISK_OVERHEAD: usize = 27;
+
+/// The partition that a publish appends to.
+struct Destination {
+    log_handle: Arc<PartitionLog>,
+    /// Whether the topic checks producers' sequence numbers.
+    idempotent: bool,
+    /// The Raft leader's address, for the reply.
+    raft_leader: Option<String>,
+}
 
 fn is_transactional(details: &RecordDetails<'_>) -> bool {
     details
@@ -80,13 +91,14 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> TextRe
     let sequence = number(arguments, "seqNum", "invalid_seq_num", "ParseUint", unsigned)?.unwrap_or(0);
     let epoch = number(arguments, "epoch", "invalid_epoch", "ParseInt", signed)?.unwrap_or(0);
     let partition = number(arguments, "partition", "invalid_partition", "Atoi", signed)?.filter(|n| *n >= 0);
+
     context.await_topic(topic, 5).await?;
     let mut key = arguments.get("key").unwrap_or_default();
     let cluster = context.shared.options.is_cluster();
     // The handler below runs again if it had to wait for a paused leader. Remember the partition, so that the retry
     // does not choose another one.
     let mut chosen = partition.map(|number| u32::try_from(number).unwrap_or(u32::MAX));
-    let (log_handle, idempotent, leader) = context
+    let Destination { log_handle, idempotent, raft_leader } = context
         .execute(|state, _| {
             let found = state.topics.get_mut(topic).ok_or_else(|| format!("topic_not_found topic={topic}"))?;
             let number = *chosen.get_or_insert_with(|| found.choose(key.as_bytes()));
@@ -100,15 +112,19 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> TextRe
             if cluster && partition.is_none() && target.leader != context.broker {
                 key = "";
             }
-            let (log_handle, idempotent, leader) = (target.log_handle.clone(), found.idempotent, target.leader);
+
+            let log_handle = target.log_handle.clone();
+            let idempotent = found.idempotent;
+            let leader = target.leader;
             if cluster {
                 let code = format!("forward_to_partition_leader_failed topic={topic} partition={number}");
                 reach(state, leader).map_err(|refused| refused.because(&code))?;
             }
             check_in_sync(state, acks)?;
-            Ok((log_handle, idempotent, state.raft_leader_address()))
+            Ok(Destination { log_handle, idempotent, raft_leader: state.raft_leader_address() })
         })
         .await?;
+
     let record = Record {
         sequence,
         producer_id: producer.as_bytes(),
@@ -122,13 +138,14 @@ pub(super) async fn text(context: &Context<'_>, arguments: &Arguments) -> TextRe
         format!("broker_error reason={}", quote(&reason))
     })?;
     context.shared.changed();
+
     if acks == "0" && !cluster {
         return Ok("OK".to_owned());
     }
     // Like a real standalone broker, report a last offset that is one too high. Only the PUBLISH command has this
     // defect; the reply to a binary batch is correct.
     let last = if cluster { end - 1 } else { end };
-    Ok(Published::new(last, producer, epoch, (sequence, sequence), leader).to_text())
+    Ok(Published::new(last, producer, epoch, (sequence, sequence), raft_leader).to_text())
 }
 
 /// Appends records, skipping duplicates, and returns the end offset. Records before a failing one stay in the log.
@@ -141,7 +158,9 @@ fn append<'a>(
         for entry in entries {
             let record = to_record(&entry);
             check_size(log.layout(), &record)?;
-            if !idempotent || producers.accept(record.producer_id, record.epoch, record.sequence)? {
+            let is_new =
+                if idempotent { producers.accept(record.producer_id, record.epoch, record.sequence)? } else { true };
+            if is_new {
                 log.append_entry(entry);
             }
         }
@@ -181,20 +200,21 @@ async fn append_batch(context: &Context<'_>, principal: Option<&str>, body: &Byt
     if topic == INTERNAL_TOPIC {
         return Err(format!("internal_topic_write_forbidden topic={topic}").into());
     }
+
     let cluster = context.shared.options.is_cluster();
     let routed = "failed to forward BATCH to partition leader after 3 attempts: internal routing error: cannot forward \
                   batch data to self";
     let routing_error = || format!("broker_error reason={}", quote(routed));
     context.await_topic(&topic, 5).await.map_err(|error| if cluster { routing_error() } else { error })?;
-    let (log_handle, idempotent, leader) = context
+
+    let Destination { log_handle, idempotent, raft_leader } = context
         .execute(|state, _| {
             let found = state.topics.get(&topic).ok_or_else(|| format!("topic_not_found topic={topic}"))?;
             if !found.policy.may_write(principal) {
                 return Err(format!("NOT_AUTHORIZED_FOR_TOPIC operation=write topic={topic}").into());
             }
-            let missing = || match cluster {
-                true => routing_error(),
-                false => format!("partition_not_found partition={}", records.partition()),
+            let missing = || {
+                if cluster { routing_error() } else { format!("partition_not_found partition={}", records.partition()) }
             };
             let target = found.partition(records.partition()).ok_or_else(missing)?;
             if cluster {
@@ -203,9 +223,14 @@ async fn append_batch(context: &Context<'_>, principal: Option<&str>, body: &Byt
                 reach(state, target.leader).map_err(|refused| refused.within(attempts).because("broker_error"))?;
             }
             check_in_sync(state, acks)?;
-            Ok((target.log_handle.clone(), found.idempotent, state.raft_leader_address()))
+            Ok(Destination {
+                log_handle: target.log_handle.clone(),
+                idempotent: found.idempotent,
+                raft_leader: state.raft_leader_address(),
+            })
         })
         .await?;
+
     let Some(last) = records.len().checked_sub(1) else {
         return Err("broker_error reason=\"empty batch messages\"".into());
     };
@@ -223,8 +248,10 @@ async fn append_batch(context: &Context<'_>, principal: Option<&str>, body: &Byt
     if acks == "0" && !cluster {
         return Ok(Some("OK".to_owned()));
     }
-    let (first, last) = (records.record(0), records.record(last));
+
+    let first = records.record(0);
+    let last = records.record(last);
     let producer = String::from_utf8_lossy(last.producer_id);
     let sequences = (first.sequence, last.sequence);
-    Ok(Some(Published::new(end.saturating_sub(1), &producer, last.epoch, sequences, leader).to_text()))
+    Ok(Some(Published::new(end.saturating_sub(1), &producer, last.epoch, sequences, raft_leader).to_text()))
 }

@@ -15,7 +15,22 @@ use super::forwarding::check_quorum;
 use super::groups::{MemberArguments, REPLICATION_FAILED};
 use crate::quote::quote;
 use crate::state::groups::Regression;
+use crate::state::subscriptions::HeartbeatContext;
 use crate::state::{At, State};
+
+/// A member's id and the member epoch that it sent.
+#[derive(Clone, Copy)]
+pub(super) struct MemberEpoch<'a> {
+    pub(super) id: &'a str,
+    pub(super) epoch: u64,
+}
+
+/// What a commit does with offsets that are valid.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CommitMode {
+    Store,
+    ValidateOnly,
+}
 
 pub(super) fn is_subscription_command(name: &str) -> bool {
     matches!(name, "SUBSCRIBE" | "UNSUBSCRIBE")
@@ -49,12 +64,16 @@ fn subscribe(state: &mut State, at: At, command: Subscribe) -> TextResult {
             format!("group_protocol_mismatch group={group} expected=classic actual={SUBSCRIPTION_GROUPS}").into()
         );
     }
-    let caller = (group.as_str(), member.as_str());
-    state.catch_up_with(caller.0, at.now);
-    let (image, options, can_coordinate) =
-        (state.topics.image().clone(), &state.options, state.can_coordinate(caller.0));
-    let result = state.subscriptions.heartbeat(caller, heartbeat, &image, (at.now, options, can_coordinate));
-    let result = result.map_err(|refusal| refused(refusal, caller, epoch))?;
+
+    let group = group.as_str();
+    let member = member.as_str();
+    state.catch_up_with(group, at.now);
+    let image = state.topics.image().clone();
+    let options = &state.options;
+    let context = HeartbeatContext { now: at.now, options, can_coordinate: state.can_coordinate(group) };
+    let result = state.subscriptions.heartbeat(group, member, heartbeat, &image, context);
+    let result = result.map_err(|refusal| refused(refusal, group, member, epoch))?;
+
     let mut assigned: BTreeMap<TopicId, Vec<u32>> = BTreeMap::new();
     for partition in result.assigned.keys() {
         assigned.entry(partition.topic).or_default().push(partition.number);
@@ -81,13 +100,13 @@ fn unsubscribe(state: &mut State, at: At, Unsubscribe { group, member }: Unsubsc
     check_coordinator(state, at, group.as_str())?;
     check_quorum(state, REPLICATION_FAILED)?;
     if !state.subscriptions.remove(group.as_str(), member.as_str()) {
-        return Err(refused(Refusal::UnknownMember, (group.as_str(), member.as_str()), 0).into());
+        return Err(refused(Refusal::UnknownMember, group.as_str(), member.as_str(), 0).into());
     }
     Ok(Left { group, member }.to_text())
 }
 
 /// Converts the coordinator's rejection of a member's request into the error text that follows `ERROR: `.
-fn refused(refusal: Refusal, (group, member): (&str, &str), epoch: u64) -> String {
+fn refused(refusal: Refusal, group: &str, member: &str, epoch: u64) -> String {
     let code = match refusal {
         Refusal::UnknownMember => return format!("member_not_found member={member} group={group}"),
         Refusal::FencedEpoch => "FENCED_EPOCH",
@@ -100,27 +119,30 @@ fn refused(refusal: Refusal, (group, member): (&str, &str), epoch: u64) -> Strin
 pub(super) fn fetch(
     state: &mut State,
     at: At,
-    (group, member): (&str, Option<(&str, u64)>),
-    (topic, number): (&str, i64),
+    group: &str,
+    member: Option<MemberEpoch<'_>>,
+    topic: &str,
+    number: i64,
 ) -> TextResult {
-    let partition = partition(state, topic, u32::try_from(number).map_err(|_| "invalid_partition")?)?;
+    let number = u32::try_from(number).map_err(|_| "invalid_partition")?;
+    let partition = partition(state, topic, number)?;
     state.catch_up_with(group, at.now);
-    if let Some((member, epoch)) = member {
-        let allowed = state.subscriptions.check_fetch(group, member, epoch, partition);
-        allowed.map_err(|refusal| refused(refusal, (group, member), epoch))?;
+    if let Some(MemberEpoch { id, epoch }) = member {
+        let allowed = state.subscriptions.check_fetch(group, id, epoch, partition);
+        allowed.map_err(|refusal| refused(refusal, group, id, epoch))?;
     }
     let seen = state.subscriptions.seen(group, partition, at.now);
     Ok(Offset { offset: seen.unwrap_or(0), committed: Some(seen.is_some()) }.to_text())
 }
 
-/// Commits offsets for COMMIT_OFFSET, BATCH_COMMIT or a transaction. With `dry_run`, it only validates them.
+/// Validates or commits offsets for COMMIT_OFFSET, BATCH_COMMIT or a transaction.
 pub(super) fn commit(
     state: &mut State,
     at: At,
     named: MemberArguments<'_>,
     epoch: u64,
     offsets: &[(u32, u64)],
-    dry_run: bool,
+    mode: CommitMode,
 ) -> Result<(), Refused> {
     let MemberArguments { topic, group, member } = named;
     let mut all = BTreeMap::new();
@@ -129,10 +151,10 @@ pub(super) fn commit(
             return Err(format!("duplicate_partition partition={number} group={group} topic={topic}").into());
         }
     }
+
     state.catch_up_with(group, at.now);
-    let refused = |refusal| refused(refusal, (group, member), epoch);
-    let caller = (group, member, epoch);
-    state.subscriptions.check_commit(caller, all.keys()).map_err(refused)?;
+    let refused = |refusal| refused(refusal, group, member, epoch);
+    state.subscriptions.check_commit(group, member, epoch, all.keys()).map_err(refused)?;
     state.subscriptions.check_offsets(group, &all).map_err(|regression| {
         let Regression { partition, current, attempted } = regression;
         format!(
@@ -140,7 +162,8 @@ pub(super) fn commit(
              current={current} attempted={attempted}\""
         )
     })?;
-    if !dry_run {
+
+    if mode == CommitMode::Store {
         check_quorum(state, "raft_batch_apply_failed")?;
         state.subscriptions.commit(group, &all, at.now, state.commit_lag());
     }

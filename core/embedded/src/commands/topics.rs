@@ -7,7 +7,7 @@ use super::arguments::{Arguments, signed};
 use super::context::TextResult;
 use super::forwarding::check_raft_leader;
 use crate::quote::quote;
-use crate::state::topics::{Log, MAX_PARTITIONS, Partition, Policy, Topic, check_name};
+use crate::state::topics::{Bounds, Log, MAX_PARTITIONS, Partition, Policy, Topic, check_name};
 use crate::state::{At, DEFAULT_GROUP, INTERNAL_TOPIC, State};
 
 pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
@@ -29,6 +29,7 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextRe
         let reason = format!("the embedded cluster makes at most {MAX_PARTITIONS} partitions");
         return Err(format!("create_topic_failed topic={name} reason={}", quote(&reason)).into());
     }
+
     let flag = |key| arguments.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
     check_raft_leader(state)?;
     let existed = state.topics.get(name).map(Topic::count);
@@ -41,6 +42,7 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextRe
         let reason = format!("cannot decrease partition count for topic {quoted}: {count} -> {partitions}");
         return Err(format!("create_topic_failed {topic}reason={}", quote(&reason)).into());
     }
+
     let topic = state.create_topic(name, partitions, at.now);
     if existed.is_none() {
         topic.idempotent = flag("idempotent");
@@ -50,6 +52,7 @@ pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextRe
     // A policy option that the request omits is reset to its default, even if the topic already exists.
     topic.policy = policy;
     let reply = format!("OK topic={name} partitions={partitions} {}", topic.policy);
+
     if !state.default_group_made && !state.options.is_v2() {
         state.default_group_made = true;
         // The first CREATE also registers `default-group` for its topic. Like the real broker, ignore the error if that
@@ -66,7 +69,9 @@ fn policy(arguments: &Arguments) -> Result<Policy, String> {
         Some(value) => signed(value).ok_or_else(|| format!("invalid_{key} value={value}")),
         None => Ok(0),
     };
-    let (retention_hours, retention_bytes) = (number("retention_hours")?, number("retention_bytes")?);
+    let retention_hours = number("retention_hours")?;
+    let retention_bytes = number("retention_bytes")?;
+
     let invalid = |reason: String| Err(format!("invalid_topic_policy reason={}", quote(&reason)));
     let choice = |key: &str, what: &str, allowed: &[&str]| {
         let value = arguments.get(key).unwrap_or(allowed[0]).to_ascii_lowercase();
@@ -107,10 +112,10 @@ pub(super) fn delete(state: &mut State, arguments: &Arguments) -> TextResult {
     }
     check_raft_leader(state)?;
     // In Wire v1, the groups of a deleted topic keep their members and committed offsets.
-    match state.topics.remove(name) {
-        true => Ok(format!("OK topic={name} deleted=true")),
-        false => Err(format!("topic_not_found topic={name}").into()),
+    if !state.topics.remove(name) {
+        return Err(format!("topic_not_found topic={name}").into());
     }
+    Ok(format!("OK topic={name} deleted=true"))
 }
 
 /// Executes LIST. In a cluster it fails on every broker but the Raft leader: a real broker appends the inter-broker
@@ -129,9 +134,13 @@ pub(super) fn list(state: &State, at: At, principal: Option<&str>) -> TextResult
 pub(super) fn metadata(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let name = arguments.require("topic", "METADATA")?;
     let (topic, led) = state.led_topic(name, at).ok_or_else(|| format!("topic_not_found topic={name}"))?;
-    let leaders: Vec<String> = led.iter().map(|(leader, _)| state.endpoint(*leader).to_string()).collect();
-    let epochs: Vec<String> = led.iter().map(|(_, epoch)| epoch.to_string()).collect();
-    let (partitions, leaders, epochs, policy) = (led.len(), leaders.join(","), epochs.join(","), &topic.policy);
+    let leaders: Vec<String> = led.iter().map(|leader| state.endpoint(leader.broker).to_string()).collect();
+    let epochs: Vec<String> = led.iter().map(|leader| leader.epoch.to_string()).collect();
+
+    let partitions = led.len();
+    let leaders = leaders.join(",");
+    let epochs = epochs.join(",");
+    let policy = &topic.policy;
     Ok(format!("OK topic={name} partitions={partitions} leaders={leaders} epochs={epochs} {policy}"))
 }
 
@@ -140,11 +149,14 @@ pub(super) fn list_offsets(state: &State, at: At, arguments: &Arguments) -> Text
     let topic = state.topic(name, at).ok_or_else(|| format!("topic_not_found topic={name}"))?;
     format_offsets(name, topic, arguments, |found| {
         if let Some(copy) = state.stale_copy(found, at) {
-            return copy.read(|log| (log.earliest(), log.end()));
+            return copy.read(Log::bounds);
         }
-        let (earliest, end) = found.log_handle.read(|log| (log.earliest(), log.end()));
+        let mut bounds = found.log_handle.read(Log::bounds);
         let lags = found.leader != at.broker && !state.options.follower_lag.is_zero();
-        (earliest, if lags { found.follower_end.max(earliest) } else { end })
+        if lags {
+            bounds.end = found.follower_end.max(bounds.earliest);
+        }
+        bounds
     })
 }
 
@@ -153,7 +165,7 @@ pub(super) fn format_offsets(
     name: &str,
     topic: &Topic,
     arguments: &Arguments,
-    bounds: impl Fn(&Partition) -> (u64, u64),
+    bounds: impl Fn(&Partition) -> Bounds,
 ) -> TextResult {
     let wanted = match arguments.get("partition") {
         None => 0..topic.count(),
@@ -167,7 +179,7 @@ pub(super) fn format_offsets(
     let entries: Vec<String> = wanted
         .filter_map(|number| {
             let partition = topic.partition(number)?;
-            let (earliest, end) = bounds(partition);
+            let Bounds { earliest, end } = bounds(partition);
             let watermark = end.min(partition.log_handle.read(Log::high_watermark));
             Some(format!("P{number}:earliest={earliest}:latest={watermark}:leo={end}:hwm={watermark}"))
         })
@@ -185,6 +197,7 @@ pub(super) fn elect_leader(state: &mut State, arguments: &Arguments) -> TextResu
     let partition = arguments.get("partition").and_then(signed).filter(|number| *number >= 0);
     let partition = partition.ok_or("invalid_partition command=ELECT_LEADER")?;
     let id = arguments.require("broker", "ELECT_LEADER")?;
+
     check_raft_leader(state)?;
     let ids: Vec<String> = (0..state.brokers.len()).map(|broker| state.broker_id(broker)).collect();
     let found = usize::try_from(partition).ok();
@@ -198,8 +211,12 @@ pub(super) fn elect_leader(state: &mut State, arguments: &Arguments) -> TextResu
     };
     let previous = std::mem::replace(&mut target.leader, broker);
     let changed = previous != broker;
-    target.epoch += u64::from(changed);
-    let (previous, epoch) = (&ids[previous], target.epoch);
+    if changed {
+        target.epoch += 1;
+    }
+
+    let previous = &ids[previous];
+    let epoch = target.epoch;
     Ok(format!(
         "OK topic={name} partition={partition} previous_leader={previous} leader={id} leader_epoch={epoch} changed={changed}"
     ))

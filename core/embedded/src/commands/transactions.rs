@@ -11,7 +11,7 @@ use super::context::{Refused, TextResult, check_coordinator};
 use super::forwarding::{check_quorum, reach};
 use super::groups::MemberArguments;
 use super::publish::{check_size, invalid_number, number};
-use super::subscriptions;
+use super::subscriptions::{self, CommitMode};
 use crate::quote::quote;
 use crate::state::groups::{Caller, Regression};
 use crate::state::patterns;
@@ -80,12 +80,13 @@ pub(super) fn begin(state: &mut State, at: At, arguments: &Arguments) -> TextRes
 }
 
 fn sequence(arguments: &Arguments) -> Result<u64, Refused> {
-    let read = match arguments.get("seqNum") {
-        None => Err("missing seqNum".to_owned()),
-        Some(text) => unsigned(text).ok_or_else(|| invalid_number("ParseUint", text)),
-    };
-    read.and_then(|n| if n == 0 { Err("seqNum must be greater than zero".to_owned()) } else { Ok(n) })
-        .map_err(|reason| Refused::from(reason).because("invalid_seq_num command=TXN_PUBLISH"))
+    let invalid = |reason: &str| Refused::from(reason).because("invalid_seq_num command=TXN_PUBLISH");
+    let text = arguments.get("seqNum").ok_or_else(|| invalid("missing seqNum"))?;
+    let sequence = unsigned(text).ok_or_else(|| invalid(&invalid_number("ParseUint", text)))?;
+    if sequence == 0 {
+        return Err(invalid("seqNum must be greater than zero"));
+    }
+    Ok(sequence)
 }
 
 /// Validates a TXN_PUBLISH request and chooses the record's partition.
@@ -102,6 +103,7 @@ pub(super) fn parse_publish<'a>(
     let asked = number(arguments, "partition", "invalid_partition", "Atoi", signed)?.filter(|n| *n >= 0);
     let sequence = sequence(arguments)?;
     let key = arguments.get("key").unwrap_or_default().as_bytes();
+
     check_quorum(state, REPLICATION_FAILED)?;
     let missing = || format!("topic_not_found topic={topic}");
     state.topic(topic, at).ok_or_else(missing)?;
@@ -112,13 +114,14 @@ pub(super) fn parse_publish<'a>(
     };
     let missing = || format!("partition_not_found partition={}", asked.unwrap_or_default());
     let partition = partition.ok_or_else(missing)?;
-    let (key, value) = (key.to_vec(), value.to_vec());
-    Ok((owner, StagedRecord { topic: topic.to_owned(), partition, sequence, key, value }))
+    Ok((owner, StagedRecord { topic: topic.to_owned(), partition, sequence, key: key.to_vec(), value: value.to_vec() }))
 }
 
 pub(super) fn publish(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let (owner, record) = parse_publish(state, at, arguments)?;
-    let (id, topic, partition) = (owner.id, record.topic.clone(), record.partition);
+    let id = owner.id;
+    let topic = record.topic.clone();
+    let partition = record.partition;
     state
         .transactions
         .stage_record(owner, record)
@@ -158,27 +161,27 @@ fn check_scope(state: &mut State, at: At, staged: &StagedOffsets) -> Result<(), 
         return Ok(tokens.iter().try_for_each(|token| state.groups.check_token(group, Some(token)))?);
     }
     if state.subscriptions.has(group) {
-        return commit_subscribed(state, at, scope, offsets, true);
+        return commit_subscribed(state, at, scope, offsets, CommitMode::ValidateOnly);
     }
     let caller = Caller { group, member, generation: *generation };
-    let check = |partition: &u32| state.groups.check_topic_owner(caller, topic, *partition);
-    offsets.keys().try_for_each(check)?;
+    for partition in offsets.keys() {
+        state.groups.check_topic_owner(caller, topic, *partition)?;
+    }
     Ok(())
 }
 
-/// Commits a transaction's offsets in a subscription group, using the generation as the member epoch. With `dry_run`, it
-/// only validates them.
+/// Validates or commits a transaction's offsets in a subscription group, using the generation as the member epoch.
 fn commit_subscribed(
     state: &mut State,
     at: At,
     scope: &Scope,
     offsets: &BTreeMap<u32, u64>,
-    dry_run: bool,
+    mode: CommitMode,
 ) -> Result<(), Refused> {
     let Scope { topic, group, member, generation } = scope;
     let epoch = u64::try_from(*generation).map_err(|_| "invalid_generation command=SEND_OFFSETS_TO_TXN")?;
     let offsets: Vec<_> = offsets.iter().map(|(number, offset)| (*number, *offset)).collect();
-    subscriptions::commit(state, at, MemberArguments { topic, group, member }, epoch, &offsets, dry_run)
+    subscriptions::commit(state, at, MemberArguments { topic, group, member }, epoch, &offsets, mode)
 }
 
 pub(super) fn send_offsets(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
@@ -203,16 +206,21 @@ pub(super) fn stage_offsets(
     let generation = generation.ok_or("invalid_generation command=SEND_OFFSETS_TO_TXN")?;
     state.groups.check_topic(group, topic)?;
     let offsets = offsets.map_err(|reason| Refused::from(reason).because("invalid_txn_offsets"))?;
+
     // If the request's topic is a wildcard pattern, use the topic that the group reads.
-    let of_group = state.groups.get(group).map(|found| &found.topic).filter(|_| patterns::is_pattern(topic));
-    let topic = of_group.map_or(topic, String::as_str).to_owned();
+    let topic = match state.groups.get(group) {
+        Some(found) if patterns::is_pattern(topic) => found.topic.clone(),
+        _ => topic.to_owned(),
+    };
     let scope = Scope { topic, group: group.to_owned(), member: member.to_owned(), generation };
     match reach_coordinator(state, at, group) {
         // If the group's coordinator is down, the real broker sends the error text without the `ERROR: ` prefix.
         Err(Refused { text, awaits: None }) => return Ok(text),
         reached => reached?,
     }
-    let (count, staged) = (offsets.len(), StagedOffsets { scope, offsets, tokens });
+
+    let count = offsets.len();
+    let staged = StagedOffsets { scope, offsets, tokens };
     check_scope(state, at, &staged)?;
     check_quorum(state, REPLICATION_FAILED)?;
     state
@@ -225,7 +233,8 @@ pub(super) fn stage_offsets(
 pub(super) fn status(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let id = transactional_id(state, at, arguments, "TXN_STATUS")?;
     let found = state.transactions.get(id).map_err(|reason| Refused::from(reason).because("transaction_not_found"))?;
-    let (messages, offsets) = (found.records.len(), found.offset_count());
+    let messages = found.records.len();
+    let offsets = found.offset_count();
     Ok(format!("OK transactional_id={id} state={} messages={messages} offsets={offsets}", found.state.name()))
 }
 
@@ -298,7 +307,9 @@ fn commit(state: &mut State, at: At, id: &str, found: &Transaction) -> TextResul
         }
         TransactionState::Committed => {}
     }
-    let (messages, offsets) = (found.records.len(), found.offset_count());
+
+    let messages = found.records.len();
+    let offsets = found.offset_count();
     Ok(format!("OK transactional_id={id} state=committed messages={messages} offsets={offsets}"))
 }
 
@@ -307,7 +318,10 @@ pub(super) fn check(state: &mut State, at: At, transaction: &Transaction) -> Res
     for record in &transaction.records {
         partition(state, &record.topic, record.partition)?;
     }
-    transaction.staged.iter().try_for_each(|staged| check_offsets(state, at, staged))
+    for staged in &transaction.staged {
+        check_offsets(state, at, staged)?;
+    }
+    Ok(())
 }
 
 fn check_offsets(state: &mut State, at: At, staged: &StagedOffsets) -> Result<(), Refused> {
@@ -346,6 +360,7 @@ fn partition<'a>(state: &'a State, topic: &str, number: u32) -> Result<&'a Parti
 fn write(state: &mut State, at: At, id: &str, transaction: &Transaction) -> Result<(), Refused> {
     check(state, at, transaction)?;
     let key = transaction.key(id);
+
     for staged in &transaction.records {
         let record = Record {
             sequence: staged.sequence,
@@ -355,18 +370,20 @@ fn write(state: &mut State, at: At, id: &str, transaction: &Transaction) -> Resu
             value: &staged.value,
             ..Record::default()
         };
-        append(state, (&staged.topic, staged.partition), &key, &record, false)?;
+        append(state, &staged.topic, staged.partition, &key, &record, RecordKind::Data)?;
     }
+
     let touched: BTreeSet<(&str, u32)> =
         transaction.records.iter().map(|staged| (staged.topic.as_str(), staged.partition)).collect();
     let producer = format!("txn-marker:{id}:commit");
-    for target in &touched {
-        append(state, *target, &key, &marker(&producer, transaction.epoch), true)?;
+    for &(topic, number) in &touched {
+        append(state, topic, number, &key, &marker(&producer, transaction.epoch), RecordKind::Marker)?;
     }
+
     for staged in &transaction.staged {
         let scope = &staged.scope;
         if state.subscriptions.has(&scope.group) {
-            commit_subscribed(state, at, scope, &staged.offsets, false).map_err(as_reply)?;
+            commit_subscribed(state, at, scope, &staged.offsets, CommitMode::Store).map_err(as_reply)?;
             continue;
         }
         let done = state.groups.commit(&scope.group, &scope.topic, &staged.pairs(), at.now, state.commit_lag());
@@ -374,34 +391,43 @@ fn write(state: &mut State, at: At, id: &str, transaction: &Transaction) -> Resu
             format!("offset regression for group={} partition={partition}", scope.group)
         })?;
     }
+
     for (topic, number) in touched {
         partition(state, topic, number)?.log_handle.write(|log, _| log.decide(&key));
     }
     Ok(())
 }
 
+/// Whether a transaction's record is the application's or a control record.
+#[derive(Clone, Copy)]
+pub(super) enum RecordKind {
+    Data,
+    Marker,
+}
+
 /// Appends a transaction's record or control record to a partition, unless its sequence number shows that it is a
 /// duplicate.
 pub(super) fn append(
     state: &State,
-    (topic, number): (&str, u32),
+    topic: &str,
+    number: u32,
     key: &TransactionKey,
     record: &Record<'_>,
-    is_marker: bool,
+    kind: RecordKind,
 ) -> Result<(), Refused> {
     let target = partition(state, topic, number)?;
     if state.is_cluster() {
         let code = format!("forward_to_partition_leader_failed topic={topic} partition={number}");
         reach(state, target.leader).map_err(|refused| as_reply(refused.because(&code)))?;
     }
+
     let appended = target.log_handle.write(|log, producers| {
         check_size(log.layout(), record)?;
         // Transactions always check sequence numbers, even if the topic is not idempotent.
         if producers.accept(record.producer_id, record.epoch, record.sequence)? {
-            if is_marker {
-                log.append_hidden(to_entry(record));
-            } else {
-                log.append_undecided(key, record);
+            match kind {
+                RecordKind::Marker => log.append_hidden(to_entry(record)),
+                RecordKind::Data => log.append_undecided(key, record),
             }
         }
         Ok::<(), String>(())

@@ -116,6 +116,7 @@ impl Arguments {
                 return Err(bad_argument(command, &format!("unknown argument {name:?}")));
             }
         }
+
         for Argument { name, kind, otherwise } in command.arguments {
             match values.get(*name) {
                 Some(value) if !kind.fits(value) => {

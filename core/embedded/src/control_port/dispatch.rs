@@ -50,7 +50,8 @@ impl Session {
                 tokio::select! {
                     biased;
                     waited = timeout(time_limit, run(self, &args)) => waited.unwrap_or_else(|_| {
-                        let (name, time_limit) = (command.name, time_limit.as_millis());
+                        let name = command.name;
+                        let time_limit = time_limit.as_millis();
                         let message = format!("{name} timed out after {time_limit} ms; current state: {:?}", self.cluster);
                         Err(Failure::new("timed_out", message))
                     }),

@@ -66,7 +66,10 @@ impl Lines {
     /// Discards all input until EOF.
     pub(super) async fn skip(&mut self) {
         self.buffer.clear();
-        while !self.ended && self.read_on().await.is_ok() {
+        while !self.ended {
+            if self.read_on().await.is_err() {
+                return;
+            }
             self.buffer.clear();
         }
     }
@@ -77,7 +80,9 @@ impl Lines {
             if self.buffer.len() > MAX_LINE_LENGTH {
                 return std::future::pending().await;
             }
-            self.ended |= self.read_on().await.is_err();
+            if self.read_on().await.is_err() {
+                self.ended = true;
+            }
         }
     }
 }

@@ -47,7 +47,8 @@ impl Session {
 
     /// Returns the `broker` argument after checking that the broker exists.
     pub(super) fn broker(&self, args: &Arguments) -> Result<usize, Failure> {
-        let (broker, count) = (args.get("broker")?, self.cluster.options().brokers);
+        let broker = args.get("broker")?;
+        let count = self.cluster.options().brokers;
         if broker < count { Ok(broker) } else { Err(ControlError::NoBroker { broker, count }.into()) }
     }
 
@@ -73,7 +74,8 @@ impl Session {
     }
 
     pub(super) fn held(&self, args: &Arguments) -> Result<Arc<Hold>, Failure> {
-        let (number, holds) = (args.get("hold")?, self.holds());
+        let number = args.get("hold")?;
+        let holds = self.holds();
         holds.open.get(&number).cloned().ok_or_else(|| {
             let existing: Vec<String> = holds.open.keys().map(u64::to_string).collect();
             let existing = if existing.is_empty() { "none".to_owned() } else { existing.join(", ") };

@@ -128,11 +128,12 @@ fn failed<'a>(failure: Failure) -> CommandFuture<'a> {
     Box::pin(async move { Err(failure) })
 }
 
-macro_rules! waiting {
-    ($args:ident, $arguments:expr) => {
-        match (|| -> Result<_, Failure> { Ok($arguments) })() {
-            Ok(arguments) => arguments,
-            Err(failure) => return failed(failure),
+/// Like `?`, in a waiting command, which returns a future.
+macro_rules! or_fail {
+    ($result:expr) => {
+        match $result {
+            Ok(value) => value,
+            Err(failure) => return failed(failure.into()),
         }
     };
 }
@@ -289,7 +290,8 @@ pub const TABLE: &[Command] = &[
         about: "Requires TLS on new connections, and writes `ca.pem`, `client.pem` and `client.key` to the folder.",
         answer: Answer::Nothing,
         run: Run::Now(|session, args| {
-            let (shown, clients) = (args.optional("certificate")?, args.optional("clients")?);
+            let shown = args.optional("certificate")?;
+            let clients = args.optional("clients")?;
             done(session.cluster.use_tls(args.text("folder")?, shown.unwrap_or_default(), clients.unwrap_or_default()))
         }),
     },
@@ -321,7 +323,8 @@ pub const TABLE: &[Command] = &[
         about: "Sets the comma-separated readers and writers of a topic; `*` is any authenticated principal.",
         answer: Answer::Nothing,
         run: Run::Now(|session, args| {
-            let (topic, readers) = (args.text("topic")?, args.text("readers")?);
+            let topic = args.text("topic")?;
+            let readers = args.text("readers")?;
             done(session.cluster.restrict_topic(&topic, &readers, &args.text("writers")?))
         }),
     },
@@ -433,7 +436,9 @@ pub const TABLE: &[Command] = &[
         answer: Answer::Nothing,
         run: Run::Later(|session, args| {
             Box::pin(async move {
-                let (topic, count, size) = (args.text("topic")?, args.get("count")?, args.get("value_size")?);
+                let topic = args.text("topic")?;
+                let count = args.get("count")?;
+                let size = args.get("value_size")?;
                 done(session.cluster.fill_async(&topic, count, size).await)
             })
         }),
@@ -534,11 +539,9 @@ pub const TABLE: &[Command] = &[
         about: "Fails the write of a cooperative group's next membership change. `outcome` says whether the change is `lost` or `stored` despite the error.",
         answer: Answer::Nothing,
         run: Run::Now(|session, args| {
-            done(
-                session
-                    .cluster
-                    .fail_membership_write(&args.text("group")?, args.optional("outcome")?.unwrap_or_default()),
-            )
+            let group = args.text("group")?;
+            let outcome = args.optional("outcome")?.unwrap_or_default();
+            done(session.cluster.fail_membership_write(&group, outcome))
         }),
     },
     Command {
@@ -569,7 +572,8 @@ pub const TABLE: &[Command] = &[
         answer: Answer::Other,
         run: Run::Later(|session, args| {
             Box::pin(async {
-                let (options, broker) = (session.cluster.config(), session.broker(args)?);
+                let options = session.cluster.config();
+                let broker = session.broker(args)?;
                 let address = &session.cluster.brokers()[broker];
                 let reply = send_line(&*options.network, address, options.wire_version, &args.text("text")?).await;
                 ok(reply
@@ -682,8 +686,9 @@ pub const TABLE: &[Command] = &[
         about: "Waits until the request log has at least `count` requests of a command.",
         answer: Answer::Nothing,
         run: Run::Wait(|session, args| {
-            let (command, count) =
-                waiting!(args, (cluster::command(&args.text("command")?)?, args.get::<usize>("count")?));
+            let name = or_fail!(args.text("command"));
+            let command = or_fail!(cluster::command(&name));
+            let count = or_fail!(args.get::<usize>("count"));
             session.wait_for(move |cluster| cluster.shared().read(|state| state.journal.count(command)) >= count)
         }),
     },
@@ -693,8 +698,9 @@ pub const TABLE: &[Command] = &[
         about: "Waits until a group has committed at least this offset.",
         answer: Answer::Nothing,
         run: Run::Wait(|session, args| {
-            let group = waiting!(args, args.text("group")?);
-            let ((topic, partition), offset) = waiting!(args, (topic_and_partition(args)?, args.get::<u64>("offset")?));
+            let group = or_fail!(args.text("group"));
+            let (topic, partition) = or_fail!(topic_and_partition(args));
+            let offset = or_fail!(args.get::<u64>("offset"));
             session.wait_for(move |cluster| {
                 cluster.committed(&group, &topic).get(&partition).is_some_and(|committed| *committed >= offset)
             })
@@ -706,7 +712,8 @@ pub const TABLE: &[Command] = &[
         about: "Waits until a partition's end is at least at this offset.",
         answer: Answer::Nothing,
         run: Run::Wait(|session, args| {
-            let ((topic, partition), offset) = waiting!(args, (topic_and_partition(args)?, args.get::<u64>("offset")?));
+            let (topic, partition) = or_fail!(topic_and_partition(args));
+            let offset = or_fail!(args.get::<u64>("offset"));
             session
                 .wait_for(move |cluster| cluster.end_offsets(&topic).get(&partition).is_some_and(|end| *end >= offset))
         }),
@@ -717,7 +724,8 @@ pub const TABLE: &[Command] = &[
         about: "Waits until a group has exactly this many members.",
         answer: Answer::Nothing,
         run: Run::Wait(|session, args| {
-            let (group, count) = waiting!(args, (args.text("group")?, args.get::<usize>("count")?));
+            let group = or_fail!(args.text("group"));
+            let count = or_fail!(args.get::<usize>("count"));
             session.wait_for(move |cluster| {
                 let subscribers = || cluster.subscription_group(&group).map_or(0, |found| found.members.len());
                 cluster.group(&group).map_or_else(subscribers, |found| found.members.len()) == count
@@ -730,7 +738,8 @@ pub const TABLE: &[Command] = &[
         about: "Waits until a group is at least at this generation.",
         answer: Answer::Nothing,
         run: Run::Wait(|session, args| {
-            let (group, generation) = waiting!(args, (args.text("group")?, args.get::<u64>("generation")?));
+            let group = or_fail!(args.text("group"));
+            let generation = or_fail!(args.get::<u64>("generation"));
             session.wait_for(move |cluster| cluster.group(&group).is_some_and(|found| found.generation >= generation))
         }),
     },
@@ -740,7 +749,8 @@ pub const TABLE: &[Command] = &[
         about: "Waits until this broker leads a partition.",
         answer: Answer::Nothing,
         run: Run::Wait(|session, args| {
-            let ((topic, partition), broker) = waiting!(args, (topic_and_partition(args)?, session.broker(args)?));
+            let (topic, partition) = or_fail!(topic_and_partition(args));
+            let broker = or_fail!(session.broker(args));
             session.wait_for(move |cluster| cluster.leader(&topic, partition).is_ok_and(|it| it == broker))
         }),
     },
@@ -750,7 +760,8 @@ pub const TABLE: &[Command] = &[
         about: "Waits until a broker has exactly this many connections.",
         answer: Answer::Nothing,
         run: Run::Wait(|session, args| {
-            let (broker, count) = waiting!(args, (session.broker(args)?, args.get::<usize>("count")?));
+            let broker = or_fail!(session.broker(args));
+            let count = or_fail!(args.get::<usize>("count"));
             session.wait_for(move |cluster| cluster.connections(broker) == count)
         }),
     },

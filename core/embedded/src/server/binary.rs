@@ -29,7 +29,8 @@ impl Input {
     /// Reads more bytes; `None` at the end of the input.
     async fn fill(&mut self) -> Option<()> {
         self.buffer.reserve(READ);
-        self.reader.read_buf(&mut self.buffer).await.ok().filter(|count| *count > 0).map(drop)
+        let count = self.reader.read_buf(&mut self.buffer).await.ok()?;
+        (count > 0).then_some(())
     }
 
     /// Reads the next frame. Returns `None` if the frame is invalid, `timeout` passes, the input ends or the broker
@@ -55,7 +56,11 @@ impl Input {
     /// Detects a broken connection while a request executes. Reads the next frame's header, and completes only if the
     /// input ends first or the header is invalid.
     async fn broken(&mut self) {
-        while self.buffer.len() < frame::HEADER && self.fill().await.is_some() {}
+        while self.buffer.len() < frame::HEADER {
+            if self.fill().await.is_none() {
+                break;
+            }
+        }
         if self.buffer.first_chunk().is_some_and(|header| Header::parse(header).is_ok()) {
             std::future::pending::<()>().await;
         }
@@ -106,11 +111,14 @@ pub(super) async fn serve(connection: &Connection, reader: Reader) -> io::Result
         wrong_version::report(&connection.shared, &input.buffer);
         return Ok(());
     };
+
     let mut session = Session::default();
     loop {
         let frame = input.next(connection, connection.shared.options.idle_timeout).await;
         let Some(request) = frame.and_then(|frame| Request::decode(frame, compression)) else { return Ok(()) };
-        let (framing, is_unacknowledged) = (Framing::Binary(request.envelope), request.is_unacknowledged());
+        let framing = Framing::Binary(request.envelope);
+        let is_unacknowledged = request.is_unacknowledged();
+
         let permit = connection.running.requests.acquire().await;
         let handled = async {
             match execute(connection, &mut session, &request).await {
@@ -124,6 +132,7 @@ pub(super) async fn serve(connection: &Connection, reader: Reader) -> io::Result
             next = handled => next?,
             () = input.broken(), if can_cancel => Next::Close,
         };
+
         // Release the permit first, so that a stream does not count against the broker's limit on concurrent requests.
         drop(permit);
         match next {
@@ -143,6 +152,7 @@ async fn negotiate(connection: &Connection, input: &mut Input) -> Option<Compres
     let frame = input.next(connection, options.request_timeout.min(options.idle_timeout)).await;
     let (envelope, payload) = frame.filter(|(envelope, _)| envelope.kind == Kind::NegotiationRequest)?;
     let compression = *negotiation::decode_request(&payload).ok()?.first()?;
+
     let line = format!("NEGOTIATE version=2 compression={}", compression.name());
     let fault = connection.admit("NEGOTIATE", line.as_bytes()).await?;
     if fault.lose || fault.error.is_some() || fault.error_after.is_some() {
@@ -155,11 +165,13 @@ async fn negotiate(connection: &Connection, input: &mut Input) -> Option<Compres
 
 /// Executes a request within the request timeout.
 async fn execute(connection: &Connection, session: &mut Session, request: &Request) -> (Answer, ReplyFault) {
-    let (clock, incoming) = (&connection.shared.clock, request.incoming());
+    let clock = &connection.shared.clock;
+    let incoming = request.incoming();
     let deadline = clock.now() + connection.shared.options.request_timeout;
     let timed_out =
         |outcome| (Answer::Text(format!("ERROR: request_timeout outcome={outcome}")), ReplyFault::default());
     let line = if incoming == Incoming::Batch { &[][..] } else { &request.body };
+
     let fault = tokio::select! {
         biased;
         fault = connection.admit(incoming.name(), line) => fault,

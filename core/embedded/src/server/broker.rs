@@ -67,9 +67,11 @@ pub(crate) fn launch(shared: &Arc<Shared>, broker: usize, listener: Box<dyn List
     let (acceptor, entered) = watch::channel(SharedListener(Arc::from(listener)));
     shared.change(|state| {
         if let Some(found) = state.brokers.get_mut(broker) {
-            (found.running, found.acceptor) = (Some(running.clone()), Some(acceptor));
+            found.running = Some(running.clone());
+            found.acceptor = Some(acceptor);
         }
     });
+
     let accepting = accept(shared.clone(), entered);
     let Running { cut, drain, paused, tasks, .. } = running;
     tasks.spawn(async move {
@@ -93,6 +95,7 @@ pub(crate) fn take_down(shared: &Shared, broker: usize) -> Option<Running> {
         if !found.is_unavailable() {
             found.unavailable_since = shared.clock.now();
         }
+
         found.paused = None;
         found.acceptor = None;
         let running = found.running.take();
@@ -104,10 +107,18 @@ pub(crate) fn take_down(shared: &Shared, broker: usize) -> Option<Running> {
     })
 }
 
-/// Stops a broker's tasks, immediately or after their current requests. The listener is closed on return.
-pub(crate) async fn end(running: Running, gracefully: bool) {
+/// How a broker stops.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shutdown {
+    /// Requests in progress get [`GRACE`] to finish.
+    Graceful,
+    Immediate,
+}
+
+/// Stops a broker's tasks. The listener is closed on return.
+pub(crate) async fn end(running: Running, shutdown: Shutdown) {
     running.tasks.close();
-    if gracefully {
+    if shutdown == Shutdown::Graceful {
         running.drain.cancel();
         let _ = timeout(GRACE, running.tasks.wait()).await;
     }
@@ -159,7 +170,9 @@ impl Registration {
             let (broker, found) = (0..).zip(&mut state.brokers).find(|(_, broker)| broker.address == address)?;
             let running = found.running.clone()?;
             state.next_connection += 1;
-            let (cut, (freeze, frozen)) = (running.cut.child_token(), watch::channel(false));
+
+            let cut = running.cut.child_token();
+            let (freeze, frozen) = watch::channel(false);
             let delay = found.delay.subscribe();
             found.connections.insert(id, ConnectionHandle { cut: cut.clone(), freeze });
             Some((Self { shared: shared.clone(), broker, id, cut, frozen, delay }, running))
@@ -178,9 +191,13 @@ impl Drop for Registration {
 }
 
 async fn serve(listed: Registration, running: Running, socket: Box<dyn Socket>) -> io::Result<()> {
-    let (cut, mut frozen) = (listed.cut.clone(), listed.frozen.clone());
+    let cut = listed.cut.clone();
+    let mut frozen = listed.frozen.clone();
     let switches = [running.paused.subscribe(), frozen.clone()];
-    let (drain, shutdown_signal, slots) = (running.drain.clone(), running.drain.clone(), running.slots.clone());
+    let drain = running.drain.clone();
+    let shutdown_signal = running.drain.clone();
+    let slots = running.slots.clone();
+
     let served = async {
         let _slot = tokio::select! {
             biased;
@@ -206,6 +223,7 @@ async fn serve(listed: Registration, running: Running, socket: Box<dyn Socket>) 
             connection.run(Box::pin(text::serve(&connection, reader))).await
         }
     };
+
     // A graceful shutdown does not wait for connections that a test has frozen (made unresponsive).
     let frozen_at_the_end = async {
         // This cannot fail, because the broker's list of open connections holds the sender until this connection ends.

@@ -107,7 +107,10 @@ impl Connection {
             return error(text);
         }
         let answer = commands::execute(&self.context(), session, request, body).await;
-        if fault.lose { Answer::Hangup } else { fault.error_after.as_ref().map_or(answer, error) }
+        if fault.lose {
+            return Answer::Hangup;
+        }
+        fault.error_after.as_ref().map_or(answer, error)
     }
 
     pub(super) async fn reply(&self, framing: Framing, answer: Answer, reply_fault: ReplyFault) -> io::Result<Next> {
@@ -120,7 +123,8 @@ impl Connection {
                 }
                 Answer::Several(several) => answers.extend(several),
                 Answer::Last(text) => {
-                    return self.send(framing, Message::Text(text), reply_fault).await.map(|()| Next::Close);
+                    self.send(framing, Message::Text(text), reply_fault).await?;
+                    return Ok(Next::Close);
                 }
                 Answer::Hangup => return Ok(Next::Close),
                 Answer::Stream(request) => return Ok(Next::Stream(request, reply_fault)),

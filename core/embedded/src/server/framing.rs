@@ -52,6 +52,7 @@ fn text_frame(structured: bool, message: Message, corrupt: bool) -> io::Result<V
     if corrupt {
         damage(&mut head, is_batch);
     }
+
     let length = u32::try_from(head.len() + records.iter().map(Bytes::len).sum::<usize>()).map_err(io::Error::other)?;
     Ok([Bytes::copy_from_slice(&length.to_be_bytes()), head.into()].into_iter().chain(records).collect())
 }
@@ -66,17 +67,21 @@ fn binary_frame(request: Envelope, message: Message, corrupt: bool) -> io::Resul
         Message::Raw(bytes) => (Status::Ok, vec![bytes.into()]),
         Message::StreamEnd(text) => (Status::StreamEnd, vec![text.into()]),
     };
+
     let envelope = request.response(status);
     let mut header = if envelope.compression == Compression::None {
-        let (length, checksum) = (parts.iter().map(Bytes::len).sum(), checksum(parts.iter().map(|part| &part[..])));
+        let length = parts.iter().map(Bytes::len).sum();
+        let checksum = checksum(parts.iter().map(|part| &part[..]));
         Header { envelope, length, decompressed_length: length, checksum }.to_bytes().to_vec()
     } else {
         let frame = envelope.encode(&parts.concat()).map_err(io::Error::other)?;
         parts = vec![frame.slice(HEADER..)];
         frame[..HEADER].to_vec()
     };
-    // The checksum is the header's last field.
-    header[HEADER - 1] ^= u8::from(corrupt);
+    if corrupt {
+        // The checksum is the header's last field.
+        header[HEADER - 1] ^= 1;
+    }
     parts.insert(0, header.into());
     Ok(parts)
 }

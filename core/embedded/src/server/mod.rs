@@ -10,4 +10,4 @@ mod switch;
 mod text;
 mod wrong_version;
 
-pub(crate) use broker::{end, launch, listen, take_down};
+pub(crate) use broker::{Shutdown, end, launch, listen, take_down};

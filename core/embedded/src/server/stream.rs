@@ -8,6 +8,7 @@ use crate::watch;
 use super::connection::{Connection, Reader, closed_before};
 use super::framing::{Framing, Message};
 use crate::commands::{StreamEnd, StreamRequest, read_stream, v2};
+use crate::state::OpenStream;
 use crate::state::faults::ReplyFault;
 
 /// The interval between empty keep-alive frames, which are sent even while records flow.
@@ -28,13 +29,15 @@ pub(super) async fn run(
 ) -> io::Result<()> {
     let (close_sender, mut ended) = watch::channel(None);
     let key = (connection.broker, format!("{}:{}:{}", request.topic, request.partition, request.group));
-    let before = connection.shared.change(|state| state.streams.insert(key.clone(), (connection.id, close_sender)));
-    if let Some((_, before)) = before {
-        before.send_replace(Some("replaced".to_owned()));
+    let stream = OpenStream { connection: connection.id, close: close_sender };
+    let replaced = connection.shared.change(|state| state.streams.insert(key.clone(), stream));
+    if let Some(OpenStream { close, .. }) = replaced {
+        close.send_replace(Some("replaced".to_owned()));
     }
+
     let done = flow(connection, reader, framing, &request, &mut ended, &mut reply_fault).await;
     connection.shared.change(|state| {
-        if state.streams.get(&key).is_some_and(|(id, _)| *id == connection.id) {
+        if state.streams.get(&key).is_some_and(|stream| stream.connection == connection.id) {
             state.streams.remove(&key);
         }
     });
@@ -54,7 +57,8 @@ async fn flow(
     let mut end = log_handle.watch_end();
     let context = connection.context();
     let is_v2 = connection.shared.options.is_v2();
-    let (first_keepalive, poll) = if is_v2 { (KEEPALIVE, TICK) } else { (TICK, KEEPALIVE) };
+    let first_keepalive = if is_v2 { KEEPALIVE } else { TICK };
+    let poll = if is_v2 { TICK } else { KEEPALIVE };
     let close = |reason: String| {
         let text = format!("STREAM_CONTROL type=CLOSE reason={reason}");
         connection.send(framing, Message::StreamEnd(text), ReplyFault::default())
@@ -62,6 +66,7 @@ async fn flow(
     let mut keepalive = connection.shared.clock.now() + first_keepalive;
     let mut next_frame = connection.shared.clock.now();
     let drain = connection.running.drain.clone();
+
     loop {
         let reason = ended.borrow_and_update().clone();
         if let Some(reason) = reason {
@@ -71,6 +76,7 @@ async fn flow(
         if drain.is_cancelled() {
             return Ok(());
         }
+
         let now = connection.shared.clock.now();
         if now >= keepalive {
             // Skip the keep-alives that were missed during a pause or a clock advance.
@@ -84,6 +90,7 @@ async fn flow(
             }
             continue;
         }
+
         drop(end.borrow_and_update());
         let read =
             if is_v2 { v2::read_stream(&context, request, position).await } else { read_stream(request, position) };
@@ -95,6 +102,7 @@ async fn flow(
                 return close(format!("offset_out_of_range offset={position} {bounds}")).await;
             }
         };
+
         position = slices.next;
         if slices.count > 0 {
             let Ok(head) = context.layout().batch_head(topic, *partition, &slices) else {

@@ -31,6 +31,7 @@ pub(super) async fn serve(connection: &Connection, mut reader: Reader) -> io::Re
         if connection.shared.clock.now() >= idle {
             return Ok(());
         }
+
         let drain = connection.running.drain.clone();
         let body = tokio::select! {
             biased;
@@ -47,6 +48,7 @@ pub(super) async fn serve(connection: &Connection, mut reader: Reader) -> io::Re
             compression => compression.decompress(&body)?.into(),
         };
         last_seen = connection.shared.clock.now();
+
         let request = Incoming::of(&body);
         let line = if request == Incoming::Batch { &[][..] } else { incoming::text(&body) };
         let Some(fault) = connection.admit(request.name(), line).await else { return Ok(()) };
@@ -76,6 +78,7 @@ async fn next_frame(
             Ok(None) => {}
             Err(_) => return Ok(None),
         }
+
         if buffer.is_empty() {
             begun = None;
         } else {

@@ -10,9 +10,12 @@ use crate::shared::Shared;
 
 /// Prints a warning, once per cluster, if the input that a broker has rejected is of the other wire version.
 pub(super) fn report(shared: &Shared, input: &[u8]) {
+    if !shared.options.log_wrong_wire_version {
+        return;
+    }
+
     let cluster = shared.options.wire_version;
     let client = match cluster {
-        _ if !shared.options.log_wrong_wire_version => return,
         WireVersion::V1 if input.starts_with(&binary::frame::MAGIC) => WireVersion::V2,
         WireVersion::V2 if is_v1_request(input) => WireVersion::V1,
         _ => return,

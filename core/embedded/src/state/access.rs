@@ -49,8 +49,8 @@ impl Access {
 impl Policy {
     fn allows(&self, denied: &str, list: &str, principal: Option<&str>) -> bool {
         let named = |name: &str| !name.is_empty() && (name == "*" || Some(name) == principal);
-        self.auth != denied
-            && (self.auth != "acl" || principal.is_some() && list.split(',').any(|name| named(name.trim())))
+        let is_listed = || principal.is_some() && list.split(',').any(|name| named(name.trim()));
+        self.auth != denied && (self.auth != "acl" || is_listed())
     }
 
     /// Whether the principal may read the topic.

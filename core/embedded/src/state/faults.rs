@@ -28,8 +28,14 @@ pub(crate) struct ReplyFault {
     pub(crate) repeat: bool,
 }
 
-/// Queued error texts, each with the number of requests that it will still fail.
-type Errors = VecDeque<(usize, String)>;
+/// An error text, with the number of requests that it will still fail.
+#[derive(Debug)]
+struct QueuedError {
+    left: usize,
+    text: String,
+}
+
+type Errors = VecDeque<QueuedError>;
 
 /// The pending faults by command.
 #[derive(Debug, Default)]
@@ -50,21 +56,21 @@ fn take(counts: &mut BTreeMap<&'static str, usize>, command: &str) -> bool {
 
 fn take_error(errors: &mut BTreeMap<&'static str, Errors>, command: &str) -> Option<String> {
     let errors = errors.get_mut(command)?;
-    while errors.front().is_some_and(|(left, _)| *left == 0) {
+    while errors.front().is_some_and(|error| error.left == 0) {
         errors.pop_front();
     }
-    let (left, error) = errors.front_mut()?;
-    *left -= 1;
-    Some(error.clone())
+    let error = errors.front_mut()?;
+    error.left -= 1;
+    Some(error.text.clone())
 }
 
 impl Faults {
     pub(crate) fn fail(&mut self, command: &'static str, times: usize, error: &str) {
-        self.errors.entry(command).or_default().push_back((times, error.to_owned()));
+        self.errors.entry(command).or_default().push_back(QueuedError { left: times, text: error.to_owned() });
     }
 
     pub(crate) fn deny(&mut self, command: &'static str, times: usize, error: &str) {
-        self.errors_after.entry(command).or_default().push_back((times, error.to_owned()));
+        self.errors_after.entry(command).or_default().push_back(QueuedError { left: times, text: error.to_owned() });
     }
 
     pub(crate) fn lose(&mut self, command: &'static str, times: usize) {
@@ -96,8 +102,15 @@ impl Faults {
         let mut fault = Fault::default();
         if let Some(gates) = self.holds.get_mut(command) {
             // Skip holds that were released before any request reached them.
-            fault.hold = std::iter::from_fn(|| gates.pop_front()).find(|gate| !*gate.released.borrow());
+            while let Some(gate) = gates.pop_front() {
+                let is_released = *gate.released.borrow();
+                if !is_released {
+                    fault.hold = Some(gate);
+                    break;
+                }
+            }
         }
+
         fault.error = take_error(&mut self.errors, command);
         if fault.error.is_some() {
             return fault;
@@ -106,9 +119,13 @@ impl Faults {
         if fault.error_after.is_some() {
             return fault;
         }
-        fault.lose = take(&mut self.lose, command);
-        fault.reply.corrupt = !fault.lose && take(&mut self.corrupt, command);
-        fault.reply.repeat = !fault.lose && !fault.reply.corrupt && take(&mut self.repeat, command);
+        if take(&mut self.lose, command) {
+            fault.lose = true;
+        } else if take(&mut self.corrupt, command) {
+            fault.reply.corrupt = true;
+        } else if take(&mut self.repeat, command) {
+            fault.reply.repeat = true;
+        }
         fault
     }
 }

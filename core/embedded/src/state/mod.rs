@@ -22,7 +22,9 @@ use std::time::{Duration, SystemTime};
 use cursus_assignment::Partition;
 use tokio::time::Instant;
 
-pub(crate) use brokers::{Broker, ConnectionHandle, Endpoint, Leaderless, Pause, Running, SharedListener, is_host};
+pub(crate) use brokers::{
+    Broker, ConnectionHandle, Endpoint, Leaderless, Pause, Recovery, Running, SharedListener, is_host,
+};
 
 use crate::options::ClusterConfig;
 use crate::watch;
@@ -32,7 +34,7 @@ use faults::Faults;
 use groups::Groups;
 use journal::Journal;
 use subscriptions::Subscriptions;
-use topics::{Layout, Topic, Topics};
+use topics::{Layout, Leader, Topic, Topics};
 use transactions::Transactions;
 
 /// The brokers' internal offsets topic.
@@ -41,8 +43,13 @@ pub(crate) const INTERNAL_TOPIC: &str = "__consumer_offsets";
 /// The group that a Wire v1 broker registers with the first CREATE, and uses for fetches that name no group.
 pub(crate) const DEFAULT_GROUP: &str = "default-group";
 
-/// An open stream's connection id, and a channel that closes the stream with a reason.
-pub(crate) type OpenStream = (u64, watch::Sender<Option<String>>);
+#[derive(Debug)]
+pub(crate) struct OpenStream {
+    /// The id of the stream's connection.
+    pub(crate) connection: u64,
+    /// Closes the stream with a reason.
+    pub(crate) close: watch::Sender<Option<String>>,
+}
 
 /// The broker that handles a request, and the current time.
 #[derive(Debug, Clone, Copy)]
@@ -102,11 +109,13 @@ impl State {
         topics.create(INTERNAL_TOPIC, 4, addresses.len(), started);
         let host = advertised_host(&options);
         let id = |port| if options.brokers > 1 { format!("{host}-{port}") } else { "standalone".to_owned() };
-        let brokers = addresses.into_iter().enumerate();
-        let brokers = brokers
-            .map(|(index, address)| Broker::down(id(address.port()), address, advertised.remove(&index), started));
+        let mut brokers = Vec::with_capacity(addresses.len());
+        for (index, address) in addresses.into_iter().enumerate() {
+            brokers.push(Broker::down(id(address.port()), address, advertised.remove(&index), started));
+        }
+
         Self {
-            brokers: brokers.collect(),
+            brokers,
             raft: Raft::default(),
             access: Access::default(),
             topics,
@@ -166,23 +175,27 @@ impl State {
 
     /// Returns a topic if this broker knows it yet.
     pub(crate) fn topic(&self, name: &str, at: At) -> Option<&Topic> {
-        let is_visible = |topic: &&Topic| topic.known_from <= at.now || self.raft_leader() == Ok(at.broker);
-        self.topics.get(name).filter(is_visible).filter(|_| !self.is_recovering(at))
+        let topic = self.topics.get(name)?;
+        let has_propagated = topic.known_from <= at.now || self.raft_leader() == Ok(at.broker);
+        (has_propagated && !self.is_recovering(at)).then_some(topic)
     }
 
     /// Returns a topic with each partition's leader (a broker index) and leader epoch, as this broker sees them. In the
     /// second half of its recovery after a restart, and for `stale_leadership` after that, a broker reports the leaders
     /// from before it went down.
-    pub(crate) fn led_topic(&self, name: &str, at: At) -> Option<(&Topic, Vec<(usize, u64)>)> {
-        if self.is_recovering(at) && !self.is_starting(at) || self.has_stale_leaders(at) {
-            return Some((self.topics.get(name)?, self.brokers.get(at.broker)?.leaders_at_shutdown.get(name)?.clone()));
+    pub(crate) fn led_topic(&self, name: &str, at: At) -> Option<(&Topic, Vec<Leader>)> {
+        let is_replaying = self.is_recovering(at) && !self.is_starting(at);
+        if is_replaying || self.has_stale_leaders(at) {
+            let topic = self.topics.get(name)?;
+            let leaders = self.brokers.get(at.broker)?.leaders_at_shutdown.get(name)?;
+            return Some((topic, leaders.clone()));
         }
         self.topic(name, at).map(|topic| (topic, topic.leaders()))
     }
 
     /// Returns the time at which a restarted broker finishes recovering.
     pub(crate) fn recovered(&self, broker: usize) -> Option<Instant> {
-        self.brokers.get(broker)?.recovery.map(|(_, until)| until)
+        self.brokers.get(broker)?.recovery.map(|recovery| recovery.until)
     }
 
     pub(crate) fn is_recovering(&self, at: At) -> bool {
@@ -195,7 +208,9 @@ impl State {
             return 0.0;
         }
         match self.brokers.get(at.broker).and_then(|broker| broker.recovery) {
-            Some((from, until)) if at.now < until => 1.0 - 2.0 * (until - at.now).div_duration_f64(until - from),
+            Some(Recovery { from, until }) if at.now < until => {
+                1.0 - 2.0 * (until - at.now).div_duration_f64(until - from)
+            }
             _ => 1.0,
         }
     }
@@ -204,7 +219,8 @@ impl State {
     /// yet.
     pub(crate) fn is_starting(&self, at: At) -> bool {
         let Some(broker) = self.brokers.get(at.broker) else { return false };
-        broker.awaits_quorum || broker.recovery.is_some_and(|(from, until)| at.now < from + (until - from) / 2)
+        let is_in_first_half = |Recovery { from, until }| at.now < from + (until - from) / 2;
+        broker.awaits_quorum || broker.recovery.is_some_and(is_in_first_half)
     }
 
     /// Whether a broker is up and not paused.
@@ -224,9 +240,9 @@ impl State {
             return *moved;
         }
         let hash = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, group.as_bytes()) as usize;
-        match self.topics.get(INTERNAL_TOPIC).filter(|_| self.options.is_v2()) {
-            Some(offsets) => offsets.partitions[hash % offsets.partitions.len()].leader,
-            None => hash % self.brokers.len().max(1),
+        match self.topics.get(INTERNAL_TOPIC) {
+            Some(offsets) if self.options.is_v2() => offsets.partitions[hash % offsets.partitions.len()].leader,
+            _ => hash % self.brokers.len().max(1),
         }
     }
 
@@ -246,9 +262,11 @@ impl State {
 
     /// Returns the committed offset at which a fetch starts, if there is one. An offset of 0 counts as committed.
     pub(crate) fn start(&self, group: &str, topic: &str, partition: u32, now: Instant) -> Option<u64> {
-        let found = || Some(Partition { topic: self.topics.image().id(topic)?, number: partition });
-        let subscribed = || self.subscriptions.seen(group, found()?, now);
-        self.groups.start(group, topic, partition, now).or_else(subscribed)
+        if let Some(offset) = self.groups.start(group, topic, partition, now) {
+            return Some(offset);
+        }
+        let topic = self.topics.image().id(topic)?;
+        self.subscriptions.seen(group, Partition { topic, number: partition }, now)
     }
 
     pub(crate) fn commit_lag(&self) -> Duration {

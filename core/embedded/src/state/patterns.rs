@@ -11,8 +11,11 @@ pub(crate) fn matches(pattern: &str, name: &str) -> bool {
     if !is_pattern(pattern) {
         return pattern == name;
     }
-    let (pattern, name): (Vec<char>, Vec<char>) = (pattern.chars().collect(), name.chars().collect());
-    let (mut p, mut n) = (0, 0);
+
+    let pattern: Vec<char> = pattern.chars().collect();
+    let name: Vec<char> = name.chars().collect();
+    let mut p = 0;
+    let mut n = 0;
     // The pattern and name positions of the last `*`. On a mismatch, backtrack and let it consume one more character.
     let mut star: Option<(usize, usize)> = None;
     while n < name.len() {
@@ -28,7 +31,8 @@ pub(crate) fn matches(pattern: &str, name: &str) -> bool {
             _ => match &mut star {
                 Some((at, reach)) => {
                     *reach += 1;
-                    (p, n) = (*at + 1, *reach);
+                    p = *at + 1;
+                    n = *reach;
                 }
                 None => return false,
             },

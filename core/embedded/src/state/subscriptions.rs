@@ -15,7 +15,7 @@ use cursus_assignment::{
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::groups::{Commit, Regression};
+use super::groups::{Commit, Delayed, Regression};
 use crate::options::{Options, SubscriptionGroups};
 
 /// The number of heartbeats per session timeout for a member with a stable assignment.
@@ -53,9 +53,25 @@ pub struct SubscriptionMemberView {
 #[derive(Debug, Clone, Copy)]
 struct Session {
     last_seen: Instant,
-    /// Set while the member has revoked partitions to release. Holds the value of `Member::revocations`, which tells
-    /// this revocation from the next one, and the time at which the revocation timeout started.
-    revoking: Option<(u64, Instant)>,
+    /// Set while the member has revoked partitions to release.
+    revoking: Option<Revocation>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Revocation {
+    /// The value of `Member::revocations`, which tells this revocation from the next one.
+    number: u64,
+    /// When the revocation timeout started.
+    since: Instant,
+}
+
+/// The circumstances in which the coordinator handles a heartbeat.
+#[derive(Clone, Copy)]
+pub(crate) struct HeartbeatContext<'a> {
+    pub(crate) now: Instant,
+    pub(crate) options: &'a Options,
+    /// Whether the coordinator is running and there is a Raft leader.
+    pub(crate) can_coordinate: bool,
 }
 
 /// A group with its timers and offsets.
@@ -65,8 +81,8 @@ pub(crate) struct SubscriptionGroup {
     sessions: BTreeMap<MemberId, Session>,
     /// The topics that the members' patterns match, already computed but withheld until the given time to simulate a
     /// slow coordinator. `assignment` does the same for the next target assignment.
-    resolution: Option<(Instant, ComputedResolution)>,
-    assignment: Option<(Instant, ComputedAssignment)>,
+    resolution: Option<Delayed<ComputedResolution>>,
+    assignment: Option<Delayed<ComputedAssignment>>,
     commits: BTreeMap<Partition, Commit>,
 }
 
@@ -74,18 +90,21 @@ impl SubscriptionGroup {
     /// Applies topic changes, removes members that missed their session or revocation timeout, and advances the
     /// computation of the target assignment. Returns whether a member was removed or the target changed.
     fn catch_up(&mut self, topics: &Arc<Topics>, now: Instant, options: &Options) -> bool {
-        let (settings, session_timeout) = (options.subscription_groups.unwrap_or_default(), options.session_timeout);
+        let settings = options.subscription_groups.unwrap_or_default();
         self.group.set_topics(topics.clone());
         // Drop the offsets of deleted topics. A recreated topic has a new id.
         self.commits.retain(|partition, _| topics.get(partition.topic).is_some());
+
         let is_over = |session: &Session| {
-            let is_late = session.revoking.is_some_and(|(_, since)| now - since > settings.revocation_timeout);
-            now - session.last_seen > session_timeout || is_late
+            let is_late =
+                session.revoking.is_some_and(|revocation| now - revocation.since > settings.revocation_timeout);
+            now - session.last_seen > options.session_timeout || is_late
         };
         let gone: Vec<_> = self.sessions.extract_if(.., |_, session| is_over(session)).map(|(id, _)| id).collect();
         for member in &gone {
             self.group.remove(member);
         }
+
         let before = self.group.target_epoch();
         self.compute(now, settings.assignor_delay);
         !gone.is_empty() || self.group.target_epoch() != before
@@ -96,23 +115,24 @@ impl SubscriptionGroup {
     /// time.
     fn compute(&mut self, now: Instant, delay: Duration) {
         loop {
-            if let Some((_, done)) = self.resolution.take_if(|(at, _)| *at <= now) {
-                self.group.resolved(done);
+            if let Some(done) = self.resolution.take_if(|resolution| resolution.due <= now) {
+                self.group.resolved(done.value);
             }
-            if let Some((_, done)) = self.assignment.take_if(|(at, _)| *at <= now) {
-                self.group.assigned(done);
+            if let Some(done) = self.assignment.take_if(|assignment| assignment.due <= now) {
+                self.group.assigned(done.value);
             }
+
             let mut begun = false;
             if self.resolution.is_none()
                 && let Some(task) = self.group.resolution_due()
             {
-                self.resolution = Some((now + delay, task.compute()));
+                self.resolution = Some(Delayed { due: now + delay, value: task.compute() });
                 begun = true;
             }
             if self.assignment.is_none()
                 && let Some(task) = self.group.assignment_due()
             {
-                self.assignment = Some((now + delay, task.compute()));
+                self.assignment = Some(Delayed { due: now + delay, value: task.compute() });
                 begun = true;
             }
             if !begun || !delay.is_zero() {
@@ -122,25 +142,29 @@ impl SubscriptionGroup {
     }
 
     /// Handles a heartbeat, moving the member towards the current target assignment. A new target is computed only if
-    /// `can_coordinate` is true (the coordinator is running and there is a Raft leader).
+    /// `can_coordinate` is true.
     fn heartbeat(
         &mut self,
         id: &str,
         heartbeat: Heartbeat,
-        (now, delay, can_coordinate): (Instant, Duration, bool),
+        HeartbeatContext { now, options, can_coordinate }: HeartbeatContext<'_>,
     ) -> Result<HeartbeatResult, Refusal> {
         let member = self.group.heartbeat(id, heartbeat)?;
         let current = member.current();
         let is_revoking = current.state == MemberState::UnrevokedPartitions;
-        let (revocations, epoch, assigned) = (member.revocations(), current.epoch, current.assigned.clone());
+        let revocations = member.revocations();
+        let epoch = current.epoch;
+        let assigned = current.assigned.clone();
         let is_stable = current.state == MemberState::Stable;
+
         let session = self.sessions.entry(id.into()).or_insert(Session { last_seen: now, revoking: None });
         session.last_seen = now;
         // Only a new revocation restarts the timer, so heartbeats cannot extend the deadline.
-        let ongoing = session.revoking.filter(|(which, _)| *which == revocations);
-        session.revoking = is_revoking.then(|| ongoing.unwrap_or((revocations, now)));
+        let ongoing = session.revoking.filter(|revocation| revocation.number == revocations);
+        session.revoking = is_revoking.then(|| ongoing.unwrap_or(Revocation { number: revocations, since: now }));
+
         if can_coordinate {
-            self.compute(now, delay);
+            self.compute(now, options.subscription_groups.unwrap_or_default().assignor_delay);
         }
         let is_settled = is_stable && epoch == self.group.epoch() && self.resolution.is_none();
         Ok(HeartbeatResult { epoch, assigned, is_settled })
@@ -190,22 +214,23 @@ impl Subscriptions {
 
     pub(crate) fn heartbeat(
         &mut self,
-        (group, member): (&str, &str),
+        group: &str,
+        member: &str,
         heartbeat: Heartbeat,
         topics: &Arc<Topics>,
-        (now, options, can_coordinate): (Instant, &Options, bool),
+        context: HeartbeatContext<'_>,
     ) -> Result<HeartbeatResult, Refusal> {
-        let settings = options.subscription_groups.unwrap_or_default();
-        let how = (now, settings.assignor_delay, can_coordinate);
         if let Some(found) = self.groups.get_mut(group) {
-            return found.heartbeat(member, heartbeat, how);
+            return found.heartbeat(member, heartbeat, context);
         }
         if heartbeat.epoch > 0 {
             return Err(Refusal::UnknownMember);
         }
+
         // Store the group only if its first join succeeds.
+        let settings = context.options.subscription_groups.unwrap_or_default();
         let mut made = SubscriptionGroup::new(&settings, topics.clone());
-        let result = made.heartbeat(member, heartbeat, how)?;
+        let result = made.heartbeat(member, heartbeat, context)?;
         self.groups.insert(group.to_owned(), made);
         Ok(result)
     }
@@ -237,7 +262,9 @@ impl Subscriptions {
     /// Checks that a member may commit these partitions.
     pub(crate) fn check_commit<'a>(
         &self,
-        (group, member, epoch): (&str, &str, u64),
+        group: &str,
+        member: &str,
+        epoch: u64,
         partitions: impl IntoIterator<Item = &'a Partition>,
     ) -> Result<(), Refusal> {
         let found = self.groups.get(group).ok_or(Refusal::UnknownMember)?;
@@ -247,13 +274,13 @@ impl Subscriptions {
     /// Checks that no offset is below the committed one.
     pub(crate) fn check_offsets(&self, group: &str, offsets: &BTreeMap<Partition, u64>) -> Result<(), Regression> {
         let Some(found) = self.groups.get(group) else { return Ok(()) };
-        offsets.iter().try_for_each(|(partition, attempted)| {
+        for (partition, &attempted) in offsets {
             let current = found.commits.get(partition).map_or(0, Commit::offset);
-            if *attempted >= current {
-                return Ok(());
+            if attempted < current {
+                return Err(Regression { partition: partition.number, current, attempted });
             }
-            Err(Regression { partition: partition.number, current, attempted: *attempted })
-        })
+        }
+        Ok(())
     }
 
     /// Stores offsets that passed `check_commit` and `check_offsets`.
@@ -265,7 +292,8 @@ impl Subscriptions {
     }
 
     pub(crate) fn committed(&self, group: &str, topic: cursus_assignment::TopicId) -> BTreeMap<u32, u64> {
-        let commits = self.groups.get(group).into_iter().flat_map(|found| &found.commits);
+        let Some(found) = self.groups.get(group) else { return BTreeMap::new() };
+        let commits = found.commits.iter();
         commits.filter(|(at, _)| at.topic == topic).map(|(at, commit)| (at.number, commit.offset())).collect()
     }
 
@@ -278,8 +306,13 @@ impl Subscriptions {
         options: &Options,
         selected: impl Fn(&str) -> bool,
     ) -> bool {
-        let groups = self.groups.iter_mut().filter(|(name, _)| selected(name));
-        groups.fold(false, |changed, (_, group)| group.catch_up(topics, now, options) || changed)
+        let mut changed = false;
+        for (name, group) in &mut self.groups {
+            if selected(name) {
+                changed |= group.catch_up(topics, now, options);
+            }
+        }
+        changed
     }
 
     /// Restarts the timers of the selected groups after a coordinator change, so that members have time to find the new
@@ -288,7 +321,9 @@ impl Subscriptions {
         for (_, group) in self.groups.iter_mut().filter(|(name, _)| which(name)) {
             for session in group.sessions.values_mut() {
                 session.last_seen = now;
-                session.revoking = session.revoking.map(|(revocation, _)| (revocation, now));
+                if let Some(revocation) = &mut session.revoking {
+                    revocation.since = now;
+                }
             }
         }
     }
@@ -324,6 +359,7 @@ impl SubscriptionGroup {
         let group = Group::new(GroupSettings { assignor, unresolved_pattern, subscription_consistency }, topics);
         Self { group, sessions: BTreeMap::new(), resolution: None, assignment: None, commits: BTreeMap::new() }
     }
+
     fn view(&self, topics: &Topics) -> SubscriptionGroupView {
         let group = &self.group;
         let named = |held: &Held| {

@@ -25,16 +25,20 @@ impl State {
     /// Runs the timers that are due. Returns whether anything changed.
     pub(crate) fn run_timers(&mut self, now: Instant) -> bool {
         self.catch_up(now);
-        let changed =
-            self.elect_raft_leader(now) | self.elect(now) | self.groups.settle(now) | self.resolve_transactions(now);
+        let mut changed = self.elect_raft_leader(now);
+        changed |= self.elect(now);
+        changed |= self.groups.settle(now);
+        changed |= self.resolve_transactions(now);
         if now < self.next_check {
             return changed;
         }
+
         self.next_check = now + self.options.expiry_check.max(Duration::from_millis(1));
         for pause in self.brokers.iter_mut().filter_map(|broker| broker.paused.as_mut()) {
             pause.missed_check = true;
         }
-        self.expire(now, |state, broker| state.is_running(broker)) || changed
+        changed |= self.expire(now, |state, broker| state.is_running(broker));
+        changed
     }
 
     /// Copies the leaders' end offsets to the followers, once per `follower_lag`.
@@ -56,12 +60,15 @@ impl State {
         if self.raft_leader().is_err() {
             return false;
         }
+
         let of = |name: &&String| is_active(self, self.coordinator(name));
         let names = self.groups.names().chain(self.subscriptions.names());
         let selected: BTreeSet<String> = names.filter(of).cloned().collect();
         let topics = self.topics.image().clone();
-        let expired = self.subscriptions.expire(&topics, now, &self.options, |name| selected.contains(name));
-        self.groups.expire(now, self.options.session_timeout, |name| selected.contains(name)) || expired
+
+        let mut changed = self.subscriptions.expire(&topics, now, &self.options, |name| selected.contains(name));
+        changed |= self.groups.expire(now, self.options.session_timeout, |name| selected.contains(name));
+        changed
     }
 
     /// Whether a group's state can change: its coordinator is running and there is a Raft leader.
@@ -113,7 +120,11 @@ impl State {
             .iter()
             .map(|broker| broker.is_unavailable() && broker.unavailable_since + after <= now)
             .collect();
-        let mut elected = self.options.is_v2() && self.fail_over_groups(&gone, next, now);
+
+        let mut elected = false;
+        if self.options.is_v2() {
+            elected = self.fail_over_groups(&gone, next, now);
+        }
         for (_, topic) in self.topics.iter_mut() {
             for partition in &mut topic.partitions {
                 if gone.get(partition.leader) == Some(&true) {

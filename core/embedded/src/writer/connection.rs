@@ -120,7 +120,8 @@ impl Connection {
         deadline: Instant,
     ) -> (Option<Self>, Result<R::Reply, AttemptFailure>) {
         let result = self.try_request(request, deadline).await;
-        (matches!(result, Ok(_) | Err(AttemptFailure::Refused(_))).then_some(self), result)
+        let is_usable = matches!(result, Ok(_) | Err(AttemptFailure::Refused(_)));
+        (is_usable.then_some(self), result)
     }
 
     async fn try_request<R: Encode>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, AttemptFailure> {
@@ -153,6 +154,7 @@ pub(crate) async fn send_line(
             })
             .map_err(io::Error::other)?,
     };
+
     let address = Address::parse(address).map_err(io::Error::other)?;
     let exchange = async {
         let mut connection = Connection::open(network, &address, version).await?;

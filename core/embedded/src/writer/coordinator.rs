@@ -127,6 +127,7 @@ impl TransactionCoordinator {
                 self.open(&coordinator, self.version, deadline).await?
             }
         };
+
         let reporter = connection.address.clone();
         self.sent += 1;
         let (connection, answer) = connection.request(request, deadline).await;
@@ -143,7 +144,9 @@ impl TransactionCoordinator {
 
     /// Sends a request, and retries temporary failures until the deadline.
     pub(super) async fn call<R: Encode>(&mut self, request: &R, deadline: Instant) -> Result<R::Reply, CallError> {
-        let (mut reachable_since, mut pause, mut lost) = (Instant::now(), INITIAL_BACKOFF, false);
+        let mut reachable_since = Instant::now();
+        let mut pause = INITIAL_BACKOFF;
+        let mut lost = false;
         loop {
             let last = match self.attempt(request, deadline).await {
                 Ok(reply) => return Ok(reply),
@@ -152,8 +155,9 @@ impl TransactionCoordinator {
                 {
                     // After a `transaction_*` error the request may be partly applied, unless the transaction is
                     // reported as still open.
-                    lost |= error.code.starts_with("transaction_") && error.field("state") != Some("open")
-                        || error.field("outcome") == Some("unknown");
+                    let may_be_partly_applied =
+                        error.code.starts_with("transaction_") && error.field("state") != Some("open");
+                    lost |= may_be_partly_applied || error.field("outcome") == Some("unknown");
                     if matches!(error.meaning(), Meaning::Transient | Meaning::NotCoordinator(_)) {
                         reachable_since = Instant::now();
                     }
@@ -170,6 +174,7 @@ impl TransactionCoordinator {
                     why
                 }
             };
+
             if Instant::now() + pause >= deadline {
                 return Err(CallError::TimedOut { last, lost });
             }

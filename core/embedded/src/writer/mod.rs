@@ -166,6 +166,7 @@ impl TransactionalWriter {
             Stage::Open => return Err(invalid("there is a transaction already: commit or abort it first")),
             Stage::Committing { .. } => return Err(invalid(HALF_COMMITTED)),
         }
+
         let deadline = self.deadline();
         // INIT_PRODUCER_ID would fence a newer writer that has taken over the transactional id, so check for one first.
         self.check_epoch(deadline).await?;
@@ -177,6 +178,7 @@ impl TransactionalWriter {
                 return Err(self.fence());
             }
             self.unanswered_from = None;
+
             let request = BeginTxn {
                 transactional_id: self.coordinator.id.clone(),
                 producer_id: init.producer_id.clone(),
@@ -191,6 +193,7 @@ impl TransactionalWriter {
                 Err(error) => return Err(error),
             }
         }
+
         self.sequences.clear();
         self.stage = Stage::Open;
         Ok(())
@@ -212,7 +215,8 @@ impl TransactionalWriter {
         partition: Option<u32>,
     ) -> Result<u32, WriterError> {
         let topic = Topic::new(topic).map_err(invalid_name)?;
-        let key = Some(key).filter(|key| !key.is_empty()).map(Text::new).transpose().map_err(|problem| {
+        let key = if key.is_empty() { None } else { Some(key) };
+        let key = key.map(Text::new).transpose().map_err(|problem| {
             let problem = problem.to_string().replacen("value", "the key", 1);
             WriterError::InvalidArgument(format!("a key in a transaction must be one short word: {problem}"))
         })?;
@@ -223,6 +227,7 @@ impl TransactionalWriter {
             let message = "brokers would trim this value: remove the surrounding white space or trailing NUL";
             return Err(WriterError::InvalidArgument(message.to_owned()));
         }
+
         self.check_open()?;
         let deadline = self.deadline();
         let partition = match partition {
@@ -236,6 +241,7 @@ impl TransactionalWriter {
                 chosen?
             }
         };
+
         let place = (topic.clone(), partition);
         let sequence = self.sequences.get(&place).copied().unwrap_or(0) + 1;
         let ProducerEpoch { transactional_id, producer_id, epoch } = self.identity()?;
@@ -253,6 +259,7 @@ impl TransactionalWriter {
         if let Err(error) = request.frame() {
             return Err(WriterError::InvalidArgument(format!("the record is too long: {error}")));
         }
+
         // Retries are safe, because the broker deduplicates by sequence number.
         self.stage(&request, deadline).await?;
         self.sequences.insert(place, sequence);
@@ -290,21 +297,30 @@ impl TransactionalWriter {
     ) -> Result<(), WriterError> {
         // Keep only the last offset of each partition, as a Wire v1 broker does. Wire v2 refuses duplicates.
         let offsets = Vec::from_iter(BTreeMap::from_iter(offsets));
-        let (topic, group) =
-            (Topic::new(&metadata.topic).map_err(invalid_name)?, Group::new(&metadata.group).map_err(invalid_name)?);
+        let topic = Topic::new(&metadata.topic).map_err(invalid_name)?;
+        let group = Group::new(&metadata.group).map_err(invalid_name)?;
         let member = Member::new(&metadata.member).map_err(invalid_name)?;
         self.check_open()?;
+
         let (tokens, generation, limit) = match ownership {
             Some(text) => (select_tokens(text, &topic, &offsets)?, 0, cooperative::MAX_COMMIT_PARTITIONS),
             None => (Vec::new(), metadata.generation, MAX_COMMIT_PARTITIONS),
         };
-        let (mut tokens, deadline) = (tokens.into_iter(), self.deadline());
+        let mut tokens = tokens.into_iter();
+        let deadline = self.deadline();
+
         for (index, chunk) in offsets.chunks(limit).enumerate() {
             let ProducerEpoch { transactional_id, producer_id, epoch } = self.identity()?;
-            let (topic, group, member, offsets) =
-                (topic.clone(), group.clone(), member.clone(), Commits(chunk.to_vec()));
-            let request =
-                SendOffsetsToTxn { transactional_id, producer_id, epoch, topic, group, member, generation, offsets };
+            let request = SendOffsetsToTxn {
+                transactional_id,
+                producer_id,
+                epoch,
+                topic: topic.clone(),
+                group: group.clone(),
+                member: member.clone(),
+                generation,
+                offsets: Commits(chunk.to_vec()),
+            };
             let request = Fenced(request, tokens.by_ref().take(limit).collect());
             let staged = self.stage(&request, deadline).await;
             // If an earlier chunk was accepted, the transaction has only some of the offsets and must not be committed.
@@ -333,31 +349,31 @@ impl TransactionalWriter {
                 false
             }
         };
+
         self.stage = Stage::Committing { lost: true };
         let ended = self.end(Outcome::Commit, self.deadline()).await;
-        let (error, last) = match ended {
+        let error = match ended {
             Ok(TransactionEnded::Committed { .. }) => {
                 self.stage = Stage::Idle;
                 return Ok(());
             }
             Ok(TransactionEnded::Aborted { .. }) => {
-                (None, "the broker reports that the transaction is aborted".to_owned())
+                return Err(self.unknown("the broker reports that the transaction is aborted".to_owned()));
             }
             Err(CallError::Refused { error, lost: reply_lost }) => {
                 lost |= reply_lost;
-                let last = error.to_string();
-                (Some(error), last)
+                error
             }
             Err(CallError::TimedOut { last, lost: reply_lost }) => {
-                lost |= reply_lost;
-                if !lost {
-                    self.stage = Stage::Open;
-                    return Err(WriterError::Unavailable { command: EndTxn::NAME, within: self.timeout, last });
+                if lost || reply_lost {
+                    return Err(self.unknown(last));
                 }
-                (None, last)
+                self.stage = Stage::Open;
+                return Err(WriterError::Unavailable { command: EndTxn::NAME, within: self.timeout, last });
             }
         };
-        let Some(error) = error else { return Err(self.unknown(last)) };
+
+        let last = error.to_string();
         if error.meaning() == Meaning::ProducerFenced {
             let fenced = self.fence();
             // If a reply was lost, that attempt may have committed before this writer was fenced, so the outcome is
@@ -368,6 +384,7 @@ impl TransactionalWriter {
         if may_be_decided && error.field("state") != Some("open") {
             return Err(self.unknown(last));
         }
+
         self.stage = match error.code.as_str() {
             "transaction_aborted" | "transaction_not_found" => Stage::Idle,
             _ => Stage::Open,
@@ -411,6 +428,7 @@ impl TransactionalWriter {
             }
             Err(failure) => failure,
         };
+
         let gone = |error: &BrokerError| {
             let reason = error.field("reason").unwrap_or_default();
             reason.starts_with("transaction ") && !reason.starts_with("transaction offset")
@@ -440,7 +458,10 @@ impl TransactionalWriter {
                 // The broker's newer epoch may come from this writer's own unanswered INIT_PRODUCER_ID, in which case
                 // no other writer has taken over.
                 let own = self.unanswered_from.is_some() && current.is_some_and(|epoch| self.may_be_own(epoch));
-                if own && !self.is_epoch_used(deadline).await? { Ok(()) } else { Err(self.fence()) }
+                if !own {
+                    return Err(self.fence());
+                }
+                if self.is_epoch_used(deadline).await? { Err(self.fence()) } else { Ok(()) }
             }
             Err(failure @ CallError::TimedOut { .. }) => Err(self.failed(EndTxn::NAME, failure)),
             _ => Ok(()),
@@ -488,14 +509,13 @@ impl TransactionalWriter {
                 count
             }
         };
-        Ok(match key {
-            [_, ..] => partition_of(key, count),
-            [] => {
-                let round_robin = self.round_robin;
-                self.round_robin = round_robin.wrapping_add(1);
-                round_robin % count
-            }
-        })
+
+        if !key.is_empty() {
+            return Ok(partition_of(key, count));
+        }
+        let round_robin = self.round_robin;
+        self.round_robin = round_robin.wrapping_add(1);
+        Ok(round_robin % count)
     }
 
     fn identity(&self) -> Result<ProducerEpoch, WriterError> {

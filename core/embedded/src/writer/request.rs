@@ -40,7 +40,8 @@ impl Encode for PublishRecord<'_> {
     type Reply = Published;
 
     fn encode(&self, version: WireVersion, request_id: u64) -> Result<Bytes, String> {
-        let (topic, partition, acks) = (self.topic.as_str(), self.partition, self.acks);
+        let Self { partition, acks, .. } = *self;
+        let topic = self.topic.as_str();
         if !batch::fits(&self.record) || i32::try_from(partition).is_err() {
             return Err(
                 "the limits are 65,535 bytes for the key, 16 MiB for the value and 2**31 - 1 for the partition".into(),

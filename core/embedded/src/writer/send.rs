@@ -33,17 +33,20 @@ impl TransactionalWriter {
         value: &[u8],
         partition: Option<u32>,
     ) -> Result<u32, WriterError> {
-        let (topic, deadline) = (Topic::new(topic).map_err(invalid_name)?, self.deadline());
+        let topic = Topic::new(topic).map_err(invalid_name)?;
+        let deadline = self.deadline();
         let partition = match partition {
             Some(partition) => partition,
             None => self.choose(&topic, key, deadline).await?,
         };
+
         let record = Record { producer_id: b"writer", key, value, ..Record::default() };
         let request = PublishRecord { topic, partition, record, acks: "all" };
         request.encode(WireVersion::V1, 0).map_err(|problem| {
             let size = key.len() + value.len();
             WriterError::InvalidArgument(format!("cannot send {size} bytes to partition {partition}: {problem}"))
         })?;
+
         match self.coordinator.call(&request, deadline).await {
             Ok(_) => {}
             Err(CallError::Refused { error, .. }) if self.coordinator.refuses_acks_all(&error) => {

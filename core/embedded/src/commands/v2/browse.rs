@@ -32,6 +32,7 @@ fn try_browse(context: &Context<'_>, arguments: &Arguments) -> Result<Answer, St
     let from = number("from_offset", None, 0, u64::MAX)?;
     let max_records = number("max_records", Some(100), 1, 1_000)? as u32;
     let max_bytes = number("max_bytes", Some(1 << 20), 1, 4 << 20)? as usize;
+
     let log_handle = context.shared.read(|state| {
         check_leader(state, context.at(), topic, partition.into())?;
         let found = state.topics.get(topic).ok_or_else(|| format!("topic_not_found topic={topic}"))?;
@@ -39,11 +40,14 @@ fn try_browse(context: &Context<'_>, arguments: &Arguments) -> Result<Answer, St
         log_handle.ok_or_else(|| format!("partition_not_found partition={partition}"))
     })?;
     let to = number("to_offset", Some(u64::MAX), from, u64::MAX)?;
+
     log_handle.read(|log| {
-        let (earliest, end) = (log.earliest(), log.last_stable_offset().min(to));
+        let earliest = log.earliest();
+        let end = log.last_stable_offset().min(to);
         if from < earliest && from < end {
             return Err(format!("range_error requested={from} earliest={earliest} latest={end}"));
         }
+
         let read = |count| {
             let slices = log.page(from..end, count, MAX_PAGE_BYTES, Isolation::ReadCommitted);
             context.layout().batch_head(topic, partition, &slices).map(|head| (head, slices))
@@ -51,7 +55,9 @@ fn try_browse(context: &Context<'_>, arguments: &Arguments) -> Result<Answer, St
         let (mut encoded, candidates) = read(max_records)?;
         encoded.extend(candidates.bytes);
         let candidates = RecordBatch::parse(encoded.freeze()).map_err(|error| error.to_string())?;
-        let (head, slices) = read(first_over_limit(&candidates, max_bytes)?.unwrap_or(max_records))?;
+        let count = first_over_limit(&candidates, max_bytes)?.unwrap_or(max_records);
+        let (head, slices) = read(count)?;
+
         let summary = json!({
             "status": "OK", "topic": topic, "partition": partition, "next_offset": slices.next.min(end),
             "earliest_offset": earliest, "readable_end_offset": end, "has_more": slices.next < end,

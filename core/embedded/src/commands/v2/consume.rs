@@ -12,10 +12,10 @@ use cursus_wire::cooperative::Token;
 use super::cooperative;
 use super::groups::{RECOVERING, UNAVAILABLE};
 use crate::commands::arguments::{Arguments, signed};
-use crate::commands::consume::{FetchArguments, StreamEnd, failed};
+use crate::commands::consume::{FetchArguments, Source, StreamEnd, failed};
 use crate::commands::context::{Answer, Context, Refused, Session, StreamRequest};
 use crate::commands::forwarding::reach;
-use crate::state::topics::{MAX_PAGE_BYTES, PartitionLog, Slices};
+use crate::state::topics::{Bounds, MAX_PAGE_BYTES, PartitionLog, Slices};
 use crate::state::{At, State};
 
 const MAX_BATCH: u64 = 8_192;
@@ -75,7 +75,7 @@ impl<'a> Fetch<'a> {
         let wanted = FetchArguments::read(arguments, topic, partition)?;
         bounded(arguments, "batch", MAX_BATCH, "fetch_batch_too_large")?;
         let wait = bounded(arguments, "wait_ms", MAX_WAIT_MS, "fetch_wait_too_large")?.unwrap_or(0);
-        let (_, partition, log_handle) = context.shared.read(|state| {
+        let Source { partition, log_handle, .. } = context.shared.read(|state| {
             if let Some(stale) = wanted.find_stale(state, context.at()) {
                 return Ok(stale);
             }
@@ -99,8 +99,11 @@ async fn committed(
     partition: u32,
 ) -> Result<Option<u64>, Refused> {
     context.shared.change_quietly(|state| {
-        state.remote_offset_lookups += u64::from(state.coordinator(group) != context.at().broker);
+        if state.coordinator(group) != context.at().broker {
+            state.remote_offset_lookups += 1;
+        }
     });
+
     let lookup = |state: &State, at: At| {
         let coordinator = state.coordinator(group);
         if coordinator != at.broker {
@@ -114,6 +117,7 @@ async fn committed(
         state.transactions.check_unreserved(group, topic, partition)?;
         Ok(state.groups.start(group, topic, partition, at.now))
     };
+
     match context.shared.read(|state| lookup(state, context.at())) {
         Err(Refused { awaits: Some(_), .. }) => context.execute(|state, at| lookup(state, at)).await,
         found => found,
@@ -121,7 +125,7 @@ async fn committed(
 }
 
 /// Reads one batch of records, or returns the earliest and end offsets if `start` is out of range.
-fn page(log_handle: &PartitionLog, start: u64, batch: u32, isolation: Isolation) -> Result<Slices, (u64, u64)> {
+fn page(log_handle: &PartitionLog, start: u64, batch: u32, isolation: Isolation) -> Result<Slices, Bounds> {
     log_handle.read(|log| {
         log.check_range(start, isolation)?;
         Ok(log.page(start..log.end(), batch, MAX_PAGE_BYTES, isolation))
@@ -146,15 +150,17 @@ async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &A
     };
     let deadline = context.at().now + wait.min(context.shared.options.request_timeout);
     let mut appended = log_handle.watch_end();
+
     // Start at the connection's read position or the committed offset, whichever is higher, and use the requested
     // offset only if there is neither. With a cooperative group's ownership token, the requested offset stands in for a
     // missing read position, so it can skip ahead of the committed offset.
-    let requested = token.as_ref().and(wanted.offset);
+    let requested = if token.is_some() { wanted.offset } else { None };
     let slices = loop {
         let committed = committed(context, &group, token.as_ref(), topic, partition).await?;
-        let start = session.cursors.get(&cursor).copied().or(requested).max(committed).or(wanted.offset).unwrap_or(0);
-        let slices = page(&log_handle, start, wanted.batch, wanted.isolation).map_err(|(earliest, latest)| {
-            format!("OFFSET_OUT_OF_RANGE requested={start} earliest={earliest} latest={latest}")
+        let position = session.cursors.get(&cursor).copied().or(requested);
+        let start = position.max(committed).or(wanted.offset).unwrap_or(0);
+        let slices = page(&log_handle, start, wanted.batch, wanted.isolation).map_err(|Bounds { earliest, end }| {
+            format!("OFFSET_OUT_OF_RANGE requested={start} earliest={earliest} latest={end}")
         })?;
         // A read that only skipped aborted or control records also ends a long poll, with an empty batch.
         if slices.next > start {
@@ -170,9 +176,11 @@ async fn try_consume(context: &Context<'_>, session: &mut Session, arguments: &A
             _ = appended.changed() => {}
         }
     };
+
     context.shared.read(|state| state.groups.check_token(&group, token.as_ref()))?;
     let head = context.layout().batch_head(topic, partition, &slices);
-    Ok(Answer::Records(head.map_err(|problem| failed(&format!("failed to encode batch: {problem}")))?, slices))
+    let head = head.map_err(|problem| failed(&format!("failed to encode batch: {problem}")))?;
+    Ok(Answer::Records(head, slices))
 }
 
 pub(super) async fn stream(context: &Context<'_>, arguments: &Arguments) -> Answer {
@@ -186,8 +194,10 @@ async fn try_stream(context: &Context<'_>, arguments: &Arguments) -> Result<Stre
     let Fetch { wanted, group, token, partition, log_handle, .. } = Fetch::parse(context, arguments, topic, partition)?;
     let FetchArguments { offset, batch, isolation, .. } = wanted;
     let latest = arguments.get("autoOffsetReset").is_some_and(|reset| reset.eq_ignore_ascii_case("latest"));
-    let start =
-        committed(context, &group, token.as_ref(), topic, partition).await?.max(token.as_ref().and(offset)).or(offset);
+
+    let committed = committed(context, &group, token.as_ref(), topic, partition).await?;
+    let requested = if token.is_some() { offset } else { None };
+    let start = committed.max(requested).or(offset);
     let start = start.unwrap_or_else(|| if latest { log_handle.end() } else { 0 });
     Ok(StreamRequest { topic: topic.to_owned(), partition, group, token, log_handle, start, batch, isolation })
 }
@@ -208,9 +218,9 @@ pub(crate) async fn read_stream(
         Err(_) => return Err(StreamEnd::Error),
     };
     let requested = position.max(committed.unwrap_or(0));
-    page(log_handle, requested, *batch, *isolation).map_err(|(earliest, latest)| StreamEnd::OutOfRange {
+    page(log_handle, requested, *batch, *isolation).map_err(|Bounds { earliest, end }| StreamEnd::OutOfRange {
         requested,
         earliest,
-        latest,
+        latest: end,
     })
 }

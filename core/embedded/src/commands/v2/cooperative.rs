@@ -22,14 +22,18 @@ fn decode<T: DeserializeOwned>(arguments: &Arguments, key: &'static str) -> Resu
 
 /// Checks that a token names the request's member, topic and partition.
 fn check_subject(arguments: &Arguments, partition: u32, Token { grant, .. }: &Token) -> Result<(), Refusal> {
-    let named = (Some(&*grant.member), Some(&*grant.partition.topic), grant.partition.partition);
-    if named == (arguments.get("member"), arguments.get("topic"), partition) { Ok(()) } else { Err(Refusal::Fenced) }
+    let is_same_member = arguments.get("member") == Some(&*grant.member);
+    let is_same_partition =
+        arguments.get("topic") == Some(&*grant.partition.topic) && grant.partition.partition == partition;
+    if is_same_member && is_same_partition { Ok(()) } else { Err(Refusal::Fenced) }
 }
 
 /// Parses `ownership=`, if present.
 pub(super) fn token(arguments: &Arguments, partition: u32) -> Result<Option<Token>, Refused> {
     let token = decode(arguments, "ownership")?;
-    token.iter().try_for_each(|token| check_subject(arguments, partition, token))?;
+    if let Some(token) = &token {
+        check_subject(arguments, partition, token)?;
+    }
     Ok(token)
 }
 
@@ -40,7 +44,9 @@ pub(super) fn tokens(arguments: &Arguments, offsets: &[(u32, u64)]) -> Result<Ve
     if tokens.len() != offsets.len() || tokens.iter().any(|token| session(token) != session(&tokens[0])) {
         return Err(INVALID.into());
     }
-    tokens.iter().zip(offsets).try_for_each(|(token, (number, _))| check_subject(arguments, *number, token))?;
+    for (token, (number, _)) in tokens.iter().zip(offsets) {
+        check_subject(arguments, *number, token)?;
+    }
     Ok(tokens)
 }
 
@@ -49,22 +55,39 @@ pub(super) async fn membership(context: &Context<'_>, command: &str, arguments: 
     if !context.shared.options.cooperative_groups {
         return Err("cooperative_not_enabled".into());
     }
-    let names = arguments.get("group").zip(arguments.get("member")).ok_or(INVALID)?;
+    let name = arguments.get("group").ok_or(INVALID)?;
+    let member = arguments.get("member").ok_or(INVALID)?;
     if command == "JOIN_GROUP" {
-        context.shared.read(|state| check_not_registering(state, context.at(), names.0))?;
+        context.shared.read(|state| check_not_registering(state, context.at(), name))?;
     }
+
     // While an earlier membership change is being stored, a join or leave waits for it, and a heartbeat fails.
-    let is_busy = |state: &State| state.groups.get(names.0).is_some_and(Group::has_pending_change);
-    while command != "HEARTBEAT" && context.shared.read(is_busy) && wait_until_stored(context).await {}
-    let failures = |state: &State| state.groups.get(names.0).map_or(0, |group| group.write_fault.failures());
-    let applied = context.execute(|state, at| Ok((failures(state), apply(state, at, command, names, arguments)?)));
-    let (earlier_failures, (reply, has_changed)) = applied.await?;
-    if has_changed && context.shared.read(is_busy) && !wait_until_stored(context).await {
-        return Err(UNAVAILABLE.into());
+    let is_busy = |state: &State| state.groups.get(name).is_some_and(Group::has_pending_change);
+    while command != "HEARTBEAT" && context.shared.read(is_busy) {
+        let is_stored = wait_until_stored(context).await;
+        if !is_stored {
+            break;
+        }
+    }
+
+    let failures = |state: &State| state.groups.get(name).map_or(0, |group| group.write_fault.failures());
+    let applied = context.execute(|state, at| {
+        let earlier_failures = failures(state);
+        let applied = apply(state, at, command, name, member, arguments)?;
+        Ok((earlier_failures, applied))
+    });
+    let (earlier_failures, Applied { reply, has_changed }) = applied.await?;
+
+    if has_changed && context.shared.read(is_busy) {
+        let is_stored = wait_until_stored(context).await;
+        if !is_stored {
+            return Err(UNAVAILABLE.into());
+        }
     }
     if has_changed && context.shared.read(failures) > earlier_failures {
         return Err(Refused::from("cannot store the membership change").because("coordinator_error"));
     }
+
     let mut json = serde_json::to_value(&reply)?;
     if reply.grants.is_empty() {
         json["grants"].take();
@@ -82,23 +105,34 @@ fn check_not_registering(state: &State, at: At, name: &str) -> Result<(), Refusa
     Ok(())
 }
 
-/// Executes JOIN_GROUP, HEARTBEAT or LEAVE_GROUP without waiting for the change to be stored. Returns the reply, with
-/// the partitions that the member will own, and whether there is a change to store.
+/// The result of a membership command.
+struct Applied {
+    /// The partitions that the member will own.
+    reply: Grants,
+    /// Whether there is a change to store.
+    has_changed: bool,
+}
+
+/// Executes JOIN_GROUP, HEARTBEAT or LEAVE_GROUP without waiting for the change to be stored.
 fn apply(
     state: &mut State,
     at: At,
     command: &str,
-    (name, member): (&str, &str),
+    name: &str,
+    member: &str,
     arguments: &Arguments,
-) -> Result<(Grants, bool), Refused> {
+) -> Result<Applied, Refused> {
     check_coordinator(state, at, name)?;
     let is_join = command == "JOIN_GROUP";
-    let partitions = bind_topic(state, name, arguments.get("topic").ok_or("missing_topic")?, is_join)?;
+    let topic = arguments.get("topic").ok_or("missing_topic")?;
+    let partitions = bind_topic(state, name, topic, is_join)?;
     let counter = |key| arguments.get(key).and_then(unsigned).filter(|value| *value > 0).ok_or(INVALID);
-    let (epoch, session) = if is_join { (0, 0) } else { (counter("registration_epoch")?, counter("session")?) };
+    let epoch = if is_join { 0 } else { counter("registration_epoch")? };
+    let session = if is_join { 0 } else { counter("session")? };
     let acknowledged: Vec<Acknowledgement> = decode::<Option<_>>(arguments, "revoked")?.flatten().unwrap_or_default();
     let is_join = is_join && acknowledged.is_empty();
     let is_strict = state.options.strict_cooperative_groups;
+
     let group = state.groups.find(name)?;
     if group.write_fault.awaits_replay() {
         return Err(UNAVAILABLE.into());
@@ -111,7 +145,9 @@ fn apply(
         }
         None => return Err(Refusal::CooperativeRequired.into()),
     };
-    group.members.entry(member.to_owned()).and_modify(|found| found.last_seen = at.now);
+    if let Some(found) = group.members.get_mut(member) {
+        found.last_seen = at.now;
+    }
     if group.has_pending_change() {
         return Err(UNAVAILABLE.into());
     }
@@ -119,26 +155,34 @@ fn apply(
         group.write_fault.reject(next);
         return Err(Refused::from(OTHER_TOPOLOGY).because("coordinator_error"));
     }
+
     next.set_partitions(partitions, &group.reserved);
     match command {
         "JOIN_GROUP" => next.join(member, &group.reserved),
         "LEAVE_GROUP" => next.retain(|id| id != member, &group.reserved),
-        _ if next.acknowledge(member, &acknowledged, &group.reserved) => {}
-        _ => return Err(Refused::from("invalid revocation acknowledgement").because("coordinator_error")),
+        _ => {
+            let is_valid = next.acknowledge(member, &acknowledged, &group.reserved);
+            if !is_valid {
+                return Err(Refused::from("invalid revocation acknowledgement").because("coordinator_error"));
+            }
+        }
     }
-    let (reply, has_changed) = (next.grants_of(member), group.cooperative.as_ref() != Some(&next));
+
+    let reply = next.grants_of(member);
+    let has_changed = group.cooperative.as_ref() != Some(&next);
     if has_changed {
         check_quorum(state, UNAVAILABLE)?;
         state.groups.set_ownership(name, next, at.now)?;
     }
-    Ok((reply, has_changed))
+    Ok(Applied { reply, has_changed })
 }
 
 /// Checks that the group reads only this topic, and returns the topic's partitions. With `may_create`, a missing group
 /// is created.
 fn bind_topic(state: &mut State, group: &str, topic: &str, may_create: bool) -> Result<Vec<PartitionId>, Refused> {
     let found = state.topics.get(topic).ok_or("topic_not_found")?;
-    let (count, lifecycle_epoch) = (found.count(), found.lifecycle_epoch);
+    let count = found.count();
+    let lifecycle_epoch = found.lifecycle_epoch;
     match state.groups.get(group) {
         Some(found) if found.topic == topic && found.registration.is_none() => {}
         Some(_) => return Err(INVALID.into()),

@@ -31,16 +31,21 @@ pub(super) async fn join(context: &Context<'_>, arguments: &Arguments) -> TextRe
         check_group(state, at, named.group, named.topic)?;
         state.topics.get(named.topic).ok_or_else(|| format!("topic_not_found topic={}", named.topic))?;
         check_quorum(state, UNAVAILABLE)?;
-        groups::enter(state, at, named).map_err(|refused| match state.is_cluster() {
-            true => refused.within(|text| format!("ERROR: {text}")).because(UNAVAILABLE),
-            false => refused,
+        groups::enter(state, at, named).map_err(|refused| {
+            if state.is_cluster() {
+                refused.within(|text| format!("ERROR: {text}")).because(UNAVAILABLE)
+            } else {
+                refused
+            }
         })
     });
-    let (_, member, _) = entered.await?;
+    let member = entered.await?.member;
+
     wait_until_stored(context).await;
     let reply = context.shared.read(|state| {
         let group = state.groups.get(named.group)?;
-        group.members.get(&member).map(|_| membership(group.generation, &member, group.assignments(&member)))
+        let is_member = group.members.contains_key(&member);
+        is_member.then(|| membership(group.generation, &member, group.assignments(&member)))
     });
     Ok(reply.ok_or(UNAVAILABLE)?)
 }
@@ -64,7 +69,7 @@ pub(super) async fn leave(context: &Context<'_>, arguments: &Arguments) -> TextR
 pub(super) async fn wait_until_stored(context: &Context<'_>) -> bool {
     let options = &context.shared.options;
     let lag = options.lag(options.rebalance_lag);
-    let is_stored = lag.is_zero() || context.pause(lag).await;
+    let is_stored = if lag.is_zero() { true } else { context.pause(lag).await };
     context.shared.change(|state| state.groups.settle(context.at().now));
     is_stored
 }

@@ -50,7 +50,8 @@ pub(super) async fn execute(
     name: &str,
     arguments: &Arguments,
 ) -> Option<Answer> {
-    let (shared, at) = (context.shared, context.at());
+    let shared = context.shared;
+    let at = context.at();
     if NEED_GROUP_STATE.contains(&name) && shared.read(|state| state.is_recovering(at)) {
         return Some(Err(groups::RECOVERING.into()).into());
     }
@@ -59,6 +60,7 @@ pub(super) async fn execute(
     {
         return Some(Err(error).into());
     }
+
     let has = |key| arguments.get(key).is_some();
     Some(match name {
         "HELP" if shared.options.cooperative_groups => Answer::Text(format!("{HELP} features={FEATURE}")),

@@ -26,6 +26,7 @@ pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> Text
     }
     let group = arguments.require("group", "REGISTER_GROUP")?;
     check_coordinator(state, at, group)?;
+
     let names: Vec<String> = match pattern {
         Some(pattern) if pattern.len() > MAX_PATTERN_BYTES => return invalid("the topic pattern is too long"),
         Some(pattern) => {
@@ -37,6 +38,7 @@ pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> Text
     if names.is_empty() {
         return invalid(&format!("no topics match pattern '{}'", pattern.unwrap_or_default()));
     }
+
     let mut topics = BTreeMap::new();
     for name in &names {
         if topics.insert(name.clone(), partition_count(state, at, name)?).is_some() {
@@ -51,25 +53,29 @@ pub(super) fn register(state: &mut State, at: At, arguments: &Arguments) -> Text
 /// Fails with `missing_topic` unless the group is a multi-topic group and this broker coordinates it. There is no
 /// redirect to the coordinator, because a real broker that does not know the group sends none either.
 fn check_registered(state: &State, at: At, group: &str, command: &str) -> Result<(), String> {
-    let found = state.groups.get(group).filter(|_| state.coordinator(group) == at.broker);
-    found
-        .and_then(|found| found.registration.as_ref())
-        .map(drop)
-        .ok_or_else(|| format!("missing_topic command={command}"))
+    let is_multi_topic = state.groups.get(group).is_some_and(|found| found.registration.is_some());
+    if is_multi_topic && state.coordinator(group) == at.broker {
+        return Ok(());
+    }
+    Err(format!("missing_topic command={command}"))
 }
 
 /// Executes JOIN_GROUP or SYNC_GROUP for a multi-topic group.
 pub(super) async fn membership(context: &Context<'_>, command: &str, arguments: &Arguments) -> TextResult {
-    let (group, member) = (arguments.require("group", command)?, arguments.require("member", command)?);
+    let group = arguments.require("group", command)?;
+    let member = arguments.require("member", command)?;
     let is_join = command == "JOIN_GROUP";
     if !is_join || arguments.get("generation").is_some() {
         return context.shared.change(|state| {
             let at = context.at();
             check_registered(state, at, group, command)?;
-            state.groups.heartbeat(Caller { group, member, generation: generation(arguments, command)? }, at.now)?;
-            Ok(assignment(state, group, member).ok_or(UNAVAILABLE)? + if is_join { " resumed=true" } else { "" })
+            let caller = Caller { group, member, generation: generation(arguments, command)? };
+            state.groups.heartbeat(caller, at.now)?;
+            let reply = assignment(state, group, member).ok_or(UNAVAILABLE)?;
+            Ok(if is_join { reply + " resumed=true" } else { reply })
         });
     }
+
     let joined = context.execute(|state, at| {
         check_registered(state, at, group, command)?;
         check_quorum(state, UNAVAILABLE)?;
@@ -91,7 +97,8 @@ fn assignment(state: &State, group: &str, member: &str) -> Option<String> {
 /// Executes BATCH_COMMIT with `topic_offsets=`. The offsets of all topics are validated before any are stored.
 pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     const NAME: &str = "BATCH_COMMIT";
-    let (group, member) = (arguments.require("group", NAME)?, arguments.require("member", NAME)?);
+    let group = arguments.require("group", NAME)?;
+    let member = arguments.require("member", NAME)?;
     let caller = Caller { group, member, generation: generation(arguments, NAME)? };
     let epoch = arguments.get("registration_epoch").and_then(unsigned).filter(|epoch| *epoch > 0);
     let epoch = epoch.ok_or("invalid_group_epoch")?;
@@ -100,18 +107,25 @@ pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextRe
     if topics.is_empty() {
         return Err("invalid_batch_commit_format".into());
     }
+
     check_coordinator(state, at, group)?;
     let actual = state.groups.find(group)?.registration_epoch;
     if actual != epoch {
         return Err(format!("group_epoch_mismatch group={group} expected={epoch} actual={actual}").into());
     }
+
     let pairs =
         |entries: &[PartitionOffset]| Vec::from_iter(entries.iter().map(|entry| (entry.partition, entry.offset)));
     for (topic, entries) in &topics {
         state.groups.check_topic(group, topic)?;
-        entries.iter().try_for_each(|entry| state.groups.check_topic_owner(caller, topic, entry.partition))?;
+        for entry in entries {
+            state.groups.check_topic_owner(caller, topic, entry.partition)?;
+        }
         check_storable(state, group, topic, &pairs(entries), Some("raft_batch_apply_failed"))?;
     }
-    topics.iter().try_for_each(|(topic, entries)| store(state, at, group, topic, &pairs(entries)))?;
+
+    for (topic, entries) in &topics {
+        store(state, at, group, topic, &pairs(entries))?;
+    }
     Ok(format!("OK batched={} topics={}", topics.values().map(Vec::len).sum::<usize>(), topics.len()))
 }

@@ -20,7 +20,8 @@ const MAX_PAIRS: usize = 1_024;
 
 /// Parses the `offsets=` field: 1 to 1,024 pairs, each partition once.
 pub(super) fn pairs(arguments: &Arguments) -> Result<Vec<(u32, u64)>, String> {
-    let (mut pairs, mut listed) = (Vec::new(), BTreeSet::new());
+    let mut pairs = Vec::new();
+    let mut listed = BTreeSet::new();
     for entry in arguments.get("offsets").ok_or("missing offset pairs")?.split(',') {
         let (number, offset) = read_entry(entry).map_err(|_| format!("invalid offset pair {}", quote(entry)))?;
         pairs.push((number, offset));
@@ -49,6 +50,7 @@ pub(super) fn fetch(state: &State, at: At, arguments: &Arguments) -> TextResult 
     let topic = if group.reads(topic) { topic } else { &group.topic };
     state.transactions.check_unreserved(name, topic, number)?;
     let offset = group.seen(topic, number, at.now);
+
     let mut reply = format!("OK offset={}", offset.unwrap_or(0));
     if arguments.get("include_found") == Some("true") {
         reply += &format!(" found={}", offset.is_some());
@@ -75,12 +77,14 @@ pub(super) fn commit(state: &mut State, at: At, arguments: &Arguments) -> TextRe
     let named = MemberArguments::read(arguments, NAME)?;
     let number = partition(arguments.require("partition", NAME)?).ok_or("invalid_partition")?;
     let offset = unsigned(arguments.require("offset", NAME)?).ok_or("invalid_offset")?;
+
     let actual = find_group(state, at, named.group, named.topic)?.registration_epoch;
     if let Some(expected) = arguments.get("registration_epoch")
         && unsigned(expected).ok_or("invalid_group_epoch")? != actual
     {
         return Err(format!("group_epoch_mismatch group={} expected={expected} actual={actual}", named.group).into());
     }
+
     let token = cooperative::token(arguments, number)?;
     state.groups.check_token(named.group, token.as_ref())?;
     if token.is_none() {
@@ -100,7 +104,9 @@ pub(super) fn commit_batch(state: &mut State, at: At, arguments: &Arguments) -> 
     check_group(state, at, named.group, named.topic)?;
     arguments.get("offsets").ok_or("invalid_batch_commit_format")?;
     let offsets = pairs(arguments).map_err(|reason| Refused::from(reason).because("invalid_batch_commit_entry"))?;
-    offsets.iter().try_for_each(|(number, _)| state.groups.check_owner(caller, *number))?;
+    for (number, _) in &offsets {
+        state.groups.check_owner(caller, *number)?;
+    }
     store(state, at, named.group, named.topic, &offsets)?;
     Ok(format!("OK batched={}", offsets.len()))
 }
@@ -115,9 +121,9 @@ pub(super) fn commit_with_tokens(state: &mut State, at: At, arguments: &Argument
     check_coordinator(state, at, group)?;
     let offsets = pairs(arguments).ok().filter(|offsets| offsets.len() <= MAX_COMMIT_PARTITIONS).ok_or(INVALID)?;
     state.topics.get(topic).ok_or("topic_not_found")?;
-    cooperative::tokens(arguments, &offsets)?
-        .iter()
-        .try_for_each(|token| state.groups.check_token(group, Some(token)))?;
+    for token in &cooperative::tokens(arguments, &offsets)? {
+        state.groups.check_token(group, Some(token))?;
+    }
     store(state, at, group, topic, &offsets)?;
     Ok(format!("OK batched={}", offsets.len()))
 }
@@ -135,7 +141,9 @@ pub(super) fn check_storable(
         let reason = format!("group {} lifecycle update in progress", quote(group));
         return Err(Refused::from(reason).because(code.unwrap_or("coordinator_error")));
     }
-    offsets.iter().try_for_each(|(number, _)| state.transactions.check_unreserved(group, topic, *number))?;
+    for (number, _) in offsets {
+        state.transactions.check_unreserved(group, topic, *number)?;
+    }
     check_quorum(state, UNAVAILABLE)?;
     state.groups.check_offsets(group, topic, offsets)?.map_err(|Regression { partition, current, attempted }| {
         let place = format!("group={group} topic={topic} partition={partition}");
@@ -153,5 +161,7 @@ pub(super) fn store(
     offsets: &[(u32, u64)],
 ) -> Result<(), Refused> {
     check_storable(state, group, topic, offsets, None)?;
-    Ok(state.groups.commit(group, topic, offsets, at.now, Duration::ZERO).map(drop)?)
+    // `check_storable` has ruled out a regression.
+    let _ = state.groups.commit(group, topic, offsets, at.now, Duration::ZERO)?;
+    Ok(())
 }

@@ -6,7 +6,7 @@ use crate::commands::forwarding::check_raft_leader;
 use crate::commands::topics;
 use crate::quote::quote;
 use crate::state::groups::Registration;
-use crate::state::topics::Topic;
+use crate::state::topics::{Bounds, Topic};
 use crate::state::transactions::TransactionState;
 use crate::state::{At, INTERNAL_TOPIC, State};
 
@@ -35,13 +35,17 @@ fn instance_id(topic: &Topic) -> String {
 pub(super) fn create(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let definition = |topic: &Topic| format!("partitions={} {}", topic.count(), topic.policy);
     let name = arguments.get("topic").unwrap_or_default();
-    let (before, revision) =
-        state.topics.get(name).map(|topic| (definition(topic), topic.revision)).unwrap_or_default();
+    let existing = state.topics.get(name);
+    let before = existing.map(definition).unwrap_or_default();
+    let revision = existing.map_or(0, |topic| topic.revision);
+
     let reply = topics::create(state, at, &arguments.with_defaults(&before))?;
     let min_in_sync_replicas = state.options.min_in_sync_replicas;
     let topic = state.topics.get_mut(name).ok_or_else(|| not_found(name))?;
     topic.revision = revision + u64::from(definition(topic) != before);
-    let (details, id) = (details(topic, min_in_sync_replicas), instance_id(topic));
+
+    let details = details(topic, min_in_sync_replicas);
+    let id = instance_id(topic);
     Ok(format!("{reply} {details} aggregate_replay=false instance_id={id}"))
 }
 
@@ -56,10 +60,12 @@ pub(super) fn metadata(state: &State, at: At, arguments: &Arguments) -> TextResu
 /// offsets as 0 instead of an error.
 pub(super) fn list_offsets(state: &State, at: At, arguments: &Arguments) -> TextResult {
     let name = arguments.require("topic", "LIST_OFFSETS")?;
-    match state.led_topic(name, at).filter(|_| state.is_recovering(at)) {
-        Some((topic, _)) => topics::format_offsets(name, topic, arguments, |_| (0, 0)),
-        None => topics::list_offsets(state, at, arguments),
+    if state.is_recovering(at)
+        && let Some((topic, _)) = state.led_topic(name, at)
+    {
+        return topics::format_offsets(name, topic, arguments, |_| Bounds { earliest: 0, end: 0 });
     }
+    topics::list_offsets(state, at, arguments)
 }
 
 pub(super) fn delete(state: &mut State, _: At, arguments: &Arguments) -> TextResult {
@@ -98,8 +104,11 @@ fn check_unused(state: &State, topic: &str, action: &str) -> Result<(), Refused>
         let reason = format!("topic {action} blocked: {reason}");
         Err(Refused::from(reason).because(&format!("topic_{action}_blocked topic={topic}")))
     };
+
     for (name, group) in state.groups.iter().filter(|(_, group)| group.reads(topic)) {
-        let (name, topic, members) = (quote(name), quote(topic), group.members.len());
+        let name = quote(name);
+        let topic = quote(topic);
+        let members = group.members.len();
         if group.registration.as_ref().is_some_and(Registration::pins_topics) {
             return blocked(format!("consumer group {name} retains subscriptions or offsets outside topic {topic}"));
         }
@@ -107,11 +116,12 @@ fn check_unused(state: &State, topic: &str, action: &str) -> Result<(), Refused>
             return blocked(format!("topic {topic} has active consumer group {name} with {members} member(s)"));
         }
     }
+
     for (id, transaction) in state.transactions.iter() {
         let written = transaction.participants.iter().map(|(name, _)| name);
         let mut used = written.chain(transaction.staged.iter().map(|staged| &staged.scope.topic));
-        if (transaction.state == TransactionState::Open || transaction.is_prepared()) && used.any(|name| name == topic)
-        {
+        let is_unfinished = transaction.state == TransactionState::Open || transaction.is_prepared();
+        if is_unfinished && used.any(|name| name == topic) {
             return blocked(format!("transaction {} is active", quote(id)));
         }
     }

@@ -9,7 +9,7 @@ use super::offsets::pairs;
 use crate::commands::arguments::Arguments;
 use crate::commands::context::{Refused, TextResult};
 use crate::commands::forwarding::check_quorum;
-use crate::commands::transactions::{self, REPLICATION_FAILED, owner, transactional_id};
+use crate::commands::transactions::{self, REPLICATION_FAILED, RecordKind, owner, transactional_id};
 use crate::state::transactions::{StagedOffsets, StagedRecord, Transaction, TransactionState};
 use crate::state::{At, State};
 
@@ -23,7 +23,8 @@ pub(super) fn init(state: &mut State, at: At, arguments: &Arguments) -> TextResu
 
 pub(super) fn begin(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let reply = transactions::begin(state, at, arguments)?;
-    let owner = owner(transactional_id(state, at, arguments, "BEGIN_TXN")?, arguments, "BEGIN_TXN")?;
+    let id = transactional_id(state, at, arguments, "BEGIN_TXN")?;
+    let owner = owner(id, arguments, "BEGIN_TXN")?;
     state.transactions.open(owner)?.deadline = Some(at.now + state.options.transaction_timeout);
     Ok(reply)
 }
@@ -35,16 +36,20 @@ pub(super) fn publish(state: &mut State, at: At, arguments: &Arguments) -> TextR
     let open = state.transactions.open(owner).map_err(|reason| Refused::from(reason).because(FAILED))?;
     open.participants.insert((topic.clone(), partition));
     let transaction = open.key(owner.id);
-    let (producer_id, epoch) = (owner.producer.as_bytes(), owner.epoch);
-    let record = Record { sequence, producer_id, epoch, key: &key, value: &value, ..Record::default() };
-    transactions::append(state, (&topic, partition), &transaction, &record, false)
+
+    let producer_id = owner.producer.as_bytes();
+    let record = Record { sequence, producer_id, epoch: owner.epoch, key: &key, value: &value, ..Record::default() };
+    transactions::append(state, &topic, partition, &transaction, &record, RecordKind::Data)
         .map_err(|refused| refused.because(FAILED))?;
     Ok(format!("OK transactional_id={} appended=true topic={topic} partition={partition} state=open", owner.id))
 }
 
 pub(super) fn send_offsets(state: &mut State, at: At, arguments: &Arguments) -> TextResult {
     let offsets = pairs(arguments);
-    let tokens = offsets.as_ref().map_or(Ok(Vec::new()), |offsets| cooperative::tokens(arguments, offsets))?;
+    let tokens = match &offsets {
+        Ok(offsets) => cooperative::tokens(arguments, offsets)?,
+        Err(_) => Vec::new(),
+    };
     transactions::stage_offsets(state, at, arguments, offsets.map(FromIterator::from_iter), tokens)
 }
 
@@ -76,6 +81,7 @@ fn check_commit(state: &mut State, at: At, transaction: &Transaction) -> Result<
         let refused = if is_remote { refused.within(forwarded) } else { refused };
         refused.because("transaction_commit_failed state=open")
     })?;
+
     let unreserved = |StagedOffsets { scope, offsets, .. }: &StagedOffsets| {
         offsets.keys().try_for_each(|number| state.transactions.check_unreserved(&scope.group, &scope.topic, *number))
     };

@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 pub(crate) use raft::Leaderless;
 pub(super) use raft::Raft;
 
+use super::topics::Leader;
 use crate::error::ControlError;
 use crate::watch;
 
@@ -63,6 +64,13 @@ pub(crate) struct Pause {
     pub(crate) missed_check: bool,
 }
 
+/// The period after a restart in which a broker is still restoring its topics and groups.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Recovery {
+    pub(crate) from: Instant,
+    pub(crate) until: Instant,
+}
+
 /// A broker's advertised host and port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Endpoint {
@@ -79,6 +87,7 @@ impl Endpoint {
         let port = port.parse().ok().filter(|port| *port > 0).ok_or_else(|| invalid("the port must be 1 to 65535"))?;
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let host = bare.unwrap_or(host);
+
         if bare.is_none() && host.contains(':') {
             return Err(invalid("an IPv6 address must be in brackets"));
         }
@@ -123,13 +132,12 @@ pub(crate) struct Broker {
     pub(crate) paused: Option<Pause>,
     /// When the broker went down or was paused.
     pub(crate) unavailable_since: Instant,
-    /// The start and end of the period after the last restart in which the broker is still restoring its topics and
-    /// groups.
-    pub(crate) recovery: Option<(Instant, Instant)>,
+    /// The recovery after the last restart.
+    pub(crate) recovery: Option<Recovery>,
     /// The broker has restarted, and its recovery begins once a majority is running.
     pub(crate) awaits_quorum: bool,
     /// Each topic's leaders and leader epochs at the time the broker went down.
-    pub(crate) leaders_at_shutdown: BTreeMap<String, Vec<(usize, u64)>>,
+    pub(crate) leaders_at_shutdown: BTreeMap<String, Vec<Leader>>,
     /// The injected reply delay.
     pub(crate) delay: watch::Sender<Duration>,
     pub(crate) connections: BTreeMap<u64, ConnectionHandle>,

@@ -3,6 +3,7 @@
 
 use tokio::time::Instant;
 
+use super::Recovery;
 use crate::state::State;
 
 #[derive(Debug)]
@@ -66,17 +67,20 @@ impl State {
             self.raft = Raft { leader: None, leader_was_down: false, vacant: None };
             return false;
         }
+
         for broker in &mut self.brokers {
             if std::mem::take(&mut broker.awaits_quorum) {
-                broker.recovery = Some((now, now + self.options.recovery));
+                broker.recovery = Some(Recovery { from: now, until: now + self.options.recovery });
             }
         }
+
         let is_down = |leader: usize| self.brokers.get(leader).is_some_and(|broker| broker.running.is_none());
         self.raft.leader_was_down |= self.raft.leader.is_some_and(is_down);
         if self.raft_leader().is_ok() {
             self.raft.vacant = None;
             return false;
         }
+
         let since = *self.raft.vacant.get_or_insert(now);
         let is_due = since + self.options.leader_election <= now;
         if is_due {

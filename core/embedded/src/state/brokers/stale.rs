@@ -26,10 +26,8 @@ impl State {
 
     /// Returns the broker's outdated copy of a log, if it wrongly takes itself for the leader.
     pub(crate) fn stale_copy(&self, partition: &Partition, at: At) -> Option<Arc<PartitionLog>> {
-        partition
-            .copies
-            .get(&at.broker)
-            .filter(|_| partition.leader != at.broker && self.has_stale_leaders(at))
-            .cloned()
+        let copy = partition.copies.get(&at.broker)?;
+        let is_mistaken = partition.leader != at.broker && self.has_stale_leaders(at);
+        is_mistaken.then(|| copy.clone())
     }
 }

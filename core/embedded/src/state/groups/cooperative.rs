@@ -95,16 +95,25 @@ impl Ownership {
         let mut listed = BTreeSet::new();
         for Acknowledgement { partition, grant_epoch, revoke_revision } in all {
             let is_ordered = (1..*revoke_revision).contains(grant_epoch) && *revoke_revision <= self.revision;
-            if !is_ordered || partition.topic.is_empty() || partition.lifecycle_epoch == 0 || !listed.insert(partition)
-            {
+            let is_named = !partition.topic.is_empty() && partition.lifecycle_epoch != 0;
+            if !is_ordered || !is_named {
+                return false;
+            }
+            let is_repeated = !listed.insert(partition);
+            if is_repeated {
                 return false;
             }
         }
+
         let before = self.grants.clone();
-        self.grants
-            .retain(|_, grant| grant.member != member || grant.acknowledgement().is_none_or(|one| !all.contains(&one)));
+        self.grants.retain(|_, grant| {
+            let is_released = grant.member == member && grant.acknowledgement().is_some_and(|one| all.contains(&one));
+            !is_released
+        });
         self.grant_free(self.revision + 1, reserved);
-        self.revision += u64::from(self.grants != before);
+        if self.grants != before {
+            self.revision += 1;
+        }
         true
     }
 

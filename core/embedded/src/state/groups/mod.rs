@@ -81,12 +81,19 @@ pub(crate) struct Member {
     pub(crate) partitions: Vec<u32>,
 }
 
+/// A value that takes effect at a later time, to simulate replication or a slow coordinator.
+#[derive(Debug, Clone)]
+pub(super) struct Delayed<T> {
+    pub(super) due: Instant,
+    pub(super) value: T,
+}
+
 /// A committed offset, and the older value that readers see during the replication lag.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Commit {
     offset: u64,
-    /// Offsets that are not visible yet, with the time at which each becomes visible.
-    pending: Vec<(Instant, u64)>,
+    /// Offsets that are not visible yet.
+    pending: Vec<Delayed<u64>>,
     /// The committed offset that readers see until the first offset in `pending` becomes visible. `None` if they see no
     /// committed offset yet.
     seen: Option<u64>,
@@ -103,19 +110,19 @@ impl Commit {
         if lag.is_zero() && self.pending.is_empty() {
             self.seen = Some(offset);
         } else {
-            self.pending.push((now + lag, offset));
+            self.pending.push(Delayed { due: now + lag, value: offset });
         }
     }
 
     fn settle(&mut self, now: Instant) {
-        let due = self.pending.partition_point(|(from, _)| *from <= now);
-        if let Some((_, offset)) = self.pending.drain(..due).next_back() {
-            self.seen = Some(offset);
+        let due = self.pending.partition_point(|offset| offset.due <= now);
+        if let Some(latest) = self.pending.drain(..due).next_back() {
+            self.seen = Some(latest.value);
         }
     }
 
     pub(crate) fn seen(&self, now: Instant) -> Option<u64> {
-        self.pending.iter().rfind(|(from, _)| *from <= now).map(|(_, offset)| *offset).or(self.seen)
+        self.pending.iter().rfind(|offset| offset.due <= now).map(|offset| offset.value).or(self.seen)
     }
 }
 
@@ -142,8 +149,8 @@ pub(crate) struct Group {
     grace_until: Option<Instant>,
     /// The broker that the group was moved away from, until a commit has reached it.
     pub(crate) former_coordinator: Option<usize>,
-    /// Accepted joins and leaves, with the time at which each takes effect.
-    pending: Vec<(Instant, Change)>,
+    /// Accepted joins and leaves that have not taken effect yet.
+    pending: Vec<Delayed<Change>>,
     pub(crate) write_fault: WriteFault,
 }
 
@@ -177,43 +184,52 @@ impl Group {
     }
 
     fn change(&mut self, change: Change, now: Instant, lag: Duration) {
-        self.pending.push((now + lag, change));
+        self.pending.push(Delayed { due: now + lag, value: change });
         if lag.is_zero() {
             self.settle(now);
         }
     }
 
     fn settle(&mut self, now: Instant) -> bool {
-        let due = self.pending.partition_point(|(due, _)| *due <= now);
-        for (at, change) in self.pending.drain(..due).collect::<Vec<_>>() {
+        let due = self.pending.partition_point(|change| change.due <= now);
+        for Delayed { due: at, value: change } in self.pending.drain(..due).collect::<Vec<_>>() {
             match change {
-                Change::Joins(member) => {
-                    self.members.entry(member).or_insert(Member { last_seen: at, partitions: Vec::new() }).last_seen =
-                        at;
+                Change::Joins(id) => {
+                    let member = self.members.entry(id).or_insert(Member { last_seen: at, partitions: Vec::new() });
+                    member.last_seen = at;
+                    self.rebalance(at);
                 }
-                Change::Leaves(member) => drop(self.members.remove(&member)),
+                Change::Leaves(id) => {
+                    self.members.remove(&id);
+                    self.rebalance(at);
+                }
                 Change::Ownership(ownership) => {
-                    self.write_fault.write(ownership).into_iter().for_each(|stored| self.install(stored, at));
-                    continue;
+                    if let Some(stored) = self.write_fault.write(ownership) {
+                        self.install(stored, at);
+                    }
                 }
             }
-            self.rebalance(at);
         }
         due > 0
     }
 
     fn install(&mut self, ownership: Ownership, now: Instant) {
         let members = ownership.owners().map(|(id, partitions)| {
-            (id.clone(), Member { last_seen: self.members.get(id).map_or(now, |member| member.last_seen), partitions })
+            let last_seen = self.members.get(id).map_or(now, |member| member.last_seen);
+            (id.clone(), Member { last_seen, partitions })
         });
         self.members = members.collect();
-        (self.cooperative, self.rebalanced) = (Some(ownership), Some(now));
+        self.cooperative = Some(ownership);
+        self.rebalanced = Some(now);
     }
 
     /// Returns the partition ownership that a cooperative group will have once its pending change is stored, or `None`
     /// if no such change is pending.
     fn pending_ownership(&self) -> Option<&Ownership> {
-        if let (_, Change::Ownership(ownership)) = self.pending.last()? { Some(ownership) } else { None }
+        match &self.pending.last()?.value {
+            Change::Ownership(ownership) => Some(ownership),
+            Change::Joins(_) | Change::Leaves(_) => None,
+        }
     }
 
     pub(crate) fn reads(&self, topic: &str) -> bool {
@@ -228,13 +244,16 @@ impl Group {
 
     /// A member's partitions for replies that list plain partition numbers. Empty in a multi-topic group.
     pub(crate) fn assignments(&self, member: &str) -> &[u32] {
-        self.members.get(member).filter(|_| self.registration.is_none()).map_or(&[], |found| &found.partitions)
+        if self.registration.is_some() {
+            return &[];
+        }
+        self.members.get(member).map_or(&[], |found| &found.partitions)
     }
 
     /// A member's partitions in a multi-topic group.
     pub(crate) fn topic_assignments(&self, member: &str) -> impl Iterator<Item = (&str, u32)> {
-        let slots = self.members.get(member).into_iter().flat_map(|found| &found.partitions);
-        slots.filter_map(|slot| self.registration.as_ref()?.partition(*slot))
+        let slots = self.members.get(member).map_or(&[][..], |found| &found.partitions);
+        slots.iter().filter_map(|slot| self.registration.as_ref()?.partition(*slot))
     }
 
     /// Whether a join or leave has been accepted but not applied yet.
@@ -253,24 +272,28 @@ impl Group {
     fn rebalance(&mut self, now: Instant) {
         if let Some(mut ownership) = self.cooperative.take() {
             ownership.retain(|id| self.members.contains_key(id), &self.reserved);
-            return self.install(ownership, now);
+            self.install(ownership, now);
+            return;
         }
+
         self.generation += 1;
         let Ok(count) = u32::try_from(self.members.len()) else { return };
         if count == 0 {
             return;
         }
+
         self.rebalanced = Some(now);
         if self.is_sticky {
-            return sticky::assign(
-                self.partitions,
-                self.members.values_mut().map(|member| &mut member.partitions).collect(),
-            );
+            let owned = self.members.values_mut().map(|member| &mut member.partitions).collect();
+            sticky::assign(self.partitions, owned);
+            return;
         }
-        let (share, more) = (self.partitions / count, self.partitions % count);
+
+        let share = self.partitions / count;
+        let remainder = self.partitions % count;
         let mut next = 0;
         for (i, member) in (0..).zip(self.members.values_mut()) {
-            let end = next + share + u32::from(i < more);
+            let end = next + share + u32::from(i < remainder);
             member.partitions = (next..end).collect();
             next = end;
         }
@@ -285,8 +308,12 @@ impl Group {
         }
         // Like the real broker, accept any negative generation without comparing it to the group's.
         if requested >= 0 && requested != self.generation {
-            let (group, member) = (group.to_owned(), member.to_owned());
-            return Err(Refusal::Generation { current: self.generation, requested, group, member });
+            return Err(Refusal::Generation {
+                current: self.generation,
+                requested,
+                group: group.to_owned(),
+                member: member.to_owned(),
+            });
         }
         Ok(())
     }
@@ -302,8 +329,10 @@ impl Group {
 
     pub(crate) fn committed(&self, topic: &str) -> BTreeMap<u32, u64> {
         let entry = |(slot, commit): (&u32, &Commit)| {
-            let (name, number) =
-                self.registration.as_ref().map_or(Some((&*self.topic, *slot)), |found| found.partition(*slot))?;
+            let (name, number) = match &self.registration {
+                Some(registration) => registration.partition(*slot)?,
+                None => (&*self.topic, *slot),
+            };
             (name == topic).then_some((number, commit.offset))
         };
         self.commits.iter().filter_map(entry).collect()
@@ -409,7 +438,8 @@ impl Groups {
     /// change may be pending.
     pub(crate) fn set_ownership(&mut self, group: &str, ownership: Ownership, now: Instant) -> Result<(), Refusal> {
         let lag = self.lag;
-        self.find(group).map(|found| found.change(Change::Ownership(ownership), now, lag))
+        self.find(group)?.change(Change::Ownership(ownership), now, lag);
+        Ok(())
     }
 
     /// Checks the ownership token of a fetch or commit. A cooperative group requires a valid token, and any other group
@@ -444,12 +474,16 @@ impl Groups {
 
     /// Returns the time at which the next delayed join or leave takes effect.
     pub(crate) fn next_change(&self) -> Option<Instant> {
-        self.groups.values().filter_map(|group| group.pending.first()).map(|(due, _)| *due).min()
+        self.groups.values().filter_map(|group| group.pending.first()).map(|change| change.due).min()
     }
 
     /// Applies the joins and leaves that are due. Returns whether there were any.
     pub(crate) fn settle(&mut self, now: Instant) -> bool {
-        self.groups.values_mut().fold(false, |changed, group| group.settle(now) | changed)
+        let mut changed = false;
+        for group in self.groups.values_mut() {
+            changed |= group.settle(now);
+        }
+        changed
     }
 
     /// Renews a member's session and returns its partitions, for SYNC_GROUP and for a JOIN_GROUP that resumes a
@@ -491,7 +525,8 @@ impl Groups {
     /// Checks that the caller owns this partition. The topic must have passed [`Groups::check_topic`].
     pub(crate) fn check_topic_owner(&self, caller: Caller<'_>, topic: &str, partition: u32) -> Result<(), Refusal> {
         self.check_generation(caller)?;
-        let (Caller { group, member, generation }, found) = (caller, self.existing(caller.group)?);
+        let Caller { group, member, generation } = caller;
+        let found = self.existing(group)?;
         match found.members.get(member) {
             Some(owner) if owner.partitions.contains(&found.slot(topic, partition)) => Ok(()),
             _ => Err(Refusal::NotOwner { partition, member: member.to_owned(), group: group.to_owned(), generation }),
@@ -508,10 +543,14 @@ impl Groups {
         let found = self.existing(group)?;
         for (i, (partition, _)) in offsets.iter().enumerate() {
             if offsets[..i].iter().any(|(earlier, _)| earlier == partition) {
-                let (group, topic) = (group.to_owned(), topic.to_owned());
-                return Err(Refusal::Duplicate { partition: *partition, group, topic });
+                return Err(Refusal::Duplicate {
+                    partition: *partition,
+                    group: group.to_owned(),
+                    topic: topic.to_owned(),
+                });
             }
         }
+
         for &(partition, attempted) in offsets {
             if let Some(commit) = found.commits.get(&found.slot(topic, partition))
                 && attempted < commit.offset
@@ -532,11 +571,15 @@ impl Groups {
         now: Instant,
         lag: Duration,
     ) -> Result<Result<(), Regression>, Refusal> {
-        let (checked, found) = (self.check_offsets(group, topic, offsets)?, self.find(group)?);
-        for &(partition, offset) in offsets.iter().filter(|_| checked.is_ok()) {
+        if let Err(regression) = self.check_offsets(group, topic, offsets)? {
+            return Ok(Err(regression));
+        }
+
+        let found = self.find(group)?;
+        for &(partition, offset) in offsets {
             found.commits.entry(found.slot(topic, partition)).or_default().set(offset, now, lag);
         }
-        Ok(checked)
+        Ok(Ok(()))
     }
 
     /// Returns the committed offset at which a fetch starts, if there is one. An offset of 0 counts as committed.
@@ -550,17 +593,16 @@ impl Groups {
     pub(crate) fn expire(&mut self, now: Instant, timeout: Duration, selected: impl Fn(&str) -> bool) -> bool {
         let mut changed = false;
         for (name, group) in &mut self.groups {
-            if group.grace_until.is_some_and(|until| now < until)
-                || !selected(name)
-                || group.pending_ownership().is_some()
-                || group.write_fault.awaits_replay()
-            {
+            let is_in_grace = group.grace_until.is_some_and(|until| now < until);
+            let is_storing = group.pending_ownership().is_some() || group.write_fault.awaits_replay();
+            if is_in_grace || is_storing || !selected(name) {
                 continue;
             }
             let is_live = |member: &Member| now.duration_since(member.last_seen) <= timeout;
             if group.members.values().all(is_live) {
                 continue;
             }
+
             changed = true;
             if let Some(mut next) = group.cooperative.clone() {
                 next.retain(|id| group.members.get(id).is_some_and(is_live), &group.reserved);
@@ -582,6 +624,7 @@ impl Groups {
             found.pending.clear();
             found.install(ownership, now);
         }
+
         let gone = found.members.remove(member).is_some();
         if gone {
             found.write_fault.remove_member(member, &found.reserved);
@@ -596,13 +639,17 @@ impl Groups {
     pub(crate) fn on_coordinator_change(&mut self, now: Instant, timeout: Duration, which: impl Fn(&str) -> bool) {
         for (_, group) in self.groups.iter_mut().filter(|(name, _)| which(name)) {
             group.grace_until = Some(now + timeout);
-            group.write_fault.replay().into_iter().for_each(|stored| group.install(stored, now));
+            if let Some(stored) = group.write_fault.replay() {
+                group.install(stored, now);
+            }
         }
     }
 
     /// Cancels the failures injected with `fail_membership_write` that have not happened yet.
     pub(crate) fn clear_write_faults(&mut self) {
-        self.groups.values_mut().for_each(|group| group.write_fault.set_next(None));
+        for group in self.groups.values_mut() {
+            group.write_fault.set_next(None);
+        }
     }
 
     /// Simulates a standalone broker's restart, which keeps groups and offsets but loses members and generations.

@@ -30,7 +30,7 @@ impl Registration {
     /// The `topic_name` in GROUP_STATUS: the group's pattern if it has one, otherwise its topic if it has only one,
     /// otherwise an empty string.
     pub(crate) fn display_name(&self) -> &str {
-        let only = self.topics.keys().next().filter(|_| self.topics.len() == 1);
+        let only = if self.topics.len() == 1 { self.topics.keys().next() } else { None };
         self.pattern.as_ref().or(only).map_or("", String::as_str)
     }
 

@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 /// get the larger ones. Each member keeps its lowest-numbered partitions up to its quota; the rest are handed out in
 /// order.
 pub(super) fn assign(partitions: u32, mut members: Vec<&mut Vec<u32>>) {
-    let (total, count) = (partitions as usize, members.len());
+    let total = partitions as usize;
+    let count = members.len();
     let mut ranked: Vec<usize> = (0..count).collect();
     ranked.sort_by_key(|index| Reverse(members[*index].len()));
     let mut missing = vec![0; count];
@@ -18,6 +19,7 @@ pub(super) fn assign(partitions: u32, mut members: Vec<&mut Vec<u32>>) {
         members[index].truncate(quota);
         missing[index] = quota - members[index].len();
     }
+
     let kept: BTreeSet<u32> = members.iter().flat_map(|owned| owned.iter().copied()).collect();
     let mut free = (0..partitions).filter(|partition| !kept.contains(partition));
     for (owned, missing) in members.into_iter().zip(missing) {

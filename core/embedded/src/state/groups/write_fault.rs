@@ -26,8 +26,14 @@ pub enum WriteOutcome {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct WriteFault {
     next: Option<WriteOutcome>,
-    failed: Option<(WriteOutcome, Ownership)>,
+    failed: Option<FailedWrite>,
     failures: u64,
+}
+
+#[derive(Debug, Clone)]
+struct FailedWrite {
+    outcome: WriteOutcome,
+    ownership: Ownership,
 }
 
 impl WriteFault {
@@ -37,7 +43,7 @@ impl WriteFault {
 
     /// Records that the coordinator refused to write `ownership`. It treats that like any other failed write.
     pub(crate) fn reject(&mut self, ownership: Ownership) {
-        self.failed = Some((WriteOutcome::Lost, ownership));
+        self.failed = Some(FailedWrite { outcome: WriteOutcome::Lost, ownership });
     }
 
     /// Whether a write has failed, and the coordinator has not replayed its log since.
@@ -53,14 +59,16 @@ impl WriteFault {
     /// Removes a member from the group state that the failed write tried to store, so that a log replay cannot bring
     /// the member back.
     pub(super) fn remove_member(&mut self, member: &str, reserved: &BTreeSet<u32>) {
-        self.failed.iter_mut().for_each(|(_, ownership)| ownership.retain(|id| id != member, reserved));
+        if let Some(failed) = &mut self.failed {
+            failed.ownership.retain(|id| id != member, reserved);
+        }
     }
 
     /// Simulates writing a group's new members and partition owners to the coordinator's log. Returns `ownership` for
     /// the caller to apply, or `None` if an injected failure made the write fail.
     pub(super) fn write(&mut self, ownership: Ownership) -> Option<Ownership> {
         let Some(outcome) = self.next.take() else { return Some(ownership) };
-        self.failed = Some((outcome, ownership));
+        self.failed = Some(FailedWrite { outcome, ownership });
         self.failures += 1;
         None
     }
@@ -68,6 +76,7 @@ impl WriteFault {
     /// Simulates the coordinator's log replay, which clears a failed write. If that write had reached the log, returns
     /// the members and partition owners that it stored, for the caller to apply.
     pub(super) fn replay(&mut self) -> Option<Ownership> {
-        self.failed.take().filter(|(outcome, _)| *outcome == WriteOutcome::Stored).map(|(_, ownership)| ownership)
+        let FailedWrite { outcome, ownership } = self.failed.take()?;
+        (outcome == WriteOutcome::Stored).then_some(ownership)
     }
 }

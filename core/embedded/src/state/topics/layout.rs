@@ -19,7 +19,10 @@ pub(crate) enum Layout {
 
 impl Layout {
     pub(crate) fn of(options: &ClusterConfig) -> Self {
-        RecordVersion::from_number(options.record_version).filter(|_| options.is_v2()).map_or(Self::V1, Self::V2)
+        match RecordVersion::from_number(options.record_version) {
+            Some(version) if options.is_v2() => Self::V2(version),
+            _ => Self::V1,
+        }
     }
 
     /// The largest frame payload, which also limits a stored value.
@@ -43,14 +46,16 @@ impl Layout {
         // The header repeats the request's topic, which may be a pattern too long for the 16-bit length field, so
         // truncate it.
         let topic = topic.get(..topic.len().min(usize::from(u16::MAX))).unwrap_or_default();
-        let (sequences, count) = (slices.sequences, slices.count);
-        let head = Head { topic, partition, acks: "1", idempotent: false, sequences, count };
+        let head =
+            Head { topic, partition, acks: "1", idempotent: false, sequences: slices.sequences, count: slices.count };
         let mut out = BytesMut::with_capacity(64 + topic.len());
         match self {
             Self::V1 => batch::put_head(&mut out, &head),
             Self::V2(_) => binary::batch::put_head(&mut out, &head),
         }
-        let (size, limit) = (out.len() + slices.len(), self.frame_limit());
+
+        let size = out.len() + slices.len();
+        let limit = self.frame_limit();
         if size > limit { Err(format!("data size {size} exceeds maximum {limit}")) } else { Ok(out) }
     }
 }

@@ -41,8 +41,19 @@ impl Index {
     }
 }
 
-/// Identifies a transaction by transactional id and epoch.
-pub(crate) type TransactionKey = (String, i64);
+/// Identifies a transaction by transactional id and producer epoch.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TransactionKey {
+    pub(crate) id: String,
+    pub(crate) epoch: i64,
+}
+
+/// A log's start offset and end offset.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Bounds {
+    pub(crate) earliest: u64,
+    pub(crate) end: u64,
+}
 
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Log {
@@ -83,11 +94,14 @@ impl Log {
         self.end().min(self.held_watermark.unwrap_or(u64::MAX))
     }
 
-    /// Fails with the earliest and end offsets if `start` is out of range. A `read_committed` read may start past the
-    /// end.
-    pub(crate) fn check_range(&self, start: u64, isolation: Isolation) -> Result<(), (u64, u64)> {
+    pub(crate) fn bounds(&self) -> Bounds {
+        Bounds { earliest: self.earliest, end: self.end() }
+    }
+
+    /// Fails with the log's bounds if `start` is out of range. A `read_committed` read may start past the end.
+    pub(crate) fn check_range(&self, start: u64, isolation: Isolation) -> Result<(), Bounds> {
         let beyond = start > self.end() && isolation == Isolation::ReadUncommitted;
-        if start < self.earliest || beyond { Err((self.earliest, self.end())) } else { Ok(()) }
+        if start < self.earliest || beyond { Err(self.bounds()) } else { Ok(()) }
     }
 
     /// Returns the log start offset, below which records have been deleted.
@@ -123,7 +137,7 @@ impl Log {
     /// transaction ends; see [`Log::decide`].
     pub(crate) fn append_undecided(&mut self, transaction: &TransactionKey, record: &Record<'_>) {
         let mut entry = to_entry(record);
-        entry.details.transactional_id = Some(transaction.0.as_bytes());
+        entry.details.transactional_id = Some(transaction.id.as_bytes());
         entry.details.transaction_state = Some(b"open");
         let offset = self.append_entry(entry);
         self.undecided.entry(transaction.clone()).or_default().push(offset);
@@ -142,7 +156,9 @@ impl Log {
 
     /// Hides an aborted transaction's records from `read_committed` consumers.
     pub(crate) fn abort(&mut self, transaction: &TransactionKey) {
-        self.hidden.extend(self.undecided.remove(transaction).into_iter().flatten());
+        if let Some(offsets) = self.undecided.remove(transaction) {
+            self.hidden.extend(offsets);
+        }
     }
 
     /// Deletes the records below `earliest`, which is capped at the end offset.
@@ -176,7 +192,8 @@ impl Log {
         frame.extend(slices.bytes);
         let batch = RecordBatch::parse(frame.freeze()).ok()?;
         let key = batch.record(0).key;
-        (!key.is_empty() && batch.details(0).transactional_id.is_none()).then(|| key.to_vec())
+        let is_compactable = !key.is_empty() && batch.details(0).transactional_id.is_none();
+        is_compactable.then(|| key.to_vec())
     }
 
     /// Removes the records from `end` on, so that the next records reuse their offsets.
@@ -185,15 +202,19 @@ impl Log {
         while self.open.base > end
             && let Some((index, chunk)) = self.closed.pop()
         {
-            (self.open, self.tail) = (index, chunk.into());
+            self.open = index;
+            self.tail = chunk.into();
         }
+
         let count = (end - self.open.base) as usize;
         self.tail.truncate(self.open.range(self.open.base, end, self.tail.len()).end);
         self.open.starts.truncate(count);
         self.open.sequences.truncate(count);
         self.hidden.retain(|offset| *offset < end);
         self.compacted.retain(|offset| *offset < end);
-        self.undecided.values_mut().for_each(|offsets| offsets.retain(|offset| *offset < end));
+        for offsets in self.undecided.values_mut() {
+            offsets.retain(|offset| *offset < end);
+        }
     }
 
     /// Reads up to `limit` committed records, starting at `from`.
@@ -210,6 +231,7 @@ impl Log {
             from += 1;
         }
         let end = range.end.min(self.end_within(from, max_bytes).max(from.saturating_add(1)));
+
         if isolation == Isolation::ReadUncommitted {
             return self.read_except(&self.compacted, from, end, limit);
         }
@@ -225,8 +247,8 @@ impl Log {
         for (index, length) in closed.chain([(&self.open, self.tail.len())]) {
             let rest = index.range(from.clamp(index.base, index.end()), index.end(), length);
             if rest.len() > bytes {
-                return index.base + index.starts.partition_point(|start| *start as usize <= rest.start + bytes) as u64
-                    - 1;
+                let started = index.starts.partition_point(|start| *start as usize <= rest.start + bytes);
+                return index.base + started as u64 - 1;
             }
             bytes -= rest.len();
         }
@@ -263,10 +285,12 @@ impl Log {
         if from >= to {
             return Slices { next: from, ..Slices::default() };
         }
+
         let mut slices = Slices { count: (to - from) as u32, next: to, ..Slices::default() };
         let first = self.closed.partition_point(|(index, _)| index.end() <= from);
         for (index, chunk) in self.closed[first..].iter().take_while(|(index, _)| index.base < to) {
-            slices.bytes.push(chunk.slice(index.range(from.max(index.base), to.min(index.end()), chunk.len())));
+            let range = index.range(from.max(index.base), to.min(index.end()), chunk.len());
+            slices.bytes.push(chunk.slice(range));
         }
         if self.open.base < to {
             let range = self.open.range(from.max(self.open.base), to, self.tail.len());
@@ -401,7 +425,7 @@ mod tests {
         let mut log = filled(2, 1);
         let record = |sequence| Record { sequence, value: b"v", ..Record::default() };
         log.append_hidden(to_entry(&record(0)));
-        let transaction = ("t".to_owned(), 0);
+        let transaction = TransactionKey { id: "t".to_owned(), epoch: 0 };
         (1..=3).for_each(|sequence| log.append_undecided(&transaction, &record(sequence)));
         log.append(&record(0));
         let offsets = |slices: &Slices| decode(slices).iter().map(|record| record.offset).collect::<Vec<_>>();

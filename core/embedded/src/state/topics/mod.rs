@@ -13,7 +13,7 @@ use cursus_wire::partition_of;
 use tokio::time::Instant;
 
 pub(crate) use layout::{Layout, MAX_PAGE_BYTES, Slices, to_entry, to_record};
-pub(crate) use log::{Log, TransactionKey};
+pub(crate) use log::{Bounds, Log, TransactionKey};
 pub(crate) use producers::Producers;
 
 use crate::quote::quote;
@@ -25,32 +25,38 @@ pub(crate) const MAX_PARTITIONS: u32 = 10_000;
 /// A partition's log with its own lock, so that partitions do not block each other.
 #[derive(Debug)]
 pub(crate) struct PartitionLog {
-    log: Mutex<(Log, Producers)>,
+    inner: Mutex<Contents>,
     /// Publishes the log's end offset, to wake the streams and long polls that wait for records.
     end: watch::Sender<u64>,
 }
 
+#[derive(Debug)]
+struct Contents {
+    log: Log,
+    producers: Producers,
+}
+
 impl PartitionLog {
     fn new(log: Log) -> Self {
-        Self { log: Mutex::new((log, Producers::default())), end: watch::Sender::new(0) }
+        Self { inner: Mutex::new(Contents { log, producers: Producers::default() }), end: watch::Sender::new(0) }
     }
 
     pub(crate) fn copy(&self) -> Self {
         Self::new(self.read(Log::clone))
     }
 
-    fn lock(&self) -> MutexGuard<'_, (Log, Producers)> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Contents> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn read<T>(&self, look: impl FnOnce(&Log) -> T) -> T {
-        look(&self.lock().0)
+        look(&self.lock().log)
     }
 
     /// Modifies the log and wakes the readers that wait for records.
     pub(crate) fn write<T>(&self, change: impl FnOnce(&mut Log, &mut Producers) -> T) -> T {
         let mut inner = self.lock();
-        let (log, producers) = &mut *inner;
+        let Contents { log, producers } = &mut *inner;
         let done = change(log, producers);
         let end = log.end();
         drop(inner);
@@ -78,6 +84,13 @@ pub(crate) struct Partition {
     pub(crate) follower_end: u64,
     /// With `stale_leadership`, the log as it was when a broker last went down as its leader, by broker index.
     pub(crate) copies: BTreeMap<usize, Arc<PartitionLog>>,
+}
+
+/// A partition's leader, as a broker index, and its leader epoch.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Leader {
+    pub(crate) broker: usize,
+    pub(crate) epoch: u64,
 }
 
 /// A topic's policy. The cleanup and retention settings are reported but not enforced.
@@ -149,8 +162,8 @@ impl Topic {
     }
 
     /// Returns each partition's leader and leader epoch.
-    pub(crate) fn leaders(&self) -> Vec<(usize, u64)> {
-        self.partitions.iter().map(|partition| (partition.leader, partition.epoch)).collect()
+    pub(crate) fn leaders(&self) -> Vec<Leader> {
+        self.partitions.iter().map(|partition| Leader { broker: partition.leader, epoch: partition.epoch }).collect()
     }
 
     /// Chooses a record's partition: by key hash if it has a key and the topic's partitioner is `hash_key`, otherwise
@@ -238,7 +251,10 @@ impl Topics {
             known_from,
             round_robin: 0,
         });
-        topic.revision += u64::from(topic.count() < partitions);
+
+        if topic.count() < partitions {
+            topic.revision += 1;
+        }
         while topic.count() < partitions {
             let leader = topic.partitions.len() % brokers.max(1);
             topic.partitions.push(Partition {

@@ -4,7 +4,13 @@ use std::collections::BTreeMap;
 
 /// Each producer's epoch and last sequence number in one partition.
 #[derive(Debug, Default)]
-pub(crate) struct Producers(BTreeMap<Vec<u8>, (i64, u64)>);
+pub(crate) struct Producers(BTreeMap<Vec<u8>, LastRecord>);
+
+#[derive(Debug, Clone, Copy)]
+struct LastRecord {
+    epoch: i64,
+    sequence: u64,
+}
 
 impl Producers {
     /// Returns true for a new record and false for a duplicate. Fails on a sequence gap or a stale epoch.
@@ -14,21 +20,23 @@ impl Producers {
         // A record with sequence number 0 is always accepted. It resets the producer's sequence, so that the next
         // number expected is 1.
         if sequence == 0 {
-            if let Some((_, last)) = self.0.get_mut(producer) {
-                *last = 0;
+            if let Some(last) = self.0.get_mut(producer) {
+                last.sequence = 0;
             }
             return Ok(true);
         }
-        let Some((current, last)) = known.filter(|(current, _)| epoch <= *current) else {
+
+        let Some(LastRecord { epoch: current, sequence: last }) = known.filter(|last| epoch <= last.epoch) else {
             if sequence != 1 {
                 let first = if known.is_some() { "first message in new producer epoch" } else { "first message" };
                 return Err(format!(
                     "idempotency error: {first} for producer {name} must have seqNum 1, got {sequence}"
                 ));
             }
-            self.0.insert(producer.to_vec(), (epoch, sequence));
+            self.0.insert(producer.to_vec(), LastRecord { epoch, sequence });
             return Ok(true);
         };
+
         if epoch < current {
             return Err(format!("stale_producer_epoch producer={name} current={current} got={epoch}"));
         }
@@ -39,7 +47,7 @@ impl Producers {
             let expected = last + 1;
             return Err(format!("idempotency gap for producer {name}: expected {expected}, got {sequence}"));
         }
-        self.0.insert(producer.to_vec(), (epoch, sequence));
+        self.0.insert(producer.to_vec(), LastRecord { epoch, sequence });
         Ok(true)
     }
 }

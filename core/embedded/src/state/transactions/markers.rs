@@ -6,7 +6,7 @@ use cursus_wire::batch::Record;
 use cursus_wire::command::Outcome;
 use tokio::time::Instant;
 
-use super::{Transaction, TransactionState, coordinator_key};
+use super::{StagedOffsets, Transaction, TransactionState, coordinator_key};
 use crate::state::State;
 use crate::state::topics::{Layout, Log, TransactionKey, to_entry};
 
@@ -22,7 +22,8 @@ pub(crate) fn marker(producer: &str, epoch: i64) -> Record<'_> {
 /// Appends a transaction's control record. `read_committed` consumers then see the transaction's records if it
 /// committed, and skip them if it aborted.
 pub(crate) fn append_marker(log: &mut Log, transaction: &TransactionKey, outcome: Outcome) {
-    let ((id, epoch), name) = (transaction, outcome.name());
+    let TransactionKey { id, epoch } = transaction;
+    let name = outcome.name();
     let producer = match log.layout() {
         Layout::V1 => format!("txn-marker:{id}:{name}"),
         Layout::V2(_) => format!("txn-marker:{id}:{COORDINATOR_EPOCH}:{name}"),
@@ -38,6 +39,7 @@ pub(crate) fn append_marker(log: &mut Log, transaction: &TransactionKey, outcome
     details.control_coordinator_epoch = Some(COORDINATOR_EPOCH.into());
     details.control_key = Some(&control_key);
     details.control_value = Some(&[0, 0, 0, 0, 0, COORDINATOR_EPOCH]);
+
     log.append_hidden(entry);
     match outcome {
         Outcome::Commit => log.decide(transaction),
@@ -65,19 +67,22 @@ impl State {
             _ => return false,
         };
         self.transactions.set_state(id, prepared);
-        let staged = transaction.staged.iter().filter(|_| outcome == Outcome::Commit);
-        for staged in staged.clone() {
+
+        let staged: &[StagedOffsets] = if outcome == Outcome::Commit { &transaction.staged } else { &[] };
+        for staged in staged {
             if let Ok(group) = self.groups.find(&staged.scope.group) {
                 group.reserved.extend(staged.offsets.keys());
             }
         }
+
         let partitions =
             transaction.participants.iter().filter_map(|(topic, number)| self.topics.get(topic)?.partition(*number));
-        let group_coordinator = staged.clone().map(|staged| self.coordinator(&staged.scope.group));
+        let group_coordinator = staged.iter().map(|staged| self.coordinator(&staged.scope.group));
         let mut needed = partitions.clone().map(|partition| partition.leader).chain(group_coordinator);
         if !needed.all(|broker| self.is_running(broker)) {
             return false;
         }
+
         for partition in partitions {
             partition.log_handle.write(|log, _| append_marker(log, &transaction.key(id), outcome));
         }
@@ -102,6 +107,11 @@ impl State {
         let due = self.transactions.iter().filter(|(_, found)| found.is_prepared() || timed_out(found));
         let due: Vec<String> =
             due.map(|(id, _)| id.clone()).filter(|id| self.can_coordinate(&coordinator_key(id))).collect();
-        due.iter().fold(false, |changed, id| self.end_transaction(id, Outcome::Abort, now) | changed)
+
+        let mut changed = false;
+        for id in &due {
+            changed |= self.end_transaction(id, Outcome::Abort, now);
+        }
+        changed
     }
 }

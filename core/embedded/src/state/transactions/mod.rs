@@ -127,7 +127,7 @@ impl Transaction {
 
     /// Returns the key that identifies this transaction in partition logs.
     pub(crate) fn key(&self, id: &str) -> TransactionKey {
-        (id.to_owned(), self.epoch)
+        TransactionKey { id: id.to_owned(), epoch: self.epoch }
     }
 
     fn check_owner(&self, owner: Owner<'_>) -> Result<(), String> {
@@ -176,12 +176,12 @@ impl Transactions {
     /// Fails if a transaction is in the middle of committing the group's offset for this partition (state
     /// `PrepareCommit`).
     pub(crate) fn check_unreserved(&self, group: &str, topic: &str, partition: u32) -> Result<(), String> {
-        let reserving = self.iter().find(|(_, found)| {
-            found.state == TransactionState::PrepareCommit
-                && found.staged.iter().any(|StagedOffsets { scope, offsets, .. }| {
-                    scope.group == group && scope.topic == topic && offsets.contains_key(&partition)
-                })
-        });
+        let covers = |StagedOffsets { scope, offsets, .. }: &StagedOffsets| {
+            scope.group == group && scope.topic == topic && offsets.contains_key(&partition)
+        };
+        let reserving = self
+            .iter()
+            .find(|(_, found)| found.state == TransactionState::PrepareCommit && found.staged.iter().any(covers));
         let Some((id, _)) = reserving else { return Ok(()) };
         Err(format!("unstable_offset_commit group={group} topic={topic} partition={partition} transactional_id={id}"))
     }
@@ -255,6 +255,7 @@ impl Transactions {
         allows_several_topics: bool,
     ) -> Result<(), String> {
         let found = self.open(owner)?;
+
         let conflicts = |known: &&Scope| {
             let topic = if allows_several_topics { &known.topic } else { &new.scope.topic }.clone();
             **known != Scope { topic, ..new.scope.clone() }
@@ -267,10 +268,12 @@ impl Transactions {
                  generation={generation}"
             ));
         }
+
         let Some(found) = found.staged.iter_mut().find(|old| old.scope == new.scope) else {
             found.staged.push(new);
             return Ok(());
         };
+
         for (partition, attempted) in &new.offsets {
             if let Some(current) = found.offsets.get(partition).filter(|current| *attempted < **current) {
                 let Scope { topic, group, .. } = new.scope;
