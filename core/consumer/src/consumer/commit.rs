@@ -66,12 +66,12 @@ impl Consumer {
     ///
     /// # Errors
     ///
-    /// - [`ErrorKind::Rebalancing`] if a partition was revoked after its records were read. Nothing is sent.
+    /// - [`ErrorKind::Rebalancing`] if a partition was revoked after its records were read. Nothing is committed.
     /// - [`ErrorKind::OffsetRegression`] if an offset is below the committed offset. Records that a seek back has
     ///   replayed are no error, and leave that offset alone.
     /// - [`ErrorKind::InvalidArgument`] for another consumer's records, or an offset past the position.
     /// - [`ErrorKind::TimedOut`] if the commit could not be sent in time. It is not sent later.
-    /// - [`ErrorKind::CommitOutcomeUnknown`] if it was sent but not confirmed in time.
+    /// - [`ErrorKind::CommitOutcomeUnknown`] if it was sent, but not confirmed before the timeout or a rebalance.
     /// - [`ErrorKind::InvalidState`] without a group, and [`ErrorKind::Closed`] after close.
     ///
     /// # Cancel safety
@@ -83,7 +83,9 @@ impl Consumer {
     /// ```no_run
     /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
     /// let batch = consumer.poll(None).await?;
-    /// batch.iter().for_each(|record| println!("{record:?}"));
+    /// for record in batch.iter() {
+    ///     println!("{record:?}");
+    /// }
     /// consumer.commit(&batch, None).await?;
     /// # Ok(()) }
     /// ```
@@ -128,7 +130,7 @@ impl Consumer {
         if fenced_offsets.is_empty() {
             let _ = responder.send(Ok(()));
         } else {
-            if let Err(stale) = self.0.shared.delivery.offsets.submit(&fenced_offsets) {
+            if let Err(stale) = self.0.shared.delivery.offsets.check_and_mark_submitted(&fenced_offsets) {
                 // A concurrent close removes the partitions too, and must not look like a rebalance.
                 self.check_can_commit()?;
                 return Err(stale);

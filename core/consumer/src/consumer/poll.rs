@@ -40,7 +40,11 @@ impl Consumer {
     /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
     /// loop {
     ///     match consumer.poll(None).await {
-    ///         Ok(batch) => batch.iter().for_each(|record| println!("{record:?}")),
+    ///         Ok(batch) => {
+    ///             for record in batch.iter() {
+    ///                 println!("{record:?}");
+    ///             }
+    ///         }
     ///         Err(error) if error.is_retryable() => continue,
     ///         Err(error) => return Err(error),
     ///     }

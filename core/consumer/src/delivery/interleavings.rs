@@ -132,7 +132,7 @@ fn run(order: &[Call], max_buffered: u64) {
                     Ok(Some(batch)) => {
                         assert!(!expected.sealed && !expected.unreported && !expected.paused);
                         assert!(
-                            delivery.offsets.submit(&batch.fenced_offsets()).is_ok(),
+                            delivery.offsets.check_and_mark_submitted(&batch.fenced_offsets()).is_ok(),
                             "delivered from an ended assignment"
                         );
                         for record in batch.iter() {
@@ -165,7 +165,7 @@ fn run(order: &[Call], max_buffered: u64) {
                         .fenced_offsets()
                         .iter()
                         .all(|(partition, (epoch, _))| delivery.offsets.is_current(partition, *epoch));
-                    assert_eq!(delivery.offsets.submit(&batch.fenced_offsets()).is_ok(), current);
+                    assert_eq!(delivery.offsets.check_and_mark_submitted(&batch.fenced_offsets()).is_ok(), current);
                 }
             }
         }

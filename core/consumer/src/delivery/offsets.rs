@@ -17,7 +17,7 @@ pub(crate) struct Offsets(pub(super) Arc<Monitor>);
 impl Offsets {
     /// Records that these offsets are about to be committed. Fails with the rebalancing error if any is from an
     /// assignment that has ended.
-    pub(crate) fn submit(&self, offsets: &FencedOffsets) -> Result<()> {
+    pub(crate) fn check_and_mark_submitted(&self, offsets: &FencedOffsets) -> Result<()> {
         let mut inner = self.0.lock();
         check_epochs(&inner, offsets)?;
         for (partition, (epoch, offset)) in offsets {
@@ -154,7 +154,7 @@ impl Offsets {
 
     /// Like [`exceeded_ceilings`](Self::exceeded_ceilings), for a caller that will not send the offsets that exceed them.
     /// Those of a log that is still being checked are committed later, as far as it turns out to be unchanged.
-    pub(crate) fn withhold_lost(&self, offsets: &FencedOffsets) -> FencedOffsets {
+    pub(crate) fn withhold_truncated(&self, offsets: &FencedOffsets) -> FencedOffsets {
         let ceilings = self.exceeded_ceilings(offsets);
         for (partition, (epoch, _)) in &ceilings {
             if let Some(state) = self.0.lock().buffer.current(partition, *epoch)

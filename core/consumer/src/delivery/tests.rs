@@ -125,10 +125,13 @@ fn an_ended_assignment_is_reported_once_and_rejects_pushes_polls_and_commits() {
     delivery.assignment.lose(Some(&topic()));
     assert_eq!(delivery.lifecycle.state(), State::Rebalancing);
     assert_eq!(push(&delivery, 0, old, 10..20), Err(Stale));
-    assert_eq!(delivery.offsets.submit(&batch.fenced_offsets()).unwrap_err().kind(), ErrorKind::Rebalancing);
+    assert_eq!(
+        delivery.offsets.check_and_mark_submitted(&batch.fenced_offsets()).unwrap_err().kind(),
+        ErrorKind::Rebalancing
+    );
     install(&delivery, &[(0, 0)]);
     assert_eq!(push(&delivery, 0, old, 10..20), Err(Stale), "the partition has a new epoch");
-    assert_eq!(delivery.offsets.submit(&batch.fenced_offsets()).unwrap_err().stale(), [tp(0)]);
+    assert_eq!(delivery.offsets.check_and_mark_submitted(&batch.fenced_offsets()).unwrap_err().stale(), [tp(0)]);
     let error = delivery.polls.try_next(5).unwrap_err();
     assert_eq!((error.kind(), error.stale()), (ErrorKind::Rebalancing, &[tp(0), tp(1)][..]));
     assert!(delivery.polls.try_next(5).unwrap().is_none(), "the error is reported once, and no old record remains");

@@ -72,7 +72,7 @@ pub(crate) enum Query {
 impl CommitRequest {
     /// Queues one commit per topic. If there are several, the returned future combines their results.
     pub(super) fn fan_out(mut self, cx: &Arc<Context>, sessions: &mut Sessions) -> Option<BoxFuture<'static, ()>> {
-        if let Err(stale) = cx.delivery.offsets.submit(&self.offsets) {
+        if let Err(stale) = cx.delivery.offsets.check_and_mark_submitted(&self.offsets) {
             let _ = self.responder.send(Err(stale));
             return None;
         }

@@ -147,7 +147,7 @@ impl Session {
             Event::Committed(partition, offset) => self.member.handover.note_committed(&partition, offset),
             Event::Reset(partition) => {
                 self.monitor.report_uncommittable(&partition);
-                self.committer.withdraw_lost();
+                self.committer.withdraw_truncated();
                 self.auto_commit();
             }
         }
@@ -163,7 +163,7 @@ impl Session {
                 // Report this as a generation mismatch that names the commit's own generation, so that the
                 // `TopicMember` checks its real assignment with the coordinator.
                 let failure = MembershipFailure::GenerationMismatch { current: generation };
-                self.member.handle(Input::Fenced { member, generation, failure });
+                self.member.handle(Input::RequestFailed { member, generation, failure });
             }
             Some(Event::OwnershipUnclear) => self.member.revalidate(),
             Some(Event::Outdated) => self.refresh_committed(),
@@ -215,7 +215,7 @@ impl Session {
     /// group member needs no action here, because the coordinator rejects its old membership.
     pub(super) fn on_offsets_restarted(&mut self, cause: &str) -> Result<()> {
         self.fetches.forget_logs();
-        if self.member.state().is_manual() {
+        if self.member.state().is_manually_assigned() {
             self.fetches.restart_from_zero(cause)?;
         }
         Ok(())
@@ -286,7 +286,7 @@ impl Session {
     }
 
     pub(super) fn auto_commit(&mut self) {
-        if !self.member.state().is_manual() {
+        if !self.member.state().is_manually_assigned() {
             self.committer.auto_commit();
         }
     }
@@ -427,7 +427,7 @@ impl Session {
     /// Whether the group rebalances eagerly and seems to have other members, whose commits would fail in the rebalance
     /// that this member causes by leaving.
     pub(super) fn has_eager_peers(&self) -> bool {
-        let is_in_group = self.member.state().identity().is_some() && !self.member.state().is_manual();
+        let is_in_group = self.member.state().identity().is_some() && !self.member.state().is_manually_assigned();
         is_in_group && self.member.rules().rebalances_eagerly() && self.group_size() > 1
     }
 
@@ -437,7 +437,7 @@ impl Session {
         let assigned: BTreeSet<_> = partitions.keys().map(|name| name.partition).collect();
         let count = self.metadata.leaders.count() as u32;
         let others: Vec<_> = (0..count).filter(|number| !assigned.contains(number)).collect();
-        if others.is_empty() || self.member.state().is_manual() || self.metadata.is_skipped() {
+        if others.is_empty() || self.member.state().is_manually_assigned() || self.metadata.is_skipped() {
             return None;
         }
 

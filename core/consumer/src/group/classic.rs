@@ -42,7 +42,7 @@ impl GroupProtocol for Classic {
     fn on_cluster_replaced(&mut self, members: &mut Members) -> Result<()> {
         for member in members.iter_mut().filter(|member| member.state().is_classic()) {
             if let Some((id, generation)) = member.state().identity() {
-                member.handle(Event::Fenced {
+                member.handle(Event::RequestFailed {
                     member: id.clone(),
                     generation,
                     failure: MembershipFailure::UnknownMember,

@@ -7,7 +7,7 @@ use cursus_wire::Topic;
 use tokio::time::{Duration, Instant};
 use tracing::field::Empty;
 
-use super::call::{BRIEF, Ending, Item, messages};
+use super::call::{BRIEF, Ending, Item, messages, timeout_name};
 use super::{Ordering, RunOptions, errors::redaction, retry::MINUTE};
 use crate::{health::Health, settings::Settings, types::TopicPartition};
 
@@ -173,7 +173,7 @@ impl FailureLog {
             self.warn(format!(
                 "the event loop was blocked for {time:.1?}, which delays every handler call and does not count towards \
                  {}: move blocking code to a thread",
-                messages::timeout_name(settings)
+                timeout_name(settings)
             ));
         }
     }

@@ -255,7 +255,7 @@ impl Job {
     /// record or batch.
     pub fn begin(&mut self) -> Action {
         if self.action() == Action::Handle || self.is_cancelled() {
-            self.report(Outcome::NotStarted)
+            self.pass_outcome(Outcome::NotStarted)
         } else {
             self.action()
         }
@@ -297,7 +297,11 @@ impl Job {
             }
         }
         self.last_failure = Weak::new();
-        if succeeded { self.report(Outcome::Succeeded) } else { self.fail(Failure::unlocated("no cause was given")) }
+        if succeeded {
+            self.pass_outcome(Outcome::Succeeded)
+        } else {
+            self.fail(Failure::unlocated("no cause was given"))
+        }
     }
 
     /// Like `finish(false)`, with the cause of the failure and whether to retry the call.
@@ -313,7 +317,7 @@ impl Job {
         let values = batch.iter().map(|record| record.value());
         let failed = Arc::new(Failed { kept, ..Failed::new(failure, values) });
         self.last_failure = Arc::downgrade(&failed);
-        self.report(Outcome::Failed(failed))
+        self.pass_outcome(Outcome::Failed(failed))
     }
 
     /// Ends the run because the current call has panicked, and names the panic in the log and in health checks.
@@ -325,7 +329,7 @@ impl Job {
         let caller = if self.action() == Action::Report { "the failure callback" } else { "the handler" };
         let message = format!("{caller} panicked at offset {} of {}: {text}", record.offset(), record.partition());
         tracing::error!(target: "cursus_consumer::handlers", "{message}");
-        self.report(Outcome::Dropped(Some(message)));
+        self.pass_outcome(Outcome::Dropped(Some(message)));
     }
 
     /// Returns true if the call that has just failed waits for earlier records before it is reported.
@@ -338,9 +342,9 @@ impl Job {
         self.work.item.failed.as_ref()
     }
 
-    fn report(&mut self, outcome: Outcome) -> Action {
+    fn pass_outcome(&mut self, outcome: Outcome) -> Action {
         if self.action() != Action::Exit {
-            match self.run.with(|scheduler, view| scheduler.finish(&self.work, outcome, view)) {
+            match self.run.with(|scheduler, view| scheduler.on_outcome(&self.work, outcome, view)) {
                 Some(work) => self.work = work,
                 None => self.work.item.action = Action::Exit,
             }
@@ -449,7 +453,7 @@ impl Job {
 
 impl Drop for Job {
     fn drop(&mut self) {
-        self.report(Outcome::Dropped(None));
+        self.pass_outcome(Outcome::Dropped(None));
     }
 }
 

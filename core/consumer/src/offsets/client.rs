@@ -26,7 +26,7 @@ pub(crate) struct GroupOffsets {
     pub(crate) group: Group,
     pub(crate) member: Member,
     pub(crate) generation: u64,
-    /// Cancelled when the membership ends, which withdraws unsent commits.
+    /// Cancelled when the membership ends, which withdraws the unsent requests of [`commit`](Self::commit).
     pub(crate) ended: CancellationToken,
     pub(crate) fencing: Fencing,
 }
@@ -44,6 +44,7 @@ impl GroupOffsets {
         Ok(self.protocol.committed(self.coordinator.call(&request).await?))
     }
 
+    /// Commits outside the `Committer`: the carried, reset and final offsets.
     pub(crate) async fn commit(&self, partition: u32, offset: u64) -> Result<(), RequestError> {
         // A multi-topic group answers every COMMIT_OFFSET with NOT_OWNER.
         if matches!(self.fencing, Fencing::Registration(_)) {

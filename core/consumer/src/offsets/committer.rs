@@ -1,4 +1,4 @@
-//! Commits the offsets of one topic. One request is in flight at a time, and it merges all waiting commits.
+//! Commits the offsets of one topic. One request per assignment is in flight at a time, and it merges all queued commits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -52,7 +52,7 @@ pub(crate) struct Committer {
     /// Commits that the coordinator rejected because the membership or assignment is outdated. They are failed only
     /// after the assignment has been removed, so that the caller cannot poll another record of that assignment after
     /// seeing the error.
-    fenced: Vec<Pending>,
+    rejected_as_stale: Vec<Pending>,
     /// Shared with the requests made since the last withdrawal, which are not written once it is set.
     is_withdrawn: Arc<AtomicBool>,
     backoff: Backoff,
@@ -72,7 +72,7 @@ impl Committer {
             spawner,
             topic,
             queue: CommitQueue::default(),
-            fenced: Vec::new(),
+            rejected_as_stale: Vec::new(),
             is_withdrawn: Arc::default(),
             is_backing_off: false,
             is_failing: false,
@@ -81,7 +81,7 @@ impl Committer {
         }
     }
 
-    /// Queues a commit that the application requested.
+    /// Queues a commit that the application requested. `Session::route` then sends it through [`flush`](Self::flush).
     pub(crate) fn commit(
         &mut self,
         offsets: FencedOffsets,
@@ -128,11 +128,11 @@ impl Committer {
     /// never fails as a regression: it is raised to the committed or pending one instead.
     fn validate(&self, mut offsets: FencedOffsets, may_lag: &MayLag) -> Result<FencedOffsets> {
         let assignment = &self.cx.delivery.assignment;
-        let lost = self.cx.delivery.offsets.withhold_lost(&offsets);
+        let lost = self.cx.delivery.offsets.withhold_truncated(&offsets);
         offsets.retain(|name, (epoch, offset)| {
             !lost.contains_key(name) && !self.is_below_lost_commit(name, *epoch, *offset)
         });
-        self.cx.delivery.offsets.submit(&offsets)?;
+        self.cx.delivery.offsets.check_and_mark_submitted(&offsets)?;
 
         for (partition, (epoch, offset)) in &mut offsets {
             let floor = assignment.get(partition).and_then(|state| state.commit_floor);
@@ -152,8 +152,8 @@ impl Committer {
     }
 
     /// Removes the offsets that may cover lost records from the commits that are waiting or being retried.
-    pub(crate) fn withdraw_lost(&mut self) {
-        let ceilings = self.cx.delivery.offsets.withhold_lost(&self.queue.highest());
+    pub(crate) fn withdraw_truncated(&mut self) {
+        let ceilings = self.cx.delivery.offsets.withhold_truncated(&self.queue.highest());
         if !ceilings.is_empty() {
             self.is_withdrawn.store(true, Ordering::Relaxed);
             self.is_withdrawn = Arc::default();
@@ -170,11 +170,11 @@ impl Committer {
         floor.is_some_and(|floor| offset < floor && floor <= state.lost_commit)
     }
 
-    /// Fails the commits that were rejected as outdated (`fenced`), and sends the next commit request. Call it after
+    /// Fails the commits that were rejected as stale, and sends the next commit request. Call it after
     /// the `TopicMember` has handled the `Event`s from `on_response`. `member` returns `None` while the member cannot
     /// commit.
     pub(crate) fn flush(&mut self, member: impl FnOnce() -> Option<GroupOffsets>) {
-        self.fail_fenced();
+        self.fail_rejected_as_stale();
 
         if self.queue.is_empty() && self.rejections < 2 {
             self.clear_failure(Health::cancelled);
@@ -188,8 +188,8 @@ impl Committer {
         self.send(client, request, offsets);
     }
 
-    fn fail_fenced(&mut self) {
-        for pending in self.fenced.drain(..) {
+    fn fail_rejected_as_stale(&mut self) {
+        for pending in self.rejected_as_stale.drain(..) {
             let stale: Vec<_> = pending.offsets().into_keys().collect();
             let message = format!(
                 "nothing was committed: a rebalance ended the assignment of {}. Poll to continue",
@@ -210,8 +210,11 @@ impl Committer {
         let is_withdrawn = Arc::clone(&self.is_withdrawn);
         // While the request waits for a connection, the assignment may end or the log may lose its records.
         let precondition = Arc::new(Precondition::new(move || {
-            let is_lost = !delivery.offsets.exceeded_ceilings(&offsets).is_empty();
-            !is_lost && !is_withdrawn.load(Ordering::Relaxed) && delivery.offsets.submit(&offsets).is_ok()
+            let covers_truncated = !delivery.offsets.exceeded_ceilings(&offsets).is_empty();
+            if covers_truncated || is_withdrawn.load(Ordering::Relaxed) {
+                return false;
+            }
+            delivery.offsets.check_and_mark_submitted(&offsets).is_ok()
         }));
 
         let health = Arc::clone(&self.cx.health);
@@ -284,7 +287,7 @@ impl Committer {
                 Some(Event::Accepted(sender))
             }
             Err(RequestError::Withdrawn(_)) => {
-                self.withdraw_lost();
+                self.withdraw_truncated();
                 self.requeue(sent);
                 None
             }
@@ -332,11 +335,11 @@ impl Committer {
         // rejection is final.
         let is_final = !is_incremental || sent.offsets.keys().any(|partition| self.is_ending(partition));
         if is_not_owner && is_final {
-            self.fenced.extend(self.queue.take(sent));
+            self.rejected_as_stale.extend(self.queue.take(sent));
             return Some(Event::NotOwner(sender));
         }
         if matches!(meaning, Meaning::GenerationMismatch { .. } | Meaning::MemberNotFound) {
-            self.fenced.extend(self.queue.take(sent));
+            self.rejected_as_stale.extend(self.queue.take(sent));
             return Some(Event::Failed(sender, RequestError::Broker(error)));
         }
 
@@ -443,7 +446,8 @@ impl Committer {
     fn fail_stale(&mut self) {
         let offsets = &self.cx.delivery.offsets;
         for pending in self.queue.take_stale(|partition, epoch| offsets.is_current(partition, epoch)) {
-            if let Err(error) = offsets.submit(&pending.offsets()) {
+            // For a stale commit, the check only supplies the rebalancing error.
+            if let Err(error) = offsets.check_and_mark_submitted(&pending.offsets()) {
                 pending.end_stale(error);
             }
         }

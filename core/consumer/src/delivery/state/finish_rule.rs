@@ -15,7 +15,8 @@ pub(crate) enum FinishRule {
     CommitOrAck,
     /// An acknowledgement.
     Ack,
-    /// The success of its handler or failure callback. This rule replaces the commit mode's during a run.
+    /// The success of its handler. For a record that is given up, its written dead letter, or else the success of its
+    /// failure callback. This rule replaces the commit mode's during a run.
     Handler,
 }
 

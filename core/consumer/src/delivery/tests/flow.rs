@@ -27,7 +27,7 @@ fn a_seek_discards_buffered_records_and_later_stored_offsets() {
     assert_eq!(offsets(&delivery.polls.try_next(100).unwrap().unwrap()), [(1, 0), (1, 1)], "the others are untouched");
     push(&delivery, 0, epoch, 0..4).unwrap();
     assert_eq!(offsets(&delivery.polls.try_next(100).unwrap().unwrap()), [(0, 2), (0, 3)]);
-    assert!(delivery.offsets.submit(&batch.fenced_offsets()).is_ok(), "ownership is unchanged");
+    assert!(delivery.offsets.check_and_mark_submitted(&batch.fenced_offsets()).is_ok(), "ownership is unchanged");
     assert_eq!(delivery.flow.seek(&tp(7), 0).unwrap_err().kind(), ErrorKind::InvalidState);
     delivery.assignment.lose(Some(&topic()));
     assert_eq!(delivery.flow.seek(&tp(0), 0).unwrap_err().kind(), ErrorKind::Rebalancing);

@@ -72,7 +72,9 @@ fn a_run_starts_at_the_first_record_that_the_commit_mode_left_unfinished() {
         let batch = poll(&delivery, 10);
         match mode {
             CommitMode::Auto => {}
-            CommitMode::Manual => delivery.offsets.submit(&batch.select(0..2).fenced_offsets()).unwrap(),
+            CommitMode::Manual => {
+                delivery.offsets.check_and_mark_submitted(&batch.select(0..2).fenced_offsets()).unwrap()
+            }
             _ => drop(ack(&delivery, &batch.select((0..10).filter(|index| *index != 5))).unwrap()),
         }
         delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();

@@ -25,9 +25,9 @@ fn a_revoked_partition_stops_delivering_but_commits_until_its_release() {
     delivery.assignment.revoke(&only(0));
     let rest = delivery.polls.try_next(100).unwrap().unwrap();
     assert_eq!(offsets(&rest), (0..10).map(|offset| (1, offset)).collect::<Vec<_>>());
-    delivery.offsets.submit(&batch.fenced_offsets()).unwrap();
+    delivery.offsets.check_and_mark_submitted(&batch.fenced_offsets()).unwrap();
     delivery.assignment.release(&only(0));
-    assert_eq!(delivery.offsets.submit(&batch.fenced_offsets()).unwrap_err().stale(), [tp(0)]);
+    assert_eq!(delivery.offsets.check_and_mark_submitted(&batch.fenced_offsets()).unwrap_err().stale(), [tp(0)]);
     assert_eq!(delivery.polls.try_next(100).unwrap_err().stale(), [tp(0)], "the next poll reports it");
 }
 

@@ -125,7 +125,7 @@ impl TopicMember {
     /// Returns a client that fetches and commits offsets as this member, or `None` if the consumer is not currently in
     /// a group.
     pub(crate) fn offsets(&self) -> Option<GroupOffsets> {
-        if self.state().is_manual() {
+        if self.state().is_manually_assigned() {
             return None;
         }
         let (member, generation) = self.state().identity()?;
@@ -354,7 +354,7 @@ impl TopicMember {
         let MemberGeneration { member, generation } = sender;
         let input = match result {
             Ok(()) => Input::Alive { member, generation },
-            Err(error) => Input::Fenced { member, generation, failure: self.classify(error) },
+            Err(error) => Input::RequestFailed { member, generation, failure: self.classify(error) },
         };
         self.handle(input);
     }

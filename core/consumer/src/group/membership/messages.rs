@@ -42,7 +42,7 @@ pub(crate) enum Event {
         generation: u64,
     },
     /// A heartbeat or commit failed.
-    Fenced {
+    RequestFailed {
         member: Member,
         generation: u64,
         failure: MembershipFailure,

@@ -124,7 +124,7 @@ impl Membership {
         self.identity = Some((member, generation));
     }
 
-    pub(crate) fn is_manual(&self) -> bool {
+    pub(crate) fn is_manually_assigned(&self) -> bool {
         self.assigner == Assigner::Manual
     }
 
@@ -223,7 +223,7 @@ impl Membership {
     pub(crate) fn on(&mut self, event: Event) -> Vec<Action> {
         let mut actions = Vec::new();
         match event {
-            Event::Start if self.phase == Phase::New && !self.is_manual() => self.locate(&mut actions),
+            Event::Start if self.phase == Phase::New && !self.is_manually_assigned() => self.locate(&mut actions),
             Event::Assigned(partitions) if !self.is_classic() => self.assigned(partitions, &mut actions),
             Event::Evicted if !self.closing => self.evicted(&mut actions),
             Event::Located if self.awaits_response_in(Phase::Locating) => self.located(&mut actions),
@@ -248,7 +248,7 @@ impl Membership {
             }
             // Ignore a failure that was reported for an earlier member id or generation. Comparing the generation alone
             // is not enough, because a restarted broker reuses generation numbers.
-            Event::Fenced { member, generation, failure } if self.is_current(&member, generation) => {
+            Event::RequestFailed { member, generation, failure } if self.is_current(&member, generation) => {
                 self.fenced(failure, &mut actions);
             }
             Event::PollTimeout if self.is_assigned && !self.closing && self.is_classic() => self.depart(&mut actions),
@@ -514,7 +514,7 @@ impl Membership {
             Phase::New => self.locate(actions),
             Phase::Preparing => self.prepare(actions),
             // Look up the start offsets of the added partitions, while fetching continues for those already assigned.
-            Phase::Stable if !self.is_manual() => self.prepare(actions),
+            Phase::Stable if !self.is_manually_assigned() => self.prepare(actions),
             Phase::Stable => {
                 self.is_assigned = false;
                 self.stopping = true;

@@ -45,7 +45,7 @@ fn a_fresh_member_locates_joins_syncs_prepares_and_installs() {
 fn a_new_generation_ends_the_assignment_and_waits_for_its_fetchers() {
     let mut machine = stable(1);
     machine.on(Event::HeartbeatDue);
-    let actions = machine.on(Event::Fenced {
+    let actions = machine.on(Event::RequestFailed {
         member: member(),
         generation: 1,
         failure: MembershipFailure::GenerationMismatch { current: 2 },
@@ -60,9 +60,9 @@ fn a_new_generation_ends_the_assignment_and_waits_for_its_fetchers() {
 fn a_response_for_an_old_generation_is_ignored() {
     let mut machine = stable(5);
     let mismatch = MembershipFailure::GenerationMismatch { current: 5 };
-    assert_eq!(machine.on(Event::Fenced { member: member(), generation: 4, failure: mismatch }), []);
+    assert_eq!(machine.on(Event::RequestFailed { member: member(), generation: 4, failure: mismatch }), []);
     assert_eq!(
-        machine.on(Event::Fenced { member: member(), generation: 4, failure: MembershipFailure::UnknownMember }),
+        machine.on(Event::RequestFailed { member: member(), generation: 4, failure: MembershipFailure::UnknownMember }),
         []
     );
     assert!(machine.may_commit());
@@ -72,14 +72,14 @@ fn a_response_for_an_old_generation_is_ignored() {
 fn a_response_for_an_old_member_id_is_ignored_even_at_the_same_generation() {
     let mut machine = stable(1);
     // The restarted broker has no members, and starts at generation 1 again.
-    machine.on(Event::Fenced { member: member(), generation: 1, failure: MembershipFailure::UnknownMember });
+    machine.on(Event::RequestFailed { member: member(), generation: 1, failure: MembershipFailure::UnknownMember });
     let now = Assignment { member: Member::new("m-0002").unwrap(), ..assignment(1, &[0], false) };
     machine.on(Event::Stopped);
     machine.on(Event::Joined(now.clone()));
     machine.on(Event::Synced(now));
     machine.on(Event::Prepared);
     assert_eq!(
-        machine.on(Event::Fenced { member: member(), generation: 1, failure: MembershipFailure::UnknownMember }),
+        machine.on(Event::RequestFailed { member: member(), generation: 1, failure: MembershipFailure::UnknownMember }),
         []
     );
     assert!(machine.may_commit());
@@ -88,7 +88,8 @@ fn a_response_for_an_old_member_id_is_ignored_even_at_the_same_generation() {
 #[test]
 fn resuming_at_the_same_generation_keeps_the_assignment() {
     let mut machine = stable(2);
-    let actions = machine.on(Event::Fenced { member: member(), generation: 2, failure: MembershipFailure::Retryable });
+    let actions =
+        machine.on(Event::RequestFailed { member: member(), generation: 2, failure: MembershipFailure::Retryable });
     assert_eq!(actions, [Action::Join { resume: Some((member(), 2)) }]);
     assert!(!machine.may_commit(), "commits wait until the coordinator has answered");
     assert_eq!(machine.on(Event::Failed(MembershipFailure::Retryable)), [Action::BackOff]);
@@ -101,7 +102,7 @@ fn resuming_at_the_same_generation_keeps_the_assignment() {
 #[test]
 fn resuming_at_another_generation_ends_the_assignment() {
     let mut machine = stable(2);
-    machine.on(Event::Fenced { member: member(), generation: 2, failure: MembershipFailure::Retryable });
+    machine.on(Event::RequestFailed { member: member(), generation: 2, failure: MembershipFailure::Retryable });
     let other = machine.on(Event::Joined(assignment(3, &[0, 1], true)));
     assert_eq!(other, [Action::LoseAssignment, Action::Sync { member: member(), generation: 3 }]);
     assert!(!machine.may_commit(), "another member may own these partitions now");
@@ -110,7 +111,7 @@ fn resuming_at_another_generation_ends_the_assignment() {
 #[test]
 fn a_failed_heartbeat_does_not_supersede_a_request_in_flight() {
     let mut machine = stable(2);
-    let fenced = |failure| Event::Fenced { member: member(), generation: 2, failure };
+    let fenced = |failure| Event::RequestFailed { member: member(), generation: 2, failure };
     machine.on(fenced(MembershipFailure::Retryable));
     let before = machine.ticket();
     assert_eq!(machine.on(fenced(MembershipFailure::Retryable)), [], "the member is being resumed already");
@@ -124,7 +125,7 @@ fn a_successful_heartbeat_resets_the_backoff_only_when_stable() {
     let alive = || Event::Alive { member: member(), generation: 2 };
     assert_eq!(machine.on(alive()), [Action::Confirmed]);
     assert_eq!(machine.on(Event::Alive { member: member(), generation: 1 }), []);
-    machine.on(Event::Fenced { member: member(), generation: 2, failure: MembershipFailure::Retryable });
+    machine.on(Event::RequestFailed { member: member(), generation: 2, failure: MembershipFailure::Retryable });
     machine.on(Event::Failed(MembershipFailure::Retryable));
     assert_eq!(machine.on(alive()), [], "otherwise the backoff would never grow");
 }
@@ -133,14 +134,14 @@ fn a_successful_heartbeat_resets_the_backoff_only_when_stable() {
 fn not_owner_at_the_current_generation_ends_the_assignment() {
     let mut machine = stable(5);
     let failure = MembershipFailure::GenerationMismatch { current: 5 };
-    let actions = machine.on(Event::Fenced { member: member(), generation: 5, failure });
+    let actions = machine.on(Event::RequestFailed { member: member(), generation: 5, failure });
     assert_eq!(actions, [Action::LoseAssignment, Action::Sync { member: member(), generation: 5 }]);
 }
 
 #[test]
 fn a_failed_resume_syncs_on_a_mismatch_and_joins_again_if_unknown() {
     let mut machine = stable(2);
-    machine.on(Event::Fenced { member: member(), generation: 2, failure: MembershipFailure::Retryable });
+    machine.on(Event::RequestFailed { member: member(), generation: 2, failure: MembershipFailure::Retryable });
     let late = machine.clone().on(Event::Failed(MembershipFailure::GenerationMismatch { current: 4 }));
     assert_eq!(late, [Action::LoseAssignment, Action::Sync { member: member(), generation: 4 }]);
     let forgotten = machine.on(Event::Failed(MembershipFailure::UnknownMember));
@@ -152,7 +153,7 @@ fn a_failed_resume_syncs_on_a_mismatch_and_joins_again_if_unknown() {
 fn rapid_generation_changes_cause_a_backoff_until_an_assignment_is_installed() {
     let mut machine = stable(1);
     let mismatch = |current| MembershipFailure::GenerationMismatch { current };
-    machine.on(Event::Fenced { member: member(), generation: 1, failure: mismatch(2) });
+    machine.on(Event::RequestFailed { member: member(), generation: 1, failure: mismatch(2) });
     for current in 3..5 {
         let again = [Action::Sync { member: member(), generation: current }];
         assert_eq!(machine.on(Event::Failed(mismatch(current))), again, "the first mismatches are retried immediately");
@@ -167,7 +168,7 @@ fn rapid_generation_changes_cause_a_backoff_until_an_assignment_is_installed() {
     machine.on(Event::Stopped);
     machine.on(Event::Synced(assignment(12, &[0], false)));
     machine.on(Event::Prepared);
-    let calm = machine.on(Event::Fenced { member: member(), generation: 12, failure: mismatch(13) });
+    let calm = machine.on(Event::RequestFailed { member: member(), generation: 12, failure: mismatch(13) });
     assert_eq!(calm, [Action::LoseAssignment, Action::Sync { member: member(), generation: 13 }]);
 }
 
@@ -188,7 +189,7 @@ fn in_each_phase() -> Vec<Membership> {
     along(Membership::new(), joins.clone().into());
     along(Membership::new(), [&joins[..2], &[Event::Close, Event::Joined(assignment(1, &[0], false))]].concat());
     along(Membership::new(), [&joins[..], &[Event::Synced(assignment(1, &[0], false)), Event::Prepared]].concat());
-    let fenced = |failure| Event::Fenced { member: member(), generation: 1, failure };
+    let fenced = |failure| Event::RequestFailed { member: member(), generation: 1, failure };
     along(stable(1), vec![fenced(MembershipFailure::Retryable), fenced(MembershipFailure::UnknownMember)]);
     let moved_on = fenced(MembershipFailure::GenerationMismatch { current: 2 });
     along(stable(1), vec![moved_on, Event::Synced(assignment(2, &[0], false)), Event::Stopped]);
@@ -384,7 +385,7 @@ fn a_lower_generation_is_accepted_only_if_it_persists() {
     let mut machine = stable(5);
     let mismatch = |current| MembershipFailure::GenerationMismatch { current };
     let resume = [Action::Join { resume: Some((member(), 5)) }];
-    assert_eq!(machine.on(Event::Fenced { member: member(), generation: 5, failure: mismatch(1) }), resume);
+    assert_eq!(machine.on(Event::RequestFailed { member: member(), generation: 5, failure: mismatch(1) }), resume);
     assert_eq!(machine.on(Event::Failed(mismatch(1))), [Action::BackOff], "the coordinator is replaying its log");
     assert_eq!(machine.on(Event::Retry), resume);
     let mut recovered = machine.clone();
@@ -441,11 +442,11 @@ fn the_first_of_two_fatal_errors_is_reported() {
     let fatal = |kind| MembershipFailure::Fatal(Error::new(kind, "not authorized"));
     machine.on(Event::HeartbeatDue);
     assert_eq!(
-        machine.on(Event::Fenced { member: member(), generation: 1, failure: fatal(ErrorKind::Authorization) }),
+        machine.on(Event::RequestFailed { member: member(), generation: 1, failure: fatal(ErrorKind::Authorization) }),
         [Action::Fail]
     );
     assert_eq!(
-        machine.on(Event::Fenced { member: member(), generation: 1, failure: fatal(ErrorKind::Authentication) }),
+        machine.on(Event::RequestFailed { member: member(), generation: 1, failure: fatal(ErrorKind::Authentication) }),
         []
     );
     assert_eq!(machine.error().unwrap().kind(), ErrorKind::Authorization);
@@ -455,9 +456,9 @@ fn the_first_of_two_fatal_errors_is_reported() {
 fn close_waits_for_a_join_even_after_a_fatal_error() {
     let mut machine = stable(1);
     let error = Error::new(ErrorKind::Authorization, "not authorized");
-    machine.on(Event::Fenced { member: member(), generation: 1, failure: MembershipFailure::Fatal(error) });
+    machine.on(Event::RequestFailed { member: member(), generation: 1, failure: MembershipFailure::Fatal(error) });
     let forgotten =
-        machine.on(Event::Fenced { member: member(), generation: 1, failure: MembershipFailure::UnknownMember });
+        machine.on(Event::RequestFailed { member: member(), generation: 1, failure: MembershipFailure::UnknownMember });
     assert_eq!(forgotten, [Action::LoseAssignment, Action::Join { resume: None }]);
     assert_eq!(machine.on(Event::Close), [], "close waits for the join, whose member must leave");
     let joined = machine.on(Event::Joined(assignment(2, &[0], false)));
@@ -542,7 +543,7 @@ fn an_error_from_before_an_eviction_does_not_evict_again() {
     let mut machine = incremental();
     machine.set_generation(5);
     machine.on(Event::Evicted);
-    let refused = Event::Fenced { member: member(), generation: 5, failure: MembershipFailure::UnknownMember };
+    let refused = Event::RequestFailed { member: member(), generation: 5, failure: MembershipFailure::UnknownMember };
     assert_eq!(machine.on(refused), []);
 }
 
@@ -560,7 +561,7 @@ fn an_eviction_supersedes_the_start_offset_lookup() {
 #[test]
 fn an_incremental_member_revalidates_on_a_mismatch_and_loses_all_if_unknown() {
     let mut machine = incremental();
-    let fenced = |failure| Event::Fenced { member: member(), generation: 0, failure };
+    let fenced = |failure| Event::RequestFailed { member: member(), generation: 0, failure };
     assert_eq!(machine.on(fenced(MembershipFailure::GenerationMismatch { current: 4 })), [Action::Revalidate]);
     assert!(machine.may_commit(), "the protocol decides which partitions are lost");
     assert_eq!(machine.on(fenced(MembershipFailure::UnknownMember)), [Action::LoseAll]);

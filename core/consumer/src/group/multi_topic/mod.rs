@@ -262,7 +262,7 @@ impl MultiTopic {
     fn resync(&mut self, members: &mut Members) {
         if let Some((id, generation)) = self.identity.machine.identity() {
             let failure = MembershipFailure::GenerationMismatch { current: generation };
-            self.handle(Event::Fenced { member: id.clone(), generation, failure }, members);
+            self.handle(Event::RequestFailed { member: id.clone(), generation, failure }, members);
         }
     }
 
@@ -323,7 +323,7 @@ impl GroupProtocol for MultiTopic {
                 self.identity.machine.end_heartbeat();
                 match result {
                     Ok(()) => Event::Alive { member, generation },
-                    Err(error) => Event::Fenced { member, generation, failure: self.classify(error) },
+                    Err(error) => Event::RequestFailed { member, generation, failure: self.classify(error) },
                 }
             }
             _ => return Ok(None),

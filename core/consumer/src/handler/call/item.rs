@@ -17,8 +17,9 @@ pub enum Action {
     Handle,
     /// The last attempt failed, so the caller must call the failure callback.
     Report,
-    /// The record or batch has failed permanently, which ends the run. The caller must keep the records and the cause
-    /// of the failure, to report them in the run's error.
+    /// The record or batch ends the run, because it has no destination, its failure callback failed, or
+    /// `max_consecutive_failures` was reached. The caller must keep the records and the cause of the failure, to
+    /// report them in the run's error.
     Fail,
     /// The job has ended.
     Exit,

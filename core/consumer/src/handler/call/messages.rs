@@ -1,10 +1,10 @@
 //! Puts handler failures into words: for the log, `last_error`, and the error that ends a run.
 
 use super::item::{Action, Ending, Item};
-use super::policy::Policy;
+use super::policy::{Policy, timeout_name};
 use super::wait::{Wait, WaitReason};
 use crate::error::{Error, ErrorKind};
-use crate::settings::{Settings, Spelling};
+use crate::settings::Settings;
 
 pub(crate) fn failure_message(item: &Item) -> String {
     let caller = if item.action == Action::Report { "the failure callback" } else { "the handler" };
@@ -86,11 +86,6 @@ pub(crate) fn too_many_abandoned(count: usize) -> Error {
         "stopped because {count} cancelled handler calls have not returned: make the handler return when it is cancelled"
     );
     Error::new(ErrorKind::InvalidState, message)
-}
-
-/// The name of the handler timeout option, for messages. In JavaScript it includes the unit.
-pub(crate) fn timeout_name(settings: &Settings) -> &'static str {
-    if settings.spelling() == Spelling::Camel { "handlerTimeoutMs" } else { "handler_timeout" }
 }
 
 pub(crate) fn timeout_message(policy: &Policy, settings: &Settings) -> String {

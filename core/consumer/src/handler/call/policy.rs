@@ -5,13 +5,13 @@ use std::time::Duration;
 use cursus_net::Randomness;
 use cursus_wire::Topic;
 
-use super::{item::Item, messages::timeout_name};
+use super::item::Item;
 use crate::backoff;
 use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};
 use crate::handler::errors::Retry;
-use crate::settings::Settings;
 use crate::settings::run_options::{MAX_PENDING, Ordering, RunOptions};
+use crate::settings::{Settings, Spelling};
 
 const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(10);
 
@@ -167,6 +167,11 @@ impl Policy {
         let options = &self.options;
         options.ordering == Ordering::Partition && self.batching.is_none() && options.handler_timeout.is_none()
     }
+}
+
+/// The name of the handler timeout option, for messages. In JavaScript it includes the unit.
+pub(crate) fn timeout_name(settings: &Settings) -> &'static str {
+    if settings.spelling() == Spelling::Camel { "handlerTimeoutMs" } else { "handler_timeout" }
 }
 
 fn check_timeout(options: &RunOptions, settings: &Settings) -> Result<()> {

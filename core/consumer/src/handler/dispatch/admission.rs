@@ -27,7 +27,7 @@ pub(crate) enum Admission {
     /// The call may start. Its worker may then take up to `lease` following records without the lock.
     Now { lease: usize },
     /// The call may not start before this time. Its queue keeps its turn.
-    Held(Instant),
+    NotBefore(Instant),
     /// No slot is free, the dead-letter topic is unchecked, or the run is ending.
     No,
 }
@@ -96,7 +96,7 @@ impl Gate {
         let ahead = if last_turn.is_none() { self.suspended } else { 0 };
         let rate_limited = self.rate.as_ref().map(|rate| rate.start_at(ahead, now));
         match rate_limited.max(paced) {
-            Some(time) if now < time => Admission::Held(time),
+            Some(time) if now < time => Admission::NotBefore(time),
             None if self.grants_leases => Admission::Now { lease: last_turn.map_or(0, lease_after) },
             _ => Admission::Now { lease: 0 },
         }
@@ -179,10 +179,10 @@ mod tests {
         let mut gate = gate(&RunOptions::default().concurrency(8).max_calls_per_second(1.0));
         let now = Instant::now();
         gate.on_call(now);
-        assert!(matches!(gate.admit(1, None, FAST, now), Admission::Held(_)));
+        assert!(matches!(gate.admit(1, None, FAST, now), Admission::NotBefore(_)));
         assert!(gate.has_slot(1));
         gate.on_suspended();
-        assert!(matches!(gate.admit(1, None, None, now), Admission::Held(_)));
+        assert!(matches!(gate.admit(1, None, None, now), Admission::NotBefore(_)));
         assert_eq!(gate.admit(0, None, FAST, now), Admission::Now { lease: 0 });
     }
 

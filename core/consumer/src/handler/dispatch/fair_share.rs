@@ -210,12 +210,12 @@ impl FairShare {
     }
 
     /// The partition of the next call, and its health, while `used` slots are taken. A healthy partition goes before those
-    /// whose health `is_held` by a backoff.
+    /// that a backoff delays.
     #[inline]
     pub(crate) fn next(
         &self,
         used: usize,
-        is_held: impl Fn(PartitionHealth) -> bool,
+        is_delayed: impl Fn(PartitionHealth) -> bool,
     ) -> Option<(AssignmentEpoch, PartitionHealth)> {
         let is_reserved = used < self.concurrency && self.concurrency - used <= self.reserved();
         if is_reserved && self.active_topics == self.busy_topics {
@@ -224,10 +224,10 @@ impl FairShare {
         let candidates = [PartitionHealth::Healthy, PartitionHealth::Untried, PartitionHealth::Troubled]
             .map(|it| self.first(it, is_reserved));
         let chosen = match candidates {
-            [Some(healthy), Some(_), _] if is_held(PartitionHealth::Untried) => healthy,
+            [Some(healthy), Some(_), _] if is_delayed(PartitionHealth::Untried) => healthy,
             // One call can free this partition from the backoff.
             [_, Some(untried), _] => untried,
-            [Some(healthy), None, _] if is_held(PartitionHealth::Troubled) => healthy,
+            [Some(healthy), None, _] if is_delayed(PartitionHealth::Troubled) => healthy,
             [Some(healthy), None, Some(troubled)] if self.precedes(troubled, healthy) => troubled,
             [healthy, None, troubled] => healthy.or(troubled)?,
         };

@@ -51,8 +51,8 @@ pub(crate) fn drain_deadline(
     let end = earlier(release, close)?;
 
     let is_paced = retries.pacer().paces(health);
-    let is_held = retries.holds().lasts_beyond(&partition.name.topic, now + BRIEF);
-    if is_paced || is_held {
+    let is_topic_on_hold = retries.holds().lasts_beyond(&partition.name.topic, now + BRIEF);
+    if is_paced || is_topic_on_hold {
         return Some(now);
     }
     Some(now + end.duration_since(now).mul_f64(DRAIN_SHARE))

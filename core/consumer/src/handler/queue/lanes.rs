@@ -300,8 +300,8 @@ impl Lanes {
         }
     }
 
-    /// The records and batches that wait for a retry, each with the time of that retry.
-    pub(super) fn retries(&self) -> impl Iterator<Item = (Instant, &Item)> {
+    /// The failed items whose next call is delayed, including the waiting ones, each with the time of that call.
+    pub(super) fn delayed_items(&self) -> impl Iterator<Item = (Instant, &Item)> {
         self.retries.iter().chain(&self.waiting).map(|((due, _), item)| (*due, item))
     }
 

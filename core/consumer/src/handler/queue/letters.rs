@@ -35,7 +35,7 @@ struct InFlight {
 #[derive(Default)]
 pub(crate) struct LetterQueue {
     /// The records that wait for earlier ones, by offset. With key ordering, other records lie between those of a batch.
-    waiting: BTreeMap<u64, FailedRecords>,
+    behind_earlier: BTreeMap<u64, FailedRecords>,
     ready: Vec<FailedRecords>,
     in_flight: Option<InFlight>,
     abandon_at: Option<Instant>,
@@ -51,13 +51,13 @@ impl LetterQueue {
                 cause: failed.cause.clone(),
                 location: failed.location.clone(),
             };
-            self.waiting.insert(slice.first_offset(), records);
+            self.behind_earlier.insert(slice.first_offset(), records);
         }
     }
 
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.waiting.is_empty() && !self.is_writing()
+        self.behind_earlier.is_empty() && !self.is_writing()
     }
 
     #[inline]
@@ -71,7 +71,7 @@ impl LetterQueue {
             let in_flight = self.in_flight.as_ref().and_then(|write| write.slices.last());
             let last = self.ready.last().map(|records| &records.slice).or(in_flight);
             let first = progress.next_unfinished(last.map_or(0, Slice::next_offset));
-            match self.waiting.first_entry() {
+            match self.behind_earlier.first_entry() {
                 Some(entry) if *entry.key() <= first => self.ready.push(entry.remove()),
                 _ => return first,
             }
@@ -105,7 +105,7 @@ impl LetterQueue {
             *slice = valid;
             true
         };
-        self.waiting.retain(|_, records| retain(&mut records.slice));
+        self.behind_earlier.retain(|_, records| retain(&mut records.slice));
         self.ready.retain_mut(|records| retain(&mut records.slice));
 
         let Some(write) = &mut self.in_flight else { return };

@@ -58,7 +58,7 @@ pub(crate) struct PartitionQueue {
     /// No handler call may start, because one from before the last seek or assignment is still running.
     pub(crate) is_blocked: bool,
     /// No handler call may start, because a dependency of the topic has asked for a delay. A drain may wait for its end.
-    pub(crate) is_held: bool,
+    pub(crate) is_topic_on_hold: bool,
     /// The number of records or batches that workers have taken and not returned, or that wait for a worker to report them.
     running: usize,
     drain: Option<Drain>,
@@ -95,7 +95,7 @@ impl PartitionQueue {
             is_paused: false,
             is_suspended: false,
             is_blocked: false,
-            is_held: false,
+            is_topic_on_hold: false,
             running: 0,
             drain: None,
             has_cut_batch: false,
@@ -139,7 +139,7 @@ impl PartitionQueue {
         self.letters.drain(until, now);
         let drain = self.drain.get_or_insert(Drain { until, limit: u64::MAX });
         drain.until = drain.until.min(until);
-        for (due, item) in self.lanes.retries() {
+        for (due, item) in self.lanes.delayed_items() {
             if !drain.allows_retry(item, due) {
                 drain.stop_at(item.offset());
             }
@@ -170,7 +170,7 @@ impl PartitionQueue {
             return false;
         }
         let limit = self.limit().min(progress.finished_end());
-        self.lanes.retries().any(|(_, item)| item.offset() < limit)
+        self.lanes.delayed_items().any(|(_, item)| item.offset() < limit)
     }
 
     #[inline]
@@ -196,7 +196,11 @@ impl PartitionQueue {
 
     #[inline]
     pub(crate) fn claim(&self, pacer: &Pacer) -> Claim {
-        Claim { health: self.health(pacer), is_ready: self.has_ready() && !self.is_held, running: self.running }
+        Claim {
+            health: self.health(pacer),
+            is_ready: self.has_ready() && !self.is_topic_on_hold,
+            running: self.running,
+        }
     }
 
     /// Takes the next record or batch for a worker if one is ready, and reports it as delivered.
@@ -279,11 +283,11 @@ impl PartitionQueue {
         self.exhausted.insert(item.offset(), item);
     }
 
-    /// Takes the exhausted item at `first_unfinished`, unless it may be too late to commit it.
-    pub(crate) fn take_exhausted(&mut self, first_unfinished: u64, now: Instant) -> Option<Item> {
+    /// Takes the exhausted item at `next_to_give_up`, unless it may be too late to commit it.
+    pub(crate) fn take_exhausted(&mut self, next_to_give_up: u64, now: Instant) -> Option<Item> {
         let can_commit = !self.is_suspended && self.drain.is_none_or(|drain| now < drain.until);
         let entry = self.exhausted.first_entry()?;
-        if !can_commit || *entry.key() > first_unfinished {
+        if !can_commit || *entry.key() > next_to_give_up {
             return None;
         }
         self.running += 1;

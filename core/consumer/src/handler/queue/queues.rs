@@ -219,8 +219,8 @@ impl Queues {
                 claim.is_ready.then_some((epoch, claim.health))?
             }
             None => {
-                let is_held = |health| paced_until(health).is_some_and(|time| now < time);
-                self.shares.next(workers.running(), is_held)?
+                let is_delayed = |health| paced_until(health).is_some_and(|time| now < time);
+                self.shares.next(workers.running(), is_delayed)?
             }
         };
         let admission = workers.admit(paced_until(health), last_turn, now);
@@ -257,7 +257,7 @@ impl Queues {
     /// Updates every queue's claim to a slot, after the start or end of a backoff or a hold.
     pub(crate) fn update_claims(&mut self, retries: &RetryController) {
         for queue in self.by_epoch.values_mut() {
-            queue.is_held = retries.holds().contains(&queue.name.topic);
+            queue.is_topic_on_hold = retries.holds().contains(&queue.name.topic);
             self.shares.update(queue.share, queue.claim(retries.pacer()));
         }
     }

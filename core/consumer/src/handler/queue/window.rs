@@ -141,7 +141,7 @@ impl Window {
         Some(first..first + slice.records.len() as u64)
     }
 
-    /// Returns how many records below `offset` no earlier call has counted.
+    /// Marks the records below `offset` as counted for the failure budget, and returns how many of them are new.
     pub(crate) fn pass(&mut self, offset: u64) -> u64 {
         let step = self.steps.iter().find(|step| offset < step.slice.next_offset());
         let below = step.map_or(self.taken, |Step { slice, sequence, .. }| {

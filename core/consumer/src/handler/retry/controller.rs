@@ -45,7 +45,8 @@ pub(crate) enum Verdict {
     Split,
     /// No attempt is left. Give the item up once the records before it are finished.
     Exhausted,
-    /// The item was given up, but the failure callback reported an outage. Call that again, without using the budget twice.
+    /// The handler has failed again on a given-up item whose failure callback had reported an outage. Repeat the
+    /// callback, without using the budget twice.
     ReportAgain,
     /// Leave the item uncommitted, because its call failed after a stop. The application may have closed what the handler
     /// needs, and that can cause the same error as a bad record does.

@@ -217,7 +217,7 @@ impl Scheduler {
             };
             queue.configure(partition, &self.policy);
             queue.is_blocked = blocked.contains(epoch);
-            queue.is_held = self.retries.holds().contains(&partition.name.topic);
+            queue.is_topic_on_hold = self.retries.holds().contains(&partition.name.topic);
             if let Some(until) = drain_until {
                 queue.drain(until, self.now);
             }
@@ -310,7 +310,7 @@ impl Scheduler {
         }
         let next = self.queues.next_call(None, None, &self.workers, self.retries.pacer(), self.now);
         let Some(next) = next else { return false };
-        if let Admission::Held(time) = next.admission {
+        if let Admission::NotBefore(time) = next.admission {
             self.timers.schedule(TimerKind::Gate, Some(time), view);
         }
         matches!(next.admission, Admission::Now { .. })
@@ -429,7 +429,7 @@ impl Scheduler {
     // The outcomes of calls.
 
     /// Records the outcome of a worker's call, and returns its next record or batch. `None` ends the worker.
-    pub(super) fn finish(&mut self, work: &Work, mut outcome: Outcome, view: &mut HandlerView<'_>) -> Option<Work> {
+    pub(super) fn on_outcome(&mut self, work: &Work, mut outcome: Outcome, view: &mut HandlerView<'_>) -> Option<Work> {
         let was_called = !matches!(outcome, Outcome::NotStarted);
         let Some(mut slot) = self.workers.vacate(work.slot, was_called, self.now) else {
             // An abandoned call has returned, which is progress. After the run's end, the timer belongs to polls.
@@ -662,9 +662,9 @@ impl Scheduler {
     #[cold]
     fn give_up_exhausted(&mut self, epoch: AssignmentEpoch, view: &mut HandlerView<'_>) {
         while let Some(queue) = self.queues.get_mut(epoch) {
-            let first_unfinished = queue.letters.advance(view.progress(&queue.name));
+            let next_to_give_up = queue.letters.advance(view.progress(&queue.name));
             if self.result.is_none()
-                && let Some(item) = queue.take_exhausted(first_unfinished, self.now)
+                && let Some(item) = queue.take_exhausted(next_to_give_up, self.now)
             {
                 self.give_up(item, view);
                 continue;

@@ -38,7 +38,7 @@ impl cursus_exploration::World for World {
             if member.timed_out && !member.closed {
                 steps.push(Step::Rejoin(at));
             }
-            if member.machine.is_manual() && self.limits.assignments > 0 && !member.closed {
+            if member.machine.is_manually_assigned() && self.limits.assignments > 0 && !member.closed {
                 steps.extend([Step::Assign(at, 2), Step::Assign(at, 3)]);
             }
             if !member.closed && (self.limits.closes > 0 || member.failed) {
@@ -60,7 +60,7 @@ impl cursus_exploration::World for World {
             world.end_late_calls(ledger);
         }
         for (before, after) in self.members.iter().zip(&world.members) {
-            let says_so = after.left && !before.left && !after.machine.is_manual();
+            let says_so = after.left && !before.left && !after.machine.is_manually_assigned();
             let departs = matches!(before.machine.phase(), Phase::Departing | Phase::Returning);
             let departed = departs && after.identity().is_none() && !after.leave_failed;
             if let Some((id, _)) = before.identity().filter(|_| says_so || departed) {
@@ -87,7 +87,7 @@ impl cursus_exploration::World for World {
         self.members.iter().all(|member| {
             if member.closed {
                 member.done
-            } else if member.machine.is_manual() {
+            } else if member.machine.is_manually_assigned() {
                 member.is_at_target()
             } else {
                 let now = member.identity().is_some_and(|(id, generation)| {

@@ -181,7 +181,7 @@ impl ModelMember {
         let generation = signal.generation;
         let event = match reply {
             Ok(()) => Event::Alive { member: name(signal.id), generation },
-            Err(error) => Event::Fenced { member: name(signal.id), generation, failure: failure(error) },
+            Err(error) => Event::RequestFailed { member: name(signal.id), generation, failure: failure(error) },
         };
         let (before, installed) = ((self.identity(), self.machine.phase()), self.installed);
         let counts = before.0 == Some((signal.id, generation));
@@ -251,7 +251,7 @@ impl ModelMember {
             );
             ledger.check(Property::ClosesOnly, closing);
         }
-        if self.machine.is_manual() {
+        if self.machine.is_manually_assigned() {
             let own = !matches!(
                 action,
                 Action::Join { .. }
@@ -355,11 +355,11 @@ impl ModelMember {
         }
         if self.machine.may_commit() {
             let installed = self.installed.map(|installed| (installed.id, installed.generation));
-            let known = phase == Phase::Stable && !self.closed && !self.machine.is_manual();
+            let known = phase == Phase::Stable && !self.closed && !self.machine.is_manually_assigned();
             ledger.check(Property::CommitsWhenStable, known && installed.is_some() && installed == self.identity());
         }
         if self.machine.is_member() {
-            ledger.check(Property::OneHeartbeat, self.identity().is_some() && !self.machine.is_manual());
+            ledger.check(Property::OneHeartbeat, self.identity().is_some() && !self.machine.is_manually_assigned());
         }
         let waits = match phase {
             Phase::New | Phase::Stable | Phase::Ended => true,
