@@ -17,10 +17,13 @@ lint-toolchain: ## Run `make lint` with the pinned Rust, which it installs; LINT
 	rustup toolchain install $(LINT_RUST) --profile minimal --component clippy,rustfmt --no-self-update
 	RUSTUP_TOOLCHAIN=$(LINT_RUST) $(MAKE) --keep-going lint
 
+# Lints against packing several steps into a statement. They leave the tests alone.
+PLAIN_CODE := $(addprefix -Dclippy::,needless_for_each match_bool fn_params_excessive_bools)
+
 lint-rust: $(VENV)/pyvenv.cfg
 	cargo fmt --all --check
 	$(PYO3) cargo clippy $(WORKSPACE) --all-targets -- -D warnings
-	$(PYO3) cargo clippy $(WORKSPACE) --exclude cursus-embedded-c --lib --no-default-features -- -D warnings
+	$(PYO3) cargo clippy $(WORKSPACE) --exclude cursus-embedded-c $(TEST_LIBRARIES:%=--exclude %) --lib --no-default-features -- -D warnings $(PLAIN_CODE)
 	RUSTDOCFLAGS='-D warnings' cargo doc --no-deps --locked -p cursus-consumer -p cursus-embedded
 	cargo test $(WORKSPACE) --quiet --bin cursus-generate
 
