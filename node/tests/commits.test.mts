@@ -52,9 +52,13 @@ void test('commitAsync reports a failure only through result()', async (t) => {
   await hold.release()
   await commit.result()
   assert.equal(commit.done, true)
+  // The commit must advance the offset, or it would not be sent.
+  await cluster.produce('t', ['later'])
+  const later = await consumer.poll()
   await cluster.failNext('BATCH_COMMIT', 1, 'something_else')
-  const failed = consumer.commitAsync({ 0: 3n })
+  const failed = consumer.commitAsync(later)
   await cluster.waitFor(() => failed.done)
+  await assert.rejects(failed.result(), { code: 'ERR_BROKER', message: /something_else/ })
   await commit.result()
 })
 

@@ -20,7 +20,7 @@ def test_two_consumers_share_the_partitions_and_read_everything(
     second = make_consumer(enable_auto_commit=False)
     second.start(timeout=10.0)
     error = rebalanced(first)
-    assert (error.stale, error.owned, error.retryable) == (ALL, error.owned, True)
+    assert (error.stale, error.owned, error.retryable) == (ALL, [], True)
     first.start(timeout=10.0)
     assert sorted(first.assignment() + second.assignment()) == ALL
     assert len(first.assignment()) == len(second.assignment()) == 2
