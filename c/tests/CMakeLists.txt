@@ -147,6 +147,36 @@ file(MAKE_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/manual-files)
 add_test(NAME manual_examples_run COMMAND manual WORKING_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/manual-files)
 set_tests_properties(manual_examples_run PROPERTIES TIMEOUT 120)
 
+# The same for its C++ examples, apart from the complete programs above. The libpq recipe gets its own file.
+list(FILTER pages EXCLUDE REGEX "/testing\\.md$")
+file(REMOVE ${CMAKE_CURRENT_BINARY_DIR}/manual_cpp.inc ${CMAKE_CURRENT_BINARY_DIR}/manual_libpq.inc)
+execute_process(COMMAND awk "/^#+ / { file = /libpq/ ? \"manual_libpq.inc\" : \"manual_cpp.inc\" }
+  /^```/ { inside = /^```cpp$/; next } inside { print > file }" ${pages}
+  WORKING_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR} COMMAND_ERROR_IS_FATAL ANY)
+add_executable(manual_cpp main.cpp manual.cpp)
+set_target_properties(manual_cpp PROPERTIES UNITY_BUILD ON)
+foreach(name handlers_example_retries_and_commits failures_example_gives_up_only_the_bad_record)
+  add_test(NAME ${name} COMMAND manual_cpp ${name})
+  set_tests_properties(${name} PROPERTIES TIMEOUT 120)
+endforeach()
+
+find_package(PostgreSQL QUIET)
+file(GLOB debian_postgresql /usr/lib/postgresql/*/bin)
+find_program(INITDB initdb PATHS ${debian_postgresql})
+set(name libpq_recipe_gives_up_no_good_record)
+if(PostgreSQL_FOUND AND INITDB)
+  target_sources(manual_cpp PRIVATE libpq.cpp)
+  target_link_libraries(manual_cpp PostgreSQL::PostgreSQL)
+  # PATH may have a link to initdb, and none to the server beside it.
+  file(REAL_PATH ${INITDB} initdb)
+  get_filename_component(postgresql_programs ${initdb} DIRECTORY)
+  target_compile_definitions(manual_cpp PRIVATE "POSTGRESQL_PROGRAMS=\"${postgresql_programs}\"")
+  add_test(NAME ${name} COMMAND manual_cpp ${name})
+else()
+  add_test(NAME ${name} COMMAND sh -c "echo 'needs libpq and a PostgreSQL server program'; exit 77")
+endif()
+set_tests_properties(${name} PROPERTIES TIMEOUT 120 SKIP_RETURN_CODE 77)
+
 find_program(PKG_CONFIG NAMES pkgconf pkg-config REQUIRED)
 add_subdirectory(installed EXCLUDE_FROM_ALL)
 get_directory_property(drivers DIRECTORY installed BUILDSYSTEM_TARGETS)
