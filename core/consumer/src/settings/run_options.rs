@@ -119,9 +119,9 @@ run_options! {
     /// How many handler calls the whole run may start per second, retries included. The calls are evenly spaced. A batch
     /// counts as one call.
     max_calls_per_second(f64): Option<f64> = None, "no limit", { is_positive: true };
-    /// How many records the run may give up for each one that it handles, such as 0.02. The run and each topic save up
-    /// to 1,000 times the ratio. Giving up a record needs the savings of both, or else counts towards
-    /// `max_failures_per_minute`. "Handling failures" in the manual lists this option's other effects.
+    /// How many records the run may give up for each one that it handles, such as 0.02. Unused allowance accumulates
+    /// up to 1,000 times the ratio, and a topic cannot use another's. Beyond it, `max_failures_per_minute`
+    /// applies. "Handling failures" in the manual lists this option's other effects.
     max_failure_ratio(f64): Option<f64> = None, "none", { max: Some(1) };
 }
 
