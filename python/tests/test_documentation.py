@@ -509,19 +509,9 @@ def test_fixture_example_commits_everything(cursus_cluster: EmbeddedCluster, mak
     assert cursus_cluster.committed("billing", "orders") == cursus_cluster.end_offsets("orders")
 
 
-def test_shutdown_example_commits_exactly_the_processed_records(cluster: EmbeddedCluster) -> None:
-    program = f"""
-import signal
-from cursus_consumer import Consumer
-
-def process(record):
-    print(record.partition, record.offset, flush=True)
-
-consumer = Consumer(brokers=sys.argv[1], topic="orders", group_id="billing")
-{example_with("signal.signal(signal.SIGTERM")}
-"""
+def test_first_program_commits_exactly_the_processed_records_on_sigterm(cluster: EmbeddedCluster) -> None:
     cluster.fill("orders", 20_000, 10)
-    process = start_python(program, ",".join(cluster.brokers))
+    process = start_python(PROGRAMS["consuming-0"].replace(ADDRESS, cluster.brokers[0]))
     seen = [line_of(process) for _ in range(100)]
     process.terminate()
     assert process.stdout is not None
@@ -531,7 +521,8 @@ consumer = Consumer(brokers=sys.argv[1], topic="orders", group_id="billing")
     assert len(seen) < 20_000, "the signal arrived before the end"
     committed = cluster.committed("billing", "orders")
     done = {f"{partition} {offset}" for partition, end in committed.items() for offset in range(end)}
-    assert len(seen) == len(done) and set(seen) == done, "each record is processed once, and committed"
+    positions = {" ".join(line.split()[:2]) for line in seen}
+    assert len(seen) == len(done) and positions == done, "each record is processed once, and committed"
 
 
 def test_embedded_cluster_example_runs() -> None:
