@@ -71,6 +71,7 @@ nav:
       - docs/command-line.md
   - Internals:
       - docs/internals/architecture.md
+      - Specification: docs/internals/specification.md
       - docs/internals/fetching.md
       - docs/internals/scheduler.md
       - docs/internals/wire-protocols.md

@@ -32,6 +32,8 @@ INCLUDED_FILES = r"^<!-- include -->\n(?:- .*\n?)+"
 COPIED_FILE = re.compile(r"^(<!-- copy of (\S+) -->\n```\w+\n).*?^```$", re.MULTILINE | re.DOTALL)
 SHELL_BLOCK = re.compile(r"^ *```(?:sh|bash|zsh|shell|console)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 QUOTED = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""", re.DOTALL)
+SPECIFICATION = "docs/internals/specification.md"
+SOURCE_LINK = re.compile(r"\[`([^`]+)`\]\(([^)]+\.(?:rs|json))\)")
 
 # A warning of this logger fails a strict build.
 logger = logging.getLogger("mkdocs.hooks")
@@ -87,6 +89,25 @@ def shell_comments(markdown: str) -> list[str]:
     return [comment for block in blocks for comment in re.findall(r"(?<![^\s;&|(])#.*", block)]
 
 
+def source_exists(name: str, path: Path) -> bool:
+    """Return whether a link's text names its file, or a Rust test or a JSON case in that file."""
+    if not path.is_file():
+        return False
+    if path.as_posix().endswith((f"/{name}", f"/{name}.json")):
+        return True
+    rust_test = rf"#\[(?:tokio::)?test\b.*\s+(?:async )?fn {re.escape(name)}\("
+    json_case = rf'"name": "{re.escape(name)}"'
+    return re.search(rust_test if path.suffix == ".rs" else json_case, path.read_text(encoding="utf-8")) is not None
+
+
+def without_source_links(markdown: str, folder: Path) -> str:
+    """Check the specification's links to modules and tests, and keep only their text, because the site lacks those."""
+    for name, target in SOURCE_LINK.findall(markdown):
+        if not source_exists(name, folder / target):
+            logger.warning("%s: %s is not at %s: update its row", SPECIFICATION, name, target)
+    return SOURCE_LINK.sub(r"`\1`", markdown)
+
+
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
     """Check and include example files, drop rustdoc attributes, link examples to their pages, and make code tabs."""
     folder = (ROOT / page.file.src_uri).parent
@@ -94,6 +115,8 @@ def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
         logger.warning("%s differs from an example file that it copies: run `make docs-copies`", page.file.src_uri)
     for comment in shell_comments(markdown):
         logger.warning("%s: zsh fails on the comment %r in a shell block: move it out", page.file.src_uri, comment)
+    if page.file.src_uri == SPECIFICATION:
+        markdown = without_source_links(markdown, folder)
     markdown = re.sub(INCLUDED_FILES, lambda links: as_code_blocks(links[0], folder), markdown, flags=re.MULTILINE)
     markdown = markdown.replace("```rust,no_run", "```rust")
     markdown = re.sub(r"\]\(([\w./]*examples/\w+\.\w+)\)", r"](\1.md)", markdown)
