@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use cursus_consumer::metrics::{self, opentelemetry::traced, opentelemetry::traced_batches};
-use cursus_consumer::{Batching, Consumer, Environment, Handler, RunOptions, Settings};
+use cursus_consumer::{AnyError, Batching, Consumer, Environment, Failure, Handler, RunOptions, Settings};
 use cursus_embedded::{Cluster, Options, WireVersion};
 use opentelemetry::trace::{SpanKind, Status, TracerProvider, get_active_span};
 use opentelemetry::{KeyValue, metrics::MeterProvider};
@@ -145,6 +145,9 @@ async fn the_duration_histogram_separates_calls_by_error_type() {
     handler(Ok(())).await.unwrap();
     handler(Err(std::fmt::Error)).await.unwrap_err();
     drop(handler(Ok(())));
+    let meter = provider.meter("test");
+    metrics::opentelemetry::timed(&consumer, &meter, std::future::ready)(Err(AnyError::from("bad"))).await.unwrap_err();
+    metrics::opentelemetry::timed(&consumer, &meter, std::future::ready)(Err(Failure::new("bad"))).await.unwrap_err();
     provider.force_flush().unwrap();
 
     let exported = exporter.get_finished_metrics().unwrap();
@@ -158,5 +161,12 @@ async fn the_duration_histogram_separates_calls_by_error_type() {
         (error_type.map(|attribute| attribute.value.to_string()), point.count())
     }));
     counts.sort();
-    assert_eq!(counts, [(None, 1), (Some("core::fmt::Error".into()), 1), (Some("interrupted".into()), 1)]);
+    let expected = [
+        None,
+        Some("core::fmt::Error"),
+        Some("cursus_consumer::handler::any_error::AnyError"),
+        Some("cursus_consumer::handler::failure::Failure"),
+        Some("interrupted"),
+    ];
+    assert_eq!(counts, expected.map(|name| (name.map(String::from), 1)));
 }

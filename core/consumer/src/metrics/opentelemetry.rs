@@ -11,6 +11,7 @@
 //! # Ok(()) }
 //! ```
 
+use std::any::type_name;
 use std::fmt::Display;
 
 use futures_util::future::BoxFuture;
@@ -20,6 +21,7 @@ use opentelemetry::{Context, KeyValue};
 use tokio::time::Instant;
 
 use super::{Labels, METRICS, Metric, MetricKind, Sample, SampleValue};
+use crate::{AnyError, Failure};
 use crate::{Batch, Consumer, Histogram, Record, TopicPartition};
 
 /// Reports a consumer's metrics until the consumer is dropped. Several consumers can share a meter.
@@ -171,7 +173,7 @@ impl CallSpan {
             let result = future.await;
             self.has_returned = true;
             if let Err(error) = &result {
-                self.fail(std::any::type_name::<E>(), error.to_string());
+                self.fail(error_type::<E>(), error.to_string());
             }
             result
         })
@@ -223,6 +225,18 @@ where
     }
 }
 
+/// The value of `error.type`. Queries match it, so for this crate's handler errors it does not follow their modules.
+fn error_type<E>() -> &'static str {
+    let name = type_name::<E>();
+    if name == type_name::<AnyError>() {
+        "cursus_consumer::handler::any_error::AnyError"
+    } else if name == type_name::<Failure>() {
+        "cursus_consumer::handler::failure::Failure"
+    } else {
+        name
+    }
+}
+
 /// The bucket boundaries that the semantic conventions advise, in seconds.
 const DURATION_BOUNDS: [f64; 14] = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0];
 
@@ -236,7 +250,7 @@ struct CallTimer {
 
 impl CallTimer {
     fn finish<E>(mut self, result: Result<(), E>) -> Result<(), E> {
-        self.error_type = result.is_err().then(std::any::type_name::<E>);
+        self.error_type = result.is_err().then(error_type::<E>);
         result
     }
 }
