@@ -267,7 +267,7 @@ fn current_runtime() -> Result<Handle> {
 }
 
 /// Why a job's task ends the run.
-enum JobEnd<E> {
+enum WorkerEnd<E> {
     Failed(HandlerError<E>),
     /// The job comes along, so that the run cannot end before the panic has reached its caller.
     Panicked(Box<Job>, Box<dyn Any + Send>),
@@ -312,8 +312,8 @@ where
                     // Send the failure or panic before `job` is dropped, because dropping it may end the run.
                     match result {
                         Ok(Ok(())) => {}
-                        Ok(Err(error)) => drop(report.send(JobEnd::Failed(error))),
-                        Err(payload) => drop(report.send(JobEnd::Panicked(Box::new(job), payload))),
+                        Ok(Err(error)) => drop(report.send(WorkerEnd::Failed(error))),
+                        Err(payload) => drop(report.send(WorkerEnd::Panicked(Box::new(job), payload))),
                     }
                 };
                 spawn(source, Box::pin(CONTEXT.scope(Default::default(), task).in_current_span()));
@@ -332,8 +332,8 @@ where
         };
 
         match report_received {
-            JobEnd::Failed(error) => failure = Some(error),
-            JobEnd::Panicked(job, payload) => {
+            WorkerEnd::Failed(error) => failure = Some(error),
+            WorkerEnd::Panicked(job, payload) => {
                 job.fail_with_panic(&*payload);
                 resume_unwind(payload);
             }

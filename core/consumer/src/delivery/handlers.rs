@@ -305,7 +305,7 @@ impl HandlerView<'_> {
     /// Lets a handler take these dequeued records one by one without locking. Taking one marks all earlier records of
     /// the partition as processed.
     pub(crate) fn lease(&mut self, slice: Slice) -> Lease {
-        let (grant, lease) = Grant::new(self.config.consumer_id, Holder::Job, slice);
+        let (grant, lease) = Grant::new(self.config.consumer_id, Holder::Worker, slice);
         self.inner.leases.push(grant);
         lease
     }

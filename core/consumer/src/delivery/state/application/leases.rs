@@ -66,8 +66,8 @@ impl Lease {
 pub(crate) enum Holder {
     /// The loop with this iterator id. The records are still in the buffer.
     Loop(u64),
-    /// A job that calls handlers. The records are queued.
-    Job,
+    /// A worker that calls handlers. The records are queued.
+    Worker,
 }
 
 /// The delivery state's handle to a `Lease`, used to revoke it and to learn how many records were taken from it.
