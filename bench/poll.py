@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import importlib
 import itertools
 import json
 import resource
@@ -35,6 +36,8 @@ SETTINGS: dict[str, Any] = {
     "ack": {"commit_mode": "ack"},
     **{name: {"commit_mode": "ack"} for name in [*HANDLERS, *CPU_BOUND, "batch-handler", "slow", "wait"]},
 }
+
+Parser = Callable[[bytes], Any]
 
 
 class Meter:
@@ -115,10 +118,10 @@ def ack(consumer: Consumer, records: int) -> None:
             break
 
 
-def parse(consumer: Consumer, records: int) -> None:
+def parse(loads: Parser, consumer: Consumer, records: int) -> None:
     """Iterate over the consumer, and parse every value."""
     for record in consumer:
-        json.loads(record.value)
+        loads(record.value)
         records -= 1
         if not records:
             break
@@ -138,12 +141,12 @@ def batch_handler(consumer: Consumer, records: int) -> None:
     consumer.run_batches(handle)
 
 
-def handler(options: Any, consumer: Consumer, records: int) -> None:
+def handler(options: Any, loads: Parser, consumer: Consumer, records: int) -> None:
     """Run a handler that parses the value."""
     countdown = itertools.count(records - 1, -1)
 
     def handle(record: Record) -> None:
-        json.loads(record.value)
+        loads(record.value)
         if not next(countdown):
             consumer.stop()
 
@@ -332,13 +335,16 @@ PROGRAMS: dict[str, Callable[[Consumer, int], None]] = {
     "records": one_by_one,
     "iterate": iterate,
     "ack": ack,
-    "parse": parse,
     "batch-handler": batch_handler,
     "wait": waiting_handler,
     "cpu-loop": cpu_bound_loop,
     **{name: partial(cpu_bound_handler, concurrency) for name, concurrency in CPU_BOUND.items()},
     "bad": partial(bad_records, 0),
     "bad-retries": partial(bad_records, 3),
+}
+# These take the parser that `--parser` selects.
+PARSING: dict[str, Callable[[Parser, Consumer, int], None]] = {
+    "parse": parse,
     **{name: partial(handler, options) for name, options in HANDLERS.items()},
 }
 
@@ -368,12 +374,19 @@ def parsed(programs: Iterable[str]) -> argparse.Namespace:
     parser.add_argument("--group", required=True)
     parser.add_argument("--most", type=int, default=500, help="how many records a poll returns at most")
     parser.add_argument("--metrics", action="store_true", help="scrape a blocking consumer's metrics meanwhile")
+    parser.add_argument("--parser", choices=("json", "orjson"), default="json", help="for a blocking loop or handler")
     return parser.parse_args()
+
+
+def selected_parser(arguments: argparse.Namespace) -> Parser:
+    """Import the JSON parser. Call it before the measurement starts."""
+    loads: Parser = importlib.import_module(arguments.parser).loads
+    return loads
 
 
 def main() -> None:
     """Measure one program."""
-    arguments = parsed([*PROGRAMS, *ASYNC])
+    arguments = parsed([*PROGRAMS, *PARSING, *ASYNC])
     settings: Any = {
         "brokers": arguments.brokers.split(","),
         "topic": arguments.topic,
@@ -386,13 +399,14 @@ def main() -> None:
     if arguments.program in ASYNC:
         print(json.dumps(asyncio.run(measure(ASYNC[arguments.program], arguments.records, settings))))
         return
+    program = PROGRAMS.get(arguments.program) or partial(PARSING[arguments.program], selected_parser(arguments))
     with Consumer(**settings) as consumer:
         scrapes = scraper(consumer) if arguments.metrics else None
         left = arguments.records - finish_first(consumer, poll(consumer), settings)
         meter = Meter()
         if scrapes:
             scrapes.start()
-        PROGRAMS[arguments.program](consumer, left)
+        program(consumer, left)
         measured = meter.stop(left)
     print(json.dumps(measured))
 

@@ -19,6 +19,9 @@ HANDLERS = {
     f"{HANDLER}, unordered": "unordered",
     f"batch {HANDLER}": "batch-handler",
 }
+# `json.loads` takes most of a record's time, which hides the difference between clients.
+ORJSON_LOOP = f"{PARSING_LOOP} with orjson"
+ORJSON = {ORJSON_LOOP: "parse", f"{HANDLER} with orjson": "handler", f"{HANDLER} with orjson, by key": "key"}
 WITH_METRICS = f"{HANDLER}, metrics"
 WAITING = f"{HANDLER} and waits 1 ms, by key"
 CPU_BOUND_LOOP = f"{PARSING_LOOP} 3 times"
@@ -84,6 +87,7 @@ PAIRS = [
         for language in ("Python", "asyncio")
         for name in (PARSING_LOOP, *HANDLERS)
     ),
+    *((f"Python, {name}", f"{CONFLUENT}, {ORJSON_LOOP}") for name in ORJSON),
     *((name, f"{NODE_RDKAFKA}, record loop") for name in ("Node, record by record", "Node, record loop")),
     (f"Python, {WAITING}", f"{CONFLUENT}, {WAITING}"),
     *((f"Python, {name}", f"Python, {CPU_BOUND_LOOP}") for name in CPU_BOUND),
@@ -120,6 +124,7 @@ def programs(tree: Path, binaries: Path, python: str) -> list[Program]:
     else:
         poll = [python, str(HERE / "poll.py")]
         found += [Program(f"Python, {name}", [*poll, workload]) for name, workload in PYTHON.items()]
+        found += [Program(f"Python, {name}", [*poll, workload, "--parser=orjson"]) for name, workload in ORJSON.items()]
         found.append(Program(f"Python, {WITH_METRICS}", [*poll, "handler", "--metrics"]))
         found += [Program(f"asyncio, {name}", [*poll, f"async-{workload}"]) for name, workload in WORKLOADS.items()]
     if (tree / "node/dist").exists():
@@ -182,6 +187,7 @@ def rdkafka(source: list[str], records: int) -> Iterator[list[Program]]:
     clients = {
         f"{CONFLUENT}, record loop": [*confluent, "iterate"],
         f"{CONFLUENT}, {PARSING_LOOP}": [*confluent, "parse"],
+        f"{CONFLUENT}, {ORJSON_LOOP}": [*confluent, "parse", "--parser=orjson"],
         f"{CONFLUENT}, {WAITING}": [*confluent, "wait"],
         f"{NODE_RDKAFKA}, record loop": ["node", str(RDKAFKA / "poll.cjs")],
     }

@@ -3,7 +3,8 @@
 import json
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from queue import SimpleQueue
 from threading import Thread
@@ -13,7 +14,7 @@ from confluent_kafka import Consumer
 
 sys.path.append(str(Path(__file__).parent.parent))
 
-from poll import SHORT_DELAY, THREADS, Meter, parsed
+from poll import SHORT_DELAY, THREADS, Meter, Parser, parsed, selected_parser
 
 
 def batches(consumer: Consumer, records: int) -> Iterator[list[Any]]:
@@ -31,11 +32,11 @@ def iterate(consumer: Consumer, records: int) -> None:
             record.value()
 
 
-def parse(consumer: Consumer, records: int) -> None:
+def parse(loads: Parser, consumer: Consumer, records: int) -> None:
     """Parse every value."""
     for batch in batches(consumer, records):
         for record in batch:
-            json.loads(record.value())
+            loads(record.value())
 
 
 def thread_pool(consumer: Consumer, records: int) -> None:
@@ -59,12 +60,14 @@ def thread_pool(consumer: Consumer, records: int) -> None:
         thread.join()
 
 
-PROGRAMS = {"iterate": iterate, "parse": parse, "wait": thread_pool}
-
-
 def main() -> None:
     """Measure one program."""
-    arguments = parsed(PROGRAMS)
+    arguments = parsed(["iterate", "parse", "wait"])
+    programs: dict[str, Callable[[Consumer, int], None]] = {
+        "iterate": iterate,
+        "parse": partial(parse, selected_parser(arguments)),
+        "wait": thread_pool,
+    }
     consumer = Consumer(
         {
             "bootstrap.servers": arguments.brokers,
@@ -77,7 +80,7 @@ def main() -> None:
     # Start after the first batch, which is not counted.
     left = arguments.records - len(next(filter(None, batches(consumer, arguments.records))))
     meter = Meter()
-    PROGRAMS[arguments.program](consumer, left)
+    programs[arguments.program](consumer, left)
     print(json.dumps(meter.stop(left)))
 
 
