@@ -275,9 +275,9 @@ export interface ConsumerSettings {
   readonly maxCallsPerSecond?: number | null | undefined
   /**
    * The option `maxFailureRatio` of each run that does not pass it. How many records the run may give up for each one that it
-   * handles, such as 0.02. The run and each topic save up to 1,000 times the ratio. Giving up a record needs the savings of both,
-   * or else counts towards `max_failures_per_minute`. "Handling failures" in the manual lists this option's other effects. At
-   * most 1. Default: none.
+   * handles, such as 0.02. Unused allowance accumulates up to 1,000 times the ratio, and a topic cannot use another's. Beyond it,
+   * `max_failures_per_minute` applies. "Handling failures" in the manual lists this option's other effects. At most 1. Default:
+   * none.
    */
   readonly maxFailureRatio?: number | null | undefined
 }

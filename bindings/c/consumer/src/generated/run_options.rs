@@ -115,9 +115,9 @@ pub extern "C" fn cursus_run_options_set_max_calls_per_second(options: Option<&c
     set(options, "max_calls_per_second", value);
 }
 
-/// How many records the run may give up for each one that it handles, such as 0.02. The run and each topic save up
-/// to 1,000 times the ratio. Giving up a record needs the savings of both, or else counts towards
-/// `max_failures_per_minute`. "Handling failures" in the manual lists this option's other effects.
+/// How many records the run may give up for each one that it handles, such as 0.02. Unused allowance accumulates
+/// up to 1,000 times the ratio, and a topic cannot use another's. Beyond it, `max_failures_per_minute`
+/// applies. "Handling failures" in the manual lists this option's other effects.
 ///
 /// At most 1. Default: none.
 #[unsafe(no_mangle)]
