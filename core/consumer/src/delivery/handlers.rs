@@ -181,11 +181,9 @@ impl HandlerView<'_> {
     }
 
     fn warn_of_poll_timeout(&self) {
-        let Inner { events, activity, .. } = &*self.inner;
+        let activity = &self.inner.activity;
         let setting = self.config.spelling.spell("max_poll_interval_ms");
-        let remedy = if events.is_in_callback() {
-            "make the rebalance callback return sooner"
-        } else if activity.handlers_in_flight == 0 && !activity.is_out_of_threads {
+        let remedy = if activity.handlers_in_flight == 0 && !activity.is_out_of_threads {
             "keep the run's event loop or threads free to call the handler"
         } else if activity.has_handler_timeout {
             "make the handler and the failure callback return when they are cancelled"

@@ -119,7 +119,7 @@ impl Drop for RebalanceEvent {
     fn drop(&mut self) {
         self.monitor.update(|inner| {
             inner.events.end_callback(self.rebalance.take());
-            inner.polls.end_run_callback();
+            inner.polls.end_run_callback(inner.activity.handlers_in_flight);
         });
     }
 }

@@ -72,9 +72,13 @@ impl Polls {
         self.0.notify_if(has_waiters, inner);
     }
 
-    /// The time since the last poll. `None` while the application waits for records or has no assignment.
+    /// The time since the last poll. `None` while the application waits for records or has no assignment, and while a
+    /// run is in a rebalance callback. Leaving the group would repeat a slow callback forever, so that only ends liveness.
     pub(crate) fn idle_time(&self) -> Option<Duration> {
         let inner = self.0.lock();
+        if inner.polls.is_in_run_callback() {
+            return None;
+        }
         let elapsed = inner.polls.elapsed()?;
         let must_poll = inner.check_open().is_ok() && inner.topics.has_assignment();
         must_poll.then_some(elapsed)

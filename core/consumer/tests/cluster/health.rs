@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use cursus_consumer::driver::RebalanceEvent;
+use cursus_embedded::Cluster;
 use tokio_util::sync::CancellationToken;
 
 use crate::common::*;
@@ -36,7 +36,7 @@ async fn stuck_handlers_end_liveness_across_a_rejoin_until_a_call_returns() {
 }
 
 #[tokio::test]
-async fn a_stuck_rebalance_callback_ends_the_liveness_of_a_run_until_it_returns() {
+async fn a_slow_rebalance_callback_ends_the_liveness_of_a_run_until_it_returns_but_not_its_membership() {
     let cluster = cluster_with(1, 1, 1).await;
     let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())]);
     consumer.driver().listen();
@@ -46,12 +46,18 @@ async fn a_stuck_rebalance_callback_ends_the_liveness_of_a_run_until_it_returns(
         assert!(consumer.health().live);
         skip_time(SHORT_TIMEOUT).await;
         wait_until("liveness to end", &consumer, |consumer| !consumer.health().live).await;
+        skip_time(SHORT_TIMEOUT).await;
+        let heartbeats = received(&cluster, "HEARTBEAT");
+        let has_reacted =
+            |cluster: &Cluster| received(cluster, "HEARTBEAT") > heartbeats + 1 || received(cluster, "LEAVE_GROUP") > 0;
+        cluster.wait_for("two heartbeats or a departure", has_reacted).await;
+        assert_eq!(received(&cluster, "LEAVE_GROUP"), 0);
+
         assigned.done();
-        let has_recovered = |consumer: &cursus_consumer::Consumer| {
-            consumer.driver().next_rebalance().map(RebalanceEvent::done);
-            consumer.health().live && consumer.position(&tp(0)) == Some(1)
-        };
+        let has_recovered =
+            |consumer: &cursus_consumer::Consumer| consumer.health().live && consumer.position(&tp(0)) == Some(1);
         wait_until("the record to be handled", &consumer, has_recovered).await;
+        assert_eq!(received(&cluster, "JOIN_GROUP"), 1);
         closed(&consumer).await;
     };
     tokio::join!(run, check).0.unwrap();

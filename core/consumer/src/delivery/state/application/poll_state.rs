@@ -31,7 +31,7 @@ pub(crate) struct PollState {
     awaits_response: bool,
     /// The number of running handlers. While it is above 0, the poll-interval timer runs regardless of `waiting`.
     handling: usize,
-    /// A rebalance callback of a run is in progress, which counts like a running handler.
+    /// A rebalance callback of a run is in progress, which for liveness counts like a running handler.
     is_in_run_callback: bool,
     /// No record has been delivered since the last poll began, so a revocation need not wait for the next poll.
     is_idle: bool,
@@ -201,8 +201,16 @@ impl PollState {
         self.is_in_run_callback = true;
     }
 
-    pub(crate) fn end_run_callback(&mut self) {
+    /// Restarts the timer, unless it is timing handler calls.
+    pub(crate) fn end_run_callback(&mut self, calls_in_flight: u64) {
+        if self.is_in_run_callback && calls_in_flight == 0 {
+            self.restart_timer();
+        }
         self.is_in_run_callback = false;
+    }
+
+    pub(crate) fn is_in_run_callback(&self) -> bool {
+        self.is_in_run_callback
     }
 
     fn is_handling(&self) -> bool {
