@@ -86,7 +86,8 @@ fn a_seed_is_deterministic() {
 
 #[test]
 fn each_kind_has_a_fingerprint_that_depends_only_on_the_seed() {
-    let kinds: [(&str, fn(u64)); 5] = [
+    type Simulate = fn(u64);
+    let kinds: [(&str, Simulate); 5] = [
         ("handlers", |seed| drop(cursus_simulation::run_handlers(seed))),
         ("incidents", |seed| drop(cursus_simulation::run_incidents(seed))),
         ("pattern jobs", |seed| drop(cursus_simulation::run_pattern_jobs(seed))),
