@@ -283,9 +283,14 @@ mod tests {
     fn nothing_else_in_the_c_libraries_is_unsafe() {
         let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let mut read = 0;
-        for folder in ["consumer/src", "consumer/src/generated", "embedded/src"] {
-            for file in fs::read_dir(crates.join(folder)).unwrap() {
+        let mut folders = vec![crates.join("consumer/src"), crates.join("embedded/src")];
+        while let Some(folder) = folders.pop() {
+            for file in fs::read_dir(folder).unwrap() {
                 let file = file.unwrap().path();
+                if file.is_dir() {
+                    folders.push(file);
+                    continue;
+                }
                 let Ok(code) = fs::read_to_string(&file) else { continue };
                 // `#[unsafe(no_mangle)]` only exports a function.
                 let mut code =
