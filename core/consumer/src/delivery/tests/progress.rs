@@ -73,7 +73,7 @@ fn a_run_starts_at_the_first_record_that_the_commit_mode_left_unfinished() {
         match mode {
             CommitMode::Auto => {}
             CommitMode::Manual => {
-                delivery.offsets.check_and_mark_submitted(&batch.select(0..2).fenced_offsets()).unwrap()
+                delivery.offsets.check_and_mark_submitted(&batch.select(0..2).fenced_offsets()).unwrap();
             }
             _ => drop(ack(&delivery, &batch.select((0..10).filter(|index| *index != 5))).unwrap()),
         }
