@@ -13,7 +13,7 @@ use crate::settings::CommitMode;
 /// A deadline that is further away than this stands for no timeout.
 const UNLIMITED: Duration = Duration::from_secs(300 * 24 * 3600);
 
-/// What a graceful close waits for.
+/// The work that must finish before a graceful close begins.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum WaitFor {
     /// Only the revocation callback.

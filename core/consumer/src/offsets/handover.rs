@@ -6,7 +6,7 @@ use super::reset::{OffsetResolver, Starts};
 use super::start::StartLookup;
 use crate::types::{OffsetMap, TopicPartition};
 
-/// What may happen to a group once the consumer's membership has ended.
+/// Whether a group may be recreated once the consumer's membership has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GroupFate {
     Remains,

@@ -25,7 +25,7 @@ pub(super) struct MemberEpoch<'a> {
     pub(super) epoch: u64,
 }
 
-/// What a commit does with offsets that are valid.
+/// Whether a commit stores its offsets or only validates them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum CommitMode {
     Store,

@@ -63,8 +63,8 @@ pub(super) struct GroupSession {
     is_outdated: bool,
     /// When the last request was sent.
     sent: Instant,
-    /// What `reconcile` saw last. If it changes and any revocation is ready, a heartbeat is sent immediately to
-    /// acknowledge it.
+    /// The revocations that were ready at the last `reconcile`. If they change and any is ready, the session sends a
+    /// heartbeat immediately to acknowledge them.
     acknowledged: ReadyRevocations,
     leave_attempts: u32,
     backoff: Backoff,

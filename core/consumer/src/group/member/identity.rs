@@ -1,4 +1,4 @@
-//! Who a `TopicMember` is to the coordinator.
+//! The group and member id by which the coordinator identifies a `TopicMember`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a `TopicMember` receives from its own requests, and what it tells the topic's other components.
+//! The responses to a `TopicMember`'s requests, and the events that it sends to the topic's other components.
 
 use std::collections::BTreeSet;
 

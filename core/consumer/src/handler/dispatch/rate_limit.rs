@@ -44,7 +44,8 @@ mod tests {
     fn no_second_has_more_calls_than_the_rate_even_after_an_idle_time() {
         for rate in [1, 3, 20, 5_000] {
             let start = Instant::now();
-            let (mut limit, mut calls) = (RateLimit::new(rate as f64, start), Vec::new());
+            let mut limit = RateLimit::new(rate as f64, start);
+            let mut calls = Vec::new();
             for now in (5_000..15_000).step_by(3).map(|time| start + Duration::from_millis(time)) {
                 while limit.start_at(0, now) <= now {
                     limit.charge(now);

@@ -35,7 +35,7 @@ pub(crate) enum Release {
     NothingWaits,
 }
 
-/// What the scheduler must know of a queue after [`Queues::advance`].
+/// The timer and the log message that a queue needs from the scheduler after [`Queues::advance`].
 #[derive(Default)]
 pub(crate) struct Advanced {
     /// When the queue must be advanced again.

@@ -83,7 +83,9 @@ mod tests {
 
     #[test]
     fn records_count_against_the_budget_for_a_minute() {
-        let (mut budget, start, topic) = (FailureBudget::new(3, 0.0), Instant::now(), Topic::new("t").unwrap());
+        let mut budget = FailureBudget::new(3, 0.0);
+        let start = Instant::now();
+        let topic = Topic::new("t").unwrap();
         let mut spend = |records, time| budget.try_acquire(&topic, records, time);
         assert!(spend(2, start) && !spend(2, start) && spend(1, start + MINUTE / 2));
         assert!(!spend(1, start + MINUTE / 2));
@@ -92,7 +94,8 @@ mod tests {
 
     #[test]
     fn a_letter_needs_the_tokens_of_its_topic_and_of_the_run() {
-        let (mut budget, now) = (FailureBudget::new(0, 0.02), Instant::now());
+        let mut budget = FailureBudget::new(0, 0.02);
+        let now = Instant::now();
         let [orders, emails] = ["orders", "emails"].map(|name| Topic::new(name).unwrap());
         budget.refill(&emails, 0);
         assert!(!budget.try_acquire(&emails, 1, now));

@@ -28,13 +28,13 @@ pub(crate) struct Circumstances {
     pub(crate) are_several_unavailable: bool,
 }
 
-/// What [`RetryController::on_failure`] has found out, for [`RetryController::verdict`].
+/// An item's reason to wait and its previous failure, from which [`RetryController::verdict`] decides.
 pub(crate) struct Assessment {
     wait_reason: Option<WaitReason>,
     previous_failure: Option<Arc<Failed>>,
 }
 
-/// What follows a failed call.
+/// The scheduler's next action for an item whose call has failed.
 #[derive(Debug)]
 pub(crate) enum Verdict {
     /// Call the handler again later, without spending an attempt.

@@ -1,4 +1,4 @@
-//! What the scheduler hands to a worker, and what the worker reports back.
+//! The items and events that the scheduler hands to workers, and the outcomes that workers report.
 
 use std::sync::{Arc, OnceLock};
 
