@@ -23,6 +23,7 @@ mod commit;
 pub mod driver;
 mod handler;
 mod health_report;
+mod last_commits;
 mod poll;
 mod query;
 mod run;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::{CLOSE_TIMEOUT, Consumer, close_deadline, stop_at_end::await_last_commits};
+use super::{CLOSE_TIMEOUT, Consumer, close_deadline, last_commits::await_last_commits};
 use crate::delivery::stop_work_at;
 use crate::end_outcome::{Event, sink_remedy};
 use crate::error::{Error, ErrorKind};

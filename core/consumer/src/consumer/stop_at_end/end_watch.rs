@@ -7,8 +7,8 @@ use std::sync::Arc;
 use tokio::time::{Duration, Instant, sleep};
 
 use super::end_probe::{EndProbe, denial_timeout};
-use super::last_commits::{commit_finished, has_pending_commits};
 use super::peer_wait::{PeerWait, log_unfinished, unassigned};
+use crate::consumer::last_commits::{commit_finished, has_pending_commits};
 use crate::consumer::stop::{WaitFor, close_when_settled};
 use crate::consumer::{CLOSE_TIMEOUT, Consumer, close_deadline};
 use crate::delivery::EndStatus;

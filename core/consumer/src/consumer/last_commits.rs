@@ -2,14 +2,14 @@
 
 use tokio::time::{Duration, sleep};
 
-use crate::consumer::Consumer;
+use super::Consumer;
 use crate::offsets::MayLag;
 use crate::{engine::Query, error::Result};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Commits the records that were finished during the flush, and waits for the commits that the application has queued.
-pub(in crate::consumer) async fn await_last_commits(consumer: &Consumer) {
+pub(super) async fn await_last_commits(consumer: &Consumer) {
     // The job learns of a failure from the offsets that stay unconfirmed.
     let _ = commit_finished(consumer, None).await;
     while has_pending_commits(consumer).await.unwrap_or(false) {
