@@ -16,8 +16,14 @@ use crate::types::TopicPartition;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub(crate) struct AssignmentEpoch(pub(crate) u64);
 
-/// Offsets to commit, each with the assignment epoch under which its records were fetched.
-pub(crate) type FencedOffsets = BTreeMap<TopicPartition, (AssignmentEpoch, u64)>;
+/// An offset to commit, with the assignment epoch under which its records were fetched. A later epoch sorts higher.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FencedOffset {
+    pub(crate) epoch: AssignmentEpoch,
+    pub(crate) offset: u64,
+}
+
+pub(crate) type FencedOffsets = BTreeMap<TopicPartition, FencedOffset>;
 
 /// The records of one fetch response, with an index of their positions. Once any of them is delivered, the whole frame
 /// counts towards the `held_bytes` statistic.
@@ -80,9 +86,10 @@ impl Slice {
     pub(crate) fn fenced_offsets(slices: &[Self]) -> FencedOffsets {
         let mut fenced_offsets = BTreeMap::new();
         for slice in slices {
-            let (epoch, next_offset) = fenced_offsets.entry(slice.partition.clone()).or_insert((slice.epoch, 0));
-            *epoch = slice.epoch.min(*epoch);
-            *next_offset = slice.next_offset().max(*next_offset);
+            let own = FencedOffset { epoch: slice.epoch, offset: slice.next_offset() };
+            let merged = fenced_offsets.entry(slice.partition.clone()).or_insert(own);
+            merged.epoch = merged.epoch.min(own.epoch);
+            merged.offset = merged.offset.max(own.offset);
         }
         fenced_offsets
     }

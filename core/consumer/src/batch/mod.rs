@@ -21,7 +21,7 @@ use crate::types::TopicPartition;
 pub(crate) use ack_cursor::AckCursor;
 pub use batching::Batching;
 pub(crate) use batching::MAX_DURATION;
-pub(crate) use frame::{AssignmentEpoch, FencedOffsets, Frame, Slice};
+pub(crate) use frame::{AssignmentEpoch, FencedOffset, FencedOffsets, Frame, Slice};
 pub use part::{FramePart, Origin, RecordId, RecordLayout};
 pub(crate) use record::check_offset;
 pub use record::{Record, RecordView};
@@ -147,7 +147,7 @@ impl Batch {
     /// Returns the offsets that [`Consumer::commit`](crate::Consumer::commit) would commit: each partition's highest
     /// offset plus one.
     pub fn next_offsets(&self) -> BTreeMap<TopicPartition, u64> {
-        self.fenced_offsets().into_iter().map(|(partition, (_, next))| (partition, next)).collect()
+        self.fenced_offsets().into_iter().map(|(partition, fenced)| (partition, fenced.offset)).collect()
     }
 
     /// Returns the group, member id and generation that these records were read under, for committing their offsets in

@@ -159,7 +159,10 @@ fn from_records_uses_oldest_epoch_and_rejects_mixed_consumers() {
     let mut later = records[5].clone();
     later.slice.epoch = AssignmentEpoch(2);
     let mixed = Batch::from_records([&later, &records[0]]).unwrap();
-    assert_eq!(mixed.fenced_offsets().into_values().collect::<Vec<_>>(), [(AssignmentEpoch(1), 14)]);
+    assert_eq!(
+        mixed.fenced_offsets().into_values().collect::<Vec<_>>(),
+        [FencedOffset { epoch: AssignmentEpoch(1), offset: 14 }]
+    );
     let other = Record { consumer: 8, ..records[0].clone() };
     let error = Batch::from_records([&records[0], &other]).unwrap_err();
     assert!(error.kind() == ErrorKind::InvalidArgument && error.to_string().contains("several consumers"), "{error}");

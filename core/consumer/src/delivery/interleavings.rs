@@ -11,8 +11,8 @@ use futures_util::FutureExt;
 use super::state::share;
 use super::tests::{delivery, install, topic, tp};
 use super::*;
-use crate::batch::AssignmentEpoch;
 use crate::batch::tests::frame;
+use crate::batch::{AssignmentEpoch, FencedOffset};
 use crate::error::ErrorKind;
 use crate::types::State;
 
@@ -164,7 +164,7 @@ fn run(order: &[Call], max_buffered: u64) {
                     let current = batch
                         .fenced_offsets()
                         .iter()
-                        .all(|(partition, (epoch, _))| delivery.offsets.is_current(partition, *epoch));
+                        .all(|(partition, fenced)| delivery.offsets.is_current(partition, fenced.epoch));
                     assert_eq!(delivery.offsets.check_and_mark_submitted(&batch.fenced_offsets()).is_ok(), current);
                 }
             }
@@ -311,7 +311,7 @@ fn real_threads_never_see_a_record_of_an_ended_assignment() {
             let _poll = delivery.polls.begin().expect("one thread polls");
             match delivery.polls.try_next(100) {
                 Ok(Some(batch)) => {
-                    for (epoch, _) in batch.fenced_offsets().into_values() {
+                    for FencedOffset { epoch, .. } in batch.fenced_offsets().into_values() {
                         assert!(epoch.0 > had_ended, "a record of {epoch:?} after epoch {had_ended} had ended");
                         assert!(
                             epoch == last || polled == 0,

@@ -7,7 +7,7 @@ use cursus_wire::Topic;
 
 use super::flow::Refetch;
 use super::state::{FinishRule, Inner, Monitor, PartitionState};
-use crate::batch::{AssignmentEpoch, FencedOffsets, FramePart, Slice};
+use crate::batch::{AssignmentEpoch, FencedOffset, FencedOffsets, FramePart, Slice};
 use crate::end_outcome;
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{OffsetMap, State, TopicPartition, listed};
@@ -20,7 +20,7 @@ impl Offsets {
     pub(crate) fn check_and_mark_submitted(&self, offsets: &FencedOffsets) -> Result<()> {
         let mut inner = self.0.lock();
         check_epochs(&inner, offsets)?;
-        for (partition, (epoch, offset)) in offsets {
+        for (partition, FencedOffset { epoch, offset }) in offsets {
             if let Some(state) = inner.buffer.current(partition, *epoch) {
                 state.commits.submit(*offset);
             }
@@ -56,7 +56,7 @@ impl Offsets {
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }
             if let Some(offset) = capped(state, *offset, commit_limit(&inner, state)) {
-                fenced.insert(partition.clone(), (state.epoch, offset));
+                fenced.insert(partition.clone(), FencedOffset { epoch: state.epoch, offset });
             }
         }
         Ok(fenced)
@@ -73,8 +73,9 @@ impl Offsets {
             let state = &inner.buffer[&slice.partition];
             let limit = commit_limit(&inner, state).min(state.progress.void_from(slice.seek_epoch));
             if let Some(offset) = capped(state, slice.next_offset(), limit) {
-                let (_, highest) = fenced.entry(slice.partition.clone()).or_insert((slice.epoch, offset));
-                *highest = offset.max(*highest);
+                let own = FencedOffset { epoch: slice.epoch, offset };
+                let highest = fenced.entry(slice.partition.clone()).or_insert(own);
+                highest.offset = highest.offset.max(offset);
             }
         }
         Ok(fenced)
@@ -114,7 +115,7 @@ impl Offsets {
         let mut fenced = FencedOffsets::new();
         for (partition, state) in inner.buffer.iter() {
             if let Some(offset) = offset_of_all(&inner, partition, state, undelivered) {
-                fenced.insert(partition.clone(), (state.epoch, offset));
+                fenced.insert(partition.clone(), FencedOffset { epoch: state.epoch, offset });
             }
         }
         Ok(fenced)
@@ -128,7 +129,7 @@ impl Offsets {
         for (partition, state) in inner.buffer.iter_mut(Some(topic)) {
             if let Some(offset) = state.uncommitted() {
                 state.commits.submit(offset);
-                fenced.insert(partition.clone(), (state.epoch, offset));
+                fenced.insert(partition.clone(), FencedOffset { epoch: state.epoch, offset });
             }
         }
         fenced
@@ -145,9 +146,9 @@ impl Offsets {
     /// Returns, for those of these offsets that may cover lost records, the highest offset that does not.
     pub(crate) fn exceeded_ceilings(&self, offsets: &FencedOffsets) -> FencedOffsets {
         let buffer = &mut self.0.lock().buffer;
-        let exceeded = offsets.iter().filter_map(|(partition, (epoch, offset))| {
+        let exceeded = offsets.iter().filter_map(|(partition, FencedOffset { epoch, offset })| {
             let ceiling = buffer.current(partition, *epoch)?.commit_ceiling()?;
-            (ceiling < *offset).then(|| (partition.clone(), (*epoch, ceiling)))
+            (ceiling < *offset).then(|| (partition.clone(), FencedOffset { epoch: *epoch, offset: ceiling }))
         });
         exceeded.collect()
     }
@@ -156,12 +157,11 @@ impl Offsets {
     /// Those of a log that is still being checked are committed later, as far as it turns out to be unchanged.
     pub(crate) fn withhold_truncated(&self, offsets: &FencedOffsets) -> FencedOffsets {
         let ceilings = self.exceeded_ceilings(offsets);
-        for (partition, (epoch, _)) in &ceilings {
-            if let Some(state) = self.0.lock().buffer.current(partition, *epoch)
+        for (partition, ceiling) in &ceilings {
+            if let Some(state) = self.0.lock().buffer.current(partition, ceiling.epoch)
                 && state.commits.limit.is_some()
             {
-                let (_, offset) = offsets[partition];
-                state.commits.withhold(offset);
+                state.commits.withhold(offsets[partition].offset);
             }
         }
         ceilings
@@ -331,7 +331,7 @@ fn check_slices(inner: &Inner, slices: &[Slice]) -> Result<()> {
 
 fn check_epochs(inner: &Inner, offsets: &FencedOffsets) -> Result<()> {
     let is_current = |name: &TopicPartition| {
-        let (epoch, _) = offsets[name];
+        let epoch = offsets[name].epoch;
         inner.buffer.get(name).is_some_and(|state| state.epoch == epoch)
     };
     let (owned, stale): (Vec<_>, Vec<_>) = offsets.keys().cloned().partition(is_current);

@@ -148,7 +148,7 @@ fn a_poll_stores_the_previous_batch_only_within_its_assignment() {
     drop(poll);
     assert!(delivery.offsets.uncommitted(&topic()).is_empty());
     drop(delivery.polls.begin().unwrap());
-    assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].1, 4);
+    assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].offset, 4);
     delivery.polls.try_next(3).unwrap();
     let carried = delivery.assignment.lose(Some(&topic()));
     assert_eq!(carried, BTreeMap::from([(tp(0), 4)]), "the batch in progress is not stored");
@@ -362,7 +362,7 @@ fn an_iteration_moves_the_position_record_by_record_and_leaves_the_rest_to_poll(
         let owned = delivery.assignment.get(&tp(0)).unwrap();
         assert_eq!((owned.position, stored(&delivery, 0)), (offset + 1, (offset > 0).then_some(offset)));
     }
-    assert_eq!(delivery.offsets.of_all(&[]).unwrap()[&tp(0)].1, 4, "only delivered records");
+    assert_eq!(delivery.offsets.of_all(&[]).unwrap()[&tp(0)].offset, 4, "only delivered records");
     let _polling = delivery.polls.begin().unwrap();
     assert_eq!(
         offsets(&delivery.polls.try_next(100).unwrap().unwrap()),
@@ -456,7 +456,7 @@ fn auto_commit_skips_offsets_that_are_already_committed() {
     drop(delivery.polls.begin().unwrap());
     delivery.polls.try_next(100).unwrap();
     drop(delivery.polls.begin().unwrap());
-    assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].1, 10);
+    assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].offset, 10);
     delivery.offsets.set_committed(&tp(0), epoch(&delivery, 0), 10);
     assert!(delivery.offsets.uncommitted(&topic()).is_empty());
     assert!(delivery.offsets.of_all(&[]).unwrap().is_empty());

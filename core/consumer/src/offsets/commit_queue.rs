@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::batch::{AssignmentEpoch, FencedOffsets};
+use crate::batch::{AssignmentEpoch, FencedOffset, FencedOffsets};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::{TopicPartition, listed};
 
@@ -35,14 +35,18 @@ struct PendingOffset {
 }
 
 impl PendingOffset {
+    fn fenced(&self) -> FencedOffset {
+        FencedOffset { epoch: self.epoch, offset: self.offset }
+    }
+
     /// Whether `offsets` has an equal or higher offset for this partition under the same assignment epoch.
     fn is_covered_by(&self, offsets: &FencedOffsets) -> bool {
-        offsets.get(&self.partition).is_some_and(|(epoch, highest)| *epoch == self.epoch && *highest >= self.offset)
+        offsets.get(&self.partition).is_some_and(|highest| highest.epoch == self.epoch && highest.offset >= self.offset)
     }
 
     /// Whether `ceilings` has a lower offset for this partition under the same assignment epoch.
     fn exceeds(&self, ceilings: &FencedOffsets) -> bool {
-        ceilings.get(&self.partition).is_some_and(|(epoch, ceiling)| *epoch == self.epoch && self.offset > *ceiling)
+        ceilings.get(&self.partition).is_some_and(|ceiling| ceiling.epoch == self.epoch && self.offset > ceiling.offset)
     }
 }
 
@@ -71,7 +75,7 @@ impl Pending {
     ) -> Self {
         let offsets = offsets
             .into_iter()
-            .map(|(partition, (epoch, offset))| PendingOffset { partition, epoch, offset })
+            .map(|(partition, FencedOffset { epoch, offset })| PendingOffset { partition, epoch, offset })
             .collect();
         let automatic = responder.is_none();
         Self { offsets, deadline, responder, automatic, may_lag: MayLag::All, unknown: false }
@@ -82,7 +86,7 @@ impl Pending {
     }
 
     pub(super) fn offsets(&self) -> FencedOffsets {
-        self.offsets.iter().map(|entry| (entry.partition.clone(), (entry.epoch, entry.offset))).collect()
+        self.offsets.iter().map(|entry| (entry.partition.clone(), entry.fenced())).collect()
     }
 
     fn partitions(&self) -> String {
@@ -267,8 +271,13 @@ impl CommitQueue {
 
     /// Per partition, the highest offset that is waiting or in flight.
     pub(super) fn highest(&self) -> FencedOffsets {
-        let last = self.index.iter().filter_map(|(partition, entries)| Some((partition, entries.last()?)));
-        last.map(|(partition, entry)| (partition.clone(), (entry.epoch, entry.offset))).collect()
+        let mut highest = FencedOffsets::new();
+        for (partition, entries) in &self.index {
+            if let Some(last) = entries.last() {
+                highest.insert(partition.clone(), FencedOffset { epoch: last.epoch, offset: last.offset });
+            }
+        }
+        highest
     }
 
     /// Removes the offsets above these ceilings from all commits. A commit that has no others succeeds.
@@ -299,9 +308,9 @@ impl CommitQueue {
         let mut next = Sent::default();
         for id in std::mem::take(&mut self.waiting) {
             let Some(pending) = self.all.get(&id) else { continue };
-            for PendingOffset { partition, epoch, offset } in &pending.offsets {
-                let (_, highest) = next.offsets.entry(partition.clone()).or_insert((*epoch, *offset));
-                *highest = (*highest).max(*offset);
+            for entry in &pending.offsets {
+                let highest = next.offsets.entry(entry.partition.clone()).or_insert(entry.fenced());
+                highest.offset = highest.offset.max(entry.offset);
             }
             next.commits.push(id);
         }
@@ -332,9 +341,9 @@ impl CommitQueue {
 
     /// Records that a request may have been applied.
     pub(super) fn mark_uncertain(&mut self, sent: &Sent) {
-        for (partition, (epoch, offset)) in &sent.offsets {
-            let uncertain = self.uncertain.entry(partition.clone()).or_insert((*epoch, *offset));
-            *uncertain = (*uncertain).max((*epoch, *offset));
+        for (partition, &fenced) in &sent.offsets {
+            let uncertain = self.uncertain.entry(partition.clone()).or_insert(fenced);
+            *uncertain = fenced.max(*uncertain);
         }
         for id in self.covered_by(&sent.offsets) {
             if let Some(pending) = self.all.get_mut(&id) {
@@ -361,9 +370,9 @@ impl CommitQueue {
     /// The commits with at least one offset that is at or below the one in `offsets` for the same partition and
     /// assignment epoch.
     fn covered_by(&self, offsets: &FencedOffsets) -> BTreeSet<CommitId> {
-        let covered = offsets.iter().filter_map(|(partition, &(epoch, highest))| {
+        let covered = offsets.iter().filter_map(|(partition, &FencedOffset { epoch, offset })| {
             let first = IndexEntry { epoch, offset: 0, id: 0 };
-            let last = IndexEntry { epoch, offset: highest, id: CommitId::MAX };
+            let last = IndexEntry { epoch, offset, id: CommitId::MAX };
             Some(self.index.get(partition)?.range(first..=last))
         });
         covered.flatten().map(|entry| entry.id).collect()

@@ -11,7 +11,7 @@ use tokio::{sync::oneshot, time::Instant};
 use super::client::{GroupOffsets, MemberGeneration};
 use super::commit_queue::{CommitQueue, MayLag, Pending, Sent};
 use super::handover::Handover;
-use crate::batch::{AssignmentEpoch, FencedOffsets};
+use crate::batch::{AssignmentEpoch, FencedOffset, FencedOffsets};
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::{Health, Operation};
@@ -104,7 +104,7 @@ impl Committer {
     pub(crate) fn auto_commit(&mut self) {
         self.queue.withdraw_automatic();
         let mut offsets = self.cx.delivery.offsets.uncommitted(&self.topic);
-        offsets.retain(|name, (epoch, offset)| self.needs_automatic_commit(name, *epoch, *offset));
+        offsets.retain(|name, fenced| self.needs_automatic_commit(name, fenced.epoch, fenced.offset));
         if !offsets.is_empty() {
             self.queue.add_automatic(offsets);
         }
@@ -129,12 +129,12 @@ impl Committer {
     fn validate(&self, mut offsets: FencedOffsets, may_lag: &MayLag) -> Result<FencedOffsets> {
         let assignment = &self.cx.delivery.assignment;
         let lost = self.cx.delivery.offsets.withhold_truncated(&offsets);
-        offsets.retain(|name, (epoch, offset)| {
-            !lost.contains_key(name) && !self.is_below_lost_commit(name, *epoch, *offset)
+        offsets.retain(|name, fenced| {
+            !lost.contains_key(name) && !self.is_below_lost_commit(name, fenced.epoch, fenced.offset)
         });
         self.cx.delivery.offsets.check_and_mark_submitted(&offsets)?;
 
-        for (partition, (epoch, offset)) in &mut offsets {
+        for (partition, FencedOffset { epoch, offset }) in &mut offsets {
             let floor = assignment.get(partition).and_then(|state| state.commit_floor);
             let floor = floor.max(self.queue.floor(partition, *epoch));
             let Some(floor) = floor.filter(|floor| *offset < *floor) else { continue };
@@ -147,7 +147,7 @@ impl Committer {
             *offset = floor;
         }
 
-        offsets.retain(|name, (_, offset)| assignment.get(name).and_then(|state| state.committed) < Some(*offset));
+        offsets.retain(|name, fenced| assignment.get(name).and_then(|state| state.committed) < Some(fenced.offset));
         Ok(offsets)
     }
 
@@ -202,7 +202,7 @@ impl Committer {
     /// Sends the queue's request with the number `request`.
     fn send(&self, client: GroupOffsets, request: u64, offsets: FencedOffsets) {
         let GroupOffsets { protocol, coordinator, topic, group, member, generation, fencing, .. } = client;
-        let commits = Commits(offsets.iter().map(|(partition, (_, offset))| (partition.partition, *offset)).collect());
+        let commits = Commits(offsets.iter().map(|(name, fenced)| (name.partition, fenced.offset)).collect());
         let batch = BatchCommit { topic, group, member: member.clone(), generation: Some(generation), commits };
         let sender = MemberGeneration { member, generation };
 
@@ -237,7 +237,7 @@ impl Committer {
             let mut committed = FencedOffsets::new();
             for ((name, state), result) in partitions.into_iter().zip(results) {
                 if let Ok(Some(offset)) = result {
-                    committed.insert(name, (state.epoch, offset));
+                    committed.insert(name, FencedOffset { epoch: state.epoch, offset });
                 }
             }
             Response::Refreshed(committed)
@@ -314,7 +314,7 @@ impl Committer {
         self.backoff.reset();
         self.partial_responses = 0;
 
-        for (partition, (epoch, offset)) in &sent.offsets {
+        for (partition, FencedOffset { epoch, offset }) in &sent.offsets {
             self.cx.delivery.offsets.set_committed(partition, *epoch, *offset);
             handover.note_committed(partition, *offset);
         }
@@ -368,7 +368,8 @@ impl Committer {
     /// The request's other offsets are retried.
     fn on_regression(&mut self, sent: &Sent, error: &BrokerError, handover: &mut Handover) -> Event {
         let cause = error.regression().and_then(|(number, current)| {
-            let (partition, (epoch, offset)) = sent.offsets.iter().find(|(name, _)| name.partition == number)?;
+            let (partition, FencedOffset { epoch, offset }) =
+                sent.offsets.iter().find(|(name, _)| name.partition == number)?;
             (*offset < current).then_some((partition, *epoch, current))
         });
         let Some((partition, epoch, current)) = cause else {
@@ -379,7 +380,8 @@ impl Committer {
 
         let state = self.cx.delivery.assignment.get(partition);
         let has_seeked = state.is_some_and(|state| state.has_seeked && current > state.lost_commit);
-        let event = self.learn([(partition.clone(), (epoch, current))].into(), handover);
+        let committed = FencedOffsets::from([(partition.clone(), FencedOffset { epoch, offset: current })]);
+        let event = self.learn(committed, handover);
         let rejected = self.queue.supersede(sent, partition, current, has_seeked);
         if rejected.is_empty() {
             self.cx.health.status().overtaken_commits += 1;
@@ -399,7 +401,7 @@ impl Committer {
 
     fn learn(&self, committed: FencedOffsets, handover: &mut Handover) -> Event {
         let mut skipped = Refetch::new();
-        for (partition, (epoch, offset)) in committed {
+        for (partition, FencedOffset { epoch, offset }) in committed {
             handover.note_committed(&partition, offset);
             if self.cx.delivery.offsets.learn_committed(&partition, epoch, offset) {
                 tracing::info!(target: "cursus_consumer::group", %partition, offset, "skipping ahead to the group's committed offset");
@@ -502,7 +504,7 @@ impl Committer {
     pub(crate) fn abandon(&mut self) -> OffsetMap {
         let mut highest = OffsetMap::new();
         for mut pending in self.queue.take_all() {
-            for (partition, (_, offset)) in pending.offsets() {
+            for (partition, FencedOffset { offset, .. }) in pending.offsets() {
                 let known = highest.entry(partition).or_insert(offset);
                 *known = (*known).max(offset);
             }

@@ -42,7 +42,7 @@ fn a_forward_seek_keeps_the_stored_offset() {
     delivery.polls.try_next(5).unwrap().unwrap();
     delivery.polls.begin().unwrap();
     delivery.flow.seek(&tp(0), 50).unwrap();
-    assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].1, 5);
+    assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].offset, 5);
     assert_eq!(delivery.assignment.get(&tp(0)).unwrap().position, 50);
 }
 
@@ -133,7 +133,7 @@ fn a_handler_that_completes_after_a_seek_or_its_run_stores_nothing() {
     assert!(!complete(&delivery, &new.get(1).unwrap()), "the run has ended");
     push(&delivery, 0, epoch(&delivery, 0), 3..10).unwrap();
     delivery.polls.try_next(10).unwrap().unwrap();
-    assert_eq!(delivery.offsets.of_all(&[]).unwrap()[&tp(0)].1, 10, "polls determine the offsets again");
+    assert_eq!(delivery.offsets.of_all(&[]).unwrap()[&tp(0)].offset, 10, "polls determine the offsets again");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn handlers_rewind_only_their_unfinished_records_during_close() {
     delivery.lifecycle.seal();
     assert_eq!(detach(&delivery), [(tp(0), epoch(&delivery, 0))], "the other partition delivered nothing");
     assert_eq!((delivery.intake.counts().buffered_bytes, delivery.assignment.get(&tp(0)).unwrap().position), (0, 1));
-    assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].1, 1, "handled records are still committed");
+    assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].offset, 1, "handled records are still committed");
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn a_backwards_seek_keeps_earlier_records_stored() {
     delivery.polls.try_next(50).unwrap();
     drop(delivery.polls.begin().unwrap());
     delivery.flow.seek(&tp(0), 40).unwrap();
-    assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].1, 40);
+    assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].offset, 40);
 }
 
 #[test]
@@ -236,7 +236,7 @@ fn a_commit_from_before_a_backwards_seek_does_not_cover_redelivered_records() {
     push(&delivery, 0, epoch, 0..50).unwrap();
     let batch = start_call(&delivery, 0, 50);
     assert!((0..50).all(|index| complete(&delivery, &batch.get(index).unwrap())));
-    assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].1, 50);
+    assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].offset, 50);
     delivery.flow.seek(&tp(0), 3).unwrap();
     push(&delivery, 0, epoch, 0..50).unwrap();
     start_call(&delivery, 0, 10);

@@ -72,7 +72,7 @@ fn a_commit_from_before_a_backwards_seek_does_not_finish_an_item() {
     let iteration = IteratorState::default();
     (0..9).for_each(|offset| assert_eq!(next(&delivery, &iteration), offset));
     delivery.offsets.set_committed(&tp(0), epoch, 6);
-    assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].1, 8, "the commit is in flight");
+    assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].offset, 8, "the commit is in flight");
     delivery.flow.seek(&tp(0), 3).unwrap();
     push(&delivery, 0, epoch, 0..10).unwrap();
     assert_eq!(next(&delivery, &IteratorState::default()), 3);
@@ -93,7 +93,7 @@ fn position_and_commit_stop_at_the_item_of_an_ended_loop() {
     let epoch = epoch(&delivery, 0);
     push(&delivery, 0, epoch, 0..10).unwrap();
     let position = || delivery.assignment.get(&tp(0)).unwrap().position;
-    let all = || delivery.offsets.of_all(&[]).unwrap().get(&tp(0)).map(|(_, offset)| *offset);
+    let all = || delivery.offsets.of_all(&[]).unwrap().get(&tp(0)).map(|fenced| fenced.offset);
     let iteration = IteratorState::default();
     assert_eq!((next(&delivery, &iteration), next(&delivery, &iteration)), (0, 1));
     assert_eq!((position(), all()), (2, Some(2)), "inside the loop, the current record counts as returned");

@@ -28,7 +28,7 @@ fn a_commit_of_all_excludes_undelivered_records() {
     push(&delivery, 1, epoch(&delivery, 1), 0..2).unwrap();
     let offsets_of_all = |in_hand: &[&Batch]| -> Vec<_> {
         let in_hand: Vec<_> = in_hand.iter().flat_map(|batch| batch.parts()).collect();
-        delivery.offsets.of_all(&in_hand).unwrap().into_values().map(|claim| claim.1).collect()
+        delivery.offsets.of_all(&in_hand).unwrap().into_values().map(|claim| claim.offset).collect()
     };
     let first = delivery.polls.try_next(3).unwrap().unwrap();
     assert!(offsets_of_all(&[&first]).is_empty());
