@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use cursus_wire::Topic;
 use slab::Slab;
 
-use super::min_tree::MinTree;
+use super::min_tree::{Entry, MinTree};
 use crate::batch::AssignmentEpoch;
 use crate::handler::retry::PartitionHealth;
 
@@ -50,6 +50,10 @@ struct Rank {
     /// The number of its latest call, counted over the whole run.
     last_call: u64,
     index: usize,
+}
+
+impl Entry for Rank {
+    const VACANT: Self = Self { load: usize::MAX, last_call: 0, index: 0 };
 }
 
 /// The topics of the run, or the partitions of a topic, that have one health.
@@ -167,22 +171,24 @@ impl FairShare {
         let last_call = partition.last_call;
         let rivals = self.active_topics * topic.active_partitions;
         let rank = Rank { load: self.load(claim.running, rivals), last_call, index: key.partition };
-        self.set_rank(key, claim.health, claim.is_ready.then_some(rank));
+        self.set_rank(key, claim.health, if claim.is_ready { rank } else { Rank::VACANT });
         if from != to {
-            self.set_rank(key, previous.health, None);
+            self.set_rank(key, previous.health, Rank::VACANT);
         }
     }
 
     /// Ranks a partition within its topic, and then that topic.
     #[inline]
-    fn set_rank(&mut self, key: ShareKey, health: PartitionHealth, rank: Option<Rank>) {
+    fn set_rank(&mut self, key: ShareKey, health: PartitionHealth, rank: Rank) {
         let load = self.load(self.topics[key.topic].groups[health as usize].running, self.active_topics);
         let group = &mut self.topics[key.topic].groups[health as usize];
         group.ready.set(key.partition, rank);
 
-        let is_topic_ready = group.ready.min().is_some();
-        let topic_rank = Rank { load, last_call: group.last_call, index: key.topic };
-        self.groups[health as usize].ready.set(key.topic, is_topic_ready.then_some(topic_rank));
+        let topic_rank = match group.ready.min() {
+            Some(_) => Rank { load, last_call: group.last_call, index: key.topic },
+            None => Rank::VACANT,
+        };
+        self.groups[health as usize].ready.set(key.topic, topic_rank);
     }
 
     /// The running calls that count against one of `rivals` topics or partitions. Under a rate limit, those below their
