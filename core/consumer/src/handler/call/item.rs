@@ -75,7 +75,7 @@ impl Failed {
     }
 }
 
-/// The record or batch of one call. Every call copies one, so the state of failures is boxed.
+/// The record or batch of one call. Every call moves one, so the state of failures is boxed.
 #[derive(Debug, Clone)]
 pub(crate) struct Item {
     pub(crate) lane: u64,

@@ -22,6 +22,7 @@ use crate::dead_letters::loop_error;
 use crate::delivery::{Calls, HandlerView, Version};
 use crate::error::{Error, ErrorKind, Result};
 use crate::shared::Shared;
+use work::WorkItem;
 pub(super) use work::{Event, Outcome, Work};
 
 /// The run fails if more than this many cancelled calls, plus `concurrency`, have never returned. Each may hold a
@@ -362,8 +363,9 @@ impl Scheduler {
         }
         let member = if self.policy.batching.is_some() { view.member(item.partition()) } else { None };
 
-        let slot = self.workers.occupy(worker, item.clone(), lease.clone(), &mut self.timers, view, self.now);
-        Work { slot, item, member, lease, claimed: 0, suspended_at: OnceLock::new() }
+        let work_item = WorkItem::of(&item);
+        let slot = self.workers.occupy(worker, item, lease.clone(), &mut self.timers, view, self.now);
+        Work { slot, item: work_item, member, lease, claimed: 0, suspended_at: OnceLock::new() }
     }
 
     // Timeouts and cancellation.

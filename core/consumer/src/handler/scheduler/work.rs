@@ -2,20 +2,21 @@
 
 use std::sync::{Arc, OnceLock};
 
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant};
 
-use crate::batch::MemberInfo;
+use crate::batch::{MemberInfo, Slice};
 use crate::delivery::Lease;
 use crate::error::Result;
-use crate::handler::call::{Failed, Item};
+use crate::handler::call::{Action, Failed, Item, Wait};
 use crate::handler::dispatch::{CancelReason, Cancellation, SlotKey};
 use crate::handler::errors::Retry;
+use crate::types::TopicPartition;
 
 /// The record or batch that a worker is working on.
 #[derive(Debug)]
 pub(crate) struct Work {
     pub(crate) slot: SlotKey,
-    pub(crate) item: Item,
+    pub(crate) item: WorkItem,
     pub(crate) member: Option<Arc<MemberInfo>>,
     pub(crate) lease: Option<Arc<Lease>>,
     /// How many records the worker has taken from `lease` after `item`. The success or failure that the worker reports
@@ -24,6 +25,38 @@ pub(crate) struct Work {
     /// When the worker yielded to its executor while taking records from `lease`. The wait that follows does not count as
     /// handler time.
     pub(crate) suspended_at: OnceLock<Instant>,
+}
+
+/// The fields of an [`Item`] that its worker reads. The item itself stays in the worker's slot.
+#[derive(Debug)]
+pub(crate) struct WorkItem {
+    pub(crate) slices: Arc<[Slice]>,
+    pub(crate) action: Action,
+    pub(crate) attempt: u32,
+    pub(crate) is_retry: bool,
+    pub(crate) failed: Option<Arc<Failed>>,
+    wait: Option<Arc<Wait>>,
+}
+
+impl WorkItem {
+    pub(super) fn of(item: &Item) -> Self {
+        Self {
+            slices: item.slices.clone(),
+            action: item.action,
+            attempt: item.attempt,
+            is_retry: item.is_retry,
+            failed: item.failed.clone(),
+            wait: item.wait.clone(),
+        }
+    }
+
+    pub(crate) fn partition(&self) -> &TopicPartition {
+        &self.slices[0].partition
+    }
+
+    pub(crate) fn waited(&self) -> Duration {
+        self.wait.as_ref().map_or(Duration::ZERO, |wait| wait.since.elapsed())
+    }
 }
 
 pub(crate) enum Outcome {
