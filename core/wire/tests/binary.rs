@@ -64,6 +64,15 @@ proptest! {
     }
 
     #[test]
+    fn the_position_of_an_offset_is_the_number_of_lower_ones(offsets in proptest::collection::btree_set(2..14u64, 0..12)) {
+        let entries: Vec<_> = offsets.iter().map(|offset| entry(*offset, 0, b"value")).collect();
+        let parsed = RecordBatch::parse(batch::encode(RecordVersion::V3, "orders", 2, "1", false, &entries)).unwrap();
+        for offset in (0..16).chain([u64::MAX]) {
+            prop_assert_eq!(parsed.position_of(offset), offsets.range(..offset).count());
+        }
+    }
+
+    #[test]
     fn records_round_trip_in_both_versions(records in vec(any::<(u32, Vec<u8>)>(), 1..8), is_v3: bool, from: Index) {
         let (version, mask) = if is_v3 { (RecordVersion::V3, u32::MAX) } else { (RecordVersion::V2, 0x7fff) };
         let entries = |mask: u32| (0..).zip(&records).map(|(i, (bits, value))| entry(i * 3, bits & mask, value)).collect::<Vec<_>>();

@@ -233,9 +233,19 @@ impl RecordBatch {
     }
 
     /// Returns the index of the first record whose offset is at least `offset`, or the number of records if there is
-    /// none.
+    /// none. The offsets must increase, which [`parse`](Self::parse) ensures.
     pub fn position_of(&self, offset: u64) -> usize {
-        self.index.partition_point(|start| be_u64(&self.frame, *start as usize) < offset)
+        let Some((first, last)) = self.bounds() else { return 0 };
+        if offset > last {
+            return self.len();
+        }
+
+        // The record is at most `offset - first` places from the start, and at most `last - offset` from the end.
+        let last_index = self.len() as u64 - 1;
+        let max_index = offset.saturating_sub(first).min(last_index);
+        let min_index = last_index.saturating_sub(last - offset).min(max_index);
+        let candidates = &self.index[min_index as usize..max_index as usize];
+        min_index as usize + candidates.partition_point(|start| be_u64(&self.frame, *start as usize) < offset)
     }
 
     /// Returns the encoded bytes of record `i`.
