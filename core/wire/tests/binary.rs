@@ -79,6 +79,10 @@ proptest! {
         let whole = RecordBatch::parse(batch::encode(version, "orders", 2, "1", false, &entries(u32::MAX))).unwrap();
         let from = from.index(records.len());
         let tail = RecordBatch::parse(whole.copy_range(from..records.len())).unwrap();
+        for range in [from..records.len(), 0..from + 1] {
+            let reparsed = RecordBatch::parse(whole.copy_range(range.clone())).unwrap();
+            prop_assert_eq!(format!("{:?}", whole.copy_indexed(range)), format!("{reparsed:?}"));
+        }
         for (parsed, expected) in [(whole, &entries(mask)[..]), (tail, &entries(mask)[from..])] {
             prop_assert_eq!(parsed.len(), expected.len());
             for (i, expected) in expected.iter().enumerate() {

@@ -415,6 +415,10 @@ proptest! {
             prop_assert_eq!(parsed.encoded(i).len(), batch::encoded_length(&record));
             prop_assert_eq!(parsed.position_of(record.offset), i);
             prop_assert_eq!(parsed.position_of(record.offset + 1), i + 1);
+
+            let range = i / 2..i + 1;
+            let reparsed = RecordBatch::parse(parsed.copy_range(range.clone())).unwrap();
+            prop_assert_eq!(format!("{:?}", parsed.copy_indexed(range)), format!("{reparsed:?}"));
         }
         // A broker builds a reply from a header and the stored record bytes.
         let mut served = BytesMut::new();

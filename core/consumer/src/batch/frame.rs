@@ -96,7 +96,7 @@ impl Slice {
 
     /// Copies only these records into a new buffer.
     pub(super) fn copy_records(&self) -> RecordBatch {
-        RecordBatch::parse(self.frame.batch.copy_range(self.records.clone())).expect("a part of a valid batch is valid")
+        self.frame.batch.copy_indexed(self.records.clone())
     }
 
     /// Returns the same records in a frame of their own, which keeps no others in memory.

@@ -294,6 +294,17 @@ impl RecordBatch {
         out.put_slice(encoded);
         out.freeze()
     }
+
+    /// Equals parsing the result of [`copy_range`](Self::copy_range), but does not validate the records again.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn copy_indexed(&self, records: Range<usize>) -> Self {
+        let skipped_bytes = self.encoded_length(0..records.start) as u32;
+        let index = self.index[records.clone()].iter().map(|position| position - skipped_bytes).collect();
+        let largest = records.clone().map(|i| self.encoded_length(i..i + 1)).max().unwrap_or(0);
+        let frame = self.copy_range(records);
+        Self { frame, index, largest, topic: self.topic.clone(), acks: self.acks.clone(), ..*self }
+    }
 }
 
 /// Splits off a field with a 16-bit length prefix. Returns the field and the remaining bytes.
