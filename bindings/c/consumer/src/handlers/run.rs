@@ -15,7 +15,7 @@ use super::run_options::cursus_run_options_t;
 use crate::consumer::cursus_consumer_t;
 use crate::dispatch::{Shared, returns_early, wait};
 use crate::values::errors::{HandlerFailure, cursus_error_t, ffi_result, or_on_panic};
-use crate::values::partitions::intern_topic;
+use crate::values::partitions::LastTopic;
 use crate::values::record::{cursus_batch_t, cursus_record_t};
 
 /// A handler for one record, which is valid until the handler returns. Return true if the record was processed. To
@@ -156,10 +156,11 @@ impl cursus_run_t {
     fn execute(&self, mut job: Job) -> Result<()> {
         let mut action = job.begin();
         let mut call = cursus_call_t::new(job);
+        let mut last_topic = LastTopic::default();
         loop {
             let mut handler_cause = None;
             let succeeded = match action {
-                Action::Handle => self.handle(&call)?,
+                Action::Handle => self.handle(&call, &mut last_topic)?,
                 Action::Report => {
                     let job = call.source.job()?;
                     let Some(CallErrors { cause, .. }) = self.take_errors(job)? else { return Ok(()) };
@@ -214,13 +215,14 @@ impl cursus_run_t {
         })
     }
 
-    fn handle(&self, call: &cursus_call_t) -> Result<bool> {
+    fn handle(&self, call: &cursus_call_t, last_topic: &mut LastTopic) -> Result<bool> {
         let job = call.source.job()?;
         let succeeded = match self.handler {
             Handler::Batch(handler) => handler(&job.batch().into(), call, self.user_data),
             Handler::Record(handler) => {
                 let record = job.record();
-                let view = cursus_record_t::new(intern_topic(&record.partition().topic), &record.view());
+                let topic = last_topic.intern(&record.partition().topic);
+                let view = cursus_record_t::new(topic, &record.view());
                 handler(&view, call, self.user_data)
             }
         };

@@ -101,6 +101,28 @@ pub(crate) fn intern_topic(topic: &Topic) -> Text<'static> {
     Text::new(name)
 }
 
+/// Remembers the last result of [`intern_topic`], which searches the names of all topics.
+#[derive(Default)]
+pub(crate) struct LastTopic(Option<InternedTopic>);
+
+struct InternedTopic {
+    topic: Topic,
+    name: Text<'static>,
+}
+
+impl LastTopic {
+    pub(crate) fn intern(&mut self, topic: &Topic) -> Text<'static> {
+        if let Some(last) = &self.0
+            && last.topic == *topic
+        {
+            return last.name;
+        }
+        let name = intern_topic(topic);
+        self.0 = Some(InternedTopic { topic: topic.clone(), name });
+        name
+    }
+}
+
 /// An immutable list of partitions. The caller must free it.
 pub struct cursus_partitions_t(Vec<cursus_partition_t<'static>>);
 
