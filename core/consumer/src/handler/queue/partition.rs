@@ -204,7 +204,7 @@ impl PartitionQueue {
     }
 
     /// Takes the next record or batch for a worker if one is ready, and reports it as delivered.
-    pub(crate) fn take(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Item> {
+    pub(super) fn take(&mut self, view: &mut HandlerView<'_>, now: Instant) -> Option<Item> {
         if !self.has_ready() {
             return None;
         }
@@ -406,6 +406,7 @@ impl PartitionQueue {
     /// the window stalls or the drain ends.
     pub(super) fn advance(
         &mut self,
+        first_unfinished: u64,
         pool: &mut WindowPool,
         view: &mut HandlerView<'_>,
         now: Instant,
@@ -415,8 +416,8 @@ impl PartitionQueue {
             self.letters.abandon();
         }
 
-        let progress = view.progress(&self.name);
         if let Some(drain) = &mut self.drain {
+            let progress = view.progress(&self.name);
             let has_time = now < drain.until;
             drain.stop_at(if has_time { progress.delivered_end() } else { 0 });
             self.lanes.expire(now);
@@ -424,7 +425,6 @@ impl PartitionQueue {
             return if has_time { Some(drain.until) } else { self.letters.deadline() };
         }
 
-        let first_unfinished = progress.first_unfinished();
         self.window.release_below(first_unfinished);
         if !self.history.is_empty() {
             self.history.forget_below(first_unfinished);

@@ -43,6 +43,14 @@ pub(crate) struct Advanced {
     pub(crate) has_cut_batch: bool,
 }
 
+/// The result of [`Queues::take`].
+pub(crate) struct Taken {
+    /// `None` if no item could start after all.
+    pub(crate) item: Option<Item>,
+    /// When the queue must be advanced again.
+    pub(crate) deadline: Option<Instant>,
+}
+
 pub(crate) struct Queues {
     by_epoch: BTreeMap<AssignmentEpoch, PartitionQueue>,
     /// Knows which of the queues have a record or batch ready to start.
@@ -166,13 +174,13 @@ impl Queues {
         now: Instant,
     ) -> Advanced {
         let Some(queue) = self.by_epoch.get_mut(&epoch) else { return Advanced::default() };
+        let first_unfinished = view.progress(&queue.name).first_unfinished();
         if retries.has_failure_ratio() {
-            let first_unfinished = view.progress(&queue.name).first_unfinished();
             let handled = queue.window.pass(first_unfinished);
             retries.refill_budget(&queue.name.topic, handled);
         }
 
-        let deadline = queue.advance(&mut self.window_pool, view, now);
+        let deadline = queue.advance(first_unfinished, &mut self.window_pool, view, now);
         self.timers.set(epoch, &mut queue.due, deadline);
 
         if queue.is_draining() {
@@ -195,11 +203,19 @@ impl Queues {
         self.lost_histories.insert(queue.name, LostHistory { lost_at: now, history: queue.history });
     }
 
-    /// Updates a queue's claim to a slot. If its next call is not ready, returns the time of that call.
+    /// Takes a queue's next item, and offers the following one for a slot. Returns `None` if there is no such queue.
     #[inline]
-    pub(crate) fn offer(&mut self, epoch: AssignmentEpoch, pacer: &Pacer) -> Option<Instant> {
+    pub(crate) fn take(
+        &mut self,
+        epoch: AssignmentEpoch,
+        pacer: &Pacer,
+        view: &mut HandlerView<'_>,
+        now: Instant,
+    ) -> Option<Taken> {
         let queue = self.by_epoch.get_mut(&epoch)?;
-        offer(queue, epoch, &mut self.shares, &mut self.timers, pacer)
+        let item = queue.take(view, now);
+        let deadline = offer(queue, epoch, &mut self.shares, &mut self.timers, pacer);
+        Some(Taken { item, deadline })
     }
 
     /// Returns `None` if no queue is ready. If `only` is given, no other queue is considered.
@@ -388,6 +404,7 @@ impl Queues {
     }
 }
 
+/// Updates a queue's claim to a slot. If its next call is not ready, returns the time of that call.
 #[inline]
 fn offer(
     queue: &mut PartitionQueue,

@@ -331,11 +331,10 @@ impl Scheduler {
         loop {
             let next = self.queues.next_call(only, last_turn, &self.workers, self.retries.pacer(), self.now)?;
             let Admission::Now { lease } = next.admission else { return None };
-            let item = self.queues.get_mut(next.epoch)?.take(view, self.now);
-            let due = self.queues.offer(next.epoch, self.retries.pacer());
-            self.timers.schedule(TimerKind::Queues, due, view);
+            let taken = self.queues.take(next.epoch, self.retries.pacer(), view, self.now)?;
+            self.timers.schedule(TimerKind::Queues, taken.deadline, view);
 
-            if let Some(item) = item {
+            if let Some(item) = taken.item {
                 self.retries.on_call(next.health, self.now);
                 return Some(Admitted { item, lease_size: lease });
             }
