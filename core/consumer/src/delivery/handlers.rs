@@ -320,6 +320,14 @@ impl HandlerView<'_> {
         self.inner.polls.set_running(count, calls, now);
     }
 
+    /// Notes how many calls are running. The first gets the whole poll interval, however long a callback has delayed it.
+    pub(crate) fn set_in_flight(&mut self, count: usize) {
+        if self.inner.activity.handlers_in_flight == 0 && count > 0 {
+            self.inner.polls.restart_timer();
+        }
+        self.inner.activity.handlers_in_flight = count as u64;
+    }
+
     pub(crate) fn activity(&mut self) -> &mut Activity {
         &mut self.inner.activity
     }

@@ -73,10 +73,11 @@ impl Polls {
     }
 
     /// The time since the last poll. `None` while the application waits for records or has no assignment, and while a
-    /// run is in a rebalance callback. Leaving the group would repeat a slow callback forever, so that only ends liveness.
+    /// run is busy with nothing but a rebalance callback. Leaving the group would repeat a slow callback forever, so that
+    /// only ends liveness.
     pub(crate) fn idle_time(&self) -> Option<Duration> {
         let inner = self.0.lock();
-        if inner.polls.is_in_run_callback() {
+        if inner.polls.is_in_run_callback() && inner.activity.handlers_in_flight == 0 {
             return None;
         }
         let elapsed = inner.polls.elapsed()?;

@@ -64,6 +64,33 @@ async fn a_slow_rebalance_callback_ends_the_liveness_of_a_run_until_it_returns_b
 }
 
 #[tokio::test]
+async fn a_stuck_handler_gives_up_its_partition_even_during_a_rebalance_callback() {
+    let cluster = cluster_with(1, 1, 1).await;
+    cluster.create_topic("u", 1).unwrap();
+    let settings = [("max_poll_interval_ms", SHORT_TIMEOUT_MS.into()), ("group_template", "{group}.{topic}".into())];
+    let consumer = consumer_with(&cluster, &settings);
+    consumer.driver().listen();
+    let (called, mut calls) = tokio::sync::mpsc::unbounded_channel();
+    let run = consumer.run(move |_| {
+        called.send(()).unwrap();
+        std::future::pending::<Result<(), Infallible>>()
+    });
+    let check = async {
+        next_event(&consumer).await.done();
+        within_timeout("the first call", calls.recv()).await;
+        consumer.subscribe(["t", "u"]).unwrap();
+        let assigned = next_event(&consumer).await;
+        assert_eq!(received(&cluster, "LEAVE_GROUP"), 0);
+
+        skip_time(SHORT_TIMEOUT).await;
+        cluster.wait_for("a departure", |cluster| received(cluster, "LEAVE_GROUP") > 0).await;
+        assigned.done();
+        closed(&consumer).await;
+    };
+    tokio::join!(run, check).0.unwrap();
+}
+
+#[tokio::test]
 async fn a_run_that_cannot_start_its_next_call_is_not_live() {
     let cluster = cluster_with(1, 1, 0).await;
     let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())]);

@@ -126,7 +126,7 @@ impl Scheduler {
         let has_abandoned = self.workers.slots.abandoned_count() > 0;
         view.set_running(self.busy_calls(), Calls::NoneReturned, self.now);
         view.activity().is_out_of_threads = running == 0 && self.is_unattended() && has_abandoned;
-        view.activity().handlers_in_flight = running as u64;
+        view.set_in_flight(running);
 
         let has_ended = self.result.is_some() && running == 0 && !self.queues.are_writing_letters();
         if has_ended {
