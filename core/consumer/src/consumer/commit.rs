@@ -237,7 +237,10 @@ impl Consumer {
         self.acknowledge(&[record.to_slice()])
     }
 
-    /// Acknowledges every record of a batch. For a list of records, use [`Batch::from_records`].
+    /// Acknowledges every record of a batch.
+    ///
+    /// For a chunk of a stream, pass the result of [`Batch::from_records`] through [`owned`](Self::owned). Otherwise a
+    /// chunk that spans a rebalance is refused whole, and its partitions' commits stall.
     ///
     /// # Errors
     /// As for [`ack`](Self::ack). After an error, none of the records is acknowledged.
