@@ -21,7 +21,7 @@ PROGRAMS = {
 C_PROGRAM = str(HERE.parent / "target/c/bench-poll")
 
 CALLS = 300_000
-MAX_INSTRUCTIONS_PER_CALL = 6_400
+MAX_INSTRUCTIONS_PER_CALL = 5_500
 
 
 def instructions(command: list[str], options: list[str]) -> int:
@@ -70,7 +70,17 @@ def main() -> int:
             print(f"{name:<24}{in_rust:>8.0f}{in_c:>8.0f}{in_c / in_rust - 1:>10.1%}")
     check = heartbeats(str(binaries / "cursus-bench-heartbeats"))
     per_call = handler_calls(arguments.wire_version)
-    return int(most > 0.02 or check > 0.05 or per_call > MAX_INSTRUCTIONS_PER_CALL)
+
+    exceeded = []
+    if most > 0.02:
+        exceeded.append(f"C adds {most:.1%} to a record, and the limit is 2%")
+    if check > 0.05:
+        exceeded.append(f"the check adds {check:.1%} to a heartbeat, and the limit is 5%")
+    if per_call > MAX_INSTRUCTIONS_PER_CALL:
+        exceeded.append(f"a call takes {per_call:.0f} instructions, and the limit is {MAX_INSTRUCTIONS_PER_CALL}")
+    for message in exceeded:
+        print(f"FAILED: {message}")
+    return 1 if exceeded else 0
 
 
 if __name__ == "__main__":
