@@ -1,4 +1,4 @@
-//! What pauses and restarts the poll-interval timer.
+//! Waits for a broker pause the poll-interval timer, and the first running handler call restarts it.
 
 use tokio::time::{Duration, Instant, advance};
 
