@@ -4,7 +4,7 @@
 // A command-line program has to print to standard output and standard error.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -200,6 +200,7 @@ async fn input_closed() {
 
 #[cfg(unix)]
 fn is_held(input: &io::Stdin) -> bool {
+    use std::io::IsTerminal as _;
     use std::os::fd::AsFd as _;
     use std::os::unix::fs::FileTypeExt as _;
     let kind = input.as_fd().try_clone_to_owned().and_then(|input| std::fs::File::from(input).metadata());
@@ -229,5 +230,7 @@ fn shutdown_signal() -> io::Result<impl Future<Output = ()>> {
 #[cfg(windows)]
 fn shutdown_signal() -> io::Result<impl Future<Output = ()>> {
     let mut interrupt = tokio::signal::windows::ctrl_c()?;
-    Ok(async move { drop(interrupt.recv().await) })
+    Ok(async move {
+        interrupt.recv().await;
+    })
 }
