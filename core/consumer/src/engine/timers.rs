@@ -127,3 +127,34 @@ impl Timers {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs the timers for `duration`, and counts the heartbeats.
+    async fn count_heartbeats(timers: &mut Timers, duration: Duration) -> u32 {
+        let end = Instant::now() + duration;
+        let mut count = 0;
+        while timers.heartbeats.due <= end {
+            tokio::time::sleep_until(timers.heartbeats.due).await;
+            count += u32::from(timers.take_due().heartbeat);
+        }
+        count
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn heartbeats_are_faster_for_30_s_after_a_rebalance() {
+        let values = [("brokers", "127.0.0.1:1".into()), ("topic", "t".into()), ("group_id", "g".into())];
+        let settings = Settings::from_values(values).unwrap();
+        let period = Duration::from_secs(30);
+        // A whole group sends at most 100 heartbeats a second, unless its usual rate is higher.
+        for (members, expected) in [(2, 60), (100, 30), (1_000, 10)] {
+            let mut timers = Timers::new(&settings);
+            assert_eq!(count_heartbeats(&mut timers, period).await, 10, "before, with {members} members");
+            timers.boost(members);
+            assert_eq!(count_heartbeats(&mut timers, period).await, expected, "with {members} members");
+            assert_eq!(count_heartbeats(&mut timers, period).await, 10, "afterwards, with {members} members");
+        }
+    }
+}

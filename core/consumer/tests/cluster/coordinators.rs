@@ -49,6 +49,21 @@ async fn coordinator_redirect_is_followed_without_a_lookup() {
 }
 
 #[tokio::test]
+async fn coordinator_redirect_without_an_address_causes_a_lookup() {
+    let cluster = cluster_with(3, 1, 10).await;
+    // In auto mode, a lookup precedes each stream too.
+    let consumer = consumer_with(&cluster, &[("mode", "polling".into())]);
+    read(&consumer, &mut Seen::default(), 10).await;
+    cluster.clear_requests();
+    cluster.fail_next("BATCH_COMMIT", 1, "NOT_COORDINATOR").unwrap();
+    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    assert_eq!(received(&cluster, "BATCH_COMMIT"), 2);
+    assert_eq!(coordinator_lookups(&cluster), 1);
+    assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
+    closed(&consumer).await;
+}
+
+#[tokio::test]
 async fn transient_errors_are_retried_for_every_group_command() {
     let cluster = cluster_with(3, 2, 20).await;
     let never = "class=internal retryable=false reason=\"leader raft apply: no leader\"";

@@ -40,6 +40,27 @@ async fn membership_resumes_after_a_disconnect_and_earlier_records_can_be_commit
 }
 
 #[tokio::test]
+async fn disconnect_between_heartbeats_causes_no_join() {
+    let cluster = cluster_with(1, 1, 10).await;
+    // The first heartbeat is due 5 s after the assignment.
+    let rare = [("heartbeat_interval_ms", 30_000u64.into()), ("expected_session_timeout_ms", 90_000u64.into())];
+    let consumer = consumer_with(&cluster, &rare);
+    let mut seen = Seen::default();
+    read(&consumer, &mut seen, 10).await;
+    let member = member_word(&consumer);
+    cluster.clear_requests();
+    cluster.cut_connections(None).unwrap();
+    cluster.fill("t", 10, 10).unwrap();
+    read(&consumer, &mut seen, 20).await;
+    skip_time(Duration::from_secs(5)).await;
+    let heartbeat = cluster.wait_for("a heartbeat", |c| asked(c, "HEARTBEAT", &[&member]));
+    within_timeout("a heartbeat", heartbeat).await;
+    consumer.commit(Commit::All, Some(TIMEOUT)).await.expect("the assignment is still valid");
+    assert_eq!(received(&cluster, "JOIN_GROUP"), 0);
+    closed(&consumer).await;
+}
+
+#[tokio::test]
 async fn new_generation_causes_a_sync_without_a_rejoin() {
     let cluster = cluster_with(3, 4, 40).await;
     let first = consumer(&cluster);

@@ -1,7 +1,7 @@
-//! Consume-transform-produce: a transaction commits a consumer's offsets together with its output.
+//! Transactions: consumers see only committed ones, which can commit a consumer's offsets together with its output.
 
 use crate::common::*;
-use cursus_consumer::Batch;
+use cursus_consumer::{Batch, Consumer};
 use cursus_embedded::{Cluster, Meaning, TransactionalWriter};
 
 /// Writes each record of a batch to the topic `out`, and the batch's offsets, into the open transaction.
@@ -76,6 +76,44 @@ async fn rebalance_fences_a_transaction_from_the_previous_generation() {
     assert_eq!(written(&cluster, 1).await, ["later"]);
     closed(&first).await;
     closed(&second).await;
+}
+
+/// Polls once, and returns the values.
+async fn next_values(consumer: &Consumer) -> Vec<String> {
+    let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
+    batch.iter().map(|record| String::from_utf8(record.value().to_vec()).unwrap()).collect()
+}
+
+#[tokio::test]
+async fn open_transaction_is_not_delivered() {
+    let cluster = cluster_with(1, 1, 0).await;
+    cluster.produce("t", 0, [("", "before")]).unwrap();
+    let mut writer = TransactionalWriter::new(cluster.brokers(), "worker").unwrap();
+    within_timeout("a transaction", writer.begin()).await.unwrap();
+    within_timeout("a record", writer.publish("t", "", "open", None)).await.unwrap();
+    cluster.produce("t", 0, [("", "after")]).unwrap();
+    let consumer = consumer(&cluster);
+    assert_eq!(next_values(&consumer).await, ["before"]);
+    within_timeout("the abort", writer.abort()).await.unwrap();
+    assert_eq!(next_values(&consumer).await, ["after"]);
+    closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn position_probe_reads_uncommitted_records_and_delivers_none() {
+    let cluster = cluster_with(1, 1, 0).await;
+    cluster.produce("t", 0, [("", "before")]).unwrap();
+    let consumer = consumer(&cluster);
+    assert_eq!(next_values(&consumer).await, ["before"]);
+    cluster.append_aborted("t", 0, [("", "aborted")]).unwrap();
+    cluster.clear_requests();
+    cluster.cut_connections(None).unwrap();
+    let is_probe = |text: &str| text.starts_with("CONSUME") && text.contains("isolation=read_uncommitted");
+    let probe = cluster.wait_for("a probe", |c| c.requests().iter().any(|request| is_probe(&request.text)));
+    within_timeout("a probe", probe).await;
+    cluster.produce("t", 0, [("", "after")]).unwrap();
+    assert_eq!(next_values(&consumer).await, ["after"]);
+    closed(&consumer).await;
 }
 
 #[tokio::test]
