@@ -38,10 +38,10 @@ deep: ## Run all of the long test suites; takes most of a day
 	$(MAKE) check-monitoring
 	$(MAKE) faults
 	$(MAKE) sanitize
-	$(MAKE) instructions
 	$(MAKE) fuzz
 	$(MAKE) soak
 	$(MAKE) mutants
+	$(MAKE) instructions
 
 release-check: ## Run a sample of each long suite on Wire v2, and print a summary
 	scripts/release_check.sh
