@@ -32,6 +32,8 @@ pub struct Costs {
     pub connections: u64,
     /// Those opened between 30 % and 70 % of the work, which excludes the start and the switch to streams.
     pub later_connections: u64,
+    /// The partitions that first changed from a stream to fetches between 30 % and 70 % of the work.
+    pub later_stream_exits: u64,
     /// The calls of `nack`.
     pub nacks: u64,
     /// Those between 30 % and 70 % of the work.
@@ -75,6 +77,8 @@ pub(super) struct Meter<'a> {
     largest_response: u64,
     /// The partition and the records per frame of each stream so far.
     streams: BTreeSet<(usize, usize)>,
+    /// The partitions that have left a stream for fetches.
+    left_stream: BTreeSet<usize>,
     costs: Costs,
 }
 
@@ -91,6 +95,7 @@ impl<'a> Meter<'a> {
             opened_before: scene.opened_connections(),
             largest_response: 0,
             streams,
+            left_stream: BTreeSet::new(),
             costs: Costs::default(),
         }
     }
@@ -106,8 +111,14 @@ impl<'a> Meter<'a> {
         let requests = self.scene.cluster.requests();
         assert!(requests.len() < 10_000, "the request log has overflowed");
         self.scene.cluster.clear_requests();
-        self.streams.extend(requests.iter().filter_map(stream_of));
-        requests.iter().filter(|request| request.command == "CONSUME").for_each(|request| self.count_fetch(request));
+        let earlier_exits = self.left_stream.len();
+        for request in &requests {
+            self.streams.extend(stream_of(request));
+            if request.command == "CONSUME" {
+                self.count_fetch(request);
+                self.note_stream_exit(request);
+            }
+        }
 
         let Totals { bytes, processed, processed_at, nacks, live_records, total_delay, longest_delay, .. } =
             self.ledger.totals();
@@ -115,6 +126,7 @@ impl<'a> Meter<'a> {
         let mut costs = self.costs;
         if costs.records >= self.backlog * 3 / 10 && processed <= self.backlog * 7 / 10 {
             costs.later_connections += connections - costs.connections;
+            costs.later_stream_exits += (self.left_stream.len() - earlier_exits) as u64;
             costs.later_nacks += nacks - costs.nacks;
         }
         self.costs = Costs {
@@ -129,6 +141,15 @@ impl<'a> Meter<'a> {
             ..costs
         };
         self.costs
+    }
+
+    fn note_stream_exit(&mut self, fetch: &Request) {
+        let partition = argument(fetch, "partition=");
+        let is_probe = fetch.text.contains("isolation=read_uncommitted");
+        let has_streamed = self.streams.iter().any(|(streamed, _)| *streamed == partition);
+        if has_streamed && !is_probe {
+            self.left_stream.insert(partition);
+        }
     }
 
     fn count_fetch(&mut self, request: &Request) {

@@ -11,7 +11,7 @@ const MAX_STALL: Duration = Duration::from_secs(30);
 /// A `nack` moves the few partitions of its batch. Each needs a new connection, and one to verify its position.
 const CONNECTIONS_PER_NACK: u64 = 8;
 
-/// A refused response or an eviction costs a new connection, and one to verify the position.
+/// A refused response, an eviction or leaving a stream costs a new connection, and one to verify the position.
 const CONNECTIONS_PER_RESTART: u64 = 2;
 
 /// The fetches with which a partition verifies its position and reaches its full size: at the start, and after a `nack`
@@ -62,8 +62,10 @@ impl<'a> Oracle<'a> {
             + 2 * max_poll_records * self.record_bytes * costs.nacks;
         self.expect(costs.sent <= bytes, || format!("{} bytes sent, over {bytes}", costs.sent));
 
+        // No client can know when the application will first fall behind a partition's stream.
+        let restarts = costs.refusals + runs + costs.later_stream_exits;
+        let moves = CONNECTIONS_PER_NACK * costs.later_nacks + CONNECTIONS_PER_RESTART * restarts;
         // A partition that is ahead of the others opens its stream, and verifies its position.
-        let moves = CONNECTIONS_PER_NACK * costs.later_nacks + CONNECTIONS_PER_RESTART * (costs.refusals + runs);
         let connections = 2 * partitions + moves;
         self.expect(costs.later_connections <= connections, || {
             format!("{} later connections, over {connections}", costs.later_connections)

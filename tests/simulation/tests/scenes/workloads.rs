@@ -142,7 +142,7 @@ fn a_live_record_waits_for_one_record_of_each_backlog() {
 
 #[test]
 fn seeded_services_stay_within_the_bounds() {
-    for seed in (0..20).chain([20, 52, 289, 318, 753]) {
+    for seed in (0..20).chain([20, 52, 289, 309, 318, 753]) {
         run_catch_up(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }
