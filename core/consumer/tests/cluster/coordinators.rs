@@ -50,7 +50,8 @@ async fn coordinator_redirect_is_followed_without_a_lookup() {
 
 #[tokio::test]
 async fn coordinator_redirect_without_an_address_causes_a_lookup() {
-    let cluster = cluster_with(3, 1, 10).await;
+    // With more brokers, a slow lookup would be repeated at the next one.
+    let cluster = cluster_with(1, 1, 10).await;
     // In auto mode, a lookup precedes each stream too.
     let consumer = consumer_with(&cluster, &[("mode", "polling".into())]);
     read(&consumer, &mut Seen::default(), 10).await;

@@ -100,12 +100,12 @@ async fn open_transaction_is_not_delivered() {
 }
 
 #[tokio::test]
-async fn position_probe_reads_uncommitted_records_and_delivers_none() {
+async fn position_probe_uses_read_uncommitted_and_delivers_nothing() {
     let cluster = cluster_with(1, 1, 0).await;
+    cluster.append_aborted("t", 0, [("", "aborted")]).unwrap();
     cluster.produce("t", 0, [("", "before")]).unwrap();
     let consumer = consumer(&cluster);
     assert_eq!(next_values(&consumer).await, ["before"]);
-    cluster.append_aborted("t", 0, [("", "aborted")]).unwrap();
     cluster.clear_requests();
     cluster.cut_connections(None).unwrap();
     let is_probe = |text: &str| text.starts_with("CONSUME") && text.contains("isolation=read_uncommitted");
