@@ -23,7 +23,7 @@ const consumer = new Consumer({
   maxPollRecords: 500,
 })
 consumer.on('assigned', () => emit('assigned', { partitions: numbers(consumer.assignment()) }))
-process.stdin.on('end', () => void consumer.close()).resume()
+process.stdin.on('end', () => consumer.stop()).resume()
 
 for (;;) {
   try {

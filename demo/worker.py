@@ -39,11 +39,12 @@ def main() -> None:
         max_poll_records=500,
     )
 
-    def close_with_stdin() -> None:
+    def stop_with_stdin() -> None:
         sys.stdin.read()
-        consumer.close()
+        # Unlike close, stop lets the current batch finish and be committed.
+        consumer.stop()
 
-    threading.Thread(target=close_with_stdin, daemon=True).start()
+    threading.Thread(target=stop_with_stdin, daemon=True).start()
     with consumer:
         work(consumer, options.work_ms / 1000)
     emit("closed", state=str(consumer.state))
