@@ -1,5 +1,6 @@
-"""``make demo`` against an existing cluster: it joins a group only after confirmation."""
+"""``make demo``: it joins an existing cluster's group only after confirmation, and its workers end cleanly."""
 
+import json
 import os
 import signal
 import subprocess
@@ -8,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT
+from support import TIMEOUT, until
 
 DEMO = Path(__file__).parent.parent.parent / "demo"
 
@@ -82,3 +83,20 @@ def test_ctrl_c_stops_the_demo_and_its_workers_silently(moment: str) -> None:
         # The workers inherit stderr, so this also waits for them to exit.
         _, error_output = running.communicate(timeout=TIMEOUT)
     assert (running.returncode, error_output) == (130, "")
+
+
+@pytest.mark.parametrize("worker", ["worker.py", "worker.mjs"])
+def test_a_worker_commits_the_batch_in_progress_when_its_input_ends(make_cluster, group, worker):
+    runtime = sys.executable if worker.endswith(".py") else "node"
+    cluster = make_cluster(cooperative_groups=True)
+    cluster.create_topic("orders", 1)
+    cluster.fill("orders", 5000, 10)
+    options = ["--brokers", ",".join(cluster.brokers), "--topic", "orders", "--group", group, "--work-ms", "300"]
+    command = [runtime, str(DEMO / worker), *options]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as running:
+        until(lambda: cluster.committed(group, "orders").get(0), "the first commit")
+        output, _ = running.communicate(timeout=TIMEOUT)
+    events = [json.loads(line) for line in output.splitlines()]
+    processed = sum(event["offsets"]["0"][2] for event in events if event["event"] == "processed")
+    assert running.returncode == 0
+    assert cluster.committed(group, "orders") == {0: processed}
