@@ -232,7 +232,9 @@ async fn revoked_partition_can_be_committed_until_the_listener_finishes() {
 async fn revocation_waits_for_its_handler_while_other_handlers_continue() {
     let cluster = with_topics(&["t"], SubscriptionGroups::default()).await;
     let first = subscriber(&cluster, &["t"], &[]).await;
-    let (began, go, finished) = (Arc::new(Notify::new()), Arc::new(Notify::new()), Arc::new(Mutex::new(Vec::new())));
+    let began = Arc::new(Semaphore::new(0));
+    let go = Arc::new(Notify::new());
+    let finished = Arc::new(Mutex::new(Vec::new()));
     let running = tokio::spawn({
         let (first, began, go, finished) =
             (Arc::clone(&first), Arc::clone(&began), Arc::clone(&go), Arc::clone(&finished));
@@ -241,7 +243,7 @@ async fn revocation_waits_for_its_handler_while_other_handlers_continue() {
                 let (began, go, finished) = (Arc::clone(&began), Arc::clone(&go), Arc::clone(&finished));
                 async move {
                     if record.offset() == 0 {
-                        began.notify_one();
+                        began.add_permits(1);
                         go.notified().await;
                     }
                     finished.lock().unwrap().push((record.partition().partition, record.offset()));
@@ -251,9 +253,7 @@ async fn revocation_waits_for_its_handler_while_other_handlers_continue() {
             first.run(handler).await
         }
     });
-    for _ in 0..2 {
-        within_timeout("a handler to begin", began.notified()).await;
-    }
+    within_timeout("both handlers to begin", began.acquire_many(2)).await.unwrap().forget();
     let second = consumer_with(&cluster, &[]);
     second.subscribe(["t"]).unwrap();
     second.start_nowait().unwrap();
