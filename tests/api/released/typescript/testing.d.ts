@@ -1,7 +1,7 @@
-import { ClusterCommands } from './cluster.js';
-import { CursusError } from './errors.js';
-import type { GroupMetadata } from './group.js';
-import { type Offsets } from './partition.js';
+import { CursusError } from './base/errors.js';
+import type { GroupMetadata } from './base/group.js';
+import { type Offsets } from './base/partition.js';
+import { ClusterCommands } from './generated/cluster.js';
 export { ClusterCommands };
 export declare class FencedError extends CursusError {
 }

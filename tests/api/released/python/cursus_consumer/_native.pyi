@@ -343,6 +343,9 @@ class Runner:
     @property
     def consumer_id(self) -> int:
         ...
+    @property
+    def handler_timeout(self) -> float | None:
+        ...
     def next_job(self, consumer: BaseConsumer[Any, Any]) -> Job | None:
         ...
     def watch_event_loop(self) -> None:

@@ -12,6 +12,7 @@ from cursus_consumer._handlers.failures import CallNotes
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._handlers.turns import Turns
 from cursus_consumer._native import Job
+from cursus_consumer.errors import UnavailableError
 _all_tasks: set['asyncio.Task[None]'] = set()
 class TaskRun(BaseRun):
     ...
@@ -30,11 +31,11 @@ class TaskRun(BaseRun):
     async def _work_or_interrupt(self, job: Job, work: Work) -> None:
         ...
     @coroutine
-    def _work(self, job: Job, turns: Turns) -> Work:
+    def _work(self, job: Job, turns: Turns, refusals: dict[Job, UnavailableError]) -> Work:
         ...
-    async def _report(self, job: Job, cause: Exception) -> None:
+    async def _report(self, job: Job, cause: Exception, refusals: dict[Job, UnavailableError]) -> None:
         ...
 async def _complete(result: object, width: int) -> None:
     ...
-async def _as_failure(job: Job, error: Exception | asyncio.CancelledError) -> Exception:
+async def _as_failure(job: Job, error: Exception | asyncio.CancelledError, refusals: dict[Job, UnavailableError]) -> Exception:
     ...

@@ -1,6 +1,6 @@
-import type { Histogram } from './monitoring.js';
-import type { State } from './state.js';
-import type { TopicPartition } from './partition.js';
+import type { Histogram } from '../base/monitoring.js';
+import type { State } from '../base/state.js';
+import type { TopicPartition } from '../base/partition.js';
 export interface PartitionStatistics {
     readonly position: bigint;
     readonly fetched: bigint;

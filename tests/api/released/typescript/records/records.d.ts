@@ -1,7 +1,7 @@
+import { type GroupMetadata } from '../base/group.js';
+import { type Offset, TopicPartition } from '../base/partition.js';
+import type { RecordDetails } from '../generated/details.js';
 import { type Deserializers } from './deserializers.js';
-import type { RecordDetails } from './details.js';
-import { type GroupMetadata } from './group.js';
-import { type Offset, TopicPartition } from './partition.js';
 export interface RecordFields<K = Buffer, V = Buffer> extends Deserializers<K, V> {
     readonly topic: string;
     readonly partition: number;

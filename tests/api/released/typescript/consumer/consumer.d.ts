@@ -1,16 +1,16 @@
 import { EventEmitter } from 'node:events';
-import { type Deserializers } from './deserializers.js';
-import { type CursusError } from './errors.js';
-import { type GroupDescription, type GroupMetadata } from './group.js';
-import { type Handler, type RunBatchesOptions, type RunOptions } from './handlers.js';
-import { type BatchOptions, type StopOptions } from './options.js';
-import { type Offset, type Offsets, type Partition, type PartitionStart, type TopicPartition } from './partition.js';
-import type { Health, MetricFamily } from './monitoring.js';
-import { Batch, Record } from './records.js';
-import type { ConsumerSettings } from './settings.js';
-import type { State } from './state.js';
-import type { Statistics } from './statistics.js';
-import { RecordStream } from './stream.js';
+import { type CursusError } from '../base/errors.js';
+import { type GroupDescription, type GroupMetadata } from '../base/group.js';
+import type { Health, MetricFamily } from '../base/monitoring.js';
+import { type BatchOptions, type StopOptions } from '../base/options.js';
+import { type Offset, type Offsets, type Partition, type PartitionStart, type TopicPartition } from '../base/partition.js';
+import type { State } from '../base/state.js';
+import type { ConsumerSettings } from '../generated/settings.js';
+import type { Statistics } from '../generated/statistics.js';
+import { type Handler, type RunBatchesOptions, type RunOptions } from '../handlers/handlers.js';
+import { RecordStream } from '../polling/stream.js';
+import { type Deserializers } from '../records/deserializers.js';
+import { Batch, Record } from '../records/records.js';
 export interface TimeoutOptions {
     readonly timeoutMs?: number | undefined;
 }

@@ -1,5 +1,5 @@
-import { CursusError, type CursusErrorOptions } from './base-errors.js';
-import type { Batch, Record } from './records.js';
+import { CursusError, type CursusErrorOptions } from '../base/base-errors.js';
+import type { Batch, Record } from '../records/records.js';
 export declare class PermanentError extends Error {
     name: string;
 }

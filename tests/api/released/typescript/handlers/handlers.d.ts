@@ -1,6 +1,6 @@
+import { type BatchOptions, type StopOptions } from '../base/options.js';
+import { type BatchHandlerOptions, type HandlerOptions } from '../generated/run-options.js';
 import type { ErrorPredicates } from './failures.js';
-import { type BatchOptions, type StopOptions } from './options.js';
-import { type BatchHandlerOptions, type HandlerOptions } from './run-options.js';
 export interface HandlerContext {
     readonly attempt: number;
     readonly waitedMs?: number;

@@ -1,4 +1,4 @@
-import type { ConsumerSettings } from './settings.js';
+import type { ConsumerSettings } from '../generated/settings.js';
 export interface LoadSettingsOptions extends Omit<ConsumerSettings, "brokers"> {
     readonly brokers?: ConsumerSettings["brokers"] | undefined;
     readonly environment?: Readonly<Record<string, string | undefined>> | undefined;
