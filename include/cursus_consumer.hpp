@@ -145,14 +145,17 @@ public:
   /**
    * Calls a handler for each record until the consumer is stopped or closed: see `runner::work`.
    *
+   * `process` is anything that a `handler<record>` accepts, and `on_failure` anything that a `failure_callback` does.
+   *
    * It starts `concurrency` threads and joins them, so it also waits for a handler that ignores its cancellation.
    */
-  void run(handler<record> process, const run_options &options = {}, failure_callback<record> on_failure = nullptr) {
+  void run(detail::handler_argument<record> process, const run_options &options = {},
+           detail::failure_argument<record> on_failure = nullptr) {
     runner<record>(*this, std::move(process), options, std::move(on_failure)).work_on_threads();
   }
   /** Like `run`, but the handler receives batches, each with the records of a single partition. */
-  void run_batches(handler<batch> process, const run_options &options = {},
-                   failure_callback<batch> on_failure = nullptr) {
+  void run_batches(detail::handler_argument<batch> process, const run_options &options = {},
+                   detail::failure_argument<batch> on_failure = nullptr) {
     runner<batch>(*this, std::move(process), options, std::move(on_failure)).work_on_threads();
   }
 
@@ -560,9 +563,9 @@ inline iteration<batch> consumer::batches(std::size_t max_records, timeout max_w
 }
 
 template <class Item>
-runner<Item>::runner(consumer &source, handler<Item> handle, const run_options &options,
-                     failure_callback<Item> on_failure)
-    : handle_(std::move(handle)), on_failure_(std::move(on_failure)) {
+runner<Item>::runner(consumer &source, detail::handler_argument<Item> handle, const run_options &options,
+                     detail::failure_argument<Item> on_failure)
+    : handle_(std::move(handle.function)), on_failure_(std::move(on_failure.function)) {
   start(source.get(), options);
 }
 

@@ -453,3 +453,76 @@ TEST(move_only_callables_are_accepted) {
       });
   EQUAL(cluster.committed(), 1u);
 }
+
+/** A callable for every kind of handler, which numbers its own calls and then fails. */
+struct counter {
+  std::string *numbers;
+  int calls = 0;
+
+  void operator()(const cursus::record &) { count(); }
+  void operator()(const cursus::batch &) { count(); }
+  void operator()(const cursus::record &, std::exception_ptr, const cursus::call &) { count(); }
+
+  void count() {
+    *numbers += shown(++calls);
+    throw rejected("counted");
+  }
+};
+
+TEST(copies_of_a_handler_or_failure_callback_are_independent) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings());
+  std::string numbers;
+  const cursus::handler<cursus::record> for_records = counter{&numbers};
+  const cursus::handler<cursus::batch> for_batches = counter{&numbers};
+  const cursus::failure_callback<cursus::record> on_failure = counter{&numbers};
+  const std::function<void()> runs[] = {
+      [&] { consumer.run(for_records); },
+      [&] { consumer.run_batches(for_batches); },
+      [&] { consumer.run([](auto &) { throw rejected("bad"); }, {}, on_failure); },
+      [&] { cursus::runner<cursus::record>(consumer, for_records).work(); },
+  };
+  for (const auto &run : runs) {
+    FAILS(CURSUS_ERR_HANDLER_FAILED, "counted", run());
+    FAILS(CURSUS_ERR_HANDLER_FAILED, "counted", run());
+  }
+  EQUAL(numbers, "11111111");
+}
+
+TEST(copies_of_a_mutable_predicate_are_independent) {
+  cursus::run_options first;
+  first.unavailable_on = [calls = 0](const std::exception &) mutable { return ++calls == 1; };
+  const cursus::run_options second = first;
+  CHECK(first.unavailable_on(rejected("down")));
+  CHECK(second.unavailable_on(rejected("down")));
+}
+
+TEST(a_run_accepts_callables_that_only_claim_to_be_copyable) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings());
+  const auto failing = [](const char *name) {
+    return [name, pool = std::vector<std::unique_ptr<int>>(2)](auto &, auto) mutable {
+      throw rejected(name + shown(pool.size()));
+    };
+  };
+  FAILS(CURSUS_ERR_HANDLER_FAILED, "report2", consumer.run(failing("handle"), {}, failing("report")));
+  FAILS(CURSUS_ERR_HANDLER_FAILED, "report2", consumer.run_batches(failing("handle"), {}, failing("report")));
+  cursus::runner<cursus::record> runner(consumer, failing("handle"), {}, failing("report"));
+  FAILS(CURSUS_ERR_HANDLER_FAILED, "handle2", runner.work());
+}
+
+TEST(a_null_function_stays_null) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings());
+  void (*const no_function)(const cursus::record &) = nullptr;
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "handler is NULL", consumer.run(no_function));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "handler is NULL", consumer.run(cursus::handler<cursus::record>()));
+  const auto handle = [](const cursus::record &) { throw rejected("bad"); };
+  const std::function<void(const cursus::record &, std::exception_ptr)> no_callback;
+  FAILS(CURSUS_ERR_HANDLER_FAILED, "bad", consumer.run(handle, {}, no_callback));
+  FAILS(CURSUS_ERR_HANDLER_FAILED, "bad", consumer.run(handle, {}, cursus::failure_callback<cursus::record>()));
+  FAILS(CURSUS_ERR_HANDLER_FAILED, "bad", consumer.run(handle, {}, {}));
+}

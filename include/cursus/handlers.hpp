@@ -151,20 +151,50 @@ struct with_optional_call : std::function<void(Arguments..., const call &)> {
 
   with_optional_call(std::nullptr_t = nullptr) {}
   template <class Target>
-  with_optional_call(Target target) {
+  with_optional_call(Target callable) {
     if constexpr (std::is_invocable_v<Target &, Arguments..., const call &>) {
       static_assert(std::is_void_v<std::invoke_result_t<Target &, Arguments..., const call &>>,
                     "a handler or failure callback must return void: throw an exception to report a failure");
-      base::operator=(copyable(std::move(target)));
+      base::operator=(detail::copyable(std::move(callable)));
     } else {
       static_assert(std::is_void_v<std::invoke_result_t<Target &, Arguments...>>,
                     "a handler or failure callback must return void: throw an exception to report a failure");
-      if (std::function<void(Arguments...)> inner = copyable(std::move(target))) {
+      if (std::function<void(Arguments...)> inner = detail::copyable(std::move(callable))) {
         base::operator=([inner = std::move(inner)](Arguments... arguments, const call &) { inner(arguments...); });
       }
     }
   }
 };
+
+/**
+ * The parameter through which a run takes a handler or failure callback. The run never copies it, so its target need
+ * not be copyable. This is a type, and not a template overload, so that `&consumer::run` names one function.
+ */
+template <class... Arguments>
+struct run_argument {
+  with_optional_call<Arguments...> function;
+
+  run_argument(std::nullptr_t = nullptr) {}
+  template <class Target>
+  run_argument(Target callable) : function(convert(std::move(callable))) {}
+
+private:
+  template <class Target>
+  static with_optional_call<Arguments...> convert(Target callable) {
+    if constexpr (std::disjunction_v<std::is_invocable<Target &, Arguments..., const call &>,
+                                     std::is_invocable<Target &, Arguments...>>) {
+      return detail::shared(std::move(callable));
+    } else {
+      // The argument may have a conversion operator.
+      return callable;
+    }
+  }
+};
+
+template <class Item>
+using handler_argument = run_argument<const Item &>;
+template <class Item>
+using failure_argument = run_argument<const Item &, std::exception_ptr>;
 
 /** The `delay_ms` argument of `cursus_call_fail_unavailable`. */
 inline std::int64_t delay_ms(const unavailable_error &outage) {
@@ -249,6 +279,9 @@ inline std::exception_ptr exception_of(const cursus_error_t *cause) {
 /**
  * A function that processes a record or a batch: `void(const Item &)` or `void(const Item &, const call &)`. It reports
  * a failure by throwing, and runs on several threads at once.
+ *
+ * Each copy has its own copy of the target, unless the target is move-only. A lambda that captures a container of
+ * move-only values wrongly claims to be copyable: pass it directly to `run`, or capture the container in a `unique_ptr`.
  */
 template <class Item>
 using handler = detail::with_optional_call<const Item &>;
@@ -269,8 +302,8 @@ template <class Item>
 class runner {
 public:
   /** Starts the consumer, which must outlive the runner. */
-  runner(consumer &source, handler<Item> handle, const run_options &options = {},
-         failure_callback<Item> on_failure = nullptr);
+  runner(consumer &source, detail::handler_argument<Item> handle, const run_options &options = {},
+         detail::failure_argument<Item> on_failure = nullptr);
   runner(const runner &) = delete;
   runner &operator=(const runner &) = delete;
 
@@ -416,5 +449,8 @@ private:
   std::exception_ptr exception_;
   unique<cursus_run_t, cursus_run_free> run_;
 };
+
+template <class Item>
+runner(consumer &, handler<Item>, const run_options & = {}, failure_callback<Item> = nullptr) -> runner<Item>;
 
 }  // namespace cursus

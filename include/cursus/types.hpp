@@ -35,18 +35,41 @@ using unique = std::unique_ptr<T, freed<T, Free>>;
 
 namespace detail {
 
+/** A callable whose copies all call one target, which is never copied. */
+template <class Target>
+class shared_target {
+public:
+  explicit shared_target(Target callable) : target_(std::make_shared<Target>(std::move(callable))) {}
+
+  template <class... Arguments>
+  std::invoke_result_t<Target &, Arguments...> operator()(Arguments &&...arguments) const {
+    return (*target_)(std::forward<Arguments>(arguments)...);
+  }
+
+private:
+  std::shared_ptr<Target> target_;
+};
+
+/** Returns a callable that `std::function` accepts. Its copies are independent, unless `callable` is move-only. */
+template <class Target>
+auto copyable(Target callable) {
+  if constexpr (std::is_copy_constructible_v<Target>) {
+    return callable;
+  } else {
+    return shared_target<Target>(std::move(callable));
+  }
+}
+
 /**
- * Returns a callable that `std::function` accepts. Its copies share `target`, which may be move-only even if it claims
- * otherwise, as with a captured vector of `unique_ptr`s. A target that can be null is copied, so that it stays null.
+ * Like `copyable`, but the copies share `callable`. It may then be move-only even if it claims otherwise, as with a
+ * captured vector of `unique_ptr`s. A callable that can be null is copied, so that it stays null.
  */
 template <class Target>
-auto copyable(Target target) {
-  if constexpr (std::is_constructible_v<bool, Target> && std::is_copy_constructible_v<Target>) {
-    return target;
+auto shared(Target callable) {
+  if constexpr (std::is_constructible_v<bool, Target>) {
+    return detail::copyable(std::move(callable));
   } else {
-    return [shared = std::make_shared<Target>(std::move(target))](auto &&...arguments) -> decltype(auto) {
-      return (*shared)(std::forward<decltype(arguments)>(arguments)...);
-    };
+    return shared_target<Target>(std::move(callable));
   }
 }
 
@@ -56,7 +79,14 @@ struct predicate : std::function<bool(const std::exception &)> {
 
   predicate(std::nullptr_t = nullptr) {}
   template <class Target, class = std::enable_if_t<std::is_invocable_r_v<bool, Target &, const std::exception &>>>
-  predicate(Target target) : base(copyable(std::move(target))) {}
+  predicate(Target callable) {
+    // Only a target that can change its state needs independent copies.
+    if constexpr (std::is_invocable_v<const Target &, const std::exception &>) {
+      base::operator=(detail::shared(std::move(callable)));
+    } else {
+      base::operator=(detail::copyable(std::move(callable)));
+    }
+  }
 };
 
 }  // namespace detail
