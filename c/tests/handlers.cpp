@@ -220,6 +220,35 @@ TEST(predicate_exception_ends_the_run_and_gives_up_on_nothing) {
   EQUAL(polled(consumer)[0].offset(), 0u);
 }
 
+TEST(predicate_exception_on_a_nested_cause_is_no_match) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings());
+  auto options = with_retries(1);
+  options.unavailable_on = [](const std::exception &error) {
+    return *dynamic_cast<const rejected &>(error).what() == 0;
+  };
+  options.permanent_on = options.unavailable_on;
+  std::string attempts;
+  const auto handle = [&](const cursus::record &, const cursus::call &call) {
+    attempts += shown(call.attempt());
+    if (attempts.size() == 3) return CHECK(consumer.stop());
+    try {
+      try {
+        if (attempts.size() == 2) throw cursus::unavailable_error("down");
+        throw std::invalid_argument("stoi");
+      } catch (...) {
+        std::throw_with_nested(std::logic_error("unexpected"));
+      }
+    } catch (...) {
+      std::throw_with_nested(rejected("not saved"));
+    }
+  };
+  consumer.run(handle, options);
+  // The search went on past the unexpected cause and found the outage, so the second call spent no attempt.
+  EQUAL(attempts, "122");
+}
+
 static void fail_in_three_ways(const cursus::record &record, const cursus::call &call) {
   if (record.offset() == 0) throw cursus::permanent_error("malformed");
   if (record.offset() == 1) cursus_call_set_location(call.get(), "src/orders.c", 12, nullptr);

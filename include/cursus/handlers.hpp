@@ -201,6 +201,15 @@ inline std::int64_t delay_ms(const unavailable_error &outage) {
   return outage.delay() ? outage.delay()->milliseconds() : -1;
 }
 
+/** Asks a predicate about a nested cause. It need not expect what a handler wraps, so a throw counts as no match. */
+inline bool matches_cause(const predicate &classify, const std::exception &cause) {
+  try {
+    return classify && classify(cause);
+  } catch (...) {
+    return false;
+  }
+}
+
 /**
  * Fails the call as unavailable if a nested cause of the current exception is an outage. The outermost classified cause
  * decides, so a permanent error hides the outage that it wraps.
@@ -215,11 +224,11 @@ inline void report_nested_outage(cursus_call_t *context, const run_options &opti
     } catch (const located_error &) {
       return;
     } catch (const std::exception &exception) {
-      if (options.unavailable_on && options.unavailable_on(exception)) {
+      if (detail::matches_cause(options.unavailable_on, exception)) {
         cursus_call_fail_unavailable(context, -1, exception.what());
         return;
       }
-      if (options.permanent_on && options.permanent_on(exception)) return;
+      if (detail::matches_cause(options.permanent_on, exception)) return;
     } catch (...) {
       // The predicates cannot see this cause, but it may wrap another.
     }
@@ -228,7 +237,7 @@ inline void report_nested_outage(cursus_call_t *context, const run_options &opti
 
 /**
  * Runs a handler. If it throws, fails the call and attaches the exception with `cursus_call_fail_with`. Throws only if
- * a predicate of `options` does.
+ * a predicate of `options` throws on the outermost exception.
  */
 template <class Body>
 bool fail_on_exception(cursus_call_t *context, const run_options &options, Body body) {

@@ -93,7 +93,8 @@ struct run_options {
    * Returns true for an exception of the handler or the failure callback to treat like `unavailable_error`. To match
    * types, use `is_any_of`. It runs on several threads at once, and is not asked about an `unavailable_error`, a
    * `permanent_error` or a `retry_after_error`. If it throws, the run is aborted and that exception is rethrown.
-   * If an exception is not classified, this also sees its nested causes, up to the first one that is.
+   * If an exception is not classified, this also sees its nested causes, up to the first one that is. A throw on a
+   * nested cause counts as no match.
    */
   detail::predicate unavailable_on{};
   /** Like `unavailable_on`, which is asked first, for exceptions to treat like `permanent_error`. */
