@@ -466,24 +466,35 @@ public:
     friend bool operator!=(const iterator &it, end_of_iteration) { return !it.at_end(); }
 
   private:
-    bool at_end() const {
-      source_->catch_up();
-      return !source_->item_;
-    }
+    bool at_end() const { return source_->at_end(); }
 
     iteration *source_;
   };
 
-  /** The current record, as a batch that can be kept, acknowledged or committed. */
+  /**
+   * The current record, as a batch that can be kept, acknowledged or committed.
+   *
+   * After an increment it waits for the next record, unless the program has dereferenced the previous one or found it by
+   * comparing with `end`. It then returns that one, so that `commit(last())` after `std::views::take` covers only what
+   * was read.
+   */
   batch last() const {
+    if (!is_held_by_iterator_) catch_up();
+    was_repeated_ = is_behind_;
     is_unread_ = false;
     return batch::from_output([&](auto out) { return cursus_iteration_last(iteration_.get(), out); });
   }
 
   /** Decodes the optional fields of the current record. The views are valid until the iterator advances. */
-  record_details details() const { return last().details(0); }
+  record_details details() const {
+    catch_up();
+    return last().details(0);
+  }
   /** The origin and the failure of the current record, if it is a dead letter. */
-  std::optional<cursus::dead_letter> dead_letter() const { return last().dead_letter(0); }
+  std::optional<cursus::dead_letter> dead_letter() const {
+    catch_up();
+    return last().dead_letter(0);
+  }
 
   iterator begin() {
     // A comparison with `end` may have dequeued an item. Advancing again would commit it unseen.
@@ -507,25 +518,42 @@ private:
    * therefore dequeued only when the program asks for it.
    */
   void increment() {
+    if (was_repeated_) {
+      // The program has taken the previous record for the current one, so advancing would skip a record unseen.
+      was_repeated_ = false;
+      is_held_by_iterator_ = false;
+      return;
+    }
     catch_up();
     cursus_iteration_advance(iteration_.get());
     is_behind_ = true;
   }
 
-  void catch_up() {
+  void catch_up() const {
     if (is_behind_) next();
+  }
+
+  bool at_end() {
+    if (is_behind_) {
+      next();
+      is_held_by_iterator_ = true;
+    }
+    return !item_;
   }
 
   const Item &read() {
     catch_up();
     is_unread_ = false;
+    is_held_by_iterator_ = true;
     return *item_;
   }
 
-  void next() {
+  void next() const {
     item_.reset();
     is_behind_ = false;
     is_unread_ = false;
+    is_held_by_iterator_ = false;
+    was_repeated_ = false;
     if constexpr (std::is_same_v<Item, record>) {
       const cursus_record_t *found = nullptr;
       consumer::check_with_callbacks(cursus_iteration_next_record(iteration_.get(), CURSUS_WAIT_FOREVER, &found));
@@ -541,10 +569,14 @@ private:
   using handle = unique<cursus_iteration_t, cursus_iteration_free>;
   handle iteration_;
   /** The iterator was incremented, but `item_` is still the previous item. */
-  bool is_behind_ = false;
-  std::optional<Item> item_;
+  mutable bool is_behind_ = false;
+  mutable std::optional<Item> item_;
   /** The program has not looked at `item_` yet. */
   mutable bool is_unread_ = false;
+  /** The program has dereferenced `item_`, or dequeued it by comparing with `end`. */
+  mutable bool is_held_by_iterator_ = false;
+  /** `last` has returned the previous record since the increment. */
+  mutable bool was_repeated_ = false;
 };
 
 /** Returns the consumers' metrics in the Prometheus text format: `cursus::metrics_text({orders, refunds})`. */

@@ -2,6 +2,7 @@
 
 #include <iterator>
 #include <thread>
+#include <utility>
 
 #include "test.hpp"
 
@@ -119,6 +120,73 @@ TEST(iteration_supports_timeouts_and_acks) {
   std::uint64_t committed = 0;
   cursus::check(cursus_embedded_committed(cluster, "g", "t", 0, &committed));
   EQUAL(committed, 3u);
+}
+
+TEST(a_counted_loop_reads_each_record_with_last) {
+  for (const char *mode : {"auto", "manual"}) {
+    cluster cluster(1);
+    cluster.fill(10);
+    cursus::consumer consumer(cluster.settings().set("commit_mode", mode));
+    auto records = consumer.records();
+    std::string seen;
+    auto it = records.begin();
+    for (int count = 0; count < 4; count++, ++it) seen += shown(std::as_const(records).last()[0].offset());
+    EQUAL(seen, "0123");
+    consumer.commit_all(time_limit);
+    EQUAL(cluster.committed(), 4u);
+  }
+}
+
+TEST(details_and_dead_letter_follow_an_increment) {
+  cluster cluster(1);
+  cluster.fill(10);
+  cursus::consumer consumer(cluster.settings());
+  auto records = consumer.records();
+  auto it = records.begin();
+  EQUAL(it->offset(), 0u);
+  ++it;
+  records.details();
+  EQUAL(records.last()[0].offset(), 1u);
+  EQUAL(it->offset(), 1u);
+  ++it;
+  CHECK(!records.dead_letter());
+  EQUAL(records.last()[0].offset(), 2u);
+}
+
+TEST(last_is_the_record_that_was_read_after_a_loop_like_take) {
+  for (const bool dereferences : {true, false}) {
+    cluster cluster(1);
+    cluster.fill(10);
+    cursus::consumer consumer(cluster.settings().set("commit_mode", "manual"));
+    auto records = consumer.records();
+    std::string seen;
+    for (std::uint64_t round = 1; round <= 2; round++) {
+      auto it = records.begin();
+      for (int count = 0; count < 3 && it != records.end(); count++, ++it) {
+        seen += shown(dereferences ? it->offset() : records.last()[0].offset());
+      }
+      consumer.commit(records.last(), time_limit);
+      EQUAL(cluster.committed(), round * 3);
+    }
+    EQUAL(seen, "012345");
+  }
+}
+
+TEST(a_loop_that_changes_from_the_iterator_to_last_skips_no_record) {
+  cluster cluster(1);
+  cluster.fill(10);
+  cursus::consumer consumer(cluster.settings());
+  auto records = consumer.records();
+  auto it = records.begin();
+  std::string seen = shown(it->offset());
+  for (int count = 0; count < 3; count++) {
+    ++it;
+    seen += shown(records.last()[0].offset());
+  }
+  EQUAL(seen, "0012");
+  ++it;
+  consumer.commit_all(time_limit);
+  EQUAL(cluster.committed(), 3u);
 }
 
 TEST(batch_select_join_and_empty_batches) {
