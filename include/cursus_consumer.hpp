@@ -68,12 +68,12 @@ public:
   }
 
   settings &set(const std::string &name, const value &to) {
-    check(cursus_settings_set(get(), name.c_str(), to.text()));
+    cursus::check(cursus_settings_set(get(), name.c_str(), to.text()));
     return *this;
   }
   /** Applies the `CURSUS_CONSUMER_*` variables. They override earlier values, and a later `set` overrides them. */
   settings &load_environment() {
-    check(cursus_settings_load_environment(get()));
+    cursus::check(cursus_settings_load_environment(get()));
     return *this;
   }
 
@@ -117,7 +117,7 @@ public:
     cursus_error_t *error = cursus_consumer_fatal_error(get());
     return error ? std::optional<cursus::error>(error) : std::nullopt;
   }
-  void start(timeout limit = timeout::never()) { check(cursus_consumer_start(get(), limit.milliseconds())); }
+  void start(timeout limit = timeout::never()) { cursus::check(cursus_consumer_start(get(), limit.milliseconds())); }
 
   /** Waits for records. Returns an empty batch on timeout. */
   batch poll(timeout limit = timeout::never()) { return poll_up_to((std::numeric_limits<std::size_t>::max)(), limit); }
@@ -160,11 +160,13 @@ public:
   }
 
   void commit(const batch &target, timeout limit = timeout::never()) {
-    check(cursus_consumer_commit(get(), target.get(), limit.milliseconds()));
+    cursus::check(cursus_consumer_commit(get(), target.get(), limit.milliseconds()));
   }
-  void commit_all(timeout limit = timeout::never()) { check(cursus_consumer_commit_all(get(), limit.milliseconds())); }
+  void commit_all(timeout limit = timeout::never()) {
+    cursus::check(cursus_consumer_commit_all(get(), limit.milliseconds()));
+  }
   void commit_offsets(const partitions &target, timeout limit = timeout::never()) {
-    check(cursus_consumer_commit_offsets(get(), target.data(), target.size(), limit.milliseconds()));
+    cursus::check(cursus_consumer_commit_offsets(get(), target.data(), target.size(), limit.milliseconds()));
   }
 
   /** A commit callback. It receives null on success, and runs inside poll, dispatch or close. */
@@ -187,56 +189,56 @@ public:
   }
 
   /** Marks record `i` of a batch as processed. */
-  void ack(const batch &source, std::size_t i) { check(cursus_consumer_ack(get(), source.get(), i)); }
+  void ack(const batch &source, std::size_t i) { cursus::check(cursus_consumer_ack(get(), source.get(), i)); }
   /** Marks every record of a batch as processed. */
-  void ack_batch(const batch &all) { check(cursus_consumer_ack_batch(get(), all.get())); }
+  void ack_batch(const batch &all) { cursus::check(cursus_consumer_ack_batch(get(), all.get())); }
   /** Redelivers the failed record `i` and all later records of its batch, in every partition. */
-  void nack(const batch &source, std::size_t i) { check(cursus_consumer_nack(get(), source.get(), i)); }
+  void nack(const batch &source, std::size_t i) { cursus::check(cursus_consumer_nack(get(), source.get(), i)); }
   /** Redelivers a whole batch. */
-  void nack_batch(const batch &all) { check(cursus_consumer_nack_batch(get(), all.get())); }
+  void nack_batch(const batch &all) { cursus::check(cursus_consumer_nack_batch(get(), all.get())); }
   /** The records of `source` that can still be committed, because their partitions have not been revoked. */
   batch owned(const batch &source) const {
     return batch::from_output([&](auto out) { return cursus_consumer_owned(get(), source.get(), out); });
   }
 
   void seek(const partition &source, std::uint64_t offset) {
-    check(cursus_consumer_seek(get(), source.value.topic, source.value.partition, offset));
+    cursus::check(cursus_consumer_seek(get(), source.value.topic, source.value.partition, offset));
   }
   /** Seeks the given partitions, or all assigned ones, to their earliest retained record. */
   void seek_to_beginning(const partitions &list, timeout limit = timeout::never()) {
-    check(cursus_consumer_seek_to_beginning(get(), list.data(), list.size(), limit.milliseconds()));
+    cursus::check(cursus_consumer_seek_to_beginning(get(), list.data(), list.size(), limit.milliseconds()));
   }
   void seek_to_beginning(timeout limit = timeout::never()) {
-    check(cursus_consumer_seek_to_beginning(get(), nullptr, 0, limit.milliseconds()));
+    cursus::check(cursus_consumer_seek_to_beginning(get(), nullptr, 0, limit.milliseconds()));
   }
   /** Seeks the given partitions, or all assigned ones, to their end, so that only new records are delivered. */
   void seek_to_end(const partitions &list, timeout limit = timeout::never()) {
-    check(cursus_consumer_seek_to_end(get(), list.data(), list.size(), limit.milliseconds()));
+    cursus::check(cursus_consumer_seek_to_end(get(), list.data(), list.size(), limit.milliseconds()));
   }
   void seek_to_end(timeout limit = timeout::never()) {
-    check(cursus_consumer_seek_to_end(get(), nullptr, 0, limit.milliseconds()));
+    cursus::check(cursus_consumer_seek_to_end(get(), nullptr, 0, limit.milliseconds()));
   }
-  void pause(const partitions &list) { check(cursus_consumer_pause(get(), list.data(), list.size())); }
-  void resume(const partitions &list) { check(cursus_consumer_resume(get(), list.data(), list.size())); }
+  void pause(const partitions &list) { cursus::check(cursus_consumer_pause(get(), list.data(), list.size())); }
+  void resume(const partitions &list) { cursus::check(cursus_consumer_resume(get(), list.data(), list.size())); }
   std::vector<topic_partition> paused() const {
     return detail::partitions_of([&](auto out) { return cursus_consumer_paused(get(), out); });
   }
   /** Assigns partitions manually. Those without an offset start according to "auto_offset_reset". */
-  void assign(const partitions &list) { check(cursus_consumer_assign(get(), list.data(), list.size())); }
+  void assign(const partitions &list) { cursus::check(cursus_consumer_assign(get(), list.data(), list.size())); }
   std::vector<topic_partition> assignment() const {
     return detail::partitions_of([&](auto out) { return cursus_consumer_assignment(get(), out); });
   }
   /** Replaces the authentication token for new connections: see `cursus_consumer_set_auth_token`. */
-  void set_auth_token(const std::string &token) { check(cursus_consumer_set_auth_token(get(), token.c_str())); }
+  void set_auth_token(const std::string &token) { cursus::check(cursus_consumer_set_auth_token(get(), token.c_str())); }
   /** Replaces the subscription: see `cursus_consumer_subscribe`. */
   void subscribe(const std::vector<std::string> &topics) {
     std::vector<const char *> names;
     for (const auto &topic : topics) names.push_back(topic.c_str());
-    check(cursus_consumer_subscribe(get(), names.data(), names.size()));
+    cursus::check(cursus_consumer_subscribe(get(), names.data(), names.size()));
   }
   /** Subscribes to all topics that match the pattern, including topics created later. */
   void subscribe_pattern(const std::string &pattern) {
-    check(cursus_consumer_subscribe_pattern(get(), pattern.c_str()));
+    cursus::check(cursus_consumer_subscribe_pattern(get(), pattern.c_str()));
   }
   std::vector<std::string> subscription() const {
     std::vector<std::string> topics;
@@ -246,12 +248,13 @@ public:
 
   std::optional<std::uint64_t> position(const partition &source) const {
     std::uint64_t offset;
-    check(cursus_consumer_position(get(), source.value.topic, source.value.partition, &offset));
+    cursus::check(cursus_consumer_position(get(), source.value.topic, source.value.partition, &offset));
     return detail::optional_offset(offset);
   }
   std::optional<std::uint64_t> committed(const partition &source, timeout limit = timeout::never()) const {
     std::uint64_t offset;
-    check(cursus_consumer_committed(get(), source.value.topic, source.value.partition, limit.milliseconds(), &offset));
+    cursus::check(
+        cursus_consumer_committed(get(), source.value.topic, source.value.partition, limit.milliseconds(), &offset));
     return detail::optional_offset(offset);
   }
   /** Fetches the log start offsets of the given partitions, or of all assigned ones. */
@@ -300,7 +303,7 @@ public:
     if (call) {
       listen(cursus_consumer_on_lost, &hooks::lost, std::move(call));
     } else {
-      check(cursus_consumer_on_lost(get(), nullptr, nullptr));
+      cursus::check(cursus_consumer_on_lost(get(), nullptr, nullptr));
     }
   }
   void dispatch() { check_with_callbacks(cursus_consumer_dispatch(get())); }
@@ -308,13 +311,13 @@ public:
   /** A file descriptor that is readable when a poll would make progress. */
   int event_fd() const {
     int fd;
-    check(cursus_consumer_event_fd(get(), &fd));
+    cursus::check(cursus_consumer_event_fd(get(), &fd));
     return fd;
   }
   /** On Windows, the `HANDLE` of an event that is signalled when a poll would make progress. */
   void *event_handle() const {
     void *event;
-    check(cursus_consumer_event_handle(get(), &event));
+    cursus::check(cursus_consumer_event_handle(get(), &event));
     return event;
   }
 
@@ -375,13 +378,13 @@ private:
       cursus_error_free(error);
       detail::rethrow();
     }
-    check(error);
+    cursus::check(error);
   }
 
   template <class Call>
   static void start_commit(outcome on_done, Call call) {
     if (!on_done) {
-      check(call(nullptr, nullptr));
+      cursus::check(call(nullptr, nullptr));
       return;
     }
 
@@ -402,14 +405,14 @@ private:
     auto *stored = new outcome(std::move(on_done));
     cursus_error_t *failure = call(complete, stored);
     if (failure) delete stored;
-    check(failure);
+    cursus::check(failure);
   }
 
   template <class Set>
   void listen(Set set, hook hooks::*which, rebalance call) {
     // A moved-from consumer has no callback storage. Call the C function with null, so that it reports the error.
     if (!hooks_) {
-      check(set(nullptr, nullptr, nullptr));
+      cursus::check(set(nullptr, nullptr, nullptr));
       return;
     }
 
@@ -419,7 +422,7 @@ private:
       hook &target = *static_cast<hook *>(data);
       detail::catch_exception([&] { target(detail::to_partitions(all, count)); });
     };
-    check(set(get(), forward, &place));
+    cursus::check(set(get(), forward, &place));
   }
 
   offsets begin_offsets(const cursus_partition_t *source, std::size_t count, timeout limit) const {

@@ -43,7 +43,7 @@ public:
                             const std::vector<cursus_embedded_option_t> &named = {})
       : cluster_(nullptr, cursus_embedded_free) {
     cursus_embedded_t *started = nullptr;
-    check(cursus_embedded_new_with(&options, named.data(), named.size(), &started));
+    cursus::check(cursus_embedded_new_with(&options, named.data(), named.size(), &started));
     cluster_.reset(started);
   }
 

@@ -59,11 +59,24 @@ add_executable(tests main.cpp ${sources})
 set_target_properties(tests PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
 add_library(layout OBJECT layout.c)
 
+# CMake would otherwise treat the installed headers as system headers, which hides their warnings.
+set(CMAKE_NO_SYSTEM_FROM_IMPORTED ON)
+
 # The headers must compile before and after those of Qt and Windows, and without shadowing a name.
 foreach(macros_first 0 1)
   add_library(macros_${macros_first} OBJECT macros.cpp)
   target_compile_definitions(macros_${macros_first} PRIVATE MACROS_FIRST=${macros_first})
   target_compile_options(macros_${macros_first} PRIVATE $<$<NOT:$<BOOL:${MSVC}>>:-Wshadow>)
+endforeach()
+
+# Programs that were written against released versions must still compile, link and pass.
+file(GLOB released_programs CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/../../tests/api/cpp/*.cpp)
+foreach(program ${released_programs})
+  get_filename_component(name ${program} NAME_WE)
+  add_executable(${name} ${program})
+  target_compile_options(${name} PRIVATE $<$<NOT:$<BOOL:${MSVC}>>:-Wshadow>)
+  add_test(NAME ${name} COMMAND ${name})
+  set_tests_properties(${name} PROPERTIES TIMEOUT 120)
 endforeach()
 
 # A plugin host, which loads the library with dlopen instead of linking it.

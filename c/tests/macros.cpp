@@ -19,6 +19,11 @@
 #include <cursus_embedded.hpp>
 #endif
 
+#include <cursus_consumer.h>
+
+// Lookup by argument type would find this function of the program from any unqualified call in the headers.
+void check(cursus_error_t *);
+
 // Qt.
 #define emit
 #define foreach(variable, container) for (variable : container)
@@ -54,3 +59,12 @@ public slots:
     forever emit received(consumer.poll().size());
   }
 };
+
+// GCC warns about a parameter that shadows a member function only if it is a function pointer.
+void run(cursus::consumer &consumer, void (*handle)(const cursus::record &),
+         void (*on_failure)(const cursus::record &, std::exception_ptr), bool (*is_outage)(const std::exception &)) {
+  cursus::run_options options;
+  options.unavailable_on = is_outage;
+  const cursus::handler<cursus::record> stored = handle;
+  consumer.run(stored, options, on_failure);
+}

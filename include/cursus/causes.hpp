@@ -12,12 +12,22 @@
 #include <vector>
 
 #if !defined(_MSC_VER) && __has_include(<cxxabi.h>)
-#include <cxxabi.h>
 #define CURSUS_HAS_CXXABI
+#define CURSUS_QUOTE(text) #text
+#define CURSUS_SYMBOL(prefix, name) __asm__(CURSUS_QUOTE(prefix) name)
 #endif
 
 namespace [[gnu::visibility("default")]] cursus {
 namespace detail {
+
+#if defined(CURSUS_HAS_CXXABI)
+// Two functions of <cxxabi.h>, which would bring the global name `abi` into the program. They have other names here,
+// because the standard libraries declare them differently, and the program may include that header too.
+const std::type_info *current_exception_type() noexcept
+    CURSUS_SYMBOL(__USER_LABEL_PREFIX__, "__cxa_current_exception_type");
+char *demangle(const char *name, char *buffer, std::size_t *length, int *status)
+    CURSUS_SYMBOL(__USER_LABEL_PREFIX__, "__cxa_demangle");
+#endif
 
 /** The exception that `std::throw_with_nested` has attached to this one, or null. */
 inline std::exception_ptr nested_cause(const std::exception_ptr &outer) {
@@ -46,10 +56,10 @@ inline std::vector<std::exception_ptr> cause_chain(std::exception_ptr link) {
 inline std::string raw_type_name([[maybe_unused]] const std::exception *caught) {
 #if defined(CURSUS_HAS_CXXABI)
   // Unlike `typeid`, this works for any thrown type, even from a library that was built without RTTI.
-  const std::type_info *type = abi::__cxa_current_exception_type();
+  const std::type_info *type = detail::current_exception_type();
   if (!type) return {};
   const auto release = [](char *text) { std::free(text); };
-  const std::unique_ptr<char, decltype(release)> name(abi::__cxa_demangle(type->name(), nullptr, nullptr, nullptr),
+  const std::unique_ptr<char, decltype(release)> name(detail::demangle(type->name(), nullptr, nullptr, nullptr),
                                                       release);
   return name ? name.get() : type->name();
 #elif defined(__cpp_rtti) || defined(_CPPRTTI)
@@ -116,3 +126,5 @@ inline std::string describe(const std::exception_ptr &thrown) {
 }  // namespace cursus
 
 #undef CURSUS_HAS_CXXABI
+#undef CURSUS_QUOTE
+#undef CURSUS_SYMBOL

@@ -161,21 +161,21 @@ using partition_list = unique<cursus_partitions_t, cursus_partitions_free>;
 template <class Owned, class Call>
 Owned take_output(Call call) {
   typename Owned::pointer object = nullptr;
-  check(call(&object));
+  cursus::check(call(&object));
   return Owned(object);
 }
 
 template <class Call>
 std::vector<topic_partition> partitions_of(Call call) {
-  auto list = take_output<partition_list>(call);
+  auto list = detail::take_output<partition_list>(call);
   std::size_t count;
   const cursus_partition_t *all = cursus_partitions_items(list.get(), &count);
-  return to_partitions(all, count);
+  return detail::to_partitions(all, count);
 }
 
 template <class Call>
 offsets offsets_of(Call call) {
-  auto list = take_output<partition_list>(call);
+  auto list = detail::take_output<partition_list>(call);
   std::size_t count;
   const cursus_partition_t *all = cursus_partitions_items(list.get(), &count);
   offsets found;
@@ -219,7 +219,7 @@ inline void rethrow() {
 
 inline std::exception_ptr to_exception(const cursus_error_t *source) {
   try {
-    check(cursus_error_copy(source));
+    cursus::check(cursus_error_copy(source));
     return nullptr;
   } catch (...) {
     return std::current_exception();

@@ -268,11 +268,11 @@ bool fail_on_exception(cursus_call_t *context, const run_options &options, Body 
     } else if (options.permanent_on && options.permanent_on(exception)) {
       cursus_call_fail_permanently(context, exception.what());
     } else {
-      report_nested_outage(context, options);
+      detail::report_nested_outage(context, options);
     }
     return fail();
   } catch (...) {
-    report_nested_outage(context, options);
+    detail::report_nested_outage(context, options);
     return fail();
   }
 }
@@ -280,7 +280,7 @@ bool fail_on_exception(cursus_call_t *context, const run_options &options, Body 
 /** Returns the exception that `fail_on_exception` attached to `cause`, or else `cause` itself as an exception. */
 inline std::exception_ptr exception_of(const cursus_error_t *cause) {
   const auto *thrown = static_cast<const std::exception_ptr *>(cursus_error_payload(cause));
-  return thrown ? *thrown : to_exception(cause);
+  return thrown ? *thrown : detail::to_exception(cause);
 }
 
 }  // namespace detail
@@ -337,7 +337,7 @@ public:
       throw handler_failed_error(error, detail::exception_of(cause),
                                  detail::exception_of(cursus_error_handler_cause(error)));
     }
-    check(error);
+    cursus::check(error);
   }
 
   /** The limit on concurrent handler calls, from the options or else the consumer's settings. */

@@ -55,7 +55,7 @@ inline void log(const std::string &level, log_function call) {
   const auto forward = [](const char *severity, const char *message, void *) {
     detail::logger::instance()(severity, message);
   };
-  check(cursus_log(level.c_str(), call ? +forward : nullptr, nullptr));
+  cursus::check(cursus_log(level.c_str(), call ? +forward : nullptr, nullptr));
   detail::logger::instance().set(std::move(call));
 }
 

@@ -96,9 +96,9 @@ struct run_options {
    * If an exception is not classified, this also sees its nested causes, up to the first one that is. A throw on a
    * nested cause counts as no match.
    */
-  detail::predicate unavailable_on{};
+  mutable detail::predicate unavailable_on{};
   /** Like `unavailable_on`, which is asked first, for exceptions to treat like `permanent_error`. */
-  detail::predicate permanent_on{};
+  mutable detail::predicate permanent_on{};
   /**
    * How many records the run may give up for each one that it handles, such as 0.02. Unused allowance accumulates up to
    * 1,000 times the ratio, and a topic cannot use another's. Beyond it, `max_failures_per_minute` applies. "Handling

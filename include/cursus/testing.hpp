@@ -23,7 +23,7 @@ inline batch test_record(const std::string &topic, std::uint32_t partition, std:
     all.push_back({name.c_str(), reinterpret_cast<const std::uint8_t *>(data.data()), data.size()});
   }
   cursus_batch_t *created = nullptr;
-  check(cursus_test_record_new(topic.c_str(), partition, offset, all.data(), all.size(), &created));
+  cursus::check(cursus_test_record_new(topic.c_str(), partition, offset, all.data(), all.size(), &created));
   return batch(created);
 }
 
@@ -33,13 +33,13 @@ public:
   explicit test_call(const cursus::batch &records, std::uint32_t attempt_number = 1, bool cancelled = false,
                      std::chrono::milliseconds waiting_time = {})
       : call(create(records, attempt_number, cancelled)), owner_(get()) {
-    check(cursus_test_call_set_waited_ms(get(), waiting_time.count()));
+    cursus::check(cursus_test_call_set_waited_ms(get(), waiting_time.count()));
   }
 
 private:
   static cursus_call_t *create(const cursus::batch &records, std::uint32_t attempt_number, bool cancelled) {
     cursus_call_t *created = nullptr;
-    check(cursus_test_call_new(records.get(), attempt_number, cancelled, &created));
+    cursus::check(cursus_test_call_new(records.get(), attempt_number, cancelled, &created));
     return created;
   }
 

@@ -73,7 +73,10 @@ auto shared(Target callable) {
   }
 }
 
-/** A `std::function` that classifies an exception, and also accepts a move-only target. */
+/**
+ * A `std::function` that classifies an exception, and also accepts a move-only target. Declare a field of this type
+ * `mutable`, because `?:` cannot choose between a plain `std::function` and a const object of a derived class.
+ */
 struct predicate : std::function<bool(const std::exception &)> {
   using base = std::function<bool(const std::exception &)>;
 

@@ -89,7 +89,7 @@ pub(crate) fn cpp() -> String {
     for Field { name, doc, getter, .. } in FIELDS {
         let kind = types(*getter).cpp;
         let _ = writeln!(members, "  /** {doc} */\n  std::optional<{kind}> {name};");
-        let _ = writeln!(reads, "      optional_field(cursus_record_{name}, batch, i),");
+        let _ = writeln!(reads, "      detail::optional_field(cursus_record_{name}, batch, i),");
     }
     format!(
         r#"// {ABOUT} {NOTICE}
