@@ -117,14 +117,14 @@ public:
     cursus_error_t *error = cursus_consumer_fatal_error(get());
     return error ? std::optional<cursus::error>(error) : std::nullopt;
   }
-  void start(timeout limit = timeout::never()) { cursus::check(cursus_consumer_start(get(), limit.milliseconds())); }
+  void start(timeout limit = timeout::never()) { cursus::check(cursus_consumer_start(get(), detail::wait_ms(limit))); }
 
   /** Waits for records. Returns an empty batch on timeout. */
   batch poll(timeout limit = timeout::never()) { return poll_up_to((std::numeric_limits<std::size_t>::max)(), limit); }
   /** Like `poll`, but returns at most `max_records` records. */
   batch poll_up_to(std::size_t max_records, timeout limit = timeout::never()) {
     cursus_batch_t *found = nullptr;
-    cursus_error_t *error = cursus_consumer_poll_up_to(get(), max_records, limit.milliseconds(), &found);
+    cursus_error_t *error = cursus_consumer_poll_up_to(get(), max_records, detail::wait_ms(limit), &found);
     batch polled(found);
     check_with_callbacks(error);
     return polled;
@@ -160,30 +160,30 @@ public:
   }
 
   void commit(const batch &target, timeout limit = timeout::never()) {
-    cursus::check(cursus_consumer_commit(get(), target.get(), limit.milliseconds()));
+    cursus::check(cursus_consumer_commit(get(), target.get(), detail::wait_ms(limit)));
   }
   void commit_all(timeout limit = timeout::never()) {
-    cursus::check(cursus_consumer_commit_all(get(), limit.milliseconds()));
+    cursus::check(cursus_consumer_commit_all(get(), detail::wait_ms(limit)));
   }
   void commit_offsets(const partitions &target, timeout limit = timeout::never()) {
-    cursus::check(cursus_consumer_commit_offsets(get(), target.data(), target.size(), limit.milliseconds()));
+    cursus::check(cursus_consumer_commit_offsets(get(), target.data(), target.size(), detail::wait_ms(limit)));
   }
 
   /** A commit callback. It receives null on success, and runs inside poll, dispatch or close. */
   using outcome = std::function<void(const error *)>;
   void commit_async(const batch &target, outcome on_done = nullptr, timeout limit = timeout::never()) {
     start_commit(std::move(on_done), [&](auto callback, void *data) {
-      return cursus_consumer_commit_async(get(), target.get(), limit.milliseconds(), callback, data);
+      return cursus_consumer_commit_async(get(), target.get(), detail::wait_ms(limit), callback, data);
     });
   }
   void commit_all_async(outcome on_done = nullptr, timeout limit = timeout::never()) {
     start_commit(std::move(on_done), [&](auto callback, void *data) {
-      return cursus_consumer_commit_all_async(get(), limit.milliseconds(), callback, data);
+      return cursus_consumer_commit_all_async(get(), detail::wait_ms(limit), callback, data);
     });
   }
   void commit_offsets_async(const partitions &target, outcome on_done = nullptr, timeout limit = timeout::never()) {
     start_commit(std::move(on_done), [&](auto callback, void *data) {
-      return cursus_consumer_commit_offsets_async(get(), target.data(), target.size(), limit.milliseconds(), callback,
+      return cursus_consumer_commit_offsets_async(get(), target.data(), target.size(), detail::wait_ms(limit), callback,
                                                   data);
     });
   }
@@ -206,17 +206,17 @@ public:
   }
   /** Seeks the given partitions, or all assigned ones, to their earliest retained record. */
   void seek_to_beginning(const partitions &list, timeout limit = timeout::never()) {
-    cursus::check(cursus_consumer_seek_to_beginning(get(), list.data(), list.size(), limit.milliseconds()));
+    cursus::check(cursus_consumer_seek_to_beginning(get(), list.data(), list.size(), detail::wait_ms(limit)));
   }
   void seek_to_beginning(timeout limit = timeout::never()) {
-    cursus::check(cursus_consumer_seek_to_beginning(get(), nullptr, 0, limit.milliseconds()));
+    cursus::check(cursus_consumer_seek_to_beginning(get(), nullptr, 0, detail::wait_ms(limit)));
   }
   /** Seeks the given partitions, or all assigned ones, to their end, so that only new records are delivered. */
   void seek_to_end(const partitions &list, timeout limit = timeout::never()) {
-    cursus::check(cursus_consumer_seek_to_end(get(), list.data(), list.size(), limit.milliseconds()));
+    cursus::check(cursus_consumer_seek_to_end(get(), list.data(), list.size(), detail::wait_ms(limit)));
   }
   void seek_to_end(timeout limit = timeout::never()) {
-    cursus::check(cursus_consumer_seek_to_end(get(), nullptr, 0, limit.milliseconds()));
+    cursus::check(cursus_consumer_seek_to_end(get(), nullptr, 0, detail::wait_ms(limit)));
   }
   void pause(const partitions &list) { cursus::check(cursus_consumer_pause(get(), list.data(), list.size())); }
   void resume(const partitions &list) { cursus::check(cursus_consumer_resume(get(), list.data(), list.size())); }
@@ -254,7 +254,7 @@ public:
   std::optional<std::uint64_t> committed(const partition &source, timeout limit = timeout::never()) const {
     std::uint64_t offset;
     cursus::check(
-        cursus_consumer_committed(get(), source.value.topic, source.value.partition, limit.milliseconds(), &offset));
+        cursus_consumer_committed(get(), source.value.topic, source.value.partition, detail::wait_ms(limit), &offset));
     return detail::optional_offset(offset);
   }
   /** Fetches the log start offsets of the given partitions, or of all assigned ones. */
@@ -270,10 +270,10 @@ public:
   /** Lists the partitions of any topic. */
   std::vector<topic_partition> partitions_for(const std::string &topic, timeout limit = timeout::never()) const {
     return detail::partitions_of(
-        [&](auto out) { return cursus_consumer_partitions_for(get(), topic.c_str(), limit.milliseconds(), out); });
+        [&](auto out) { return cursus_consumer_partitions_for(get(), topic.c_str(), detail::wait_ms(limit), out); });
   }
   offsets lag(timeout limit = timeout::never()) const {
-    return detail::offsets_of([&](auto out) { return cursus_consumer_lag(get(), limit.milliseconds(), out); });
+    return detail::offsets_of([&](auto out) { return cursus_consumer_lag(get(), detail::wait_ms(limit), out); });
   }
 
   cursus::group_metadata group_metadata() const {
@@ -282,7 +282,7 @@ public:
   }
   group describe_group(timeout limit = timeout::never()) const {
     return detail::take_output<group>(
-        [&](auto out) { return cursus_consumer_describe_group(get(), limit.milliseconds(), out); });
+        [&](auto out) { return cursus_consumer_describe_group(get(), detail::wait_ms(limit), out); });
   }
   statistics stats() const {
     return detail::take_output<statistics>([&](auto out) { return cursus_consumer_stats(get(), out); });
@@ -323,10 +323,10 @@ public:
 
   /** Starts a graceful stop and returns immediately. It is async-signal-safe: see `cursus_consumer_stop`. */
   bool stop(timeout limit = std::chrono::seconds(10)) noexcept {
-    return cursus_consumer_stop(get(), limit.milliseconds());
+    return cursus_consumer_stop(get(), detail::wait_ms(limit));
   }
   void close(timeout limit = std::chrono::seconds(10)) {
-    check_with_callbacks(cursus_consumer_close(get(), limit.milliseconds()));
+    check_with_callbacks(cursus_consumer_close(get(), detail::wait_ms(limit)));
   }
 
   cursus_consumer_t *get() const { return consumer_.get(); }
@@ -427,11 +427,11 @@ private:
 
   offsets begin_offsets(const cursus_partition_t *source, std::size_t count, timeout limit) const {
     return detail::offsets_of(
-        [&](auto out) { return cursus_consumer_begin_offsets(get(), source, count, limit.milliseconds(), out); });
+        [&](auto out) { return cursus_consumer_begin_offsets(get(), source, count, detail::wait_ms(limit), out); });
   }
   offsets end_offsets(const cursus_partition_t *source, std::size_t count, timeout limit) const {
     return detail::offsets_of(
-        [&](auto out) { return cursus_consumer_end_offsets(get(), source, count, limit.milliseconds(), out); });
+        [&](auto out) { return cursus_consumer_end_offsets(get(), source, count, detail::wait_ms(limit), out); });
   }
 
   // Declared before `consumer_`, so that the rebalance callbacks are destroyed after the C consumer that calls them.
@@ -513,7 +513,7 @@ private:
       : iteration_(detail::take_output<handle>([&](auto out) { return cursus_iteration_new(source, out); })) {}
   iteration(cursus_consumer_t *source, std::size_t max_records, timeout max_wait)
       : iteration_(detail::take_output<handle>([&](auto out) {
-          return cursus_iteration_new_batches(source, max_records, max_wait.milliseconds(), out);
+          return cursus_iteration_new_batches(source, max_records, detail::wait_ms(max_wait), out);
         })) {}
 
   /**

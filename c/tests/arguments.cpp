@@ -71,7 +71,7 @@ TEST(valid_value_clears_a_deferred_error) {
 TEST(invalid_timeouts_strings_and_offsets_are_rejected) {
   cluster cluster;
   cursus::consumer consumer(cluster.settings());
-  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "timeout_ms=-2", consumer.poll(-1ms));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "timeout_ms=-2", cursus::check(cursus_consumer_start(consumer.get(), -2)));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "timeout_ms=-2", consumer.poll(std::chrono::duration<double>(std::nan(""))));
   EQUAL(cursus::timeout(1us).milliseconds(), 1);
   EQUAL(cursus::timeout(std::chrono::duration<double>(INFINITY)).milliseconds(), CURSUS_WAIT_FOREVER);
@@ -88,6 +88,58 @@ TEST(invalid_timeouts_strings_and_offsets_are_rejected) {
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "listed more than once", consumer.commit_offsets({{0, 1}, {0, 2}}));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "partitions is NULL, but its count is 3",
         cursus::check(cursus_consumer_pause(consumer.get(), nullptr, 3)));
+}
+
+TEST(a_call_after_its_deadline_does_not_wait) {
+  cluster cluster(1);
+  cursus::consumer consumer(cluster.settings().set("commit_mode", "manual"));
+  consumer.start(time_limit);
+  CHECK(consumer.poll(-1ms).empty() && consumer.poll_up_to(1, std::chrono::nanoseconds::min()).empty());
+
+  const cursus::batch none;
+  const cursus::timeout late = -1ms;
+  const std::function<void()> calls[] = {
+      [&] { consumer.start(late); },
+      [&] { consumer.batches(10, late); },
+      [&] { consumer.commit(none, late); },
+      [&] { consumer.commit_all(late); },
+      [&] { consumer.commit_offsets({{0, 0}}, late); },
+      [&] { consumer.commit_async(none, nullptr, late); },
+      [&] { consumer.commit_all_async(nullptr, late); },
+      [&] { consumer.commit_offsets_async({{0, 0}}, nullptr, late); },
+      [&] { consumer.seek_to_beginning(late); },
+      [&] { consumer.seek_to_beginning({0}, late); },
+      [&] { consumer.seek_to_end(late); },
+      [&] { consumer.seek_to_end({0}, late); },
+      [&] { consumer.committed(0, late); },
+      [&] { consumer.begin_offsets(late); },
+      [&] { consumer.end_offsets(late); },
+      [&] { consumer.partitions_for("t", late); },
+      [&] { consumer.lag(late); },
+      [&] { consumer.describe_group(late); },
+  };
+  for (const auto &call : calls) {
+    try {
+      call();
+    } catch (const cursus::retryable_error &) {
+      // The call has timed out, as it may with a limit of 0.
+    }
+  }
+
+  CHECK(consumer.stop(late));
+  FAILS(CURSUS_ERR_CLOSED, "", consumer.poll(time_limit));
+  cursus::consumer other(cluster.settings("other"));
+  other.start(time_limit);
+  other.close(late);
+  EQUAL(other.state(), CURSUS_STATE_CLOSED);
+}
+
+TEST(a_negative_run_option_is_still_rejected) {
+  cluster cluster(1);
+  cursus::consumer consumer(cluster.settings());
+  cursus::run_options options;
+  options.retry_backoff = -1ms;
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "retry_backoff_ms=-2", consumer.run([](auto &) {}, options));
 }
 
 TEST(error_carries_the_broker_response) {

@@ -85,7 +85,7 @@ TEST(stop_needs_no_further_call_and_a_later_run_ends_normally) {
   cluster.fill(1);
   cursus::consumer consumer(cluster.settings());
   consumer.start(time_limit);
-  CHECK(!consumer.stop(-1s) && !cursus_consumer_stop(nullptr, 0));
+  CHECK(!cursus_consumer_stop(consumer.get(), -2) && !cursus_consumer_stop(nullptr, 0));
   CHECK(consumer.stop(cursus::forever));
   cursus::check(cursus_embedded_wait_for_members(cluster, "g", 0, 20'000));
   consumer.run([](auto &) { CHECK(false); });

@@ -116,7 +116,7 @@ public:
   cursus_code_t cancellation_reason() const { return cursus_call_cancellation_reason(call_); }
   /** Sleeps until the call is cancelled or the time has passed. Returns `is_cancelled()`. */
   bool wait_for_cancellation(timeout limit = timeout::never()) const {
-    return cursus_call_wait_for_cancellation(call_, limit.milliseconds());
+    return cursus_call_wait_for_cancellation(call_, detail::wait_ms(limit));
   }
   /** The records being handled, as a batch that may outlive the call and gives access to their optional fields. */
   cursus::batch batch() const {

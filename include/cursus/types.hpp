@@ -109,16 +109,29 @@ struct health_report {
   std::string reason;
 };
 
-/** The time limit of a call: any `std::chrono` duration, or `forever`. */
+class timeout;
+
+namespace detail {
+
+constexpr std::int64_t wait_ms(timeout limit);
+
+}  // namespace detail
+
+/**
+ * The time limit of a call: any `std::chrono` duration, or `forever`. A call with a negative limit, such as
+ * `deadline - now` after the deadline, does not wait.
+ */
 class timeout {
 public:
   template <class Rep, class Period>
-  timeout(std::chrono::duration<Rep, Period> time) : milliseconds_(count(time)) {}
+  timeout(std::chrono::duration<Rep, Period> time) : milliseconds_(count(time)), is_negative_(time.count() < Rep()) {}
 
   static constexpr timeout never() { return timeout(); }
   constexpr std::int64_t milliseconds() const { return milliseconds_; }
 
 private:
+  friend constexpr std::int64_t detail::wait_ms(timeout limit);
+
   constexpr timeout() : milliseconds_(CURSUS_WAIT_FOREVER) {}
 
   template <class Duration>
@@ -130,7 +143,11 @@ private:
   }
 
   std::int64_t milliseconds_;
+  bool is_negative_ = false;
 };
+
+/** The C argument for a call that waits. An option or a retry's delay uses `milliseconds`, which stays negative. */
+constexpr std::int64_t detail::wait_ms(timeout limit) { return limit.is_negative_ ? 0 : limit.milliseconds(); }
 
 // Qt defines `forever` as a macro, so these headers use that name nowhere else.
 #pragma push_macro("forever")
