@@ -186,6 +186,61 @@ TEST(all_commit_callbacks_run_even_if_one_throws) {
   EQUAL(next[0].offset(), 0u);
 }
 
+/** Holds the broker's handling of the commit that `start` sends, and returns the hold. */
+template <class Start>
+static std::uint32_t held_commit(const cluster &cluster, Start start) {
+  std::uint32_t hold = 0;
+  cursus::check(cursus_embedded_hold(cluster, "BATCH_COMMIT", &hold));
+  start();
+  cursus::check(cursus_embedded_wait_held(cluster, hold, 20'000));
+  return hold;
+}
+
+TEST(commit_callbacks_run_in_the_order_of_submission) {
+  cluster cluster(1);
+  cluster.fill(200);
+  cursus::consumer consumer(cluster.settings().set("commit_mode", "manual"));
+  std::vector<int> order;
+  int submitted = 0;
+  const auto commit = [&](const cursus::batch &batch) {
+    consumer.commit_async(batch, [&order, number = submitted++](auto *error) {
+      CHECK(!error);
+      order.push_back(number);
+    });
+  };
+  const auto hold = held_commit(cluster, [&] { commit(consumer.poll_up_to(1, time_limit)); });
+  // The commit of an empty poll completes at once, and the others complete together.
+  commit(cursus::batch());
+  for (int count = 1; count < 200; count++) commit(consumer.poll_up_to(1, time_limit));
+  cursus::check(cursus_embedded_release(cluster, hold));
+  consumer.close();
+  EQUAL(order.size(), 201u);
+  for (int number = 0; number < submitted; number++) EQUAL(order[number], number);
+}
+
+TEST(a_stalled_commit_does_not_delay_the_callbacks_of_another_topic) {
+  cluster cluster(1);
+  cursus::check(cursus_embedded_create_topic(cluster, "u", 1));
+  cursus::check(cursus_embedded_fill(cluster, "u", 1, 10));
+  cluster.fill(1);
+  cursus::check(cursus_embedded_move_coordinator(cluster, "g.t", 0));
+  cursus::check(cursus_embedded_move_coordinator(cluster, "g.u", 1));
+  cursus::settings settings = cluster.settings();
+  cursus::consumer consumer(settings.set("commit_mode", "manual").set("group_template", "{group}.{topic}"));
+  consumer.subscribe({"t", "u"});
+  for (std::size_t seen = 0; seen < 2;) seen += polled(consumer).size();
+  std::string order;
+  const auto commit = [&](const char *topic) {
+    consumer.commit_offsets_async({{topic, 0, 1}}, [&order, topic](auto *) { order += topic; });
+  };
+  const auto hold = held_commit(cluster, [&] { commit("t"); });
+  commit("u");
+  while (order.empty()) consumer.poll(10ms);
+  cursus::check(cursus_embedded_release(cluster, hold));
+  consumer.close();
+  EQUAL(order, "ut");
+}
+
 TEST(callbacks_can_be_replaced_removed_and_moved_with_their_consumer) {
   cluster cluster;
   std::string received;

@@ -5,7 +5,7 @@ use cursus_c_pointers::{Array, Out, Required as _, UserData};
 use cursus_consumer::Result;
 
 use super::lifecycle::{block_on, cursus_consumer_t, timeout};
-use crate::dispatch::cursus_commit_callback_t;
+use crate::dispatch::{commit_order, cursus_commit_callback_t};
 use crate::values::errors::{cursus_error_t, ffi_result};
 use crate::values::partitions::{cursus_partition_t, offsets};
 use crate::values::record::cursus_batch_t;
@@ -32,8 +32,12 @@ fn commit_async(
     user_data: UserData,
 ) -> Result<()> {
     let consumer = consumer.required("consumer")?;
-    let commit = consumer.client().commit(target?, timeout(timeout_ms)?)?;
-    consumer.shared().commit_callbacks.on_completion(commit, callback, user_data)
+    let target = target?;
+    let timeout = timeout(timeout_ms)?;
+
+    let topics = commit_order::topics_of(&target, consumer.client().consumer()?);
+    let commit = consumer.client().commit(target, timeout)?;
+    consumer.shared().commit_callbacks.on_completion(commit, topics, callback, user_data)
 }
 
 /// Commit a batch: for each partition, the offset after its last record in the batch. Blocks until the coordinator
@@ -81,7 +85,7 @@ pub extern "C" fn cursus_consumer_commit_offsets(
 ///
 /// Poll, dispatch or close calls `callback` once with the result. `callback` may be NULL. Errors that are detected
 /// locally, such as a revoked partition or a batch of another consumer, are returned immediately, and `callback` is
-/// then not called.
+/// then not called. The callbacks of one topic's commits run in the order in which the commits were started.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_commit_async(
     consumer: Option<&cursus_consumer_t>,

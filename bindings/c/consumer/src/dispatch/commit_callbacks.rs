@@ -1,7 +1,7 @@
 //! Queues the results of asynchronous commits until an application thread runs their callbacks.
 
 use std::cell::Cell;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::pin::pin;
 use std::ptr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,10 +10,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use cursus_bindings_common::timeout::Deadline;
 use cursus_bindings_common::{guard_async, runtime};
 use cursus_c_pointers::UserData;
-use cursus_consumer::{Error, ErrorKind, Result};
+use cursus_consumer::{Error, ErrorKind, Result, Topic};
 use tokio::sync::Notify;
 
 use super::blocking::wait;
+use super::commit_order::CommitOrder;
 use super::event_fd::EventFd;
 use crate::values::errors::cursus_error_t;
 
@@ -27,6 +28,7 @@ pub type cursus_commit_callback_t = Option<extern "C" fn(error: Option<&cursus_e
 /// The pending commit callbacks of one consumer.
 pub(crate) struct CommitCallbacks {
     queue: Mutex<VecDeque<CompletedCommit>>,
+    order: Mutex<CommitOrder>,
     /// The number of incomplete commits that have a callback.
     in_flight: AtomicUsize,
     completed: Notify,
@@ -48,7 +50,13 @@ impl CommitCallbacks {
     /// Creates an empty queue. Each commit result that is queued makes `event` readable, if the application has created
     /// that descriptor with `cursus_consumer_event_fd`.
     pub(crate) fn new(event: Arc<OnceLock<EventFd>>) -> Self {
-        Self { queue: Mutex::default(), in_flight: AtomicUsize::new(0), completed: Notify::new(), event }
+        Self {
+            queue: Mutex::default(),
+            order: Mutex::default(),
+            in_flight: AtomicUsize::new(0),
+            completed: Notify::new(),
+            event,
+        }
     }
 
     fn queue(&self) -> MutexGuard<'_, VecDeque<CompletedCommit>> {
@@ -65,10 +73,12 @@ impl CommitCallbacks {
         self.completed.notified()
     }
 
-    /// Queues `callback` when `commit` completes. Does nothing if `callback` is NULL; the commit proceeds regardless.
+    /// Queues `callback` once `commit` has completed and the callbacks of earlier commits of `topics` are queued. Does
+    /// nothing if `callback` is NULL; the commit proceeds regardless.
     pub(crate) fn on_completion(
         self: &Arc<Self>,
         commit: impl Future<Output = Result<()>> + Send + 'static,
+        topics: BTreeSet<Topic>,
         callback: cursus_commit_callback_t,
         user_data: UserData,
     ) -> Result<()> {
@@ -78,12 +88,16 @@ impl CommitCallbacks {
 
         let runtime = runtime::handle()?;
         self.in_flight.fetch_add(1, Ordering::AcqRel);
+        let mut turn = self.order.lock().unwrap_or_else(PoisonError::into_inner).next_turn(topics);
         let commit_callbacks = Arc::downgrade(self);
         runtime.spawn(async move {
             let error = guard_async(commit).await.err();
+            turn.wait().await;
+
             // Skip the callback if the consumer was freed.
             let Some(commit_callbacks) = commit_callbacks.upgrade() else { return };
             commit_callbacks.queue().push_back(CompletedCommit { callback, user_data, error });
+            drop(turn);
             commit_callbacks.in_flight.fetch_sub(1, Ordering::AcqRel);
             commit_callbacks.completed.notify_waiters();
             if let Some(event) = commit_callbacks.event.get() {

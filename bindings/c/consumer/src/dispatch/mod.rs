@@ -3,6 +3,7 @@
 
 mod blocking;
 mod commit_callbacks;
+pub(crate) mod commit_order;
 #[cfg_attr(windows, path = "event_handle.rs")]
 mod event_fd;
 pub(crate) mod logging;

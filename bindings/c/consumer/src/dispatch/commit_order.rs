@@ -1,0 +1,66 @@
+//! Keeps the callbacks of one topic's commits in the order of submission. Topics are independent, so that one stalled
+//! coordinator does not delay the callbacks of the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cursus_bindings_common::client::{CommitTarget, PartitionRef};
+use cursus_consumer::{Consumer, Topic};
+use tokio::sync::watch;
+
+/// For each topic, the turn of its latest commit that has a callback. The channel closes when that turn ends.
+#[derive(Default)]
+pub(super) struct CommitOrder(BTreeMap<Topic, watch::Receiver<()>>);
+
+/// A commit's place in the order. Dropping it lets the next commits of its topics proceed.
+pub(super) struct Turn {
+    earlier: Vec<watch::Receiver<()>>,
+    _open: watch::Sender<()>,
+}
+
+impl CommitOrder {
+    /// Places a commit after all earlier ones that share a topic with it.
+    pub(super) fn next_turn(&mut self, topics: BTreeSet<Topic>) -> Turn {
+        self.0.retain(|_, turn| turn.has_changed().is_ok());
+
+        let (open, turn) = watch::channel(());
+        let mut earlier = Vec::new();
+        for topic in topics {
+            if let Some(previous) = self.0.insert(topic, turn.clone()) {
+                earlier.push(previous);
+            }
+        }
+        Turn { earlier, _open: open }
+    }
+}
+
+impl Turn {
+    /// Waits until the earlier turns have ended.
+    pub(super) async fn wait(&mut self) {
+        for turn in &mut self.earlier {
+            // Nothing is ever sent, so this returns when the channel closes.
+            let _ = turn.changed().await;
+        }
+    }
+}
+
+/// Returns the topics by which a commit is ordered. One that names no topic, such as that of an empty poll, counts as
+/// a commit of the whole subscription.
+pub(crate) fn topics_of(target: &CommitTarget<'_>, consumer: &Consumer) -> BTreeSet<Topic> {
+    let mut topics = BTreeSet::new();
+    match target {
+        CommitTarget::All => {}
+        CommitTarget::Batch(batch) => topics.extend(batch.partitions().into_iter().map(|partition| partition.topic)),
+        CommitTarget::Record(record) => topics.extend([record.partition().topic.clone()]),
+        CommitTarget::Offsets(entries) => {
+            for (partition, _) in entries {
+                if let PartitionRef::Full(partition) = partition {
+                    topics.insert(partition.topic.clone());
+                }
+            }
+        }
+    }
+    if topics.is_empty() {
+        topics.extend(consumer.topics());
+    }
+    topics
+}
