@@ -921,6 +921,10 @@ bool cursus_consumer_stop(cursus_consumer_t *consumer,
  * `CURSUS_ERR_CLOSED`. Pending callbacks run before the function returns. In a cooperative group,
  * the revocation callback runs first and can still commit.
  *
+ * Queued log messages are delivered before it returns. It waits up to half a second for stderr, or
+ * for a log callback that another thread is running. A full stderr does not keep it past
+ * `timeout_ms`.
+ *
  * After `cursus_consumer_stop` during a run, it first lets that stop finish, within the shorter of
  * the two timeouts, or 10 seconds if both are unlimited. Inside a handler or another callback of
  * the run, it closes at once.

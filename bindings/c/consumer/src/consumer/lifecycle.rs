@@ -8,7 +8,7 @@ use cursus_bindings_common::{Caller, Client, PollState, Timeout};
 use cursus_c_pointers::{Out, Required as _, Text};
 use cursus_consumer::{Error, ErrorKind, Result, State};
 
-use crate::dispatch::{Shared, wait};
+use crate::dispatch::{Shared, logging, wait};
 use crate::values::errors::{cursus_error_t, ffi_result, or_on_panic};
 use crate::values::record::cursus_batch_t;
 use crate::values::settings::cursus_settings_t;
@@ -94,7 +94,7 @@ pub extern "C" fn cursus_consumer_new(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let consumer = consumer.cleared("consumer")?;
-        crate::dispatch::logging::install_default();
+        logging::install_default();
         let client = Client::new(settings.required("settings")?.build()?)?;
         let shared = Arc::new(Shared::new(client)?);
         consumer.put(Some(Box::new(cursus_consumer_t(shared))));
@@ -238,6 +238,9 @@ pub extern "C" fn cursus_consumer_stop(consumer: Option<&cursus_consumer_t>, tim
 /// listed in the statistic "given_up". A poll in progress fails with `CURSUS_ERR_CLOSED`. Pending callbacks run before
 /// the function returns. In a cooperative group, the revocation callback runs first and can still commit.
 ///
+/// Queued log messages are delivered before it returns. It waits up to half a second for stderr, or for a log callback
+/// that another thread is running. A full stderr does not keep it past `timeout_ms`.
+///
 /// After `cursus_consumer_stop` during a run, it first lets that stop finish, within the shorter of the two timeouts,
 /// or 10 seconds if both are unlimited. Inside a handler or another callback of the run, it closes at once.
 #[unsafe(no_mangle)]
@@ -262,7 +265,9 @@ pub extern "C" fn cursus_consumer_close(
         wait(closed, Timeout::NEVER.deadline());
 
         shared.commit_callbacks.wait_for_all(Timeout::CLOSE.deadline());
-        shared.run_callbacks(deadline)
+        let result = shared.run_callbacks(deadline);
+        logging::deliver_after_close(deadline);
+        result
     })
 }
 

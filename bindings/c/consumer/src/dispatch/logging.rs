@@ -1,19 +1,21 @@
 //! The log callback. Messages are queued, and delivered on an application thread when it calls into the library.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
-use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::thread;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use cursus_bindings_common::fork;
 use cursus_bindings_common::logging::{ListenerGuard, LogMessage, listen};
-use cursus_bindings_common::signals::with_signals_blocked;
+use cursus_bindings_common::timeout::Deadline;
 use cursus_c_pointers::{Text, UserData, text};
 use tokio::sync::Notify;
 
 use super::event_fd::EventFd;
+use super::stderr_log;
 use crate::values::errors::{cursus_error_t, ffi_result};
 
 /// A log callback. `level` is "error", "warn", "info" or "debug". Both strings are valid during the call. The callback
@@ -23,6 +25,14 @@ pub type cursus_log_callback_t = Option<extern "C" fn(level: Text<'_>, message: 
 /// The maximum number of messages that are queued until the application next calls into the library. Further messages
 /// are dropped.
 const MAX_QUEUED: usize = 1000;
+
+/// The longest that a close waits for messages that another thread delivers.
+const MAX_CLOSE_WAIT: Duration = Duration::from_millis(500);
+
+thread_local! {
+    /// True while this thread runs the log callback.
+    static IS_IN_CALLBACK: Cell<bool> = const { Cell::new(false) };
+}
 
 /// A registered log callback and its message queue.
 pub(crate) struct Log {
@@ -62,12 +72,32 @@ pub(crate) fn install_default() {
     }
     let listening = listen("warn", |line| {
         if line.is_shown_by_default() && !IS_CONFIGURED.load(Ordering::Relaxed) {
-            // Write on a new thread, because stderr may be a full pipe, which would block the engine.
-            let write = move || io::stderr().write_all(format!("cursus: {}\n", line.text).as_bytes());
-            let _ = with_signals_blocked(|| thread::Builder::new().spawn(write));
+            stderr_log::enqueue(&line.text);
         }
     });
     std::mem::forget(listening);
+}
+
+/// Delivers the queued messages at the end of a close, because the process may exit next.
+///
+/// A close that runs out of time logs its warning at the deadline. The deadline therefore ends this wait only if stderr
+/// is full.
+pub(crate) fn deliver_after_close(deadline: Deadline) {
+    let started = Instant::now();
+    loop {
+        let log = current().filter(|_| !IS_IN_CALLBACK.get());
+        if let Some(log) = &log {
+            log.flush();
+        }
+
+        let is_flushing_elsewhere = log.is_some_and(|log| log.flushing.load(Ordering::Acquire));
+        let is_worth_waiting = || !deadline.has_passed() || !stderr_log::is_full();
+        let is_pending = is_flushing_elsewhere || (stderr_log::is_writing() && is_worth_waiting());
+        if !is_pending || started.elapsed() >= MAX_CLOSE_WAIT {
+            return;
+        }
+        thread::sleep(Duration::from_millis(1));
+    }
 }
 
 /// Returns the registered log callback, if any.
@@ -133,7 +163,9 @@ impl Log {
             loop {
                 let Some(LogMessage { level, text: message, .. }) = self.lines().pop_front() else { break };
                 self.count.fetch_sub(1, Ordering::AcqRel);
+                let was_in_callback = IS_IN_CALLBACK.replace(true);
                 (self.callback)(Text::new(&text(level)), Text::new(&text(&message)), self.user_data);
+                IS_IN_CALLBACK.set(was_in_callback);
             }
 
             // Another thread may have queued a message just now and left it undelivered, because `flushing` was set.
