@@ -10,9 +10,11 @@ import os
 import sys
 from contextlib import ExitStack
 from importlib.metadata import version
+from pathlib import Path
 from statistics import median
 from uuid import uuid4
 
+import chart
 from measuring import HERE, Program, built, cluster, publish, spread
 
 
@@ -38,6 +40,21 @@ def print_table(measured: list[Program]) -> None:
         print(f"{program.name:<48}{median(program.rates):>10,.0f}{extremes:<24}{factor}".rstrip())
 
 
+def panel(measured: list[Program], arguments: argparse.Namespace) -> chart.Panel:
+    """Describe the results for the chart."""
+    ours, default, tuned = measured
+    server = "a real" if arguments.on else "an embedded"
+    return chart.Panel(
+        title="Python beside Cursus's own client, parsing each value with json.loads",
+        caption=f"{arguments.size}-byte values from {server} Wire v1 broker, including startup.",
+        bars=[
+            chart.bar("Loop", ours),
+            chart.bar("cursus-client", default, is_peer=True),
+            chart.bar("cursus-client, committing rarely", tuned, is_peer=True),
+        ],
+    )
+
+
 def main() -> None:
     """Write one topic, and let the loops read it in turn."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
@@ -51,6 +68,7 @@ def main() -> None:
     parser.add_argument("--size", type=int, default=100, help="bytes per value")
     parser.add_argument("--partitions", type=int, default=6, help="partitions of the topic")
     parser.add_argument("--rounds", type=int, default=5, help="runs of each loop, after one warm-up")
+    parser.add_argument("--chart", type=Path, help="update chart.json, and draw its chart in this file")
     arguments = parser.parse_args()
 
     measured = programs()
@@ -69,6 +87,8 @@ def main() -> None:
         f"Times include connecting and joining. Rounds: {arguments.rounds}.\n"
     )
     print_table(measured)
+    if arguments.chart:
+        chart.update({"cursus-client": panel(measured, arguments)}, arguments.chart)
 
 
 if __name__ == "__main__":

@@ -6,7 +6,6 @@ affects them alike. Figures are medians over the rounds. A ratio is the median o
 """
 
 import argparse
-import importlib.util
 import os
 import re
 import sys
@@ -16,6 +15,7 @@ from pathlib import Path
 from statistics import median
 from uuid import uuid4
 
+import chart
 import readers
 from measuring import (
     HERE,
@@ -96,28 +96,32 @@ def table(measured: list[Program], others: list[Program]) -> str:
     return "\n".join(lines)
 
 
-def draw(measured: list[Program], title: str, path: Path) -> None:
-    """Chart each program's results relative to the bare loop."""
-    if importlib.util.find_spec("matplotlib") is None:
-        print("\nskipping the chart: matplotlib is not installed (pip install -r bench/requirements.txt)")
-        return
-    import matplotlib.pyplot as plt
+def panels(measured: list[Program], arguments: argparse.Namespace) -> dict[str, chart.Panel]:
+    """Select the chart's programs. A panel is left out unless all of its programs have run."""
+    by_name = {program.name: program for program in measured}
+    server = f"{arguments.brokers} embedded" if arguments.on is None else "real"
+    workload = f"{arguments.size}-byte values from {server} Wire v{arguments.wire_version} brokers"
+    found = {}
 
-    # Make the SVG reproducible.
-    plt.rcParams.update({"svg.hashsalt": "cursus", "font.size": 8})
-    bare, names = measured[0], [program.name for program in measured]
-    figure, both = plt.subplots(1, 2, figsize=(9, 0.2 * len(names) + 0.9), sharey=True, layout="constrained")
-    shown = (("records per second", "rates"), ("processor time per record", "costs"))
-    for axes, (label, what) in zip(both, shown, strict=True):
-        of_bare = [median(getattr(program, what)) / median(getattr(bare, what)) for program in measured]
-        bars = axes.barh(names, of_bare, color="#4878a8")
-        axes.bar_label(bars, [f"{ratio:.2g}" for ratio in of_bare], padding=2)
-        axes.set(xscale="log", title=f"{label}, relative to the bare loop")
-        axes.margins(x=0.15)
-        axes.spines[["top", "right"]].set_visible(False)
-    both[0].invert_yaxis()
-    figure.suptitle(title)
-    figure.savefig(path, metadata={"Date": None})
+    loops = {language: f"{language}, {readers.PARSING_LOOP}" for language in readers.LANGUAGES}
+    if all(name in by_name for name in loops.values()):
+        found["languages"] = chart.Panel(
+            title="A loop that parses each value as JSON",
+            caption=f"{workload}, on {os.cpu_count()} cores. Python and asyncio use json.loads.",
+            bars=[chart.bar(language, by_name[name]) for language, name in loops.items()],
+        )
+
+    labels = ("Loop", "Handler", "Handler, ordered by key")
+    ours = {label: f"Python, {name}" for label, name in zip(labels, readers.ORJSON, strict=True)}
+    peer = f"{readers.CONFLUENT}, {readers.ORJSON_LOOP}"
+    if all(name in by_name for name in (*ours.values(), peer)):
+        bars = [chart.bar(label, by_name[name]) for label, name in ours.items()]
+        found["confluent-kafka"] = chart.Panel(
+            title="Python beside confluent-kafka, parsing each value with orjson",
+            caption=f"{workload}. confluent-kafka reads them from librdkafka's mock cluster.",
+            bars=[*bars, chart.bar("confluent-kafka loop", by_name[peer], is_peer=True)],
+        )
+    return found
 
 
 def parsed() -> argparse.Namespace:
@@ -137,7 +141,7 @@ def parsed() -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--quick", action="store_true", help="a quarter of the records, two rounds")
     parser.add_argument("--only", default="", help="run only programs whose name matches this regular expression")
-    parser.add_argument("--chart", type=Path, help="write a chart to this file")
+    parser.add_argument("--chart", type=Path, help="update chart.json, and draw its chart in this file")
     parser.add_argument(
         "--beside",
         type=Path,
@@ -195,15 +199,7 @@ def main() -> None:
     if arguments.on is None and re.search(arguments.only, IDLE):
         print(f"\n{idle(arguments, binaries)}")
     if arguments.chart:
-        draw(
-            [
-                program
-                for program in measured
-                if not re.search("10 ms|metrics|precompressed|timeout|% bad|3 times", program.name)
-            ],
-            title,
-            arguments.chart,
-        )
+        chart.update(panels(measured, arguments), arguments.chart)
 
 
 if __name__ == "__main__":
