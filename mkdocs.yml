@@ -34,6 +34,7 @@ nav:
   - Overview: README.md
   - docs/README.md
   - docs/getting-started.md
+  - docs/concepts.md
   - Installation:
       - Python: python/README.md
       - Node: node/README.md
@@ -48,6 +49,11 @@ nav:
       - Transactions: docs/transactions.md
       - docs/testing.md
       - docs/languages.md
+  - Recipes:
+      - docs/services.md
+      - HTTP: docs/http.md
+      - PostgreSQL: docs/postgresql.md
+      - docs/sinks.md
   - Production:
       - docs/operations.md
       - docs/monitoring.md
@@ -63,6 +69,7 @@ nav:
       - Commits and positions: docs/behaviour/offsets.md
       - Rebalances and group protocols: docs/behaviour/groups.md
   - Reference:
+      - docs/api-overview.md
       - api.md
       - Settings: docs/settings.md
       - Run options: docs/run-options.md

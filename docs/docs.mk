@@ -4,7 +4,7 @@ DOCS_VENV := target/docs-venv
 DOCS_NODE := docs/site/node_modules
 SITE := target/site
 
-.PHONY: reference docs docs-check docs-copies docs-pages docs-python docs-node docs-c docs-rust
+.PHONY: reference docs docs-check docs-pages docs-python docs-node docs-c docs-rust
 
 ##@ Documentation
 
@@ -12,11 +12,8 @@ docs: docs-c docs-python docs-node docs-rust ## Build the manual and the API ref
 	@echo "To browse it: $(PYTHON) -m http.server --bind 127.0.0.1 --directory $(SITE)"
 
 # Do not pass --quiet: it suppresses the warnings that fail a strict build.
-docs-check: $(DOCS_VENV)/.ready ## Check the manual's internal links, anchors, shell blocks and copies of example files
+docs-check: $(DOCS_VENV)/.ready ## Check the manual's internal links, anchors, shell blocks and API names
 	$(DOCS_VENV)/bin/mkdocs build --site-dir target/docs-check
-
-docs-copies: $(DOCS_VENV)/.ready ## Update the manual's copies of example files
-	$(DOCS_VENV)/bin/python docs/site/hooks.py
 
 # MkDocs empties the site directory, so the API references are written after it.
 docs-pages: $(DOCS_VENV)/.ready $(DOCS_NODE)/.ready

@@ -26,22 +26,11 @@ static struct {
   char offsets[32]; /* One digit per call of process. */
   size_t calls;
   uint64_t stored_offset;
-  size_t forgotten;
-  cursus_consumer_t *to_start; /* Joins the group at the next call of process. */
-  cursus_consumer_t *to_stop;  /* Stops at the next call of forget. */
 } app;
 
 static void process(const cursus_record_t *record) {
   EXPECT(app.calls + 1 < sizeof app.offsets);
   app.offsets[app.calls++] = (char)('0' + record->offset);
-  if (app.to_start) SUCCEEDS(cursus_consumer_start(app.to_start, TIMEOUT_MS));
-  app.to_start = NULL;
-}
-
-static void forget(const cursus_partition_t *partition) {
-  EXPECT(strcmp(partition->topic, "orders") == 0);
-  app.forgotten++;
-  cursus_consumer_stop(app.to_stop, TIMEOUT_MS);
 }
 
 static uint64_t offset_in_my_database(const cursus_partition_t *partition) {
@@ -52,12 +41,11 @@ static uint64_t offset_in_my_database(const cursus_partition_t *partition) {
 
 static cursus_embedded_t *cluster;
 
-static cursus_consumer_t *new_consumer(const char *group, const char *commit_mode) {
+static cursus_consumer_t *new_consumer(void) {
   cursus_settings_t *settings = cursus_settings_new();
   cursus_settings_set_brokers(settings, cursus_embedded_brokers(cluster));
   cursus_settings_set_topic(settings, "orders");
-  cursus_settings_set_group_id(settings, group);
-  cursus_settings_set_commit_mode(settings, commit_mode);
+  cursus_settings_set_group_id(settings, "database");
   enable_tls(settings);
   cursus_consumer_t *consumer;
   SUCCEEDS(cursus_consumer_new(settings, &consumer));
@@ -80,35 +68,11 @@ static void poll_once(cursus_consumer_t *consumer) {
 }
 
 static void seeks_on_assignment(void) {
-  cursus_consumer_t *consumer = new_consumer("database", "auto");
+  cursus_consumer_t *consumer = new_consumer();
   app.stored_offset = 7;
   SUCCEEDS(set_callbacks(consumer));
   while (app.calls < 3) poll_once(consumer);
   EXPECT(strcmp(app.offsets, "789") == 0);
-  finish(consumer);
-}
-
-static void polls_through_a_rebalance(void) {
-  cursus_consumer_t *first = new_consumer("polling", "auto"), *second = new_consumer("polling", "auto");
-  memset(&app, 0, sizeof app);
-  app.to_start = second;
-  app.to_stop = first;
-  SUCCEEDS(poll_until_closed(first));
-  EXPECT(app.forgotten == 2 && cursus_consumer_state(first) == CURSUS_STATE_CLOSED);
-  finish(first);
-  finish(second);
-}
-
-static void commits_a_batch(void) {
-  cursus_consumer_t *consumer = new_consumer("committing", "manual");
-  memset(&app, 0, sizeof app);
-  cursus_batch_t *batch;
-  SUCCEEDS(cursus_consumer_poll(consumer, TIMEOUT_MS, &batch));
-  SUCCEEDS(process_and_commit(consumer, batch));
-  cursus_batch_free(batch);
-  uint64_t committed;
-  SUCCEEDS(cursus_consumer_committed(consumer, "orders", 0, TIMEOUT_MS, &committed));
-  EXPECT(committed > 0 && committed == app.calls);
   finish(consumer);
 }
 
@@ -126,8 +90,6 @@ int main(void) {
   SUCCEEDS(enable_logging());
 
   seeks_on_assignment();
-  polls_through_a_rebalance();
-  commits_a_batch();
   cursus_embedded_free(cluster);
   return 0;
 }

@@ -10,7 +10,8 @@
 struct connection_error : std::runtime_error {
   using runtime_error::runtime_error;
 };
-static std::function<void(const cursus::record &)> process;
+static std::function<void(const cursus::record &)> on_record;
+static void process(const cursus::record &record) { on_record(record); }
 
 #include "manual_cpp.inc"
 
@@ -19,7 +20,7 @@ TEST(handlers_example_retries_and_commits) {
   cluster.fill(10);
   cursus::consumer consumer(cluster.settings().set("stop_at_end", "true"));
   std::atomic<int> calls = 0;
-  process = [&](const cursus::record &) {
+  on_record = [&](const cursus::record &) {
     if (calls++ == 0) throw std::runtime_error("the first call fails");
   };
   consume_by_key(consumer);
@@ -35,7 +36,7 @@ TEST(failures_example_gives_up_only_the_bad_record) {
   cluster.fill(1);
   cursus::consumer consumer(cluster.settings().set("stop_at_end", "true").set("handler_retry_backoff_ms", "1"));
   std::atomic<int> calls = 0;
-  process = [&](const cursus::record &record) {
+  on_record = [&](const cursus::record &record) {
     EQUAL(record.offset(), 1u);
     // The outage outlasts max_retries.
     if (++calls <= 5) throw connection_error("connection refused");

@@ -1,13 +1,11 @@
-"""MkDocs hooks that build the site from the repository's plain Markdown.
-
-Run as a script, this file updates the code blocks that are copies of example files.
-"""
+"""MkDocs hooks that build the site from the repository's plain Markdown."""
 
 import logging
 import re
 import textwrap
 from pathlib import Path
 
+import api_names
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files, InclusionLevel
 from mkdocs.structure.pages import Page
@@ -27,12 +25,12 @@ LEXERS = {
     ".yml": "yaml",
 }
 TABS = {"python": "Python", "js": "Node", "c": "C", "cpp": "C++", "rust": "Rust"}
-CODE_BLOCK = rf"^```({'|'.join(TABS)})\n(?:(?!```).*\n)*```\n*"
+CODE_BLOCK = rf"^```({'|'.join(TABS)})(?: title=.*)?\n(?:(?!```).*\n)*```\n*"
 INCLUDED_FILES = r"^<!-- include -->\n(?:- .*\n?)+"
-COPIED_FILE = re.compile(r"^(<!-- copy of (\S+) -->\n```\w+\n).*?^```$", re.MULTILINE | re.DOTALL)
 SHELL_BLOCK = re.compile(r"^ *```(?:sh|bash|zsh|shell|console)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 QUOTED = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""", re.DOTALL)
 SPECIFICATION = "docs/internals/specification.md"
+API_OVERVIEW = "docs/api-overview.md"
 SOURCE_LINK = re.compile(r"\[`([^`]+)`\]\(([^)]+\.(?:rs|json))\)")
 
 # A warning of this logger fails a strict build.
@@ -70,19 +68,6 @@ def as_code_blocks(links: str, folder: Path) -> str:
     return "".join(f"```{LEXERS[path.suffix]}\n{path.read_text(encoding='utf-8')}```\n\n" for path in paths)
 
 
-def with_current_copies(markdown: str, folder: Path) -> str:
-    """Fill each code block after `<!-- copy of PATH -->` from that file, which is relative to `folder`."""
-    return COPIED_FILE.sub(lambda copy: f"{copy[1]}{(folder / copy[2]).read_text(encoding='utf-8')}```", markdown)
-
-
-def update_copies() -> None:
-    """Rewrite the pages whose copies differ from their files."""
-    for page in (ROOT / path for path in find(PAGES) if path.suffix == ".md"):
-        markdown = page.read_text(encoding="utf-8")
-        if (current := with_current_copies(markdown, page.parent)) != markdown:
-            page.write_text(current, encoding="utf-8")
-
-
 def shell_comments(markdown: str) -> list[str]:
     """Return the comments in shell blocks. An interactive zsh, as on macOS, passes them on as arguments."""
     blocks = (QUOTED.sub("_", block) for block in SHELL_BLOCK.findall(markdown))
@@ -109,19 +94,16 @@ def without_source_links(markdown: str, folder: Path) -> str:
 
 
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
-    """Check and include example files, drop rustdoc attributes, link examples to their pages, and make code tabs."""
+    """Check the page, include and link example files, drop rustdoc attributes, and make code tabs."""
     folder = (ROOT / page.file.src_uri).parent
-    if with_current_copies(markdown, folder) != markdown:
-        logger.warning("%s differs from an example file that it copies: run `make docs-copies`", page.file.src_uri)
     for comment in shell_comments(markdown):
         logger.warning("%s: zsh fails on the comment %r in a shell block: move it out", page.file.src_uri, comment)
+    if page.file.src_uri == API_OVERVIEW:
+        for problem in api_names.problems(markdown):
+            logger.warning("%s: %s: update its row", API_OVERVIEW, problem)
     if page.file.src_uri == SPECIFICATION:
         markdown = without_source_links(markdown, folder)
     markdown = re.sub(INCLUDED_FILES, lambda links: as_code_blocks(links[0], folder), markdown, flags=re.MULTILINE)
     markdown = markdown.replace("```rust,no_run", "```rust")
     markdown = re.sub(r"\]\(([\w./]*examples/\w+\.\w+)\)", r"](\1.md)", markdown)
     return re.sub(rf"(?:{CODE_BLOCK}){{2,}}", as_tabs, markdown, flags=re.MULTILINE)
-
-
-if __name__ == "__main__":
-    update_copies()

@@ -25,8 +25,8 @@ const readme = await readFile(join(PACKAGE, 'README.md'), 'utf8')
 const behaviour = (await readdir(join(DOCS, 'behaviour'))).map((name) => join('behaviour', name))
 const names = [...(await readdir(DOCS)), ...behaviour].filter((name) => name.endsWith('.md'))
 const pages = [readme, ...(await Promise.all(names.map((name) => readFile(join(DOCS, name), 'utf8'))))]
-// A block after a comment is a copy of an example file, which `make docs-check` compares.
-const blocks = Array.from(pages.join('').matchAll(/(?<!-->\n)```js\n([^]*?)```/g), ([, block]) => block!)
+// The tutorial's blocks have a title, and python/tests/test_tutorial.py runs them.
+const blocks = Array.from(pages.join('').matchAll(/```js\n([^]*?)```/g), ([, block]) => block!)
 const isProgram = (block: string) => block.startsWith('import') && !/\/(prometheus|opentelemetry)'/.test(block)
 
 /** The manual's complete programs for the local cluster. Each prints the partition and offset of every record. */
@@ -80,13 +80,12 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
   ],
   ['forget(error.stale)', 'work = async () => consumer.stop()', 'print(consumer.state)', /^closed\n$/],
   [
-    'JSON.stringify(order)',
-    `import { EmbeddedCluster } from 'cursus-consumer/testing'
-    const cluster = await EmbeddedCluster.start({ wireVersion: 2 })
-    await cluster.createTopic('orders', 6)`,
-    `const job = new Consumer({ brokers: cluster.brokers, topic: 'orders', groupId: 'billing', stopAtEnd: true })
-    for await (const { key, value } of job) print(key, JSON.parse(value).amount)`,
-    /^ada 12\nada 30\n$/,
+    'saveFailure',
+    `process.removeAllListeners('warning')
+    work = async ({ offset }) => { if (offset === 3n) throw new Error('failed') }
+    const saveFailure = (value, cause) => { print(value, cause.message); consumer.stop() }`,
+    '',
+    /^two apples failed\n$/,
   ],
   ['maxCallsPerSecond', '', '', /^0\n$/],
   ['consumer.batches(', '', '', /^0\n$/],
@@ -150,14 +149,13 @@ void test('every example type-checks', async (t) => {
     declare const brokers: string[]
     declare const shippingUrl: string, serviceUrl: string, databaseUrl: string
     declare function insertAll(values: Buffer[]): Promise<void>
+    declare function saveFailure(value: Buffer, cause: unknown): Promise<void>
     declare function work(record: Read): Promise<void>
     declare function forget(partitions: readonly TopicPartition[]): void
     declare function offsetInMyDatabase(partition: TopicPartition): Promise<bigint>\n`
   const files = await Promise.all(
     blocks.map(async (block, i) => {
-      const setup = isProgram(block)
-        ? ''
-        : `${IMPORTS}declare const consumer: Consumer, cluster: import('cursus-consumer/testing').EmbeddedCluster\n`
+      const setup = isProgram(block) ? '' : `${IMPORTS}declare const consumer: Consumer\n`
       // The examples are JavaScript, so their handlers have no annotations.
       const typed = block
         .replace(/(?<=function \w+)\(record(?=\)|, \{)/g, '(record: Read')
@@ -330,15 +328,6 @@ for (const [i, program] of programs.filter((block) => !block.includes('warehouse
     assert.equal((await cluster.committed('billing', 'orders')).get(0), 10n, program)
   })
 }
-
-void test('the local cluster example keeps running without input', async () => {
-  // An unreferenced timer fires only if the example keeps the process alive.
-  const { code, out } = await runNode(`process.stdin.destroy()
-    ${exampleWith('port: 9000').replace('port: 9000, ', '')}
-    setTimeout(() => { console.log('still alive'); process.exit() }, 100).unref()`)
-  assert.equal(code, 0, out)
-  assert.match(out, /is running.*\nstill alive/)
-})
 
 void test("the README's program prints a record", async (t) => {
   const cluster = await startOrders(t)

@@ -1,9 +1,7 @@
 """Runs the Python examples of the manual and the package's docstrings."""
 
-import json
 import logging
 import re
-import signal
 import sqlite3
 import textwrap
 from collections.abc import Generator
@@ -29,8 +27,8 @@ REPOSITORY = Path(__file__).parent.parent.parent
 
 
 def python_blocks(page: Path) -> list[str]:
-    """Find the Python code blocks of a page, except the copies of example files, which `make docs-check` compares."""
-    return re.findall(r"(?<!-->\n)```python\n(.*?)```", page.read_text(), re.DOTALL)
+    """Find the Python code blocks of a page, except those with a title, which have tests of their own."""
+    return re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)
 
 
 ADDRESS = "127.0.0.1:9000"
@@ -112,8 +110,8 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
 
 TESTED_SEPARATELY = re.compile(
     "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|executor.map|commit_revoked"
-    "|register_metrics|health|port=9000|def test_|multi_topic|fail_next|show_letter"
-    "|logged_exception|def find|def redrive|source_offset|json.dumps"
+    "|register_metrics|health|def test_|multi_topic|fail_next|show_letter"
+    "|logged_exception|def find|def redrive|source_offset"
     "|Retry-After|database_url|django|waited"  # in test_error_recipes.py
 )
 
@@ -273,11 +271,17 @@ def test_fault_example_commits_on_the_retry(cluster: EmbeddedCluster, consumer: 
     assert cluster.committed(group, "orders") == {0: 1}
 
 
-def test_producing_example_writes_json_in_key_order(cluster: EmbeddedCluster, consumer: Consumer) -> None:
-    orders = run_example(example_with("json.dumps"), cluster=cluster, json=json)["orders"]
-    records = poll_records(consumer, 2)
-    assert [json.loads(record.value) for record in records] == orders
-    assert {(record.key, record.partition) for record in records} == {(b"ada", records[0].partition)}
+def test_failure_callback_example_saves_and_commits_the_failed_record(cluster, make_consumer):
+    cluster.produce("orders", ["bad", "1"], partition=0)
+    consumer = make_consumer(group_id="billing", stop_at_end=True)
+    saved = []
+    run_example(
+        example_with("save_failure"),
+        consumer=consumer,
+        process=lambda record: int(record.value),
+        save_failure=lambda value, cause: saved.append((value, type(cause))),
+    )
+    assert (saved, cluster.committed("billing", "orders")) == ([(b"bad", ValueError)], {0: 2})
 
 
 def test_the_readmes_handler_commits(cluster, capfd, monkeypatch):
@@ -291,14 +295,6 @@ def test_the_readmes_handler_commits(cluster, capfd, monkeypatch):
 
 def test_handler_test_example_passes() -> None:
     run_example(example_with("def test_an_empty"))["test_an_empty_order_is_dead_lettered"]()
-
-
-def test_local_cluster_example_runs_without_input_until_ctrl_c() -> None:
-    program = start_python("sys.stdin.close()\n" + example_with("port=9000").replace("port=9000, ", ""))
-    assert "is running" in line_of(program)
-    program.send_signal(signal.SIGINT)
-    _, errors = program.communicate(timeout=TIMEOUT)
-    assert (program.returncode, errors) == (0, "")
 
 
 def test_loading_example_applies_the_run_options(

@@ -1,4 +1,4 @@
-"""Runs the recipes of docs/failures.md against failing dependencies."""
+"""Runs the manual's recipes for failures, HTTP and PostgreSQL against failing dependencies."""
 
 import json
 import time
@@ -11,14 +11,13 @@ from cursus_consumer import PermanentError
 from cursus_consumer.testing import HandlerCall
 from servers import http_reply, running_postgresql, scripted_server
 from support import Background, run_python, until
-from test_documentation import REPOSITORY, python_blocks, run_example
+from test_documentation import example_with, run_example
 
 pytestmark = pytest.mark.xdist_group("client libraries")
 
 
 def recipe(text, **given):
-    [block] = [block for block in python_blocks(REPOSITORY / "docs/failures.md") if text in block]
-    return run_example(block, **given)
+    return run_example(example_with(text), **given)
 
 
 @pytest.fixture
@@ -28,7 +27,7 @@ def job(cluster, make_consumer):
 
 
 def given_up(job, process):
-    """Run the page's first example, and return the values that it gives up."""
+    """Run the first example of docs/failures.md, and return the values that it gives up."""
     values = []
 
     def run(handler, **options):
@@ -103,7 +102,7 @@ print(job.reached_end, job.stats().handler_failures)
 
 def test_django_recipe_replaces_a_dead_connection_and_returns_pooled_ones(cluster):
     pytest.importorskip("psycopg")
-    [block] = [block for block in python_blocks(REPOSITORY / "docs/failures.md") if "django" in block]
+    block = example_with("django")
     with running_postgresql() as url:
         server = dict(parse_qsl(urlsplit(url).query))
         # With one thread, the retry gets the connection that has died.

@@ -20,7 +20,7 @@ POLL_PROGRAMS = [("README.md", "python"), ("README.md", "js"), ("README.md", "c"
 def first_program(page: str, language: str) -> str:
     text = (ROOT / page).read_text("utf-8")
     blocks: list[str] = re.findall(rf"^```{language}\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
-    return next(block for block in blocks if ADDRESS in block)
+    return next(block for block in blocks if ADDRESS in block and "consumer.run(" not in block)
 
 
 def command(language: str, source: str, folder: Path) -> list[str]:
@@ -43,10 +43,11 @@ def members(cluster: EmbeddedCluster, name: str) -> list[str]:
 
 
 def test_the_readmes_opening_program_runs_unchanged_and_alone(tmp_path: Path) -> None:
-    blocks = re.findall(r"^```python\n(.*?)^```", (ROOT / "README.md").read_text("utf-8"), re.DOTALL | re.MULTILINE)
-    arguments = command("python", blocks[0], tmp_path)
+    readme = (ROOT / "README.md").read_text("utf-8")
+    program, output = re.findall(r"^```(?:python|text)\n(.*?)^```", readme, re.DOTALL | re.MULTILINE)[:2]
+    arguments = command("python", program, tmp_path)
     done = subprocess.run(arguments, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT, check=False)
-    assert (done.returncode, done.stdout, done.stderr) == (0, "0 apples\n1 pears\n2 plums\n", "")
+    assert (done.returncode, done.stdout, done.stderr) == (0, output, "")
 
 
 @pytest.mark.parametrize("wire_version", [1, 2])
@@ -75,7 +76,9 @@ def test_the_first_program_prints_records_and_leaves_its_group_on_ctrl_c(
 
 
 @pytest.mark.parametrize(("package", "language"), [("python", "python"), ("node", "js"), ("c", "c")])
-def test_each_package_opens_with_the_readmes_program(package: str, language: str) -> None:
+def test_each_package_has_the_readmes_opening_and_program(package: str, language: str) -> None:
+    opening = (ROOT / "README.md").read_text("utf-8").split("\n## ")[0].partition("\n")[2]
+    assert opening.replace("](docs/", "](../docs/") in (ROOT / package / "README.md").read_text("utf-8")
     assert first_program(f"{package}/README.md", language) == first_program("README.md", language)
 
 

@@ -30,7 +30,7 @@ def cluster(make_cluster):
 def test_a_sink_survives_a_lost_reply_and_rolling_restarts_and_finishes_as_a_job(
     cluster, tmp_path, language, kind, protocol
 ):
-    blocks = re.findall(rf"```{language}\n(.*?)```", (ROOT / "docs/offsets.md").read_text("utf-8"), re.DOTALL)
+    blocks = re.findall(rf"```{language}\n(.*?)```", (ROOT / "docs/sinks.md").read_text("utf-8"), re.DOTALL)
     [source] = [block for block in blocks if "warehouse" in block and kind in block]
     call, settings, as_job = SETTINGS[language]
     outputs = []

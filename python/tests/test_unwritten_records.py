@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from support import TIMEOUT
 from test_readme_programs import ADDRESS, ROOT, command
+from test_tutorial import Reader
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs /dev/full")
 
@@ -32,7 +33,7 @@ def start(cluster, monkeypatch):
     """Start a program on 1,000 records. By default, its output goes to a full disk."""
     monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
     cluster.create_topic("orders.failed", 1)
-    cluster.produce("orders", [("key", '{"id": 1}')] * 1000, 0)
+    cluster.produce("orders", [("key", '{"id": 1, "amount": 2}')] * 1000, 0)
     with ExitStack() as programs, Path("/dev/full").open("wb") as full:
 
         def start(arguments, output=full):
@@ -72,6 +73,14 @@ def test_a_program_of_the_manual_commits_nothing_on_a_full_disk(cluster, start, 
     (assert_waits if "UnavailableError" in source else assert_fails)(cluster, program)
     if name.startswith("README.md"):
         assert not (cluster.group("billing") or cluster.group("shipping")).members
+
+
+@pytest.mark.parametrize("suffix", ["py", "mjs"])
+@pytest.mark.parametrize(("name", "check"), [("loop", assert_fails), ("service", assert_waits)])
+def test_the_tutorial_commits_nothing_on_a_full_disk(cluster, start, tmp_path, suffix, name, check):
+    reader = Reader(tmp_path, suffix, address=cluster.brokers[0])
+    reader.save("handler")
+    check(cluster, start(reader.save(name)))
 
 
 @pytest.mark.parametrize("name", ["worker", "streams"])

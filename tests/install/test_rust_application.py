@@ -18,7 +18,8 @@ def test_the_crate_passes_its_tests_outside_the_workspace(monkeypatch):
 
 
 def test_the_crate_has_every_rust_recipe_of_the_manual():
-    blocks = re.findall(r"```rust\n(.*?)```", (ROOT / "docs/failures.md").read_text("utf-8"), re.DOTALL)
+    pages = [(ROOT / f"docs/{name}.md").read_text("utf-8") for name in ("services", "http", "postgresql")]
+    blocks = re.findall(r"```rust\n(.*?)```", "".join(pages), re.DOTALL)
     sources = [path.read_text("utf-8") for path in CRATE.glob("src/*.rs")]
     assert blocks
     assert [block for block in blocks if not any(block in source for source in sources)] == []

@@ -143,11 +143,12 @@ const CPP_PREDICATES: &str = "  /**
    * Returns true for an exception of the handler or the failure callback to treat like `unavailable_error`. To match
    * types, use `is_any_of`. It runs on several threads at once, and is not asked about an `unavailable_error`, a
    * `permanent_error` or a `retry_after_error`. If it throws, the run is aborted and that exception is rethrown.
-   * If an exception is not classified, this also sees its nested causes, up to the first one that is.
+   * If an exception is not classified, this also sees its nested causes, up to the first one that is. A throw on a
+   * nested cause counts as no match.
    */
-  detail::predicate unavailable_on{};
+  mutable detail::predicate unavailable_on{};
   /** Like `unavailable_on`, which is asked first, for exceptions to treat like `permanent_error`. */
-  detail::predicate permanent_on{};
+  mutable detail::predicate permanent_on{};
 ";
 
 pub(crate) fn cpp() -> String {
@@ -338,11 +339,18 @@ pub(crate) fn reference() -> String {
         let _ = writeln!(page, "| `{}` | {values} | {} | {} |", row.name, row.default, cell(&paragraph(row.doc)));
     }
     page.push_str(
-        "\nPython and C++ also have `unavailable_on` and `permanent_on`, and Node has `unavailableOn` and \
-         `permanentOn`. They [classify errors](failures.md#classifying-errors) as an outage to wait for, or as a bad record \
-         that gets no retry. They take code, so they are not settings.\n\n\
+        "\n## Options that are not settings\n\n\
+         | Option | In Node | Description |\n| --- | --- | --- |\n\
+         | `on_failure` | `onFailure` | A [function that receives](failures.md#the-failure-callback) a record or batch \
+         after its last failed attempt |\n\
+         | `unavailable_on`, `permanent_on` | `unavailableOn`, `permanentOn` | They \
+         [classify errors](failures.md#classifying-errors) as an outage to wait for, or as a bad record that gets no retry |\n\
+         | `max_records` | `maxRecords` | The largest batch of `run_batches`. The default is `max_poll_records` |\n\
+         | `max_wait` | `maxWaitMs` | How long `run_batches` waits for a batch to fill. The default is 0 |\n\n\
+         In C and C++, `on_failure` is a separate argument. C has no `unavailable_on` or `permanent_on`. \
+         Rust sets the functions on the `Handler`, and the batch limits with `Batching::new`.\n\n\
          ## Settings and environment variables\n\n\
-         Each option is also a setting of the consumer, which its runs use \
+         Each option in the first table is also a setting of the consumer, which its runs use \
          [unless they pass the option](operations.md#configuration). Its variable is \
          `CURSUS_CONSUMER_` and the setting in upper case. Node's settings are in camelCase.\n\n\
          Durations are whole milliseconds. Only these options have other names as settings. The setting `retry_backoff_ms` applies \

@@ -1,4 +1,4 @@
-//! The Rust recipes of `docs/failures.md`. Each of that page's blocks is a part of one of these modules.
+//! The manual's Rust recipes. Each block of its recipe pages is a part of one of these modules.
 
 pub mod failures;
 pub mod http;

@@ -1,4 +1,4 @@
-//! The service of `docs/getting-started.md`.
+//! The service of `docs/services.md`.
 
 use std::process::Stdio;
 use std::time::Duration;
