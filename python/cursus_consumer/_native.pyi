@@ -787,10 +787,6 @@ class Runner:
     def consumer_id(self) -> int:
         """The id that the consumer's `close` passes to `is_inside_run`."""
 
-    @property
-    def handler_timeout(self) -> float | None:
-        """The run's timeout in seconds, from its argument or else the consumer's setting."""
-
     def next_job(self, consumer: BaseConsumer[Any, Any]) -> Job | None:
         """Block until there is a job to start, running rebalance callbacks meanwhile. Returns None if the run ends."""
 

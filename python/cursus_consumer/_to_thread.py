@@ -13,10 +13,6 @@ from cursus_consumer._native import Job
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
-_NO_FREE_THREAD = (
-    "the event loop's default executor had none free within handler_timeout, or was shut down. "
-    "Give its functions timeouts, or give it more threads"
-)
 
 
 async def to_thread(function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
@@ -28,8 +24,9 @@ async def to_thread(function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.
 
     Each handler call gets a thread. The loop's default executor is used instead if the program has set one, under other
     event loops such as uvloop, and for a call's concurrent functions beyond four. Time in which a call only waits for
-    a thread does not count towards `handler_timeout`. If the executor makes no progress for that long, this raises
-    `UnavailableError`, and the call fails with that error even if it catches it.
+    a thread does not count towards `handler_timeout`. If that wait is longer, and no call finishes meanwhile, the
+    consumer is not ready. If the executor is shut down or no thread can start, this raises `UnavailableError`, and the
+    call fails with that error even if it catches it.
     """
     call = partial(copy_context().run, function, *args, **kwargs)
     threads = run_threads.get(None)
@@ -44,7 +41,7 @@ async def to_thread(function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.
             running = threads.submit(job, start, call)
             await _wait(start, running)
             if running.cancelled():
-                raise threads.refuse(job, _NO_FREE_THREAD)
+                raise threads.refuse(job, "the event loop's default executor was shut down. Keep it open")
         return running.result()
     finally:
         # The executor may have refused or dropped the function.

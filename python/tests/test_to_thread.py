@@ -180,20 +180,72 @@ def hung_executor():
             is_free.set()
 
 
-def test_a_hung_executor_ends_readiness_and_then_liveness(cluster):
+def is_queued_too_long(consumer):
+    return "to_thread function has been queued for longer than handler_timeout" in (consumer.health().reason or "")
+
+
+def test_a_hung_executor_ends_readiness_and_then_liveness(cluster, caplog):
     job = job_of(cluster, 3, handler_timeout_ms="500", max_poll_interval_ms=3000)
-    attempts, reasons = [], []
+    attempts = []
 
     async def main():
         with hung_executor() as is_free:
             running = asyncio.create_task(job.run(lambda _: to_thread(attempts.append, handler_context().attempt)))
-            await eventually(lambda: reasons.append(job.health().reason or "") or not job.health().live)
-            assert any("to_thread got no thread" in reason for reason in reasons)
+            await eventually(lambda: is_queued_too_long(job))
+            await eventually(lambda: not job.health().live)
             is_free.set()
             await running
 
     asyncio.run(asyncio.wait_for(main(), TIMEOUT))
     assert (set(attempts), job.reached_end) == ({1}, True)
+    assert caplog.text.count("default executor is busy or hung") == 1
+
+
+@pytest.mark.parametrize("caller", ["handler", "on_failure"])
+def test_a_busy_executor_repeats_no_call_and_the_run_is_ready_afterwards(cluster, caller):
+    job, calls, readiness = job_of(cluster, 3), [], []
+
+    async def write(record, *_):
+        calls.append(record.offset)
+        readiness.append(job.health().ready)
+        await to_thread(int)
+
+    async def main():
+        with hung_executor() as is_free:
+            handler = write if caller == "handler" else lambda _: 1 / 0
+            running = asyncio.create_task(job.run(handler, on_failure=write, handler_timeout=SHORT_TIMEOUT))
+            await eventually(lambda: is_queued_too_long(job) or len(calls) > 1)
+            assert job.health().live
+            is_free.set()
+            await running
+
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT))
+    assert (calls, readiness[1], job.reached_end) == ([0, 1, 2], True, True)
+
+
+def test_a_queued_function_outlasts_the_timeout_while_other_calls_keep_the_run_ready(cluster):
+    job, written, background, readiness = job_of(cluster, 30), [], [], []
+
+    async def handle(record):
+        if record.offset == 0:
+            await to_thread(written.append, "awaited")
+        elif record.offset == 1:
+            background.append(asyncio.create_task(to_thread(written.append, "background")))
+        else:
+            await asyncio.sleep(SHORT_TIMEOUT / 20)
+            readiness.append(job.health().ready)
+
+    async def main():
+        with hung_executor() as is_free:
+            running = asyncio.create_task(
+                job.run(handle, ordering="none", concurrency=2, handler_timeout=SHORT_TIMEOUT)
+            )
+            await eventually(lambda: len(readiness) >= 28)
+            is_free.set()
+            await asyncio.gather(running, *background)
+
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT))
+    assert (sorted(written), readiness, job.stats().handler_failures) == (["awaited", "background"], [True] * 28, 0)
 
 
 @pytest.mark.parametrize("caller", ["handler", "on_failure"])
@@ -201,20 +253,21 @@ def test_a_hung_executor_ends_readiness_and_then_liveness(cluster):
 def test_a_function_that_got_no_thread_costs_no_record(cluster, caller, reaction):
     job, written = job_of(cluster, 1), []
 
-    async def main():
-        async def write(record, *_):
-            try:
-                await to_thread(written.append, record.offset)
-            except Exception:
-                is_free.set()
-                if reaction == "blame the record":
-                    raise PermanentError from None
+    async def write(record, *_):
+        try:
+            await to_thread(written.append, record.offset)
+        except Exception:
+            asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+            if reaction == "blame the record":
+                raise PermanentError from None
 
-        with hung_executor() as is_free:
-            if caller == "handler":
-                await job.run(write, handler_timeout=0.2, max_retries=0)
-            else:
-                await job.run(lambda _: 1 / 0, on_failure=write, handler_timeout=0.2)
+    async def main():
+        with ThreadPoolExecutor(1) as closed:
+            asyncio.get_running_loop().set_default_executor(closed)
+        if caller == "handler":
+            await job.run(write, max_retries=0)
+        else:
+            await job.run(lambda _: 1 / 0, on_failure=write)
 
     asyncio.run(asyncio.wait_for(main(), TIMEOUT))
     assert (written, job.reached_end) == ([0], True)
@@ -269,7 +322,7 @@ def test_a_stop_ends_a_run_whose_executor_is_hung(cluster, run):
     job, given_up = job_of(cluster, 3), []
 
     async def handle(_):
-        job.stop(2 * TIMEOUT)
+        job.stop(SHORT_TIMEOUT)
         await to_thread(int)
 
     async def main():

@@ -2,12 +2,9 @@
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import ContextVar
-from functools import partial
-from math import inf
 from threading import RLock
 from typing import Any
 
@@ -21,9 +18,6 @@ LONG_WAIT = 1.0
 THREADS_PER_CALL = 4
 """How many concurrent functions of one handler call get a thread of the run."""
 
-REPORTED_WAIT = 3.0
-"""After how many seconds waiting records make a run not ready."""
-
 Start = Future[None]
 """Either a function's thread starts this future or its task cancels it, whichever is first."""
 
@@ -34,22 +28,16 @@ class RunThreads:
     Each handler call gets threads, unless the program may have chosen a default executor. If a call has many
     functions at once, the rest use the default executor, which keeps the number of threads bounded.
 
-    A queued function is refused once no function has started or ended on that executor for `handler_timeout` seconds.
-    Refusals end when they have made the run not ready. The poll interval then ends its liveness if the executor is
-    hung, and one that only has a backlog of other work gets to the functions in the end.
+    A queued function stays queued, because a busy executor cannot be told from a hung one. Its call's timeout is
+    paused, and the engine makes the run not ready if that lasts.
     """
 
-    def __init__(self, handler_timeout: float | None) -> None:
-        self._handler_timeout = handler_timeout
+    def __init__(self) -> None:
         self._pool = ThreadPool("cursus-to-thread")
         self._lock = RLock()
         self._functions: dict[Job, tuple[int, int]] = {}
         """How many functions of each job are queued, and how many are running."""
         self._has_warned = False
-        self._last_progress = time.monotonic()
-        """When a function last started or ended on the default executor."""
-        self._first_refusal = -inf
-        """When the default executor's latest stall caused its first refusal."""
         self.refusals: dict[Job, UnavailableError] = {}
         """The outcomes of the running calls that got no thread for a function, whatever they do with that error."""
 
@@ -62,14 +50,10 @@ class RunThreads:
         def run() -> Any:
             if not start.set_running_or_notify_cancel():
                 return None
-            if may_queue:
-                self._last_progress = time.monotonic()
             try:
                 self._count(job, queued=-1, running=1)
                 return call()
             finally:
-                if may_queue:
-                    self._last_progress = time.monotonic()
                 self._count(job, running=-1)
 
         self._count(job, queued=1)
@@ -80,9 +64,8 @@ class RunThreads:
         except RuntimeError as error:
             raise self.refuse(job, "none can start. Lower concurrency, and keep the executor open") from error
         if may_queue and not self._has_warned:
-            _call_unless_done(running, LONG_WAIT, partial(self._warn_if_queued, start))
-        if may_queue and self._handler_timeout is not None:
-            self._limit_wait(job, start, running, self._handler_timeout)
+            timer = loop.call_later(LONG_WAIT, self._warn_if_queued, start)
+            running.add_done_callback(lambda _: timer.cancel())
         return running
 
     def refuse(self, job: Job, reason: str) -> UnavailableError:
@@ -105,30 +88,6 @@ class RunThreads:
             # A running function must be able to time out, because it may hold the thread that the others wait for.
             job.set_timeout_paused(queued > 0 and running == 0)
 
-    def _limit_wait(self, job: Job, start: Start, running: "asyncio.Future[Any]", timeout: float) -> None:
-        def check() -> None:
-            # A function that has outlived its job holds up no record.
-            if start.running() or start.done() or job.action == "exit":
-                return
-            time_left = self._last_progress + timeout - time.monotonic()
-            _, siblings = self._functions.get(job, (0, 0))
-            # While another of its functions runs, the call can time out.
-            if siblings > 0:
-                _call_unless_done(running, timeout, check)
-            elif time_left > 0:
-                _call_unless_done(running, time_left, check)
-            elif self._may_refuse(timeout) and start.cancel():
-                running.cancel()
-
-        _call_unless_done(running, timeout, check)
-
-    def _may_refuse(self, timeout: float) -> bool:
-        now = time.monotonic()
-        if self._first_refusal < self._last_progress:
-            self._first_refusal = now
-        # A single waiting record affects readiness only after its retry has failed too.
-        return now < self._first_refusal + timeout + REPORTED_WAIT
-
     def _warn_if_queued(self, start: Start) -> None:
         if not (self._has_warned or start.running() or start.done()):
             self._has_warned = True
@@ -141,11 +100,6 @@ class RunThreads:
 
 
 run_threads: ContextVar[RunThreads] = ContextVar("cursus_consumer_threads")
-
-
-def _call_unless_done(future: "asyncio.Future[Any]", delay: float, callback: Callable[[], None]) -> None:
-    timer = future.get_loop().call_later(delay, callback)
-    future.add_done_callback(lambda _: timer.cancel())
 
 
 def _may_have_chosen_executor(loop: asyncio.AbstractEventLoop) -> bool:

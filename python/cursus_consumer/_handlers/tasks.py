@@ -37,7 +37,7 @@ class TaskRun(BaseRun):
         uncancelled: dict[int, asyncio.Task[None]] = {}
         working: dict[int, tuple[Job, Work]] = {}
         turns = Turns()
-        threads = RunThreads(self.runner.handler_timeout)
+        threads = RunThreads()
         self._variables.run(run_threads.set, threads)
         self.runner.watch_event_loop()
 

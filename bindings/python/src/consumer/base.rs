@@ -15,7 +15,7 @@ use super::asyncio::AsyncCalls;
 use super::commits::{CommitArg, PendingCommit, RecordsArg};
 use crate::convert::arguments::{CLOSE, MaxRecords, Seconds, Unsigned};
 use crate::convert::partition::{AssignmentArg, PartitionArg, PartitionsArg, TopicPartition, TopicsArg};
-use crate::convert::settings::{handler_timeout, secret, settings};
+use crate::convert::settings::{secret, settings};
 use crate::convert::{group, monitoring, statistics};
 use crate::handlers::Runner;
 use crate::interop::errors::{OrRaise, exception};
@@ -111,7 +111,6 @@ impl BaseConsumer {
         py.import("cursus_consumer._callbacks")?;
 
         let client = Arc::new(Client::new(self::settings(py, settings)?).or_raise(py)?);
-        let handler_timeout = handler_timeout(settings)?;
         let shared = Arc::new(Shared {
             client,
             on_assigned: Callback::default(),
@@ -119,7 +118,6 @@ impl BaseConsumer {
             on_lost: Callback::default(),
             deserializers,
             time_slice: TimeSlice::default(),
-            handler_timeout,
         });
         Ok(Self { shared, entered: AtomicBool::new(false) })
     }

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use cursus_consumer::{Settings, SettingsBuilder, Value};
 use pyo3::IntoPyObjectExt as _;
@@ -28,15 +27,6 @@ pub(crate) fn settings(py: Python<'_>, keywords: Option<&Bound<'_, PyDict>>) -> 
         }
     }
     enter(py, || settings.build())
-}
-
-/// Returns the setting `handler_timeout_ms`, for which [`Settings`] has no getter.
-pub(crate) fn handler_timeout(keywords: Option<&Bound<'_, PyDict>>) -> PyResult<Option<Duration>> {
-    const NAME: &str = "handler_timeout_ms";
-    let Some(keywords) = keywords else { return Ok(None) };
-    let Some(object) = keywords.get_item(NAME)? else { return Ok(None) };
-    let milliseconds: Option<u64> = read_setting(keywords.py(), NAME, object)?.extract()?;
-    Ok(milliseconds.map(Duration::from_millis))
 }
 
 /// Describes, in error messages, a `str` that cannot be encoded as UTF-8.

@@ -2,7 +2,6 @@
 //! Python package makes on one thread or asyncio task.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use cursus_bindings_common::{Caller, ForkGuard, Runner as CommonRunner, Step};
 use cursus_consumer::driver::{self, KeptErrors, RunEvent};
@@ -21,7 +20,6 @@ pub(crate) struct Runner {
     pub(crate) runner: CommonRunner,
     shared: Arc<Shared>,
     is_batched: bool,
-    handler_timeout: Option<Duration>,
     budget: Arc<LoopBudget>,
     errors: Errors,
 }
@@ -34,18 +32,13 @@ impl Runner {
         has_failure_callback: bool,
     ) -> PyResult<Self> {
         let py = options.py();
-        let timeout_argument = options.get_item("handler_timeout")?;
         let options = run_options(options)?;
-        let handler_timeout = match timeout_argument {
-            Some(argument) if !argument.is_none() => argument.extract::<Seconds>()?.0.limit(),
-            _ => shared.handler_timeout,
-        };
         let batching =
             batching.map(|(max_records, max_wait)| shared.batching(py, max_records, max_wait)).transpose()?;
 
         let runner = enter(py, || shared.client.run(&options, batching, has_failure_callback))?;
         let errors = Arc::new(ForkGuard::new(KeptErrors::default()));
-        Ok(Self { runner, shared, is_batched: batching.is_some(), handler_timeout, budget: Arc::default(), errors })
+        Ok(Self { runner, shared, is_batched: batching.is_some(), budget: Arc::default(), errors })
     }
 
     /// Wraps a job for an asyncio task. The jobs of a run share a time budget, after which they yield to the event
@@ -65,12 +58,6 @@ impl Runner {
     #[getter]
     fn consumer_id(&self) -> usize {
         self.shared.id()
-    }
-
-    /// The run's timeout in seconds, from its argument or else the consumer's setting.
-    #[getter]
-    fn handler_timeout(&self) -> Option<f64> {
-        self.handler_timeout.map(|timeout| timeout.as_secs_f64())
     }
 
     /// Block until there is a job to start, running rebalance callbacks meanwhile. Returns None if the run ends.

@@ -1,7 +1,6 @@
 //! The state that a consumer shares with its iterators and pollers, and the blocking poll loop.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use cursus_bindings_common::callbacks::RebalanceEvent;
 use cursus_bindings_common::poll::source::PollSource;
@@ -28,8 +27,6 @@ pub(crate) struct Shared {
     pub(crate) on_lost: Callback,
     pub(crate) deserializers: DeserializersRef,
     pub(crate) time_slice: TimeSlice,
-    /// The timeout of each run that does not pass one.
-    pub(crate) handler_timeout: Option<Duration>,
 }
 
 impl Shared {

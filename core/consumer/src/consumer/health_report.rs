@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::Consumer;
 use crate::delivery::OldestWait;
+use crate::handler::thread_wait_message;
 use crate::{health::Operation, types::State};
 
 /// How long an operation must have been failing before the consumer is not ready. This ignores brief failures, such as
@@ -97,6 +98,9 @@ impl Consumer {
             && let Some(OldestWait { reason, .. }) = activity.backoff
         {
             return Some(reason);
+        }
+        if let Some(timeout) = activity.thread_wait {
+            return Some(thread_wait_message(timeout));
         }
         if let Some(stall) = delivery.statistics.stall(self.settings().max_poll_interval()) {
             return Some(stall);

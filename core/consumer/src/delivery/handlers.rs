@@ -357,6 +357,7 @@ impl HandlerView<'_> {
         self.inner.activity.have_handlers_stalled = false;
         self.inner.activity.backoff = None;
         self.inner.activity.is_failing = false;
+        self.inner.activity.thread_wait = None;
         self.notify();
     }
 }

@@ -75,6 +75,7 @@ pub(super) struct FailureLog {
     waiting_period: Period,
     hold_period: Period,
     blocked_loop_period: Period,
+    thread_wait_period: Period,
     has_explained_cut: bool,
 }
 
@@ -175,6 +176,13 @@ impl FailureLog {
                  {}: move blocking code to a thread",
                 timeout_name(settings)
             ));
+        }
+    }
+
+    /// Warns, at most once a minute, that calls which wait for threads have made the run not ready.
+    pub(super) fn thread_wait(&mut self, timeout: Duration, now: Instant) {
+        if self.thread_wait_period.restart_if_over(MINUTE, now) {
+            self.warn(super::thread_wait_message(timeout));
         }
     }
 

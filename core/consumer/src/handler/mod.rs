@@ -22,7 +22,7 @@ mod scheduler;
 
 pub use crate::settings::run_options::{Ordering, RunOptions};
 pub use call::Action;
-pub(crate) use call::Policy;
+pub(crate) use call::{Policy, messages::thread_wait_message};
 pub(crate) use errors::Classifier;
 pub use errors::{AnyError, Failure, is_network_error};
 pub use kept_errors::KeptErrors;

@@ -280,7 +280,7 @@ impl Job {
             return;
         }
         if is_paused {
-            self.run.with(|scheduler, _| scheduler.pause_timeout(self.work.slot));
+            self.run.with(|scheduler, view| scheduler.pause_timeout(self.work.slot, view));
         } else {
             self.run.with(|scheduler, view| scheduler.resume_timeout(self.work.slot, view));
         }

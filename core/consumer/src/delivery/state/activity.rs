@@ -1,6 +1,6 @@
 //! Measurements of handler calls and rebalances.
 
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant};
 
 use crate::{histogram::Histogram, types::State};
 
@@ -23,6 +23,8 @@ pub(crate) struct Activity {
     pub(crate) backoff: Option<OldestWait>,
     /// Records keep waiting, and no call succeeds.
     pub(crate) is_failing: bool,
+    /// A call has waited for a thread for this handler timeout, in which no call has returned.
+    pub(crate) thread_wait: Option<Duration>,
     /// The handlers exceeded `max_poll_interval_ms`, and no call has finished since.
     pub(crate) have_handlers_stalled: bool,
     /// Every thread of the run is in an abandoned call.

@@ -1,5 +1,7 @@
 //! Puts handler failures into words: for the log, `last_error`, and the error that ends a run.
 
+use std::time::Duration;
+
 use super::item::{Action, Ending, Item};
 use super::policy::{Policy, timeout_name};
 use super::wait::{Wait, WaitReason};
@@ -35,6 +37,14 @@ pub(crate) fn waiting_message(
     let time = oldest.since.elapsed().as_secs();
     let last = &oldest.message;
     format!("records are waiting ({count}){state}, because {explanation}. The oldest has waited {time} s: {last}")
+}
+
+/// Says why a run is not ready while its calls wait for threads. Only Python's asyncio handlers report such waits.
+pub(crate) fn thread_wait_message(timeout: Duration) -> String {
+    format!(
+        "a to_thread function has been queued for longer than handler_timeout ({timeout:?}), and no call has finished in \
+         that time. The event loop's default executor is busy or hung: give it more threads, or give its functions timeouts"
+    )
 }
 
 /// Says why a stop leaves this item to the partition's next owner.

@@ -61,6 +61,8 @@ pub(crate) struct Slot {
     pub(crate) deadline: Option<Instant>,
     /// The remaining time of the handler timeout, while that timeout is paused.
     pub(crate) time_left: Option<Duration>,
+    /// Since when the call has been waiting for a thread.
+    pub(crate) queued_since: Option<Instant>,
     /// The records after `item` that the worker may take without locking. Until the lease ends, `item` may belong to a
     /// call that has long returned.
     pub(crate) lease: Option<Arc<Lease>>,

@@ -26,6 +26,8 @@ pub(crate) enum TimerKind {
     Gate,
     /// The waiting records must be reviewed.
     Waiting,
+    /// A call may have waited too long for a thread.
+    ThreadWait,
     /// The event loop must be pinged.
     EventLoop,
     /// The log's summary is due.
@@ -35,7 +37,7 @@ pub(crate) enum TimerKind {
 /// Keeps only the earliest time of each timer, so that a call costs no insertion or removal. A timer may therefore
 /// expire for nothing. Whoever handles it must set it again for the later times.
 #[derive(Default)]
-pub(crate) struct TimerTable([Option<Instant>; 6]);
+pub(crate) struct TimerTable([Option<Instant>; 7]);
 
 impl TimerTable {
     /// Makes the timer expire by `time`. Returns true if that is now the earliest time of all.

@@ -18,11 +18,13 @@ pub(crate) struct Workers {
     pub(crate) gate: Gate,
     /// Only for calls that have a timeout and share an event loop.
     event_loop: Option<LoopWatch>,
+    /// When a call last returned.
+    last_return: Instant,
 }
 
 impl Workers {
     pub(crate) fn new(policy: Arc<Policy>, now: Instant) -> Self {
-        Self { slots: Slots::default(), gate: Gate::new(&policy, now), event_loop: None, policy }
+        Self { slots: Slots::default(), gate: Gate::new(&policy, now), event_loop: None, last_return: now, policy }
     }
 
     #[inline]
@@ -68,6 +70,7 @@ impl Workers {
             since: now,
             deadline,
             time_left: None,
+            queued_since: None,
             lease,
             is_suspended: false,
             busy_turns: 0,
@@ -83,6 +86,9 @@ impl Workers {
             if has_called {
                 self.gate.on_call(now);
             }
+        }
+        if has_called {
+            self.last_return = now;
         }
         if let Some(watch) = &mut self.event_loop {
             watch.has_progress |= has_called;
@@ -114,6 +120,7 @@ impl Workers {
     /// Pauses the timeout of a worker's running call. A cancelled worker keeps its deadline.
     pub(crate) fn pause_timeout(&mut self, key: SlotKey, now: Instant) {
         let Some(slot) = self.slots.get_uncancelled(key) else { return };
+        slot.queued_since.get_or_insert(now);
         if let Some(deadline) = slot.deadline.take() {
             slot.time_left = Some(deadline - now);
         }
@@ -122,9 +129,17 @@ impl Workers {
     /// Resumes a paused timeout, and returns its new deadline.
     pub(crate) fn resume_timeout(&mut self, key: SlotKey, now: Instant) -> Option<Instant> {
         let slot = self.slots.get_uncancelled(key)?;
+        slot.queued_since = None;
         let time_left = slot.time_left.take()?;
         slot.deadline = Some(now + time_left);
         slot.deadline
+    }
+
+    /// Since when a call has been waiting for a thread while no call has returned.
+    pub(crate) fn thread_wait_start(&self) -> Option<Instant> {
+        let uncancelled = self.slots.iter().filter(|slot| !slot.is_cancelled());
+        let oldest = uncancelled.filter_map(|slot| slot.queued_since).min()?;
+        Some(oldest.max(self.last_return))
     }
 
     /// Cancels the selected workers, which then have `grace` to return.

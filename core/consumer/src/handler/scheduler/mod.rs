@@ -251,6 +251,9 @@ impl Scheduler {
         if is_call_due && !may_be_blocked {
             self.expire_calls(view);
         }
+        if self.timers.take_expired(TimerKind::ThreadWait, self.now) {
+            self.review_thread_wait(view);
+        }
         if self.timers.take_expired(TimerKind::Log, self.now) {
             self.log.summarise(&self.policy.options, &self.shared.settings);
         }
@@ -373,13 +376,33 @@ impl Scheduler {
         self.workers.suspend(key);
     }
 
-    pub(super) fn pause_timeout(&mut self, key: SlotKey) {
+    pub(super) fn pause_timeout(&mut self, key: SlotKey, view: &mut HandlerView<'_>) {
         self.workers.pause_timeout(key, self.now);
+        let too_long = self.policy.options.handler_timeout.map(|timeout| self.now + timeout);
+        self.timers.schedule(TimerKind::ThreadWait, too_long, view);
     }
 
     pub(super) fn resume_timeout(&mut self, key: SlotKey, view: &mut HandlerView<'_>) {
         let deadline = self.workers.resume_timeout(key, self.now);
         self.timers.schedule(TimerKind::Calls, deadline, view);
+    }
+
+    /// Makes the run not ready while a call has waited for a thread for a whole handler timeout, in which no call has
+    /// returned. The call keeps waiting, because a busy executor cannot be told from a hung one.
+    #[cold]
+    fn review_thread_wait(&mut self, view: &mut HandlerView<'_>) {
+        let was_reported = view.activity().thread_wait.take().is_some();
+        let Some(timeout) = self.policy.options.handler_timeout else { return };
+        let Some(start) = self.workers.thread_wait_start() else { return };
+        if self.now < start + timeout {
+            return self.timers.schedule(TimerKind::ThreadWait, Some(start + timeout), view);
+        }
+
+        if !was_reported {
+            self.log.thread_wait(timeout, self.now);
+        }
+        view.activity().thread_wait = Some(timeout);
+        self.timers.schedule(TimerKind::ThreadWait, Some(self.now + REVIEW_INTERVAL), view);
     }
 
     pub(super) fn watch_event_loop(&mut self) {
@@ -447,6 +470,9 @@ impl Scheduler {
         slot.record_calls(turn, view.activity());
         let returned = if was_called { Calls::OneReturned } else { Calls::NoneReturned };
         view.set_running(self.workers.running() + 1, returned, self.now);
+        if was_called {
+            view.activity().thread_wait = None;
+        }
 
         let cancelled = slot.worker.cancellation.reason();
         if cancelled == Some(CancelReason::TimedOut) && outcome.reports_outage() {
