@@ -106,6 +106,22 @@ table('a wrapped outage keeps its longest delay', HANDLERS, async (t, way) => {
   assert.ok(performance.now() - start >= 100)
 })
 
+table('permanentOn hides only the outages behind an error that it classifies', HANDLERS, async (t, way) => {
+  const { cluster, consumer } = await startJob(t, way, 1)
+  const fail = failWith([
+    new AggregateError([new RangeError('permanent', { cause: outage }), wrap(outage)]),
+    wrap(new RangeError('both match', { cause: outage })),
+    wrap(wrap(outage, 'unexpected')),
+  ])
+  const unavailableOn = (error: unknown) => (error as Error).message === 'both match'
+  const permanentOn = (error: unknown) => {
+    assert.notEqual((error as Error).message, 'unexpected')
+    return error instanceof RangeError
+  }
+  await way.consume(consumer, fail, { maxRetries: 0, retryBackoffMs: 1, unavailableOn, permanentOn })
+  assert.deepEqual([consumer.stats().handlerFailures, await committed(cluster)], [3, 1])
+})
+
 table('no other error becomes an outage or changes its class', HANDLERS, async (t, way) => {
   const { consumer } = await startJob(t, way, 1)
   const endless = (): object => Object.defineProperty({}, 'cause', { get: endless })
@@ -115,6 +131,8 @@ table('no other error becomes an outage or changes its class', HANDLERS, async (
     [new RangeError('matches permanentOn', { cause: outage }), 1],
     [new RetryAfterError(1, 'early', { cause: outage }), 2],
     [wrap(new PermanentError('gave up', { cause: outage })), 2],
+    [wrap(new RangeError('matches permanentOn', { cause: outage })), 2],
+    [new AggregateError([wrap(new RangeError('matches permanentOn', { cause: wrap(outage) }))]), 2],
     [wrap(new RetryAfterError(2 * TIMEOUT)), 2],
     [Object.assign(new Error('not a cause'), { previous: outage }), 2],
     [cycle(), 2],

@@ -100,7 +100,10 @@ for (const [value, errorClass] of Object.entries({ PermanentError, RetryAfterErr
 export interface ErrorPredicates {
   /** Returns true for an error to treat like {@link UnavailableError}. It is asked first. See {@link isNetworkError}. */
   readonly unavailableOn?: ((error: unknown) => boolean) | undefined
-  /** Returns true for an error to treat like {@link PermanentError}. */
+  /**
+   * Returns true for an error to treat like {@link PermanentError}. It is also asked about wrapped errors that have a
+   * cause: a match hides an {@link UnavailableError} behind that error, and a throw counts as no match.
+   */
   readonly permanentOn?: ((error: unknown) => boolean) | undefined
 }
 
@@ -110,22 +113,28 @@ export function toFailure(error: unknown, predicates: ErrorPredicates): native.F
 }
 
 function classify(error: unknown, predicates: ErrorPredicates): Retry {
-  const matches = (name: keyof ErrorPredicates) => {
-    let result: unknown
-    try {
-      result = predicates[name]?.(error)
-    } catch (cause) {
-      const problem = `${name} threw (${describeError(cause).cause}) when asked about (${describeError(error).cause})`
-      throw new TypeError(`${problem}: it must return a boolean for any error`, { cause })
-    }
-    if (types.isPromise(result)) throw new TypeError(`${name} must return a boolean, not a promise`, { cause: error })
-    return Boolean(result)
-  }
   const own = ownRetry(error)
   if (own !== undefined) return own
-  if (matches('unavailableOn')) return { unavailable: true }
-  if (matches('permanentOn')) return { permanent: true }
-  return wrappedOutage(error) ?? {}
+  if (matches(predicates, 'unavailableOn', error)) return { unavailable: true }
+  if (matches(predicates, 'permanentOn', error)) return { permanent: true }
+  return wrappedOutage(error, predicates) ?? {}
+}
+
+function matches(predicates: ErrorPredicates, name: keyof ErrorPredicates, error: unknown): boolean {
+  let result: unknown
+  try {
+    result = predicates[name]?.(error)
+  } catch (cause) {
+    const problem = `${name} threw (${describeError(cause).cause}) when asked about (${describeError(error).cause})`
+    throw new TypeError(`${problem}: it must return a boolean for any error`, { cause })
+  }
+  if (types.isPromise(result)) throw new TypeError(`${name} must return a boolean, not a promise`, { cause: error })
+  return Boolean(result)
+}
+
+/** A predicate need not expect the errors that the handler wraps, so its failure counts as no match. */
+function isPermanentCause(cause: unknown, predicates: ErrorPredicates): boolean {
+  return orElse(() => matches(predicates, 'permanentOn', cause) && !matches(predicates, 'unavailableOn', cause), false)
 }
 
 function ownRetry(error: unknown): Retry | undefined {
@@ -133,10 +142,10 @@ function ownRetry(error: unknown): Retry | undefined {
 }
 
 /**
- * Returns the outage with the longest delay among an error's causes. An error that classifies itself hides its own
- * causes, so that a handler can give up on an outage.
+ * Returns the outage with the longest delay among an error's causes. An error that classifies itself, or that
+ * `permanentOn` matches, hides its own causes, so that a handler can give up on an outage.
  */
-function wrappedOutage(error: unknown): Retry | undefined {
+function wrappedOutage(error: unknown, predicates: ErrorPredicates): Retry | undefined {
   const errors = new Set([error])
   let outage: Retry | undefined
   let searched = 0
@@ -147,7 +156,10 @@ function wrappedOutage(error: unknown): Retry | undefined {
       if (outage === undefined || (retry.retryAfterMs ?? 0) > (outage.retryAfterMs ?? 0)) outage = retry
     } else if (retry === undefined && searched < MAX_SEARCHED_ERRORS) {
       searched += 1
-      for (const cause of orElse(() => causesOf(next), [])) errors.add(cause)
+      const causes = orElse(() => causesOf(next), []).filter((cause) => cause !== undefined)
+      const isWrappedWrapper = next !== error && causes.length > 0
+      if (isWrappedWrapper && isPermanentCause(next, predicates)) continue
+      for (const cause of causes) errors.add(cause)
     }
   }
   return outage
