@@ -1,6 +1,9 @@
 //! Shortens the text of an application's error, and removes record values from it. Error messages often quote the input
 //! that they reject. This takes time for a large batch, so it must not run under the delivery lock.
 
+use std::fmt::Write;
+use std::io::BufRead;
+
 use bytes::Bytes;
 
 /// The most bytes of a cause that are kept.
@@ -11,6 +14,9 @@ const MAX_SEARCHED: usize = 4_000;
 
 /// Shorter values are not removed, because they would match parts of words.
 const MIN_HIDDEN: usize = 4;
+
+/// How many bytes of a value are searched for first.
+const FIRST_PREFIX: usize = 8;
 
 /// The bindings put this between an error and its cause. Each part of such a chain is a link.
 pub(crate) const LINK_SEPARATOR: &str = "; caused by ";
@@ -35,9 +41,19 @@ pub(crate) fn cause<'a>(text: &str, values: impl Iterator<Item = &'a [u8]>) -> S
 
 /// Splits a text into its links, unless that might divide a quoted value, whose parts would not be recognised.
 fn links<'a>(text: &'a str, values: &[&[u8]]) -> impl Iterator<Item = &'a str> + use<'a> {
-    let has_separator = |value: &&[u8]| String::from_utf8_lossy(value).contains(LINK_SEPARATOR.trim_end());
-    let can_split = text.contains(LINK_SEPARATOR) && !values.iter().any(has_separator);
+    let can_split = text.contains(LINK_SEPARATOR) && !values.iter().any(|value| has_separator(value));
     text.splitn(if can_split { MAX_LINKS } else { 1 }, LINK_SEPARATOR)
+}
+
+/// Searches the bytes, because decoding every value of a large batch is slow.
+fn has_separator(mut value: &[u8]) -> bool {
+    let separator = LINK_SEPARATOR.trim_end().as_bytes();
+    while let Ok(1..) = value.skip_until(separator[0]) {
+        if value.starts_with(&separator[1..]) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns the bytes that a link may have, if the long links equally share the room that the short ones leave.
@@ -76,28 +92,15 @@ pub(crate) fn traceback<'a>(text: &str, values: impl Iterator<Item = &'a [u8]>) 
 }
 
 fn redact<'a>(whole: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
-    let text = &whole[..whole.floor_char_boundary(MAX_SEARCHED)];
-    let is_cut = text.len() < whole.len();
-    let has_escapes = text.contains('\\');
-    let has_list = text.contains('[');
+    let mut search = Search::new(whole);
+    let max_len = search.text.len() + size_of::<char>();
+    let values = values.filter(|value| value.len() >= MIN_HIDDEN).map(<[u8]>::trim_ascii);
+    let mut values: Vec<_> = values.map(|value| &value[..value.len().min(max_len)]).collect();
+    values.sort_unstable();
+    values.dedup();
+    search.mark_values(&values);
 
-    let mut hidden = vec![false; text.len()];
-    for value in values.filter(|value| value.len() >= MIN_HIDDEN) {
-        let start = value.trim_ascii();
-        let start = &start[..start.len().min(text.len() + size_of::<char>())];
-        mark(text, is_cut, String::from_utf8_lossy(start).trim(), &mut hidden);
-        if has_escapes {
-            for form in escaped_forms(start) {
-                mark(text, is_cut, &form, &mut hidden);
-            }
-        }
-        if has_list && start.len() >= MIN_HIDDEN {
-            for form in list_forms(start) {
-                mark(text, is_cut, &form, &mut hidden);
-            }
-        }
-    }
-
+    let Search { text, hidden, .. } = search;
     let mut redacted = String::with_capacity(text.len());
     for (index, character) in text.char_indices() {
         if !hidden[index] {
@@ -109,22 +112,123 @@ fn redact<'a>(whole: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
     redacted
 }
 
-/// Marks the bytes at which the text quotes the value. A text that was cut may end within the value.
-fn mark(text: &str, is_cut: bool, value: &str, hidden: &mut [bool]) {
-    if value.len() < MIN_HIDDEN {
-        return;
-    }
-    if text.contains(value) {
-        for (start, _) in text.match_indices(value) {
-            hidden[start..start + value.len()].fill(true);
+/// Finds the bytes at which a text quotes values.
+struct Search<'a> {
+    text: &'a str,
+    is_cut: bool,
+    has_escapes: bool,
+    has_list: bool,
+    /// Which hashes the text's windows have. This rules out most forms without a search.
+    has_hash: Vec<bool>,
+    hidden: Vec<bool>,
+}
+
+impl<'a> Search<'a> {
+    fn new(whole: &'a str) -> Self {
+        let text = &whole[..whole.floor_char_boundary(MAX_SEARCHED)];
+        let mut has_hash = vec![false; 1 << u16::BITS];
+        for hash in window_hashes(text) {
+            has_hash[hash] = true;
+        }
+        Self {
+            text,
+            is_cut: text.len() < whole.len(),
+            has_escapes: text.contains('\\'),
+            has_list: text.contains('['),
+            has_hash,
+            hidden: vec![false; text.len()],
         }
     }
-    if is_cut {
-        let mut starts = text.len().saturating_sub(value.len())..text.len();
-        if let Some(start) = starts.find(|start| value.as_bytes().starts_with(&text.as_bytes()[*start..])) {
-            hidden[start..].fill(true);
+
+    /// Marks values that are sorted and distinct. Spelling each of a large batch would take seconds, so this spells only
+    /// the prefix that a group of them shares, and looks at a longer prefix only if the text has that one.
+    fn mark_values(&mut self, values: &[&[u8]]) {
+        let mut groups = vec![(values, FIRST_PREFIX)];
+        while let Some((mut group, max_len)) = groups.pop() {
+            let (Some(&first), Some(&last)) = (group.first(), group.last()) else { continue };
+            let len = first.iter().zip(last).take(max_len).take_while(|(left, right)| left == right).count();
+            if len == first.len() {
+                self.mark_value(first);
+                group = &group[1..];
+            } else if let Some(forms) = self.absent_forms(&first[..len]) {
+                for form in forms {
+                    self.mark_end(&form);
+                }
+                continue;
+            }
+            for part in group.chunk_by(|left, right| left[len] == right[len]) {
+                groups.push((part, FIRST_PREFIX.max(2 * len)));
+            }
         }
     }
+
+    /// Returns the forms of a prefix if the text has none of them, and so has no value that starts with the prefix.
+    fn absent_forms(&self, prefix: &[u8]) -> Option<Vec<String>> {
+        let prefix = without_partial_character(prefix);
+        if prefix.len() < MIN_HIDDEN {
+            return None;
+        }
+        let forms = self.forms(prefix);
+        let may_be_quoted = forms.iter().any(|form| form.len() < MIN_HIDDEN || self.contains(form));
+        (!may_be_quoted).then_some(forms)
+    }
+
+    /// Returns the spellings that the text may have for a value. Each starts with the same spelling of any prefix.
+    fn forms(&self, value: &[u8]) -> Vec<String> {
+        #[cfg(test)]
+        tests::SPELLED_BYTES.set(tests::SPELLED_BYTES.get() + value.len());
+        let mut forms = vec![String::from_utf8_lossy(value).trim().to_owned()];
+        if self.has_escapes {
+            forms.extend(escaped_forms(value));
+        }
+        if self.has_list && value.len() >= MIN_HIDDEN {
+            forms.extend(list_forms(value));
+        }
+        forms
+    }
+
+    fn contains(&self, form: &str) -> bool {
+        window_hashes(form).all(|hash| self.has_hash[hash]) && self.text.contains(form)
+    }
+
+    fn mark_value(&mut self, value: &[u8]) {
+        let forms = self.forms(value);
+        for form in forms.iter().filter(|form| form.len() >= MIN_HIDDEN) {
+            if self.contains(form) {
+                for (start, _) in self.text.match_indices(form) {
+                    self.hidden[start..start + form.len()].fill(true);
+                }
+            }
+            self.mark_end(form);
+        }
+    }
+
+    /// Marks the end of a text that was cut within this form.
+    fn mark_end(&mut self, form: &str) {
+        if !self.is_cut {
+            return;
+        }
+        let text = self.text.as_bytes();
+        let form = form.as_bytes();
+        let mut starts = text.len().saturating_sub(form.len())..text.len();
+        if let Some(start) = starts.find(|&start| text[start] == form[0] && form.starts_with(&text[start..])) {
+            self.hidden[start..].fill(true);
+        }
+    }
+}
+
+/// Returns a 16-bit hash of every six consecutive bytes, which span two escapes such as `\xe4\xb8`.
+fn window_hashes(text: &str) -> impl Iterator<Item = usize> {
+    text.as_bytes().windows(6).map(|bytes| {
+        let word = u64::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3], bytes[4], bytes[5], 0, 0]);
+        (word.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - u16::BITS)) as usize
+    })
+}
+
+/// Removes any invalid UTF-8 sequence at the end, because the next bytes of a value may complete it.
+fn without_partial_character(prefix: &[u8]) -> &[u8] {
+    let partial = prefix.utf8_chunks().last().map_or(0, |chunk| chunk.invalid().len());
+    &prefix[..prefix.len() - partial]
 }
 
 /// Returns a value as the string and bytes literals of JSON, Rust and Python spell it, without their delimiters.
@@ -139,10 +243,13 @@ fn escaped_forms(value: &[u8]) -> Vec<String> {
     let ascii = text.escape_default().to_string();
     let python = with_python_escapes(&rust);
     let python_ascii = with_python_escapes(&ascii);
+    let has_quotes = value.contains(&b'\'') || value.contains(&b'"');
     for escaped in [python, python_ascii, rust, ascii, value.escape_ascii().to_string()] {
         // A literal escapes only the kind of quote that delimits it.
-        forms.push(escaped.replace("\\'", "'"));
-        forms.push(escaped.replace("\\\"", "\""));
+        if has_quotes {
+            forms.push(escaped.replace("\\'", "'"));
+            forms.push(escaped.replace("\\\"", "\""));
+        }
         forms.push(escaped);
     }
     forms.sort_unstable();
@@ -152,17 +259,21 @@ fn escaped_forms(value: &[u8]) -> Vec<String> {
 
 /// Returns a value as a list of numbers without its brackets, as Rust's `{:?}` and JSON spell a slice of bytes.
 fn list_forms(value: &[u8]) -> [String; 2] {
-    let numbers: Vec<_> = value.iter().map(u8::to_string).collect();
-    [numbers.join(", "), numbers.join(",")]
+    let list = format!("{value:?}");
+    let numbers = &list[1..list.len() - 1];
+    [numbers.to_owned(), numbers.replace(' ', "")]
 }
 
 /// Respells JSON as Python's `json.dumps` writes it by default.
 fn with_ascii_only(json: &str) -> String {
-    let spell = |unit: u16| match u8::try_from(unit) {
-        Ok(byte @ ..0x7f) => char::from(byte).to_string(),
-        _ => format!("\\u{unit:04x}"),
-    };
-    json.encode_utf16().map(spell).collect()
+    let mut ascii = String::with_capacity(json.len());
+    for unit in json.encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(byte @ ..0x7f) => ascii.push(char::from(byte)),
+            _ => write!(ascii, "\\u{unit:04x}").expect("a string accepts any text"),
+        }
+    }
+    ascii
 }
 
 /// Respells Rust's escapes for unprintable characters, `\0` and `\u{..}`.
@@ -184,7 +295,13 @@ fn with_python_escapes(mut rust: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
+
+    thread_local! {
+        pub(super) static SPELLED_BYTES: Cell<usize> = const { Cell::new(0) };
+    }
 
     fn without(value: &str, text: &str) -> String {
         cause(text, [value.as_bytes()].into_iter())
@@ -244,6 +361,40 @@ mod tests {
         let values: Vec<_> = (0..3_000).map(|row| format!("{row:x<99}")).collect();
         let redacted = cause(&values.join(","), values.iter().map(String::as_bytes));
         assert_eq!(redacted, "<value>,".repeat(MAX_SEARCHED / 100));
+    }
+
+    #[test]
+    fn few_bytes_of_a_large_batch_are_spelled_wherever_its_values_differ() {
+        for shared in [0, 100, 1_900] {
+            let start = "x".repeat(shared);
+            let values: Vec<_> = (0..5_000).map(|row| format!("{:y<2000}", format!("{start}\n{row}"))).collect();
+            let text = format!("duplicate key [parameters: {:?}]", values[1_234]);
+
+            SPELLED_BYTES.set(0);
+            let redacted = cause(&text, values.iter().map(String::as_bytes));
+            assert_eq!(redacted.replace("\\n", ""), "duplicate key [parameters: \"<value>\"]");
+            assert!(SPELLED_BYTES.get() < 100 * 2_000, "{} bytes", SPELLED_BYTES.get());
+        }
+    }
+
+    #[test]
+    fn a_value_is_removed_whatever_prefix_it_shares_with_others() {
+        let value = "\u{a0}\u{a0}\u{a0}\u{a0}it's \"5 €\"\n😀\\ é4111".as_bytes();
+        let mut forms = escaped_forms(value);
+        forms.extend(list_forms(value));
+        for form in forms {
+            for shared in 0..value.len() {
+                let other = [&value[..shared], b"\xff other"].concat();
+                let redacted = cause(&format!("\\ [{form}]"), [&other, value].into_iter());
+                assert_eq!(redacted.replace('\u{a0}', ""), "\\ [<value>]", "{form}, {shared}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_cut_within_the_first_bytes_of_a_value_is_removed() {
+        let text = format!("{}card 4111 4111", "x".repeat(MAX_SEARCHED - 3));
+        assert!(without("card 4111 4111", &text).ends_with("x<value>"));
     }
 
     #[test]
