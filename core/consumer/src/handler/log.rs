@@ -48,7 +48,7 @@ struct Summary {
 }
 
 /// Failures are of one kind if they have the same location, and the same words before the first colon, which usually
-/// name the error's type.
+/// name the error's type. Numbers do not count.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Kind {
     words: String,
@@ -57,12 +57,26 @@ struct Kind {
 
 impl Kind {
     fn of(item: &Item) -> Self {
-        let before_colon = item.cause().chars().take_while(|character| *character != ':');
-        Self {
-            words: before_colon.filter(|character| character.is_alphabetic()).collect(),
-            location: item.failed.as_ref().and_then(|failed| failed.location.clone()),
+        let cause = item.cause();
+        let location = item.failed.as_ref().and_then(|failed| failed.location.clone());
+        let mut sections = cause.split(": ");
+        let first = sections.next().unwrap_or_default();
+        let mut words = letters(first);
+
+        // Without a location, as in C++, the type alone would hide all but the first of its unrelated errors.
+        let is_type = first.contains("::") || !first.contains(' ');
+        if is_type && location.is_none() {
+            words += &letters(sections.next().unwrap_or_default());
         }
+        Self { words, location }
     }
+}
+
+/// The letters of a text before its first colon. The `::` of a qualified name is no such colon.
+fn letters(text: &str) -> String {
+    let unqualified = text.replace("::", "");
+    let before_colon = unqualified.chars().take_while(|character| *character != ':');
+    before_colon.filter(|character| character.is_alphabetic()).collect()
 }
 
 #[derive(Default)]
@@ -295,6 +309,30 @@ mod tests {
         assert_eq!(lines(&mut log), [&failures, letters]);
         log.summarise(&RunOptions::default(), &settings);
         assert!(lines(&mut log).is_empty());
+    }
+
+    #[test]
+    fn without_a_location_the_start_of_the_message_distinguishes_errors_of_one_type() {
+        let (mut log, now) = (FailureLog::default(), Instant::now());
+        let causes = [
+            ("std::runtime_error: no price for order 17", true),
+            ("std::runtime_error: no price for order 4096", false),
+            ("std::runtime_error: unknown customer: ada", true),
+            ("std::runtime_error: unknown customer: grace", false),
+            ("std::out_of_range: no price for order 17", true),
+            ("std::bad_alloc", true),
+            ("std::bad_cast", true),
+            ("order_error: no price", true),
+            ("order_error: no address", true),
+            ("(anonymous namespace)::order_error: no price", true),
+            ("(anonymous namespace)::order_error: no address", true),
+            ("unknown customer: ada", true),
+            ("unknown customer: grace", false),
+        ];
+        for (cause, is_new) in causes {
+            log.failed(&failed(cause, ""), now);
+            assert_eq!(lines(&mut log).len(), usize::from(is_new), "{cause}");
+        }
     }
 
     #[test]
