@@ -176,16 +176,17 @@ const INVALID_REQUEST: [&str; 5] =
     ["invalid_batch", "fetch_batch_too_large", "invalid_wait_ms", "fetch_wait_too_large", "invalid_subscription"];
 
 /// A `coordinator_error` whose `reason` contains one of these texts is retryable, although the broker flags it as
-/// permanent: a member is joining or leaving, the coordinator is moving, or the append failed. Only the last can have
-/// stored anything.
-const TRANSIENT_REASONS: [&str; 5] = [
+/// permanent: a member is joining or leaving, or the coordinator is moving. Nothing was stored.
+const TRANSIENT_REASONS: [&str; 4] = [
     "lifecycle update in progress",
     "origin is not the current coordinator",
     "resolve durable consumer offset partition",
     "consumer offset topic is unavailable",
-    APPEND_FAILED,
 ];
-const APPEND_FAILED: &str = "consumer offset append failed";
+
+/// Like [`TRANSIENT_REASONS`], for a failed write that may have been stored anyway. The first text is a cluster's. The
+/// second is a standalone broker's, which is low on disk or shutting down.
+const FAILED_WRITE_REASONS: [&str; 2] = ["consumer offset append failed", "sync publish failed"];
 
 /// The maximum number of words (bare words and `key=value` fields) kept after an error's code. Brokers send fewer than
 /// ten; the limit bounds the memory that a malicious reply can use.
@@ -289,7 +290,7 @@ impl BrokerError {
     /// failed without a known outcome.
     pub fn is_undecided(&self) -> bool {
         let may_be_stored = match self.code.as_str() {
-            "coordinator_error" => self.reason().contains(APPEND_FAILED),
+            "coordinator_error" => self.has_reason(&FAILED_WRITE_REASONS),
             "request_timeout" => self.field("outcome") != Some("not_accepted"),
             "insufficient_in_sync_replicas" | "replication_unavailable" => true,
             code => UNDECIDED.contains(&code),
@@ -324,6 +325,10 @@ impl BrokerError {
     /// other broker's code there.
     fn is_or_wraps(&self, code: &str) -> bool {
         self.code == code || self.reason().split([' ', ':']).any(|word| word == code)
+    }
+
+    fn has_reason(&self, texts: &[&str]) -> bool {
+        texts.iter().any(|text| self.reason().contains(text))
     }
 
     fn reason(&self) -> &str {
@@ -422,7 +427,8 @@ impl BrokerError {
             _ if self.is_or_wraps("cooperative_fenced") => Meaning::NotOwner,
             _ if self.requires_cooperative_protocol() => Meaning::OtherProtocol,
             _ if self.is_invalid_request() => Meaning::Permanent,
-            "coordinator_error" if TRANSIENT_REASONS.iter().any(|text| reason.contains(text)) => Meaning::Transient,
+            "coordinator_error" if self.has_reason(&TRANSIENT_REASONS) => Meaning::Transient,
+            "coordinator_error" if self.has_reason(&FAILED_WRITE_REASONS) => Meaning::Transient,
             code if TRANSIENT.contains(&code) => Meaning::Transient,
             _ => match (self.retryable, self.class) {
                 (Some(true), _) | (None, Some(ErrorClass::Availability)) => Meaning::Transient,

@@ -65,7 +65,9 @@ async fn send(
 /// `coordinator_error` that makes this failure retryable for other commits.
 fn is_bare_append_failure(error: &BrokerError) -> bool {
     let has_bare_code = matches!(error.code.as_str(), "PARTITION_LEADER_FENCED" | "broker_error");
-    has_bare_code && error.meaning() == Meaning::Permanent
+    // A follower's own code passes through too, with the offset of the record that it did not replicate.
+    let is_from_follower = error.field("offset").is_some();
+    (has_bare_code || is_from_follower) && error.meaning() == Meaning::Permanent
 }
 
 /// Whether a commit that failed with this error may have been stored anyway. The broker appends a commit to a
