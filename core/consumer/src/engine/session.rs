@@ -367,12 +367,19 @@ impl Session {
 
     /// Abandons the remaining commits and leaves the group.
     pub(super) fn close(&mut self) {
-        let pending = self.committer.abandon();
+        let mut pending = self.committer.abandon();
         let mut carried = self.member.handover.take_carried();
         carried.retain(|partition, _| !pending.contains_key(partition));
 
-        let reason = self.member.coordinator().last_failure();
-        self.report_abandoned(pending, reason.as_deref().unwrap_or("timed out waiting for a response"));
+        let coordinator_failure = self.member.coordinator().last_failure();
+        for (partition, refusal) in self.committer.take_refused() {
+            let retried = pending.remove(&partition);
+            let offset = refusal.fenced.offset.max(retried.unwrap_or(0));
+            // A retry may have found the coordinator down since.
+            let reason = retried.and(coordinator_failure.as_deref()).unwrap_or(&refusal.reason);
+            self.report_abandoned(OffsetMap::from([(partition, offset)]), reason);
+        }
+        self.report_abandoned(pending, coordinator_failure.as_deref().unwrap_or("timed out waiting for a response"));
         self.report_abandoned(carried, "a rebalance came first");
         self.member.handle(Input::Close);
     }

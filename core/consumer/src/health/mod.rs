@@ -6,6 +6,7 @@ mod status;
 mod warnings;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use cursus_wire::{BrokerError, Group};
 
@@ -62,6 +63,19 @@ impl Health {
     /// the open connections work.
     pub(crate) fn out_of_descriptors(&self, reason: &str) {
         self.status().warnings.out_of_descriptors(reason);
+    }
+
+    /// Warns that commits have been refused for a while. All topics share one warning a minute.
+    pub(crate) fn warn_of_refused_commits(&self, partitions: &str, lasted: Duration, reason: &str) {
+        let is_due = self.status().warnings.refused_commits.restart_if_due();
+        if is_due {
+            let seconds = lasted.as_secs();
+            tracing::warn!(
+                target: "cursus_consumer::stalled",
+                "the broker has refused commits for {seconds} s, most recently of {partitions}: {reason}. Check the \
+                 group's coordinator; uncommitted records are redelivered after a rebalance or a restart"
+            );
+        }
     }
 
     /// Counts an offset reset that moved a position forward by `skipped` offsets, if any.

@@ -1,4 +1,4 @@
-//! The warnings about work that a close, stop or revocation left undone, and about a lack of file descriptors.
+//! The warnings about work that a close, stop or revocation left undone, and the limit on those that repeat.
 
 use std::collections::VecDeque;
 
@@ -7,7 +7,22 @@ use tokio::time::{Duration, Instant};
 /// How many entries `Warnings::repeats` keeps. A long-lived consumer can go through any number of revocations.
 const MAX_REPEATS: usize = 1_000;
 
-const DESCRIPTOR_WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// When a warning that may repeat was last logged.
+#[derive(Default, Clone)]
+pub(super) struct LastWarning(Option<Instant>);
+
+impl LastWarning {
+    /// Returns true if the warning may be logged now, which starts its next interval.
+    pub(super) fn restart_if_due(&mut self) -> bool {
+        let is_due = self.0.is_none_or(|last| last.elapsed() >= REPEAT_INTERVAL);
+        if is_due {
+            self.0 = Some(Instant::now());
+        }
+        is_due
+    }
+}
 
 /// The work on a partition that its next owner will repeat.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,7 +38,8 @@ pub(crate) struct Warnings {
     pub(crate) abandoned: Vec<String>,
     /// The most recent work that a stop or revocation left to be repeated, oldest first.
     pub(crate) repeats: VecDeque<String>,
-    last_descriptor_warning: Option<Instant>,
+    descriptors: LastWarning,
+    pub(super) refused_commits: LastWarning,
 }
 
 impl Warnings {
@@ -44,8 +60,7 @@ impl Warnings {
     }
 
     pub(super) fn out_of_descriptors(&mut self, reason: &str) {
-        if self.last_descriptor_warning.is_none_or(|last| last.elapsed() >= DESCRIPTOR_WARNING_INTERVAL) {
-            self.last_descriptor_warning = Some(Instant::now());
+        if self.descriptors.restart_if_due() {
             tracing::warn!(target: "cursus_consumer::stalled", "cannot connect: {reason}; the consumer keeps retrying");
         }
     }

@@ -1,5 +1,6 @@
 //! Commits the offsets of one topic. One request per assignment is in flight at a time, and it merges all queued commits.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,6 +12,7 @@ use tokio::{sync::oneshot, time::Instant};
 use super::client::{GroupOffsets, MemberGeneration};
 use super::commit_queue::{CommitQueue, MayLag, Pending, Sent};
 use super::handover::Handover;
+use super::refusals::{Refusal, Refusals};
 use crate::batch::{AssignmentEpoch, FencedOffset, FencedOffsets};
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
@@ -62,6 +64,7 @@ pub(crate) struct Committer {
     /// The number of consecutive rejections of automatic commits, whose errors no caller sees. From the second on, the
     /// health status keeps reporting commits as failing even while none is queued.
     rejections: u32,
+    refusals: Refusals,
 }
 
 impl Committer {
@@ -78,6 +81,7 @@ impl Committer {
             is_failing: false,
             partial_responses: 0,
             rejections: 0,
+            refusals: Refusals::default(),
         }
     }
 
@@ -310,6 +314,7 @@ impl Committer {
         self.cx.health.sightings.on_write();
         self.cx.health.status().commits += 1;
         self.rejections = 0;
+        self.refusals.on_accepted();
         self.clear_failure(Health::recovered);
         self.backoff.reset();
         self.partial_responses = 0;
@@ -343,7 +348,11 @@ impl Committer {
             return Some(Event::Failed(sender, RequestError::Broker(error)));
         }
 
-        self.report_failure(&error.to_string());
+        let reason = error.to_string();
+        self.report_failure(&reason);
+        if !is_not_owner {
+            self.refusals.record(&self.cx, &sent.offsets, &reason);
+        }
         match meaning {
             _ if is_not_owner || is_retryable(&meaning) => self.retry_later(sent),
             Meaning::Unauthenticated => self.reject(sent, ErrorKind::Authentication, &error),
@@ -415,6 +424,7 @@ impl Committer {
     fn on_partial(&mut self, sent: &Sent, count: usize) {
         let reason = format!("the coordinator stored only {count} of {} offsets", sent.offsets.len());
         self.report_failure(&reason);
+        self.refusals.record(&self.cx, &sent.offsets, &reason);
         self.partial_responses += 1;
         if self.partial_responses < MAX_PARTIAL_RESPONSES {
             self.retry_later(sent);
@@ -498,6 +508,11 @@ impl Committer {
 
     pub(crate) fn expire(&mut self, now: Instant) {
         self.queue.expire(now);
+    }
+
+    /// Removes and returns the offsets that the coordinator has refused, and that are still uncommitted.
+    pub(crate) fn take_refused(&mut self) -> BTreeMap<TopicPartition, Refusal> {
+        self.refusals.take(&self.cx)
     }
 
     /// Fails all pending commits. Returns, per partition, the highest offset that they would have committed.

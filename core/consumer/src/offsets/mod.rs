@@ -7,6 +7,7 @@ mod end_lookup;
 mod handover;
 mod peers;
 mod query;
+mod refusals;
 mod reset;
 mod start;
 

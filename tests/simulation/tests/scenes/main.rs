@@ -20,6 +20,7 @@ mod lost_tail_contents;
 mod name_lookups;
 mod patterns;
 mod read_ahead;
+mod refused_commits;
 mod restarts;
 mod retention;
 mod rolling;

@@ -1,0 +1,67 @@
+//! Remembers the commits that the coordinator has refused. The application may never see those errors: automatic commits
+//! have no caller, and a program can ignore the results of `commit_async`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tokio::time::{Duration, Instant};
+
+use crate::batch::{FencedOffset, FencedOffsets};
+use crate::context::Context;
+use crate::types::{TopicPartition, listed};
+
+/// How long commits must have been refused before a warning is logged.
+const WARN_AFTER: Duration = Duration::from_secs(10);
+
+/// The highest refused offset of a partition.
+pub(crate) struct Refusal {
+    pub(crate) fenced: FencedOffset,
+    pub(crate) reason: Arc<str>,
+}
+
+#[derive(Default)]
+pub(super) struct Refusals {
+    partitions: BTreeMap<TopicPartition, Refusal>,
+    /// The time of the first refusal since a commit succeeded.
+    since: Option<Instant>,
+}
+
+impl Refusals {
+    /// Notes a refused request, whether or not it is retried, and warns if the refusals have lasted.
+    pub(super) fn record(&mut self, cx: &Context, offsets: &FencedOffsets, reason: &str) {
+        self.forget_settled(cx);
+        if self.partitions.is_empty() {
+            self.since = None;
+        }
+
+        let reason = Arc::<str>::from(reason);
+        for (partition, &fenced) in offsets {
+            let earlier = self.partitions.get(partition).map(|refusal| refusal.fenced);
+            let fenced = earlier.map_or(fenced, |earlier| earlier.max(fenced));
+            self.partitions.insert(partition.clone(), Refusal { fenced, reason: Arc::clone(&reason) });
+        }
+
+        let lasted = self.since.get_or_insert_with(Instant::now).elapsed();
+        if lasted >= WARN_AFTER {
+            cx.health.warn_of_refused_commits(&listed(offsets.keys()), lasted, &reason);
+        }
+    }
+
+    pub(super) fn on_accepted(&mut self) {
+        self.since = None;
+    }
+
+    /// Removes and returns the refused offsets that are still uncommitted.
+    pub(super) fn take(&mut self, cx: &Context) -> BTreeMap<TopicPartition, Refusal> {
+        self.forget_settled(cx);
+        std::mem::take(&mut self.partitions)
+    }
+
+    /// Forgets the offsets that have been committed since, and those whose assignment has ended.
+    fn forget_settled(&mut self, cx: &Context) {
+        self.partitions.retain(|partition, Refusal { fenced, .. }| {
+            let Some(state) = cx.delivery.assignment.get(partition) else { return false };
+            state.epoch == fenced.epoch && state.committed < Some(fenced.offset)
+        });
+    }
+}
