@@ -324,7 +324,7 @@ impl Client {
                     Commit::Offsets(&offsets)
                 }
             };
-            Ok(Either::Right(consumer.commit_async(target, timeout.limit())?))
+            Ok(Either::Right(consumer.driver().commit_in_background(target, timeout.limit())?))
         })
     }
 

@@ -90,17 +90,26 @@ impl Consumer {
     /// # Ok(()) }
     /// ```
     pub async fn commit<'a>(&self, what: impl Into<Commit<'a>>, timeout: Option<Duration>) -> Result<()> {
-        let _pause = self.shared().delivery.polls.timer().pause();
         self.commit_async(what.into(), timeout)?.await
     }
 
     /// Validates and queues a commit, and returns a future for its result. Dropping the future does not cancel the
-    /// commit.
+    /// commit. The time for which the future is awaited does not count towards `max_poll_interval_ms`.
     ///
     /// # Errors
     ///
     /// As for [`commit`](Self::commit). Validation errors are returned immediately, and the others by the future.
     pub fn commit_async(
+        &self,
+        what: Commit<'_>,
+        timeout: Option<Duration>,
+    ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
+        let outcome = Box::pin(self.commit_in_background(what, timeout)?);
+        Ok(self.shared().delivery.polls.timer().paused_during(outcome))
+    }
+
+    /// Like [`commit_async`](Self::commit_async), but awaiting the future does not pause the poll-interval timer.
+    pub(super) fn commit_in_background(
         &self,
         what: Commit<'_>,
         timeout: Option<Duration>,

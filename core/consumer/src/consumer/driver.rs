@@ -118,8 +118,8 @@ impl Driver {
         WaitGuard(self.0.0.shared.delivery.polls.begin_wait())
     }
 
-    /// Returns the `max_poll_interval_ms` timer. Pause it while the application waits for the result of
-    /// [`Consumer::commit_async`].
+    /// Returns the `max_poll_interval_ms` timer. Pause it while the application waits for the result of a commit that a
+    /// background task awaits.
     pub fn poll_timer(&self) -> PollTimer {
         self.0.shared().delivery.polls.timer()
     }
@@ -307,6 +307,17 @@ impl Driver {
     /// Like [`requeue`](Self::requeue), for one record.
     pub fn requeue_record(&self, record: &Record) {
         self.requeue(&Batch::new(record.consumer, None, vec![record.to_slice()]));
+    }
+
+    /// Like [`Consumer::commit_async`], for a binding that awaits the future even if the application does not. That
+    /// wait does not pause the [`poll_timer`](Self::poll_timer).
+    #[doc(hidden)]
+    pub fn commit_in_background(
+        &self,
+        what: super::Commit<'_>,
+        timeout: Option<Duration>,
+    ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
+        self.0.commit_in_background(what, timeout)
     }
 
     /// Commits all returned records except `undelivered`, which the binding still holds. A signal handler may commit

@@ -706,3 +706,54 @@ async fn an_applied_commit_succeeds_although_its_assignment_ended_before_the_res
     drop(leave);
     closed(&consumer).await;
 }
+
+#[tokio::test]
+async fn awaiting_an_asynchronous_commit_does_not_count_towards_the_poll_interval() {
+    let cluster = cluster_with(1, 1, 1).await;
+    let settings = [("max_poll_interval_ms", SHORT_TIMEOUT_MS.into()), ("request_timeout_ms", 30_000u64.into())];
+    let consumer = consumer_with(&cluster, &settings);
+    let batch = within_timeout("a record", consumer.poll(None)).await.unwrap();
+    let held = cluster.hold("BATCH_COMMIT");
+    let commit = consumer.commit_async((&batch).into(), None).unwrap();
+    let delay = async {
+        within_timeout("the commit to arrive", held.reached()).await;
+        skip_time(2 * SHORT_TIMEOUT).await;
+        assert_eq!(consumer.health().reason, None);
+        drop(held);
+    };
+    tokio::join!(commit, delay).0.unwrap();
+    assert_eq!(received(&cluster, "LEAVE_GROUP"), 0);
+    closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn the_poll_timer_resumes_when_a_commit_ends_although_its_future_is_not_polled() {
+    let cluster = cluster_with(1, 1, 1).await;
+    let consumer = consumer_with(&cluster, &[("max_poll_interval_ms", SHORT_TIMEOUT_MS.into())]);
+    let batch = within_timeout("a record", consumer.poll(None)).await.unwrap();
+    let mut commit = std::pin::pin!(consumer.commit(&batch, None));
+    assert!(futures_util::FutureExt::now_or_never(&mut commit).is_none());
+    wait_until("the commit", &consumer, |c| c.statistics().commits == 1).await;
+
+    skip_time(SHORT_TIMEOUT).await;
+    assert!(!consumer.health().live);
+    wait_until("the poll timeout", &consumer, |c| c.assignment().is_empty()).await;
+    commit.await.unwrap();
+    closed(&consumer).await;
+}
+
+#[tokio::test]
+async fn the_poll_timer_resumes_when_the_wait_for_a_commit_is_cancelled() {
+    let cluster = cluster_with(1, 1, 1).await;
+    let settings = [("max_poll_interval_ms", SHORT_TIMEOUT_MS.into()), ("request_timeout_ms", 30_000u64.into())];
+    let consumer = consumer_with(&cluster, &settings);
+    let batch = within_timeout("a record", consumer.poll(None)).await.unwrap();
+    let held = cluster.hold("BATCH_COMMIT");
+    assert!(futures_util::FutureExt::now_or_never(consumer.commit(&batch, None)).is_none());
+    within_timeout("the commit to arrive", held.reached()).await;
+
+    skip_time(SHORT_TIMEOUT).await;
+    assert!(!consumer.health().live);
+    drop(held);
+    closed(&consumer).await;
+}
