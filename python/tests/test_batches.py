@@ -35,7 +35,7 @@ def test_topic_partition_has_value_semantics() -> None:
 
 
 def test_invalid_partition_is_rejected() -> None:
-    for topic in ("", "a b", "a=b", "a\n"):
+    for topic in ("", "a b", "message=b", "a\n"):
         with pytest.raises(InvalidArgumentError, match="topic "):
             TopicPartition(topic, 0)
     for number in (-1, 2**32):

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cursus_consumer::{Commit, Consumer, Topic, TopicPartition, Value};
+use cursus_consumer::{Commit, Consumer, Failure, Handler, Record, RunOptions, Topic, TopicPartition, Value};
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
@@ -77,6 +77,31 @@ async fn a_pattern_picks_up_a_topic_that_is_created_later() {
     closed(&consumer).await;
 }
 
+async fn names_with_an_equals_sign_work_by_name_by_pattern_and_for_dead_letters() {
+    let mut fixture = Fixture::any().await;
+    let dead: Topic = unique("failed=prod").parse().unwrap();
+    fixture.create_topic(&dead, 1).await;
+    let topic = another(&mut fixture, "env=prod").await;
+
+    let by_name = fixture.consumer(&[("consumer_id", "host=a".into()), ("stop_at_end", true.into())]);
+    let handler = Handler::each_record(|record: Record| async move {
+        if record.offset() == 3 { Err(Failure::permanent("a bad record")) } else { Ok(()) }
+    });
+    let options = RunOptions::default().dead_letter_topic(dead.as_str());
+    within_timeout("the run", by_name.run_with(options, handler)).await.unwrap();
+    fixture.wait_committed(&[(0, 10), (1, 10)].into()).await;
+
+    let by_pattern = subscriber(&fixture, &[]);
+    by_pattern.subscribe_pattern(&format!("{topic}|{dead}")).unwrap();
+    let mut seen = BTreeSet::new();
+    read(&by_pattern, &mut seen, 22).await;
+    assert_eq!(seen.iter().filter(|(partition, _)| partition.topic == dead).count(), 2);
+    within_timeout("the commit", by_pattern.commit(Commit::All, None)).await.unwrap();
+    fixture.group = format!("{}.{topic}", fixture.group).parse().unwrap();
+    fixture.wait_committed(&[(0, 10), (1, 10)].into()).await;
+    closed(&by_pattern).await;
+}
+
 async fn count_records(job: &Consumer) -> usize {
     let (mut records, mut seen) = (job.records(), BTreeSet::new());
     while let Some(record) = within_timeout("a record or the end", records.next()).await.unwrap() {
@@ -127,6 +152,7 @@ async fn pattern_jobs_that_start_during_a_restart_read_every_topic() {
 crate::harness::tests! {
     one thread:
         two_topics_are_read_and_committed_and_one_is_dropped,
-        a_pattern_picks_up_a_topic_that_is_created_later;
+        a_pattern_picks_up_a_topic_that_is_created_later,
+        names_with_an_equals_sign_work_by_name_by_pattern_and_for_dead_letters;
     two threads: pattern_jobs_that_start_during_a_restart_read_every_topic;
 }

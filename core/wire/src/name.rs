@@ -1,8 +1,8 @@
 //! Validated names for command arguments.
 //!
-//! Commands are space-separated `key=value` pairs without quoting, so a name with a space, `=`, quote or line break
-//! could inject an argument or a command. These types reject such names. They also reject commas and brackets, which
-//! delimit lists in replies.
+//! Commands are space-separated `key=value` pairs without quoting, so a name with a space, quote or line break could
+//! inject an argument or a command. These types reject such names. They also reject commas and brackets, which delimit
+//! lists in replies. A name may contain `=`, because brokers split a pair at the first one.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -17,11 +17,14 @@ pub const MAX_NAME: usize = 255;
 /// The maximum length of a credential. Signed tokens can be long.
 const MAX_SECRET: usize = 4096;
 
+/// The key of a record's value. Wherever it occurs, the broker takes the rest of the command as that value.
+const MESSAGE_KEY: &str = "message=";
+
 /// The rule for names, as shown in error messages.
-const NAME_RULE: &str = "spaces, '=', quotes, commas, brackets and control characters are not allowed";
+const NAME_RULE: &str = "spaces, quotes, commas, brackets, control characters and \"message=\" are not allowed";
 
 /// The rule for credentials, as shown in error messages. Commas and brackets are allowed, because credentials never
-/// appear in lists. `message=` is not, because the broker would take the rest of the command as its value.
+/// appear in lists.
 const CREDENTIAL_RULE: &str = "spaces, control characters and \"message=\" are not allowed";
 
 /// The rule for principals, as shown in error messages. It adds to the rule for credentials, because brokers echo the
@@ -79,14 +82,15 @@ fn is_forbidden(c: char) -> bool {
 
 /// Finds the first character that is forbidden in a credential.
 fn forbidden_in_credential(value: &str) -> Option<(usize, char)> {
-    let message = value.find("message=").map(|at| (at, 'm'));
+    let message = value.find(MESSAGE_KEY).map(|at| (at, 'm'));
     value.char_indices().find(|(_, c)| is_forbidden(*c)).or(message)
 }
 
 /// Finds the first character that is forbidden in a name.
 fn forbidden_in_name(value: &str) -> Option<(usize, char)> {
-    let divides = |c| is_forbidden(c) || matches!(c, '=' | '"' | '\'' | '`' | ',' | '[' | ']');
-    value.char_indices().find(|(_, c)| divides(*c))
+    let divides = |c| is_forbidden(c) || matches!(c, '"' | '\'' | '`' | ',' | '[' | ']');
+    let message = value.find(MESSAGE_KEY).map(|at| (at + MESSAGE_KEY.len() - 1, '='));
+    value.char_indices().find(|(_, c)| divides(*c)).or(message)
 }
 
 fn check_length(kind: &'static str, value: &str, most: usize) -> Result<(), InvalidName> {
@@ -232,7 +236,7 @@ mod tests {
             "a\tb",
             "a\nb",
             "a\rb",
-            "a=b",
+            "a.message=b",
             "a\"b",
             "a'b",
             "a`b",
@@ -254,7 +258,7 @@ mod tests {
         assert_eq!(Group::new("").unwrap_err().to_string(), "group is empty");
         assert_eq!(
             Member::new("a b").unwrap_err().to_string(),
-            "member \"a b\" has ' ' at byte 1: spaces, '=', quotes, commas, brackets and control characters are not allowed"
+            "member \"a b\" has ' ' at byte 1: spaces, quotes, commas, brackets, control characters and \"message=\" are not allowed"
         );
         assert!(matches!(Topic::new("message=x"), Err(InvalidName::Character { character: '=', at: 7, .. })));
         assert!(matches!(Topic::new("x".repeat(256)), Err(InvalidName::TooLong { length: 256, .. })));
@@ -262,7 +266,17 @@ mod tests {
 
     #[test]
     fn ordinary_names_and_other_scripts_pass() {
-        for good in ["orders", "a.b_c-d", "zákazníci", "주문", "m-0397", "billing~m-1", "x".repeat(255).as_str()] {
+        for good in [
+            "orders",
+            "env=prod",
+            "message",
+            "a.b_c-d",
+            "zákazníci",
+            "주문",
+            "m-0397",
+            "billing~m-1",
+            "x".repeat(255).as_str(),
+        ] {
             assert_eq!(Topic::new(good).unwrap().as_str(), good);
         }
     }

@@ -141,7 +141,7 @@ fn commands_are_read_as_the_broker_reads_them() {
     );
     assert_eq!(
         error("HEARTBEAT topic=a[ group=x member=x"),
-        "HEARTBEAT: topic \"a[\" has '[' at byte 1: spaces, '=', quotes, commas, brackets and control characters are not allowed"
+        "HEARTBEAT: topic \"a[\" has '[' at byte 1: spaces, quotes, commas, brackets, control characters and \"message=\" are not allowed"
     );
     assert_eq!(error(""), "unknown command \"\"");
     assert_eq!(

@@ -97,7 +97,7 @@ fn invalid_value_error_lists_the_accepted_values() {
         ("brokers", "['h:1']".into(), "double quotes"),
         ("brokers", "tls://h:1".into(), "set tls"),
         ("group_id", "a b".into(), "' ' at byte 1"),
-        ("topic", "a=b".into(), "'=' at byte 1"),
+        ("topic", "message=b".into(), "'=' at byte 7"),
         ("topic", "a*".into(), "pattern"),
         ("group_template", "{group}.{topic}.{foo}".into(), "\"{foo}\" is not a placeholder"),
         ("brokers", "localhost".into(), "not host:port"),

@@ -46,7 +46,7 @@ fn a_pattern_that_matches_nothing_warns_once() {
 #[test]
 fn a_pattern_whose_topic_comes_soon_and_is_deleted_later_does_not_warn() {
     play_services(async |scene, consumer, warnings| {
-        create(scene, "other=topic", 1, 10);
+        create(scene, "other.message=topic", 1, 10);
         consumer.subscribe_pattern("t.*").unwrap();
         poll(&consumer, 8).await;
         create(scene, "t", 2, 10);
@@ -108,10 +108,10 @@ fn partitions_that_the_group_never_assigns_warn_once() {
 fn a_service_warns_once_of_a_matching_topic_whose_name_is_rejected() {
     play_services(async |scene, consumer, warnings| {
         create(scene, "t", 1, 10);
-        create(scene, "t.region=eu", 1, 10);
+        create(scene, "t.message=eu", 1, 10);
         consumer.subscribe_pattern("t.*").unwrap();
         assert_eq!(poll(&consumer, 40).await.len(), 10);
-        warnings.assert_one(&["t.region=eu", "'='"]);
+        warnings.assert_one(&["t.message=eu", "'='"]);
     });
 }
 
@@ -120,7 +120,9 @@ fn a_matching_topic_whose_name_is_rejected_makes_a_job_incomplete() {
     // This name is valid, but too long for the name of its group.
     let long = "t".repeat(249);
     for version in [V1, V2] {
-        for (topics, records) in [(["t=eu", "t"], 10), (["t=eu", "t=us"], 0), ([&long, "t"], 10)] {
+        for (topics, records) in
+            [(["t.message=eu", "t"], 10), (["t.message=eu", "t.message=us"], 0), ([&long, "t"], 10)]
+        {
             play(config(1, version), async |scene| {
                 let warnings = Warnings::capture();
                 topics.iter().for_each(|topic| create(scene, topic, 1, 10));
