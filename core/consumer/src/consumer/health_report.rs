@@ -19,7 +19,8 @@ pub struct HealthReport {
     /// not affect it.
     pub live: bool,
     /// True if the consumer is live, has had its first assignment, is not stopping, can use its brokers, and has no
-    /// record that has waited for its handler or acknowledgement for longer than `max_poll_interval_ms`. After a
+    /// record that has waited for its handler or acknowledgement, and no rebalance callback that has run, for longer
+    /// than `max_poll_interval_ms`. After a
     /// run has failed, it is false until the application consumes again. It is also false once a run's records have
     /// waited for 3 s in which no call succeeded.
     pub ready: bool,
@@ -69,7 +70,14 @@ impl Consumer {
         if self.driver().is_out_of_threads() {
             reason += ", because every thread is in an abandoned call: make the handler return when it is cancelled";
         }
+        if let Some(callback) = self.overdue_callback() {
+            reason += &format!(", and {callback}");
+        }
         Some(reason)
+    }
+
+    fn overdue_callback(&self) -> Option<String> {
+        self.shared().delivery.notifications.overdue_callback(self.settings().max_poll_interval())
     }
 
     fn readiness_failure(&self) -> Option<String> {
@@ -83,6 +91,10 @@ impl Consumer {
         }
         if let Some(reason) = delivery.statistics.failed_run() {
             return Some(format!("the last run failed: {reason}"));
+        }
+
+        if let Some(callback) = self.overdue_callback() {
+            return Some(callback);
         }
 
         if let Some(suspension) = delivery.flow.suspension() {

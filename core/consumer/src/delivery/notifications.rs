@@ -3,9 +3,12 @@
 use std::fmt;
 use std::sync::{Arc, atomic::Ordering};
 
-use super::state::{Inner, Monitor, run_wake_up};
+use tokio::time::Duration;
+
+use super::state::{CallbackEvent, Inner, Monitor, run_wake_up};
 use crate::end_outcome;
-use crate::types::{Rebalance, State};
+use crate::settings::Spelling;
+use crate::types::{Rebalance, State, listed};
 
 pub(crate) struct Notifications(pub(super) Arc<Monitor>);
 
@@ -57,6 +60,26 @@ impl Notifications {
         Some(RebalanceEvent { monitor: self.0.clone(), rebalance: Some(event.rebalance), is_lost: event.is_lost })
     }
 
+    /// Describes the running rebalance callback, if it has taken at least `limit`.
+    pub(crate) fn overdue_callback(&self, limit: Duration) -> Option<String> {
+        let mut inner = self.0.lock_keeping_leases();
+        let callback = inner.events.overdue_callback(limit)?;
+        Some(describe_overdue(&callback.event, limit, self.0.config.spelling))
+    }
+
+    /// Logs one warning for each rebalance callback that has taken at least `limit`.
+    pub(crate) fn warn_of_overdue_callback(&self, limit: Duration) {
+        let mut inner = self.0.lock_keeping_leases();
+        let Some(callback) = inner.events.overdue_callback(limit) else { return };
+        if callback.is_reported {
+            return;
+        }
+        callback.is_reported = true;
+        let message = describe_overdue(&callback.event, limit, self.0.config.spelling);
+        drop(inner);
+        tracing::warn!(target: "cursus_consumer::stalled", "{message}");
+    }
+
     pub(crate) fn is_listening(&self) -> bool {
         self.0.lock().events.are_enabled()
     }
@@ -76,6 +99,22 @@ impl Notifications {
         let key = inner.wakers.add(Arc::new(callback), inner.state);
         WakeUp { monitor: self.0.clone(), key }
     }
+}
+
+fn describe_overdue(event: &CallbackEvent, limit: Duration, spelling: Spelling) -> String {
+    let (name, listener, partitions) = match &event.rebalance {
+        Rebalance::Assigned(partitions) => ("on_assigned", "'assigned'", partitions),
+        Rebalance::Revoked(partitions) if event.is_lost => ("on_lost or on_revoked", "'lost' or 'revoked'", partitions),
+        Rebalance::Revoked(partitions) => ("on_revoked", "'revoked'", partitions),
+    };
+    let name = if spelling == Spelling::Camel { listener } else { name };
+    let partitions = if partitions.is_empty() { "no partitions".to_owned() } else { listed(partitions) };
+    let setting = spelling.spell("max_poll_interval_ms");
+    let limit = limit.as_millis();
+    format!(
+        "the rebalance callback {name}, called for {partitions}, has not returned within {setting}={limit}, so no newly \
+         assigned partition is read: make the callback return, for example by giving its requests a timeout"
+    )
 }
 
 /// A rebalance event that is being passed to a callback. While the event exists, no records are delivered, and buffered

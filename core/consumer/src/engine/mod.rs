@@ -420,6 +420,7 @@ impl Engine {
 
         if due.heartbeat || due.poll_check {
             self.cx.delivery.statistics.warn_of_stalls(max_poll_interval);
+            self.cx.delivery.notifications.warn_of_overdue_callback(max_poll_interval);
         }
         if due.waiter_check {
             self.cx.delivery.polls.check_waiters();

@@ -8,6 +8,7 @@ mod dead_letters;
 mod fast_handlers;
 mod half_open;
 mod handlers;
+mod hung_callbacks;
 mod idle;
 mod incidents;
 mod job_timers;

@@ -17,6 +17,7 @@ pub(crate) use activity::{Activity, OldestWait};
 pub(crate) use application::Calls;
 pub use application::{Changed, IteratorState, Lease};
 pub(super) use application::{Grant, Holder, Span, concurrent_use, run_wake_up};
+pub(super) use assignment::CallbackEvent;
 pub(crate) use assignment::SubscribedPattern;
 #[cfg(test)]
 pub(super) use buffer::{Buffer, MAX_TURN, share};

@@ -2,14 +2,25 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use tokio::time::{Duration, Instant};
+
 use crate::error::Error;
 use crate::types::{Rebalance, TopicPartition};
 
 /// The event for a rebalance callback that is about to run.
+#[derive(Clone)]
 pub(crate) struct CallbackEvent {
     pub(crate) rebalance: Rebalance,
     /// The revoked partitions were removed without a chance to commit.
     pub(crate) is_lost: bool,
+}
+
+/// The rebalance callback that has begun and not returned.
+pub(crate) struct RunningCallback {
+    pub(crate) event: CallbackEvent,
+    pub(crate) since: Instant,
+    /// A warning has said that it takes too long.
+    pub(crate) is_reported: bool,
 }
 
 #[derive(Default)]
@@ -27,7 +38,7 @@ pub(crate) struct PendingEvents {
     has_callbacks: bool,
     has_assignment_callback: bool,
     has_had_assignment: bool,
-    is_in_callback: bool,
+    running: Option<RunningCallback>,
     /// The partitions of the assignment callback that is running.
     assigning: BTreeSet<TopicPartition>,
 }
@@ -99,7 +110,7 @@ impl PendingEvents {
 
     /// Whether a callback is queued or running.
     pub(crate) fn has_callback(&self) -> bool {
-        self.is_in_callback || !self.rebalances.is_empty()
+        self.is_in_callback() || !self.rebalances.is_empty()
     }
 
     pub(crate) fn peek(&self) -> Option<&Rebalance> {
@@ -116,11 +127,16 @@ impl PendingEvents {
         }
     }
 
-    /// Dequeues the next event for a callback. A revocation with both lost and gracefully revoked partitions is split
-    /// into two events, the lost ones first.
+    /// Dequeues the next event for a callback.
     pub(crate) fn begin_callback(&mut self) -> Option<CallbackEvent> {
+        let event = self.next_event()?;
+        self.running = Some(RunningCallback { event: event.clone(), since: Instant::now(), is_reported: false });
+        Some(event)
+    }
+
+    /// A revocation with both lost and gracefully revoked partitions is split into two events, the lost ones first.
+    fn next_event(&mut self) -> Option<CallbackEvent> {
         let event = self.rebalances.pop_front()?;
-        self.is_in_callback = true;
         let partitions = match event {
             Rebalance::Revoked(partitions) => partitions,
             Rebalance::Assigned(ref partitions) => {
@@ -140,7 +156,7 @@ impl PendingEvents {
     }
 
     pub(crate) fn end_callback(&mut self, unhandled: Option<Rebalance>) {
-        self.is_in_callback = false;
+        self.running = None;
         self.assigning.clear();
         if let Some(event) = unhandled {
             self.rebalances.push_front(event);
@@ -152,7 +168,12 @@ impl PendingEvents {
     }
 
     pub(crate) fn is_in_callback(&self) -> bool {
-        self.is_in_callback
+        self.running.is_some()
+    }
+
+    /// The running callback, if it has taken at least `limit`.
+    pub(crate) fn overdue_callback(&mut self, limit: Duration) -> Option<&mut RunningCallback> {
+        self.running.as_mut().filter(|callback| callback.since.elapsed() >= limit)
     }
 
     /// Whether the running callback is for an assignment of this partition that has ended meanwhile.
@@ -181,7 +202,7 @@ impl PendingEvents {
             Rebalance::Revoked(partitions) => partitions.iter().any(|partition| revoked.contains(partition)),
             Rebalance::Assigned(_) => false,
         };
-        !revoked.is_empty() && (self.is_in_callback || self.rebalances.iter().any(overlaps))
+        !revoked.is_empty() && (self.is_in_callback() || self.rebalances.iter().any(overlaps))
     }
 
     /// Drops the queued assignment events, and removes their partitions from later revocation events, because no

@@ -6,6 +6,7 @@ mod manual;
 mod topics;
 
 pub(super) use cut_offs::CutOffs;
+pub(crate) use events::CallbackEvent;
 pub(super) use events::PendingEvents;
 pub(super) use manual::PendingAssignment;
 pub(crate) use topics::SubscribedPattern;
