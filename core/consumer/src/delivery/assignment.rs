@@ -18,6 +18,25 @@ use crate::types::{OffsetMap, Rebalance, State, TopicPartition, listed};
 
 type Removed = BTreeMap<TopicPartition, PartitionState>;
 
+/// Why partitions were taken away without a revocation, as far as the client knows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LossCause {
+    NewGeneration,
+    UnknownMember,
+    /// A cooperative group still knows the member, but not its ownership tokens.
+    Reassigned,
+}
+
+impl LossCause {
+    fn describe(self) -> &'static str {
+        match self {
+            Self::NewGeneration => "the group has a new generation, as when a member joins or leaves",
+            Self::UnknownMember => "the coordinator no longer knows this member, as when its session has expired",
+            Self::Reassigned => "the coordinator has reassigned them, as when a session or a revocation has expired",
+        }
+    }
+}
+
 pub(crate) struct Assignment(pub(super) Arc<Monitor>);
 
 impl Assignment {
@@ -78,18 +97,18 @@ impl Assignment {
     }
 
     /// Removes the partitions of one topic, or of all, immediately. The next poll returns the rebalancing error.
-    pub(crate) fn lose(&self, topic: Option<&Topic>) -> OffsetMap {
-        self.remove(topic, |inner, removed| self.report_rebalance(inner, removed))
+    pub(crate) fn lose(&self, topic: Option<&Topic>, cause: LossCause) -> OffsetMap {
+        self.remove(topic, cause.describe(), |inner, removed| self.report_rebalance(inner, removed))
     }
 
     /// Removes a topic's partitions without a rebalancing error.
     pub(crate) fn clear(&self, topic: &Topic) {
-        self.remove(Some(topic), |_, _| ());
+        self.remove(Some(topic), "the assignment is being replaced", |_, _| ());
     }
 
     /// Removes a topic's partitions for a manual assignment. Its `partitions` can be moved and paused from now on.
     pub(crate) fn begin_manual<'a>(&self, topic: &Topic, partitions: impl Iterator<Item = &'a TopicPartition>) {
-        self.remove(Some(topic), |inner, _| {
+        self.remove(Some(topic), "the application has called assign", |inner, _| {
             inner.pending_assignment.partitions = partitions.map(|name| (name.clone(), Default::default())).collect();
             inner.pending_assignment.unreceived += 1;
             inner.polls.on_manual_assignment();
@@ -107,7 +126,8 @@ impl Assignment {
         topic: Option<&Topic>,
         error: impl FnOnce(Vec<TopicPartition>) -> Error,
     ) -> OffsetMap {
-        self.remove(topic, |inner, removed| {
+        let cause = format!("the application has exceeded {}", self.0.config.spelling.spell("max_poll_interval_ms"));
+        self.remove(topic, &cause, |inner, removed| {
             for partition in removed.keys() {
                 inner.events.add_stale(partition);
             }
@@ -116,7 +136,7 @@ impl Assignment {
         })
     }
 
-    fn remove(&self, topic: Option<&Topic>, report: impl FnOnce(&mut Inner, &Removed)) -> OffsetMap {
+    fn remove(&self, topic: Option<&Topic>, cause: &str, report: impl FnOnce(&mut Inner, &Removed)) -> OffsetMap {
         let matches = |other: &Topic| topic.is_none_or(|topic| topic == other);
         let removed = self.0.update(|inner| {
             let removed = inner.remove(|partition, _| matches(&partition.topic));
@@ -125,7 +145,9 @@ impl Assignment {
             inner.update_state();
             removed
         });
-        log("no longer assigned", removed.keys());
+        if !removed.is_empty() {
+            tracing::info!(target: "cursus_consumer::group", "no longer assigned {}: {cause}", listed(removed.keys()));
+        }
         uncommitted(removed)
     }
 

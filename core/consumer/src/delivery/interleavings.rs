@@ -106,7 +106,7 @@ fn run(order: &[Call], max_buffered: u64) {
                 fetcher.state = pushed.ok().map(|fetched| PartitionSnapshot { fetched, ..state });
             }
             Call::LoseAssignment => {
-                let carried = delivery.assignment.lose(Some(&topic()));
+                let carried = delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
                 assert!(
                     carried.values().all(|offset| Some(*offset) <= expected.next),
                     "carried beyond what was delivered"
@@ -288,7 +288,7 @@ fn real_threads_never_see_a_record_of_an_ended_assignment() {
             while delivery.intake.counts().records == before && is_running() {
                 std::thread::yield_now();
             }
-            delivery.assignment.lose(Some(&topic()));
+            delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
             ended.store(epoch, Ordering::SeqCst);
         }
         over.store(true, Ordering::SeqCst);

@@ -35,6 +35,7 @@ use std::sync::Arc;
 
 use cursus_wire::Topic;
 
+pub(crate) use assignment::LossCause;
 pub(crate) use end_status::EndStatus;
 pub(crate) use flow::Refetch;
 pub(crate) use handlers::{EngineRequests, HandlerView, HeldPartition, Version};

@@ -122,7 +122,7 @@ fn an_ended_assignment_is_reported_once_and_rejects_pushes_polls_and_commits() {
     let old = epoch(&delivery, 0);
     push(&delivery, 0, old, 0..10).unwrap();
     let batch = delivery.polls.try_next(6).unwrap().unwrap();
-    delivery.assignment.lose(Some(&topic()));
+    delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
     assert_eq!(delivery.lifecycle.state(), State::Rebalancing);
     assert_eq!(push(&delivery, 0, old, 10..20), Err(Stale));
     assert_eq!(
@@ -150,7 +150,7 @@ fn a_poll_stores_the_previous_batch_only_within_its_assignment() {
     drop(delivery.polls.begin().unwrap());
     assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].offset, 4);
     delivery.polls.try_next(3).unwrap();
-    let carried = delivery.assignment.lose(Some(&topic()));
+    let carried = delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
     assert_eq!(carried, BTreeMap::from([(tp(0), 4)]), "the batch in progress is not stored");
     install(&delivery, &[(0, 4)]);
     assert!(delivery.polls.try_next(1).is_err(), "the rebalance is reported");
@@ -198,7 +198,7 @@ fn a_commit_of_all_is_empty_before_the_first_assignment_and_fails_during_a_rebal
     delivery.lifecycle.enter(State::Rebalancing);
     assert!(delivery.offsets.of_all(&[]).unwrap().is_empty());
     install(&delivery, &[(0, 0)]);
-    delivery.assignment.lose(Some(&topic()));
+    delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
     assert_eq!(delivery.offsets.of_all(&[]).unwrap_err().stale(), [tp(0)]);
     assert!(delivery.polls.try_next(1).is_err(), "told");
     let error = delivery.offsets.of_all(&[]).unwrap_err();
@@ -281,7 +281,7 @@ fn concurrent_rebalances_deliver_no_stale_record_and_lose_no_current_one() {
             for _ in 0..round {
                 std::hint::spin_loop();
             }
-            delivery.assignment.lose(Some(&topic()));
+            delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
             before.store(false, Ordering::SeqCst);
             assert_eq!(poller.join().unwrap().0, ErrorKind::Rebalancing);
             let pushed = reader.join().unwrap();
@@ -306,7 +306,7 @@ fn acks_are_stored_up_to_the_first_unacknowledged_record() {
         delivery.offsets.acknowledge(&[batch.get(index).unwrap().to_slice()], || Ok(())).unwrap();
         assert_eq!(stored(&delivery, 0), expected, "after record {index}");
     }
-    delivery.assignment.lose(Some(&topic()));
+    delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
     let error = delivery.offsets.acknowledge(&[batch.get(0).unwrap().to_slice()], || Ok(())).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Rebalancing);
 }
@@ -390,7 +390,7 @@ async fn the_poll_interval_starts_at_the_first_assignment_only() {
     install(&delivery, &[(0, 0)]);
     tokio::time::advance(Duration::from_secs(5)).await;
     assert_eq!(delivery.polls.idle_time(), Some(Duration::from_secs(5)));
-    delivery.assignment.lose(Some(&topic()));
+    delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
     install(&delivery, &[(0, 0)]);
     assert_eq!(delivery.polls.idle_time(), Some(Duration::from_secs(5)));
     let poll = delivery.polls.begin().unwrap();
@@ -460,7 +460,7 @@ fn auto_commit_skips_offsets_that_are_already_committed() {
     delivery.offsets.set_committed(&tp(0), epoch(&delivery, 0), 10);
     assert!(delivery.offsets.uncommitted(&topic()).is_empty());
     assert!(delivery.offsets.of_all(&[]).unwrap().is_empty());
-    assert!(delivery.assignment.lose(Some(&topic())).is_empty());
+    assert!(delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration).is_empty());
 }
 
 /// The runs of consecutive records from one partition, as partition and length.

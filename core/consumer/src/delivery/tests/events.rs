@@ -9,7 +9,7 @@ fn close_drops_an_assignment_that_no_callback_has_seen() {
     delivery.notifications.listen();
     install(&delivery, &[(0, 0)]);
     assert_eq!(next_event(&delivery), Some(Rebalance::Assigned(vec![tp(0)])));
-    delivery.assignment.lose(Some(&topic()));
+    delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
     install(&delivery, &[(1, 0)]);
     delivery.lifecycle.seal();
     delivery.lifecycle.finish();
@@ -27,7 +27,7 @@ fn callbacks_precede_the_records_and_the_error_of_a_rebalance() {
     assert!(delivery.polls.try_next(10).unwrap().is_none(), "the assignment callback has not run");
     assert_eq!(next_event(&delivery), Some(Rebalance::Assigned(vec![tp(0)])));
     assert!(delivery.polls.try_next(10).unwrap().is_some());
-    delivery.assignment.lose(Some(&topic()));
+    delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
     install(&delivery, &[(1, 0)]);
     assert!(delivery.polls.try_next(10).unwrap().is_none());
     assert_eq!(next_event(&delivery), Some(Rebalance::Revoked(vec![tp(0)])));

@@ -29,7 +29,7 @@ fn a_seek_discards_buffered_records_and_later_stored_offsets() {
     assert_eq!(offsets(&delivery.polls.try_next(100).unwrap().unwrap()), [(0, 2), (0, 3)]);
     assert!(delivery.offsets.check_and_mark_submitted(&batch.fenced_offsets()).is_ok(), "ownership is unchanged");
     assert_eq!(delivery.flow.seek(&tp(7), 0).unwrap_err().kind(), ErrorKind::InvalidState);
-    delivery.assignment.lose(Some(&topic()));
+    delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
     assert_eq!(delivery.flow.seek(&tp(0), 0).unwrap_err().kind(), ErrorKind::Rebalancing);
 }
 
@@ -70,7 +70,7 @@ fn paused_records_are_delivered_in_order_after_resume() {
     assert!((&mut fetcher).now_or_never().is_some());
     assert_eq!(offsets(&delivery.polls.try_next(100).unwrap().unwrap()), [(0, 1), (0, 2), (0, 3), (0, 4)]);
     delivery.flow.pause(&[tp(0)]).unwrap();
-    delivery.assignment.lose(Some(&topic()));
+    delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
     install(&delivery, &[(0, 5)]);
     assert!(delivery.flow.paused().is_empty(), "an assignment begins with nothing paused");
 }

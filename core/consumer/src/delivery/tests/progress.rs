@@ -169,7 +169,7 @@ fn only_its_assignment_callback_may_seek_in_a_revoked_partition() {
 #[test]
 fn returning_the_rebalancing_error_wakes_the_task_that_runs_callbacks() {
     let delivery = filled(CommitMode::Auto);
-    delivery.assignment.lose(None);
+    delivery.assignment.lose(None, LossCause::NewGeneration);
     delivery.notifications.listen();
     install(&delivery, &[(0, 0)]);
     let changed = delivery.lifecycle.changed();

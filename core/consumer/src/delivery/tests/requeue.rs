@@ -69,7 +69,7 @@ fn a_requeued_batch_is_polled_again_and_not_stored() {
     assert_eq!(again.len(), 6);
     assert_eq!(offsets(&again), offsets(&batch));
     delivery.polls.requeue(&again);
-    delivery.assignment.lose(Some(&topic()));
+    delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
     install(&delivery, &[(0, 0)]);
     delivery.polls.requeue(&again);
     assert_eq!(delivery.intake.counts().buffered_bytes, 0, "its assignment has ended");

@@ -32,7 +32,7 @@ fn a_rebalance_of_one_topic_does_not_affect_another() {
     let kept = delivery.assignment.get(&TopicPartition::new(named("u"), 0)).unwrap();
     push(&delivery, 0, epoch(&delivery, 0), 0..3).unwrap();
 
-    delivery.assignment.lose(Some(&topic()));
+    delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
     assert_eq!(delivery.lifecycle.state(), State::Rebalancing, "one rebalancing topic is enough");
     assert_eq!(delivery.intake.counts().buffered_bytes, 0);
     assert_eq!(delivery.assignment.get(&TopicPartition::new(named("u"), 0)), Some(kept), "its epoch is unchanged");

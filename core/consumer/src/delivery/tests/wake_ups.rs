@@ -44,7 +44,7 @@ fn fires_on_state_changes_rebalances_and_close() {
     assert_eq!(calls(), 1, "running");
     wake_up.arm();
     assert_eq!(calls(), 1);
-    delivery.assignment.lose(Some(&topic()));
+    delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
     assert_eq!(calls(), 2, "rebalancing");
     wake_up.arm();
     assert_eq!(calls(), 3, "no poll has reported the rebalance yet");

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::{checks, ownership::Ownership};
 use crate::context::{Context, Spawner};
+use crate::delivery::LossCause;
 use crate::error::{Error, ErrorKind, Result};
 use crate::group::departure::{report_failed_leave, time_out};
 use crate::group::lookup::{JoinError, check_not_closing};
@@ -269,7 +270,7 @@ impl GroupSession {
             && let Some(member) = member
         {
             if self.ownership.is_lost(&reply) {
-                self.lose(member);
+                self.lose(member, LossCause::Reassigned);
             }
             member.partition_check = None;
             self.identity.expiry.renew(&self.cx, self.sent);
@@ -367,7 +368,7 @@ impl GroupSession {
         if self.goal == Goal::Member
             && let Some(member) = member
         {
-            self.lose(member);
+            self.lose(member, LossCause::UnknownMember);
             self.cx.health.status().members.remove(&self.identity.group);
         }
 
@@ -382,10 +383,10 @@ impl GroupSession {
 
     /// Drops all partitions as lost, and reports their uncommitted offsets. These are not kept for a later assignment,
     /// because a commit needs the ownership token under which the records were fetched.
-    fn lose(&mut self, member: &mut TopicMember) {
+    fn lose(&mut self, member: &mut TopicMember, cause: LossCause) {
         let mut uncommitted = member.pending.fenced.take().unwrap_or_default();
         self.cx.delivery.subscription.set_rebalancing(true);
-        uncommitted.extend(self.cx.delivery.assignment.lose(Some(&self.topic)));
+        uncommitted.extend(self.cx.delivery.assignment.lose(Some(&self.topic), cause));
         self.cx.health.status().rebalances += 1;
         self.evict(member);
         member.emit(Event::Uncommitted(uncommitted));

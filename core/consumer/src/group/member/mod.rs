@@ -25,11 +25,12 @@ use super::errors::{classify, is_superseded, multi_topic};
 use super::lookup::{JoinError, Kind};
 use super::membership::{Action, Event as Input, Membership, MembershipFailure};
 use crate::context::{Context, Spawner};
+use crate::delivery::{LossCause, Refetch};
 use crate::health::{JoinedMember, Operation};
 use crate::offsets::{GroupFate, GroupOffsets, Handover, MemberGeneration, OffsetResolver, QueryClient, StartOffsets};
 use crate::transport::{Coordinator, RequestError};
 use crate::types::{OffsetMap, TopicPartition};
-use crate::{backoff::Backoff, batch::MemberInfo, delivery::Refetch, protocol::Fencing};
+use crate::{backoff::Backoff, batch::MemberInfo, protocol::Fencing};
 pub(crate) use identity::Identity;
 pub(crate) use messages::{Event, Response};
 use {requests::ClassicRequest, rules::ProtocolRules, tenure::Tenure};
@@ -544,8 +545,8 @@ impl TopicMember {
             Action::Heartbeat { member, generation } => {
                 self.spawner.spawn(self.request().heartbeat(member, generation));
             }
-            Action::LoseAssignment => {
-                self.handover.carry(assignment.lose(Some(&self.topic)));
+            Action::LoseAssignment(cause) => {
+                self.handover.carry(assignment.lose(Some(&self.topic), cause));
                 self.cx.health.status().rebalances += 1;
                 self.emit(Event::Lost);
             }
@@ -565,13 +566,8 @@ impl TopicMember {
             Action::Install => self.install(),
             Action::Refresh => self.emit(Event::Resumed),
             Action::Revalidate if !self.rules().rebalances_eagerly() => self.pending.needs_heartbeat = true,
-            // End the assignment here instead of waiting for the group protocol to react, so that the next poll returns
-            // no record of the lost partitions.
-            Action::Revalidate | Action::LoseAll => {
-                let only = self.rules().has_session_per_topic().then_some(&self.topic);
-                let uncommitted = assignment.lose(only);
-                self.pending.fenced.get_or_insert_default().extend(uncommitted);
-            }
+            Action::Revalidate => self.on_fenced(LossCause::NewGeneration),
+            Action::LoseAll => self.on_fenced(LossCause::UnknownMember),
             Action::BackOff => {
                 let extra = if self.state().is_locating() { self.locate_delay } else { Duration::ZERO };
                 let retry = Response::Request { ticket, result: Ok(Input::Retry) };
@@ -590,6 +586,14 @@ impl TopicMember {
             Action::Done { left: true } => {}
             Action::Done { left: false } => self.report_failed_leave(),
         }
+    }
+
+    /// Ends the assignment without waiting for the group protocol to react, so that the next poll returns no record of
+    /// the lost partitions.
+    fn on_fenced(&mut self, cause: LossCause) {
+        let only = self.rules().has_session_per_topic().then_some(&self.topic);
+        let uncommitted = self.cx.delivery.assignment.lose(only, cause);
+        self.pending.fenced.get_or_insert_default().extend(uncommitted);
     }
 
     /// Adds the partitions whose start offsets were looked up to the assignment.

@@ -3,7 +3,7 @@
 use cursus_wire::Member;
 use cursus_wire::reply::Assignment;
 
-use crate::error::Error;
+use crate::{delivery::LossCause, error::Error};
 
 /// The effect of a failed request on the membership.
 #[derive(Debug, Clone)]
@@ -83,7 +83,7 @@ pub(crate) enum Action {
         generation: u64,
     },
     /// End the assignment with a rebalancing error, stop its fetchers, then report [`Event::Stopped`].
-    LoseAssignment,
+    LoseAssignment(LossCause),
     /// Like `LoseAssignment`, but the application gets no rebalancing error.
     ClearAssignment,
     /// Like `LoseAssignment`, with the poll-timeout error.

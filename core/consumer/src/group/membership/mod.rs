@@ -14,7 +14,7 @@ mod tests;
 use cursus_wire::Member;
 use cursus_wire::reply::Assignment;
 
-use crate::error::Error;
+use crate::{delivery::LossCause, error::Error};
 
 pub(crate) use messages::{Action, Event, MembershipFailure};
 
@@ -300,6 +300,7 @@ impl Membership {
 
     fn joined(&mut self, assignment: Assignment, actions: &mut Vec<Action>) {
         let resumed = self.phase == Phase::Resuming && self.is_current(&assignment.member, assignment.generation);
+        let is_same_member = self.identity().is_some_and(|(member, _)| *member == assignment.member);
         self.identity = Some((assignment.member, assignment.generation));
         if self.closing {
             self.leave(actions);
@@ -309,7 +310,8 @@ impl Membership {
             actions.extend([Action::Confirmed, Action::Refresh]);
         } else {
             // Another member may have joined since, so only SYNC_GROUP's assignment is reliable.
-            self.lose_assignment(actions);
+            let cause = if is_same_member { LossCause::NewGeneration } else { LossCause::UnknownMember };
+            self.lose_assignment(cause, actions);
             self.sync(actions);
         }
     }
@@ -451,7 +453,7 @@ impl Membership {
             return;
         }
 
-        self.lose_assignment(actions);
+        self.lose_assignment(LossCause::NewGeneration, actions);
         self.set_generation(current);
         self.generation_retries += 1;
         if self.generation_retries > 3 {
@@ -474,7 +476,7 @@ impl Membership {
 
     /// Joins as a new member.
     fn on_unknown_member(&mut self, actions: &mut Vec<Action>) {
-        self.lose_assignment(actions);
+        self.lose_assignment(LossCause::UnknownMember, actions);
         self.identity = None;
         if std::mem::take(&mut self.was_assigned) {
             self.join(actions);
@@ -493,11 +495,11 @@ impl Membership {
         }
     }
 
-    fn lose_assignment(&mut self, actions: &mut Vec<Action>) {
+    fn lose_assignment(&mut self, cause: LossCause, actions: &mut Vec<Action>) {
         if self.is_assigned {
             self.is_assigned = false;
             self.stopping = true;
-            actions.push(Action::LoseAssignment);
+            actions.push(Action::LoseAssignment(cause));
         }
     }
 

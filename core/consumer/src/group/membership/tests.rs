@@ -50,7 +50,10 @@ fn a_new_generation_ends_the_assignment_and_waits_for_its_fetchers() {
         generation: 1,
         failure: MembershipFailure::GenerationMismatch { current: 2 },
     });
-    assert_eq!(actions, [Action::LoseAssignment, Action::Sync { member: member(), generation: 2 }]);
+    assert_eq!(
+        actions,
+        [Action::LoseAssignment(LossCause::NewGeneration), Action::Sync { member: member(), generation: 2 }]
+    );
     assert!(!machine.may_commit());
     assert_eq!(machine.on(Event::Synced(assignment(2, &[1], false))), [], "the old fetchers are still running");
     assert_eq!(machine.on(Event::Stopped), [Action::Prepare { partitions: vec![1] }]);
@@ -104,7 +107,10 @@ fn resuming_at_another_generation_ends_the_assignment() {
     let mut machine = stable(2);
     machine.on(Event::RequestFailed { member: member(), generation: 2, failure: MembershipFailure::Retryable });
     let other = machine.on(Event::Joined(assignment(3, &[0, 1], true)));
-    assert_eq!(other, [Action::LoseAssignment, Action::Sync { member: member(), generation: 3 }]);
+    assert_eq!(
+        other,
+        [Action::LoseAssignment(LossCause::NewGeneration), Action::Sync { member: member(), generation: 3 }]
+    );
     assert!(!machine.may_commit(), "another member may own these partitions now");
 }
 
@@ -135,7 +141,10 @@ fn not_owner_at_the_current_generation_ends_the_assignment() {
     let mut machine = stable(5);
     let failure = MembershipFailure::GenerationMismatch { current: 5 };
     let actions = machine.on(Event::RequestFailed { member: member(), generation: 5, failure });
-    assert_eq!(actions, [Action::LoseAssignment, Action::Sync { member: member(), generation: 5 }]);
+    assert_eq!(
+        actions,
+        [Action::LoseAssignment(LossCause::NewGeneration), Action::Sync { member: member(), generation: 5 }]
+    );
 }
 
 #[test]
@@ -143,9 +152,16 @@ fn a_failed_resume_syncs_on_a_mismatch_and_joins_again_if_unknown() {
     let mut machine = stable(2);
     machine.on(Event::RequestFailed { member: member(), generation: 2, failure: MembershipFailure::Retryable });
     let late = machine.clone().on(Event::Failed(MembershipFailure::GenerationMismatch { current: 4 }));
-    assert_eq!(late, [Action::LoseAssignment, Action::Sync { member: member(), generation: 4 }]);
+    assert_eq!(
+        late,
+        [Action::LoseAssignment(LossCause::NewGeneration), Action::Sync { member: member(), generation: 4 }]
+    );
     let forgotten = machine.on(Event::Failed(MembershipFailure::UnknownMember));
-    assert_eq!(forgotten, [Action::LoseAssignment, Action::Join { resume: None }], "as a new member");
+    assert_eq!(
+        forgotten,
+        [Action::LoseAssignment(LossCause::UnknownMember), Action::Join { resume: None }],
+        "as a new member"
+    );
     assert_eq!(machine.identity(), None);
 }
 
@@ -169,7 +185,10 @@ fn rapid_generation_changes_cause_a_backoff_until_an_assignment_is_installed() {
     machine.on(Event::Synced(assignment(12, &[0], false)));
     machine.on(Event::Prepared);
     let calm = machine.on(Event::RequestFailed { member: member(), generation: 12, failure: mismatch(13) });
-    assert_eq!(calm, [Action::LoseAssignment, Action::Sync { member: member(), generation: 13 }]);
+    assert_eq!(
+        calm,
+        [Action::LoseAssignment(LossCause::NewGeneration), Action::Sync { member: member(), generation: 13 }]
+    );
 }
 
 /// One machine per phase, plus one in backoff for each phase that sends a request.
@@ -394,7 +413,7 @@ fn a_lower_generation_is_accepted_only_if_it_persists() {
     // A persistent lower generation is accepted.
     for _ in 0..20 {
         let actions = machine.on(Event::Failed(mismatch(1)));
-        if actions.contains(&Action::LoseAssignment) {
+        if actions.iter().any(|action| matches!(action, Action::LoseAssignment(_))) {
             return;
         }
         machine.on(Event::Retry);
@@ -459,7 +478,7 @@ fn close_waits_for_a_join_even_after_a_fatal_error() {
     machine.on(Event::RequestFailed { member: member(), generation: 1, failure: MembershipFailure::Fatal(error) });
     let forgotten =
         machine.on(Event::RequestFailed { member: member(), generation: 1, failure: MembershipFailure::UnknownMember });
-    assert_eq!(forgotten, [Action::LoseAssignment, Action::Join { resume: None }]);
+    assert_eq!(forgotten, [Action::LoseAssignment(LossCause::UnknownMember), Action::Join { resume: None }]);
     assert_eq!(machine.on(Event::Close), [], "close waits for the join, whose member must leave");
     let joined = machine.on(Event::Joined(assignment(2, &[0], false)));
     assert_eq!(joined, [Action::Leave { member: member(), generation: 2 }]);

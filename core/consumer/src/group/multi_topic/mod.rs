@@ -18,6 +18,7 @@ use super::lookup::{JoinError, Kind, unsupported};
 use super::member::{Event as MemberEvent, Identity, take_fenced};
 use super::membership::{Action, Event, MembershipFailure};
 use crate::context::{Context, Spawner};
+use crate::delivery::LossCause;
 use crate::health::{JoinedMember, Operation};
 use crate::{backoff::Backoff, protocol::Fencing, transport::RequestError, types::take_topic};
 use crate::{error::Result, offsets::GroupFate};
@@ -122,8 +123,8 @@ impl MultiTopic {
                 let delay = tokio::time::sleep(self.backoff.next());
                 self.request(delay.map(|()| Ok(Reply::RetryDue)));
             }
-            Action::LoseAssignment => {
-                self.lose_assignment(members);
+            Action::LoseAssignment(cause) => {
+                self.lose_assignment(cause, members);
                 return Some(Event::Stopped);
             }
             Action::TimeOut => {
@@ -200,11 +201,11 @@ impl MultiTopic {
     }
 
     /// Ends the assignment of all topics, and keeps their uncommitted offsets for the next one.
-    fn lose_assignment(&self, members: &mut Members) {
+    fn lose_assignment(&self, cause: LossCause, members: &mut Members) {
         self.cx.delivery.subscription.set_rebalancing(true);
         self.cx.health.status().rebalances += 1;
 
-        let mut uncommitted = self.cx.delivery.assignment.lose(None);
+        let mut uncommitted = self.cx.delivery.assignment.lose(None, cause);
         uncommitted.extend(take_fenced(members).unwrap_or_default());
 
         for member in members {

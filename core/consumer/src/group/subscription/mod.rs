@@ -15,6 +15,7 @@ use super::departure::{report_failed_leave, time_out};
 use super::interface::{Change, GroupProtocol, Members, Response};
 use super::member::{Event, Identity, take_fenced};
 use crate::context::{Context, Spawner};
+use crate::delivery::LossCause;
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{RequestError, is_retryable};
 use crate::types::{OffsetMap, take_topic};
@@ -147,7 +148,8 @@ impl SubscriptionGroup {
             // it is harmless.
             Meaning::NotOwner => {}
             Meaning::MemberNotFound | Meaning::GroupNotFound if self.has_joined => {
-                self.on_fenced(self.cx.delivery.assignment.lose(None), members);
+                let uncommitted = self.cx.delivery.assignment.lose(None, LossCause::UnknownMember);
+                self.on_fenced(uncommitted, members);
             }
             Meaning::Unauthorized => {
                 let message = format!("not allowed to use group {:?}: {error}", self.identity.group.as_str());

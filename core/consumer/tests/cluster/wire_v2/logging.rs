@@ -132,3 +132,36 @@ async fn a_stop_that_times_out_advises_a_longer_timeout_unless_commits_still_fai
         assert_eq!(warning.contains("coordinator_not_available"), !has_recovered, "{warning}");
     }
 }
+
+#[tokio::test]
+async fn the_line_about_lost_partitions_gives_the_cause() {
+    let cases = [
+        ("classic", "new generation"),
+        ("classic", "session has expired"),
+        ("classic", "max_poll_interval_ms"),
+        ("multi_topic", "new generation"),
+        ("multi_topic", "session has expired"),
+        ("cooperative", "session has expired"),
+        ("cooperative", "max_poll_interval_ms"),
+    ];
+    for (protocol, cause) in cases {
+        let _second = Dispatch::new(Registry::default());
+        let log = Log::default();
+        let _guard = tracing::subscriber::set_default(Registry::default().with(log.clone()));
+        let cluster = start(cooperative_options(), 2, 0).await;
+        let interval = if cause == "max_poll_interval_ms" { SHORT_TIMEOUT_MS } else { 300_000 };
+        let settings = [("group_protocol", protocol.into()), ("max_poll_interval_ms", interval.into())];
+        let (consumer, peer) = (consumer_with(&cluster, &settings), consumer_with(&cluster, &settings));
+        started(&consumer).await;
+
+        match cause {
+            "new generation" => started(&peer).await,
+            "session has expired" => cluster.expire_member("g", &consumer.statistics().member.unwrap()).unwrap(),
+            _ => skip_time(SHORT_TIMEOUT).await,
+        }
+        wait_until("the loss", &consumer, |_| !log.containing("no longer assigned").is_empty()).await;
+        let line = log.containing("no longer assigned").remove(0);
+        assert!(line.contains("t-0") && line.contains(cause), "{protocol}: {line}");
+        tokio::join!(closed(&consumer), closed(&peer));
+    }
+}

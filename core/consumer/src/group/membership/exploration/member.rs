@@ -259,7 +259,7 @@ impl ModelMember {
                     | Action::Leave { .. }
                     | Action::Heartbeat { .. }
                     | Action::TimeOut
-                    | Action::LoseAssignment
+                    | Action::LoseAssignment(_)
                     | Action::Refresh
                     | Action::Revalidate
                     | Action::LoseAll
@@ -286,7 +286,7 @@ impl ModelMember {
                 ledger.check(Property::UnknownIdNotReused, self.closed || self.unknown != Some(signal.id));
                 self.heartbeat = Some(signal);
             }
-            Action::LoseAssignment | Action::ClearAssignment => self.end_assignment(ledger),
+            Action::LoseAssignment(_) | Action::ClearAssignment => self.end_assignment(ledger),
             Action::TimeOut => {
                 self.end_assignment(ledger);
                 self.timed_out = true;
