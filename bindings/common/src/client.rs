@@ -481,8 +481,11 @@ impl Client {
         timeout: Timeout,
     ) -> Result<impl Future<Output = Result<Offsets>> + Send + 'static + use<>> {
         let consumer = self.open()?.clone();
-        let partitions = self.partitions_or_assigned(&consumer, partitions)?;
-        Ok(async move { consumer.begin_offsets(&partitions, timeout.limit()).await })
+        let partitions = partitions.map(|partitions| self.resolve_all(partitions)).transpose()?;
+        Ok(async move {
+            let (partitions, time_left) = given_or_assigned(&consumer, partitions, timeout).await?;
+            consumer.begin_offsets(&partitions, time_left).await
+        })
     }
 
     /// Fetches the log end offsets of the given partitions, or of all assigned ones.
@@ -492,8 +495,11 @@ impl Client {
         timeout: Timeout,
     ) -> Result<impl Future<Output = Result<Offsets>> + Send + 'static + use<>> {
         let consumer = self.open()?.clone();
-        let partitions = self.partitions_or_assigned(&consumer, partitions)?;
-        Ok(async move { consumer.end_offsets(&partitions, timeout.limit()).await })
+        let partitions = partitions.map(|partitions| self.resolve_all(partitions)).transpose()?;
+        Ok(async move {
+            let (partitions, time_left) = given_or_assigned(&consumer, partitions, timeout).await?;
+            consumer.end_offsets(&partitions, time_left).await
+        })
     }
 
     /// Fetches the lag of each assigned partition: the number of offsets between its position and the log end.
@@ -521,17 +527,20 @@ impl Client {
     fn resolve_all(&self, partitions: Vec<PartitionRef>) -> Result<Vec<TopicPartition>> {
         partitions.into_iter().map(|partition| self.resolve(partition)).collect()
     }
+}
 
-    fn partitions_or_assigned(
-        &self,
-        consumer: &Consumer,
-        partitions: Option<Vec<PartitionRef>>,
-    ) -> Result<Vec<TopicPartition>> {
-        match partitions {
-            Some(partitions) => self.resolve_all(partitions),
-            None => Ok(consumer.assignment()),
-        }
+/// Returns the partitions of a query, and the time that is left for it. By default they are the assigned ones, for which
+/// it waits directly after `assign`.
+async fn given_or_assigned(
+    consumer: &Consumer,
+    partitions: Option<Vec<TopicPartition>>,
+    timeout: Timeout,
+) -> Result<(Vec<TopicPartition>, Option<std::time::Duration>)> {
+    if let Some(partitions) = partitions {
+        return Ok((partitions, timeout.limit()));
     }
+    let time_left = consumer.driver().await_manual_assignment(timeout.limit()).await?;
+    Ok((consumer.assignment(), time_left))
 }
 
 /// An offset per partition or, as the result of `lag`, the lag per partition.

@@ -23,12 +23,12 @@ impl World {
                 becomes(&reader.consumer, within(step.within_ms), look).await
             }
             Step::BeginOffsets(step) => {
-                let (reader, partitions) = self.asked(&step.consumer, step.partitions.as_ref())?;
+                let (reader, partitions) = self.asked(&step.consumer, step.partitions.as_ref()).await?;
                 let found = reader.consumer.begin_offsets(&partitions, Some(within(step.timeout_ms))).await;
                 self.offsets(found, step.is.as_ref(), step.error.as_ref())
             }
             Step::EndOffsets(step) => {
-                let (reader, partitions) = self.asked(&step.consumer, step.partitions.as_ref())?;
+                let (reader, partitions) = self.asked(&step.consumer, step.partitions.as_ref()).await?;
                 let found = reader.consumer.end_offsets(&partitions, Some(within(step.timeout_ms))).await;
                 self.offsets(found, step.is.as_ref(), step.error.as_ref())
             }
@@ -52,7 +52,7 @@ impl World {
     }
 
     /// Returns a step's consumer and partitions, which default to the assignment.
-    fn asked(
+    async fn asked(
         &self,
         consumer: &str,
         partitions: Option<&Vec<u32>>,
@@ -60,7 +60,12 @@ impl World {
         let reader = self.reader(consumer)?;
         let partitions = match partitions {
             Some(numbers) => reader.partitions(numbers)?,
-            None => reader.consumer.assignment(),
+            // Rust has no default for the partitions, so this does what the bindings do.
+            None => {
+                let driver = reader.consumer.driver();
+                driver.await_manual_assignment(Some(within(None))).await.map_err(|error| error.to_string())?;
+                reader.consumer.assignment()
+            }
         };
         Ok((reader, partitions))
     }

@@ -124,6 +124,13 @@ impl Driver {
         self.0.shared().delivery.polls.timer()
     }
 
+    /// Waits until [`Consumer::assignment`] has the partitions of the last [`Consumer::assign`]. Returns what is left
+    /// of the timeout.
+    #[doc(hidden)]
+    pub async fn await_manual_assignment(&self, timeout: Option<Duration>) -> Result<Option<Duration>> {
+        self.0.await_manual_assignment(timeout).await
+    }
+
     /// Checks that it is not too late for a commit or an acknowledgement.
     ///
     /// # Errors

@@ -140,8 +140,8 @@ impl Consumer {
         Ok(found.into_iter().map(|(partition, bounds)| (partition, bound(bounds))).collect())
     }
 
-    /// Returns the number of offsets between the position and the end of the log, for each assigned partition. A
-    /// timeout of `None` waits indefinitely.
+    /// Returns the number of offsets between the position and the end of the log, for each assigned partition.
+    /// Directly after [`assign`](Self::assign), it waits for that assignment. A timeout of `None` waits indefinitely.
     ///
     /// The lag is 0 if nothing is left to read, even if the log ends with a control record. If the position is past the
     /// end of the log, for example after the topic was recreated, the lag is the distance between the two.
@@ -162,11 +162,30 @@ impl Consumer {
     /// # Ok(()) }
     /// ```
     pub async fn lag(&self, timeout: Option<Duration>) -> Result<BTreeMap<TopicPartition, u64>> {
+        let timeout = self.await_manual_assignment(timeout).await?;
         let owned = self.0.shared.delivery.assignment.active();
         let position = |owned: PartitionSnapshot| Position { offset: owned.position, more: owned.has_undelivered };
         let positions = owned.into_iter().map(|(partition, owned)| (partition, position(owned))).collect();
         let query = |responder| Query::Lag(positions, deadline(timeout), responder);
         self.query(query, timeout, "the leaders did not return their end offsets").await
+    }
+
+    /// Waits until the partitions of the last `assign` are installed. Returns what is left of the timeout.
+    pub(super) async fn await_manual_assignment(&self, timeout: Option<Duration>) -> Result<Option<Duration>> {
+        let delivery = &self.0.shared.delivery;
+        let deadline = deadline(timeout);
+        loop {
+            let changed = delivery.lifecycle.changed();
+            if !delivery.assignment.is_manual_pending() {
+                return Ok(deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())));
+            }
+            if matches!(self.state(), State::Closing | State::Closed) {
+                return Err(self.ended());
+            }
+            if !self.wait(changed, deadline).await {
+                return Err(Error::new(ErrorKind::TimedOut, self.not_started(timeout).message()));
+            }
+        }
     }
 
     /// Fetches the group's members, assignments, committed offsets and lag. A timeout of `None` waits indefinitely.

@@ -120,6 +120,11 @@ impl Assignment {
         self.0.lock_keeping_leases().pending_assignment.unreceived -= 1;
     }
 
+    /// Whether the partitions of the last `assign` have yet to be installed.
+    pub(crate) fn is_manual_pending(&self) -> bool {
+        !self.0.lock_keeping_leases().pending_assignment.partitions.is_empty()
+    }
+
     /// Like [`lose`](Self::lose), but the next poll returns the given poll-timeout error.
     pub(crate) fn time_out(
         &self,
