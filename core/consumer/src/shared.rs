@@ -157,13 +157,21 @@ impl Shared {
                 "{name}={glob:?} determines this consumer's topics, so it cannot change its subscription: unset {name} to call subscribe"
             )));
         }
-        match self.registered.get() {
+        let result = match self.registered.get() {
             Some(registered) => self.check_registered(registered, topics).map_err(|error| invalid(error.to_string())),
             None => {
                 let only = topics.filter(|topics| topics.len() == 1).and_then(BTreeSet::first);
                 self.check_topics(only)
             }
+        };
+        if result.is_err() && topics.is_some_and(BTreeSet::is_empty) {
+            let group = self.settings.group_id().unwrap_or_default();
+            return Err(invalid(format!(
+                "the subscription cannot be empty, because the topics of group {group:?} are fixed: call pause to \
+                 suspend reading, or stop to leave the group"
+            )));
         }
+        result
     }
 
     /// Fails unless the subscription is exactly the topics that the multi-topic group is registered with, because its
