@@ -8,5 +8,5 @@ mod wait;
 pub use item::Action;
 pub(super) use item::{Ending, Failed, Item, KeptError};
 pub(crate) use policy::Policy;
-pub(super) use policy::{Profile, timeout_name};
+pub(super) use policy::{CANCEL_GRACE, Profile, timeout_name};
 pub(super) use wait::{BRIEF, Wait, WaitReason};

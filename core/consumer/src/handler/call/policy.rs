@@ -13,6 +13,10 @@ use crate::handler::errors::Retry;
 use crate::settings::run_options::{MAX_PENDING, Ordering, RunOptions};
 use crate::settings::{Settings, Spelling};
 
+/// How long a call has to return after a timeout or close has cancelled it. After that it is abandoned: the scheduler
+/// continues without waiting for it.
+pub(crate) const CANCEL_GRACE: Duration = Duration::from_secs(1);
+
 const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The default of `max_consecutive_failures` with a dead-letter topic and no failure budget.

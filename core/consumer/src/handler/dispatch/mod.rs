@@ -11,6 +11,6 @@ mod workers;
 
 pub(super) use admission::{Admission, Turn};
 pub(super) use fair_share::{Claim, FairShare, ShareKey};
-pub(super) use slots::{CANCEL_GRACE, CancelReason, Cancellation, Slot, SlotKey, Slots, Worker};
+pub(super) use slots::{CancelReason, Cancellation, Slot, SlotKey, Slots, Worker};
 pub(super) use timers::{QueueTimers, TimerKind, TimerTable, earlier};
 pub(super) use workers::Workers;

@@ -10,12 +10,8 @@ use tokio_util::sync::CancellationToken;
 use super::{admission::Turn, timers::earlier};
 use crate::batch::AssignmentEpoch;
 use crate::delivery::{Activity, Lease};
-use crate::handler::call::{Action, Item};
+use crate::handler::call::{Action, CANCEL_GRACE, Item};
 use crate::types::TopicPartition;
-
-/// How long a call has to return after a timeout or close has cancelled it. After that it is abandoned: the scheduler
-/// continues without waiting for it.
-pub(crate) const CANCEL_GRACE: Duration = Duration::from_secs(1);
 
 /// The turns of a busy event loop that a call gets before it can time out, however long they take.
 const MIN_TURNS: u32 = 3;

@@ -10,8 +10,8 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::time::{Duration, Instant};
 
-use super::call::{Action, Ending, Failed, Item, Policy, Profile, WaitReason, messages};
-use super::dispatch::{Admission, CANCEL_GRACE, CancelReason, Slot, SlotKey, Turn, Worker, Workers};
+use super::call::{Action, CANCEL_GRACE, Ending, Failed, Item, Policy, Profile, WaitReason, messages};
+use super::dispatch::{Admission, CancelReason, Slot, SlotKey, Turn, Worker, Workers};
 use super::dispatch::{TimerKind, TimerTable};
 use super::errors::Failure;
 use super::log::{self, FailureLog, FailureReport};
