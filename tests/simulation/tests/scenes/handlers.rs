@@ -240,6 +240,26 @@ fn a_call_that_ignores_its_timeout_is_abandoned_and_never_counts() {
 }
 
 #[test]
+fn a_timeout_warns_if_it_is_too_close_to_the_poll_interval_for_a_hung_call_to_spend_an_attempt() {
+    for (milliseconds, is_too_close) in [(298_000, false), (298_900, false), (299_000, true), (299_500, true)] {
+        play(crate::default_cluster(), async |scene| {
+            let warnings = crate::warnings::Warnings::capture();
+            fill(scene, 1, 1, 1);
+            let consumer = scene.consumer(&[]);
+            let options = RunOptions::default().handler_timeout(Duration::from_millis(milliseconds));
+            let run = consumer.driver().run(&options, None, false).unwrap();
+            if is_too_close {
+                return warnings.assert_one(&["too close", "lower it to 298s"]);
+            }
+            warnings.assert_none();
+            let mut hung = next_job(&consumer, &run).await;
+            hung.begin();
+            assert_eq!(next_job(&consumer, &run).await.action(), Action::Fail);
+        });
+    }
+}
+
+#[test]
 fn a_pause_or_commit_is_exact_for_a_fast_handler() {
     play(crate::default_cluster(), async |scene| {
         fill(scene, 1, 400, 1);

@@ -17,6 +17,9 @@ use crate::settings::{Settings, Spelling};
 /// continues without waiting for it.
 pub(crate) const CANCEL_GRACE: Duration = Duration::from_secs(1);
 
+/// How late the timers of a busy machine may fire.
+const TIMER_SLACK: Duration = Duration::from_millis(100);
+
 const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The default of `max_consecutive_failures` with a dead-letter topic and no failure budget.
@@ -178,18 +181,42 @@ pub(crate) fn timeout_name(settings: &Settings) -> &'static str {
     if settings.spelling() == Spelling::Camel { "handlerTimeoutMs" } else { "handler_timeout" }
 }
 
+/// Rejects a handler timeout that would not expire within the poll interval. Warns of one that expires too late for a
+/// call that ignores its cancellation: the consumer then leaves its group before that call has counted as failed.
 fn check_timeout(options: &RunOptions, settings: &Settings) -> Result<()> {
-    let Some(timeout) = options.handler_timeout else { return Ok(()) };
+    let Some(timeout) = options.handler_timeout.filter(|timeout| *timeout < MAX_DURATION) else { return Ok(()) };
     let interval = settings.max_poll_interval();
-    if !(interval..MAX_DURATION).contains(&timeout) {
+    if timeout + CANCEL_GRACE + TIMER_SLACK <= interval {
         return Ok(());
     }
+
     let name = timeout_name(settings);
     let setting = settings.spelled("max_poll_interval_ms");
-    let message = format!(
-        "a {name} of {timeout:?} would not expire before {setting} ({interval:?}): lower it, or raise that setting"
+    let remedy = timeout_remedy(timeout, settings);
+    if timeout >= interval {
+        let message = format!("a {name} of {timeout:?} would not expire before {setting} ({interval:?}): {remedy}");
+        return Err(Error::new(ErrorKind::InvalidArgument, message));
+    }
+    tracing::warn!(
+        target: "cursus_consumer::stalled",
+        "a {name} of {timeout:?} is too close to {setting} ({interval:?}). A call that ignores its cancellation is \
+         abandoned {CANCEL_GRACE:?} later, so it would be repeated without ever spending an attempt: {remedy}"
     );
-    Err(Error::new(ErrorKind::InvalidArgument, message))
+    Ok(())
+}
+
+/// Names values of the handler timeout and of the poll interval that leave time to abandon a call.
+fn timeout_remedy(timeout: Duration, settings: &Settings) -> String {
+    let margin = 2 * CANCEL_GRACE;
+    let raise = format!("raise that setting to {}", (timeout + margin).as_millis());
+    let longest = settings.max_poll_interval().saturating_sub(margin);
+    if longest.is_zero() {
+        return raise;
+    }
+    if settings.spelling() == Spelling::Camel {
+        return format!("lower it to {}, or {raise}", longest.as_millis());
+    }
+    format!("lower it to {longest:?}, or {raise}")
 }
 
 fn topic(name: &str, settings: &Settings) -> Result<Topic> {
