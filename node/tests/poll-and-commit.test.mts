@@ -18,6 +18,17 @@ for (const call of ['commit', 'result']) {
     await Promise.all([waiting, sleep(4000).then(() => cluster.clearFaults())])
     assert.equal((await consumer.poll({ timeoutMs: 0 })).length, 0)
   })
+
+  void test(`a wait in ${call} does not keep a blocked event loop live once the commit has ended`, async (t) => {
+    const consumer = consume(await startCluster(t, { records: 1 }), { maxPollIntervalMs: 2000 })
+    const batch = await consumer.poll()
+    const waiting = call === 'commit' ? consumer.commit(batch) : consumer.commitAsync(batch).result()
+    const deadline = performance.now() + TIMEOUT / 2
+    const cell = new Int32Array(new SharedArrayBuffer(4))
+    while (consumer.health().live && performance.now() < deadline) Atomics.wait(cell, 0, 0, 20)
+    assert.equal(consumer.health().live, false)
+    await waiting
+  })
 }
 
 void test('a commit that is no longer awaited does not hide a stuck program', { timeout: TIMEOUT }, async (t) => {

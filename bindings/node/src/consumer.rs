@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use cursus_bindings_common::client::{CommitTarget, Offsets};
 use cursus_bindings_common::{Client, Poller as CommonPoller, Timeout};
-use cursus_consumer::driver::PollTimerPause;
 use cursus_consumer::{Batch, Error, Result, State};
 use futures_util::FutureExt as _;
 use futures_util::future::{Either, select};
@@ -17,6 +16,7 @@ use tokio::sync::oneshot;
 use crate::arguments::{
     BatchingArg, PartitionArg, offset, offsets, optional_partition_refs, partition_refs, starts, timeout,
 };
+use crate::commit_waits::CommitWaits;
 use crate::hooks::{close_with_environment, enter, promise};
 use crate::poller::Poller;
 use crate::records::{RecordRef, Span, position, positions};
@@ -31,8 +31,7 @@ pub struct Consumer {
     /// Dropping this ends the task that `watch` spawned, which would otherwise keep a garbage-collected consumer
     /// running.
     alive: Option<oneshot::Sender<()>>,
-    /// One for each wait for a commit.
-    pauses: Vec<PollTimerPause>,
+    commit_waits: Arc<CommitWaits>,
 }
 
 impl Consumer {
@@ -44,6 +43,19 @@ impl Consumer {
     {
         let future = enter(env, || call(&self.client))?;
         promise(env, future)
+    }
+
+    /// Like [`spawn`](Self::spawn), for a commit.
+    fn spawn_commit<F>(&self, env: &Env, call: impl FnOnce(&Client) -> Result<F>) -> napi::Result<f64>
+    where
+        F: Future<Output = Result<()>> + Send + 'static,
+    {
+        let commit = enter(env, || call(&self.client))?;
+        let in_progress = self.commit_waits.begin_commit();
+        promise(env, async move {
+            let _in_progress = in_progress;
+            commit.await
+        })
     }
 }
 
@@ -60,7 +72,8 @@ impl Consumer {
         let settings = settings(env, &input)?;
         let client = Arc::new(enter(env, || Client::new(settings))?);
         close_with_environment(env, &client)?;
-        Ok(Self { client, alive: None, pauses: Vec::new() })
+        let poll_timer = enter(env, || Ok(client.driver()?.poll_timer()))?;
+        Ok(Self { client, alive: None, commit_waits: CommitWaits::new(poll_timer) })
     }
 
     #[napi(getter)]
@@ -215,13 +228,13 @@ impl Consumer {
 
     #[napi]
     pub fn commit_all(&self, env: &Env, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.spawn(env, |client| client.commit(CommitTarget::All, timeout(timeout_ms)?))
+        self.spawn_commit(env, |client| client.commit(CommitTarget::All, timeout(timeout_ms)?))
     }
 
     /// Commits each partition up to the highest offset among the records.
     #[napi]
     pub fn commit_records(&self, env: &Env, records: Vec<RecordRef>, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.spawn(env, |client| client.commit(CommitTarget::Batch(&batch(&records)?), timeout(timeout_ms)?))
+        self.spawn_commit(env, |client| client.commit(CommitTarget::Batch(&batch(&records)?), timeout(timeout_ms)?))
     }
 
     #[napi]
@@ -231,20 +244,20 @@ impl Consumer {
         partitions: Vec<PartitionArg>,
         timeout_ms: Option<f64>,
     ) -> napi::Result<f64> {
-        self.spawn(env, |client| client.commit(CommitTarget::Offsets(offsets(&partitions)?), timeout(timeout_ms)?))
+        self.spawn_commit(env, |client| {
+            client.commit(CommitTarget::Offsets(offsets(&partitions)?), timeout(timeout_ms)?)
+        })
     }
 
-    /// Pauses the `maxPollIntervalMs` timer until a matching call of `resume_poll_timer`.
+    /// Pauses the `maxPollIntervalMs` timer until a matching call of `resume_poll_timer`, or until no commit is left.
     #[napi]
-    pub fn pause_poll_timer(&mut self, env: &Env) -> napi::Result<()> {
-        let pause = enter(env, || Ok(self.client.driver()?.poll_timer().pause()))?;
-        self.pauses.push(pause);
-        Ok(())
+    pub fn pause_poll_timer(&self) {
+        self.commit_waits.begin_wait();
     }
 
     #[napi]
-    pub fn resume_poll_timer(&mut self) {
-        self.pauses.pop();
+    pub fn resume_poll_timer(&self) {
+        self.commit_waits.end_wait();
     }
 
     /// Returns, for each record, whether it can still be committed.

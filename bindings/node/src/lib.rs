@@ -14,6 +14,7 @@
 mod arguments;
 mod chunk_cache;
 mod cleanup;
+mod commit_waits;
 mod consumer;
 #[cfg(feature = "testing")]
 mod embedded;
