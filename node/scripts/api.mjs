@@ -95,11 +95,13 @@ function compare(released, current) {
     }
   }
 
-  /** Overloads are paired by position, so add new ones last. */
+  /** Overloads are paired by position, so add new ones last, unless they take other numbers of arguments. */
   function compareSignatures(path, before, after) {
     before.forEach((old, overload) => {
-      const now = after[overload] ?? after.at(-1)
-      if (!now || now.parameters.length < old.parameters.length || now.minArgumentCount > old.minArgumentCount) {
+      const takesArguments = (it) =>
+        it.parameters.length >= old.parameters.length && it.minArgumentCount <= old.minArgumentCount
+      const now = after.slice(Math.min(overload, after.length - 1)).find(takesArguments)
+      if (!now) {
         console.log(`${path} no longer accepts ${checker.signatureToString(old)}`)
       } else {
         old.parameters.forEach((it, index) => compareSymbols(`${path}(${it.name})`, it, now.parameters[index]))

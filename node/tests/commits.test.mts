@@ -1,11 +1,13 @@
 /** Commits, acknowledgements and their arguments. */
 
 import assert from 'node:assert/strict'
+import { join } from 'node:path'
 import { test } from 'node:test'
 
 import { InvalidArgumentError, OffsetRegressionError, type Offsets, TopicPartition } from 'cursus-consumer'
+import ts from 'typescript'
 
-import { consume, startCluster } from './support.mjs'
+import { consume, PACKAGE, startCluster } from './support.mjs'
 
 void test('a commit takes a batch, a record, offsets in any shape, or all', async (t) => {
   const cluster = await startCluster(t, { partitions: 2, records: 40 })
@@ -13,7 +15,7 @@ void test('a commit takes a batch, a record, offsets in any shape, or all', asyn
   const batch = await consumer.poll()
   const here = batch.at(0)!.topicPartition
   const committed = async () => (await consumer.committed(here)) ?? 0n
-  await consumer.commit(batch.at(2))
+  await consumer.commit(batch.at(2)!)
   assert.equal(await committed(), 3n)
   await consumer.commit(new Map([[here, 4n]]))
   assert.equal(await committed(), 4n)
@@ -37,6 +39,64 @@ void test('a commit takes a batch, a record, offsets in any shape, or all', asyn
   ] as [Offsets, RegExp][]) {
     await assert.rejects(consumer.commit(wrong), expected)
   }
+})
+
+for (const method of ['commit', 'commitAsync'] as const) {
+  void test(`${method} with only undefined commits all polled records, and warns once`, async (t) => {
+    const cluster = await startCluster(t, { records: 3 })
+    const consumer = consume(cluster)
+    const emitWarning = t.mock.method(process, 'emitWarning', () => {})
+    const commit = async (...given: Parameters<typeof consumer.commit>) => {
+      const result = consumer[method](...given)
+      await ('result' in result ? result.result() : result)
+    }
+
+    await consumer.start()
+    await commit()
+    await commit(undefined, { timeoutMs: 60_000 })
+    await commit(undefined, undefined)
+    assert.equal(emitWarning.mock.callCount(), 0)
+
+    const batch = await consumer.poll()
+    await commit(undefined)
+    await commit(undefined)
+    assert.equal(await consumer.committed(0), BigInt(batch.length))
+    assert.equal(emitWarning.mock.callCount(), 1)
+    assert.ok(String(emitWarning.mock.calls[0]!.arguments[0]).endsWith(`or call ${method}() to commit them all`))
+  })
+}
+
+void test('TypeScript deprecates only a commit whose one argument may be undefined', () => {
+  const supported = ['()', '(record)', '([record], {})', '({ 0: 1 })', '(undefined, {})', '(last, options)']
+  const deprecated = ['(last)', '(undefined)']
+  const calls = (forms: string[]) => forms.flatMap((form) => [`consumer.commit${form}`, `consumer.commitAsync${form}`])
+  const source = [
+    "import type { Consumer, Record, TimeoutOptions } from 'cursus-consumer'",
+    'declare const consumer: Consumer, record: Record, last: Record | undefined, options: TimeoutOptions | undefined',
+    // Wrappers and test doubles must fit every overload.
+    'const original = consumer.commit.bind(consumer)',
+    'consumer.commit = (what, given) => original(what, given)',
+    'consumer.commit = (...given) => original(...given)',
+    'consumer.commit = async (_: Record, __: TimeoutOptions) => {}',
+    ...calls([...supported, ...deprecated]),
+  ].join('\n')
+
+  const file = join(PACKAGE, 'program.mts')
+  const read = (name: string) => (name === file ? source : ts.sys.readFile(name))
+  const service = ts.createLanguageService({
+    getCompilationSettings: () => ({ strict: true, module: ts.ModuleKind.NodeNext, types: ['node'] }),
+    getCurrentDirectory: () => PACKAGE,
+    getDefaultLibFileName: ts.getDefaultLibFilePath,
+    getScriptFileNames: () => [file],
+    getScriptSnapshot: (name) => ts.ScriptSnapshot.fromString(read(name) ?? ''),
+    getScriptVersion: () => '',
+    fileExists: (name) => read(name) !== undefined,
+    readFile: read,
+  })
+  const lineOf = ({ start = 0 }: ts.Diagnostic) => source.split('\n')[source.slice(0, start).split('\n').length - 1]
+  assert.deepEqual(service.getSemanticDiagnostics(file).map(lineOf), [])
+  const hints = service.getSuggestionDiagnostics(file).filter((hint) => hint.reportsDeprecated)
+  assert.deepEqual(hints.map(lineOf), calls(deprecated))
 })
 
 void test('commitAsync reports a failure only through result()', async (t) => {

@@ -126,7 +126,7 @@ void test('bulk access matches the records', async (t) => {
       [...batch].filter((record) => record.topicPartition === partition).map(String),
     )
   }
-  await consumer.commit(byPartition.get(new TopicPartition('t', 1)))
+  await consumer.commit(byPartition.get(new TopicPartition('t', 1))!)
   assert.deepEqual([await consumer.committed(1), await consumer.committed(2)], [20n, undefined])
 })
 

@@ -21,6 +21,7 @@ import {
   type StopOptions,
   warnOfExtraArguments,
   warnOfUnknownFields,
+  warnOnce,
 } from '../base/options.js'
 import {
   byPartition,
@@ -296,7 +297,20 @@ export class Consumer<K = Buffer, V = Buffer>
    * consumer or an offset that was not read; `TimedOutError` if the commit timed out before it was sent;
    * `CommitOutcomeUnknownError` if it timed out after it was sent.
    */
+  commit(what: Records | Offsets, options?: TimeoutOptions): Promise<void>
+  /** With options, `undefined` stands for all polled records. */
+  commit(what: Records | Offsets | undefined, options: TimeoutOptions | undefined): Promise<void>
+  /**
+   * @deprecated `undefined` commits all polled records, even unprocessed ones. Skip the call while the argument is
+   * `undefined`, or call `commit()` to commit them all.
+   */
+  // eslint-disable-next-line @typescript-eslint/unified-signatures -- only this form is deprecated
+  commit(what: Records | Offsets | undefined, options?: TimeoutOptions): Promise<void>
+  // Every overload has both parameters, so that a wrapper or test double with one signature fits them all.
+  /** Commit all polled records. */
+  commit(what?: Records | Offsets, options?: TimeoutOptions): Promise<void>
   async commit(what?: Records | Offsets, options: TimeoutOptions = {}): Promise<void> {
+    if (what === undefined && arguments.length === 1) warnOfUndefinedCommit('commit')
     await awaitCommit(this.#native, this.#keepAlive.wait(this.#commit(what, options)))
   }
 
@@ -327,7 +341,19 @@ export class Consumer<K = Buffer, V = Buffer>
    * offset that was not read. A later failure is reported only by `result`, never as an unhandled rejection. `close`
    * waits for the commit.
    */
+  commitAsync(what: Records | Offsets, options?: TimeoutOptions): PendingCommit
+  /** With options, `undefined` stands for all polled records. */
+  commitAsync(what: Records | Offsets | undefined, options: TimeoutOptions | undefined): PendingCommit
+  /**
+   * @deprecated `undefined` commits all polled records, even unprocessed ones. Skip the call while the argument is
+   * `undefined`, or call `commitAsync()` to commit them all.
+   */
+  // eslint-disable-next-line @typescript-eslint/unified-signatures -- only this form is deprecated
+  commitAsync(what: Records | Offsets | undefined, options?: TimeoutOptions): PendingCommit
+  /** Start a commit of all polled records. */
+  commitAsync(what?: Records | Offsets, options?: TimeoutOptions): PendingCommit
   commitAsync(what?: Records | Offsets, options: TimeoutOptions = {}): PendingCommit {
+    if (what === undefined && arguments.length === 1) warnOfUndefinedCommit('commitAsync')
     return pending(new WeakRef(this.#native), this.#keepAlive.wait(this.#commit(what, options)) as Promise<void>)
   }
 
@@ -834,6 +860,14 @@ async function watch(consumer: WeakRef<Consumer<unknown, unknown>>, keepAlive: K
     }
   }
   keepAlive.release()
+}
+
+/** Programs may rely on `commit(undefined)`, so it still commits. More often, a variable has not been set yet. */
+function warnOfUndefinedCommit(call: string): void {
+  warnOnce(
+    `${call}(undefined) commits all polled records, even unprocessed ones; ` +
+      `skip the call while its argument is undefined, or call ${call}() to commit them all`,
+  )
 }
 
 /** Waits for a commit, with the `maxPollIntervalMs` timer paused. */
