@@ -270,6 +270,21 @@ def test_a_configured_offset_reset_applies_unless_from_is_given(run: Run, monkey
     assert len(lines(run("--group=second", "--from=beginning"))) == 4
 
 
+@pytest.mark.parametrize("source", ["option", "environment", "file"])
+def test_from_decides_where_a_new_group_starts(run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path, source) -> None:
+    for start, setting, count in [("earliest", "latest", 4), ("earliest", "error", 4), ("latest", "earliest", 0)]:
+        options = [f"--group={start}-{setting}", f"--from={start}"]
+        if source == "option":
+            options.append(f"-Xauto_offset_reset={setting}")
+        elif source == "environment":
+            monkeypatch.setenv("CURSUS_CONSUMER_AUTO_OFFSET_RESET", setting)
+        else:
+            file = tmp_path / "settings.toml"
+            file.write_text(f'[cursus_consumer]\nauto_offset_reset = "{setting}"')
+            options.append(f"--settings={file}")
+        assert len(lines(run(*options))) == count
+
+
 def test_set_can_name_the_group(cluster: EmbeddedCluster, run: Run) -> None:
     assert len(lines(run("--set=group_id=billing"))) == 4
     assert cluster.committed("billing", "orders") == {0: 1, 1: 3}

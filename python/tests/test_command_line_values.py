@@ -40,6 +40,11 @@ def test_case_and_spacing_do_not_change_the_meaning(typed, plain):
     assert meaning(typed) == meaning(plain)
 
 
+def test_without_a_group_from_leaves_the_reset_policy_that_is_set():
+    args = parse(["t", "--from", "latest", "-X", "auto_offset_reset=error"])
+    assert settings(args, args.group)["auto_offset_reset"] == "error"
+
+
 @pytest.mark.parametrize("form", ["{}={}", "{} = {}"])
 @pytest.mark.parametrize("name", ["auth_token", "tls_ca_file", "group_template"])
 def test_the_text_of_a_setting_reaches_the_library_unchanged(form, name):

@@ -19,7 +19,9 @@ def settings(args: Arguments, group: str) -> dict[str, Any]:
     # Turn off automatic commits, because the command itself commits each batch after printing it.
     found |= {"enable_auto_commit": False, "commit_mode": None}
     overrides = {name: override(args, name) for name in args.overrides}
-    if args.start in ("earliest", "latest") and overrides.get("auto_offset_reset") is None:
+    # A member starts where this setting says, so `--from` replaces it. Other readers are assigned their start offsets,
+    # and `--set` may still choose what happens to a position outside the log.
+    if args.start in ("earliest", "latest") and (group or overrides.get("auto_offset_reset") is None):
         overrides["auto_offset_reset"] = args.start
     found |= overrides
     # A service's settings may include run options, but this command runs no handlers.
