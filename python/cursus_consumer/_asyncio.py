@@ -5,7 +5,7 @@ It shares its native code with `Consumer` and differs only in how it waits.
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from datetime import timedelta
@@ -120,7 +120,8 @@ class AsyncConsumer(BaseConsumer[K, V]):
         return await self.poll(0, max_records=max_records) if batch is None else batch
 
     # The key type of `Mapping` is invariant, so type checkers reject the result of `Batch.next_offsets` for
-    # `Mapping[TopicPartition | int, int]`. The second overload accepts it.
+    # `Mapping[TopicPartition | int, int]`. The second overload accepts it. It also has `Collection`, which in the
+    # first would keep mypy from inferring the type of a dict literal with both kinds of key.
     @overload
     async def commit(
         self,
@@ -128,7 +129,9 @@ class AsyncConsumer(BaseConsumer[K, V]):
         timeout: Timeout = None,
     ) -> None: ...
     @overload
-    async def commit(self, what: Mapping[TopicPartition, int] | Mapping[int, int], timeout: Timeout = None) -> None: ...
+    async def commit(
+        self, what: Collection[Record[K, V]] | Mapping[TopicPartition, int] | Mapping[int, int], timeout: Timeout = None
+    ) -> None: ...
     async def commit(self, what: Any = ..., timeout: Timeout = None) -> None:
         """Commit a batch, records, offsets, or all polled records: see `Consumer.commit`.
 

@@ -312,7 +312,9 @@ class BaseConsumer(Generic[_K, _V]):
 
     @overload
     def commit_async(
-        self, what: Mapping[TopicPartition, int] | Mapping[int, int], timeout: Timeout = None
+        self,
+        what: Collection[Record[_K, _V]] | Mapping[TopicPartition, int] | Mapping[int, int],
+        timeout: Timeout = None,
     ) -> PendingCommit: ...
     def stop(self, timeout: Timeout = 10.0) -> None:
         """Start a graceful shutdown and return immediately. Safe in signal handlers, record handlers and other threads.
@@ -554,7 +556,11 @@ class Consumer(BaseConsumer[_K, _V]):
         """
 
     @overload
-    def commit(self, what: Mapping[TopicPartition, int] | Mapping[int, int], timeout: Timeout = None) -> None: ...
+    def commit(
+        self,
+        what: Collection[Record[_K, _V]] | Mapping[TopicPartition, int] | Mapping[int, int],
+        timeout: Timeout = None,
+    ) -> None: ...
     def begin_offsets(self, partitions: Partitions | None = None, timeout: Timeout = None) -> dict[TopicPartition, int]:
         """Fetch the earliest retained offset of the given partitions, or of all assigned ones.
 
@@ -694,7 +700,7 @@ class AsyncCalls(Generic[_K, _V]):
     def start(self, timeout: Timeout) -> AsyncResult[None]: ...
     def commit(
         self,
-        what: Sequence[Record[_K, _V]] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType,
+        what: Collection[Record[_K, _V]] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType,
         timeout: Timeout,
     ) -> AsyncResult[None]: ...
     def committed(self, partition: TopicPartition | int, timeout: Timeout) -> AsyncResult[int | None]: ...
