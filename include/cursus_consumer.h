@@ -1431,13 +1431,19 @@ cursus_error_t *cursus_consumer_subscribe_pattern(cursus_consumer_t *consumer,
 const char *cursus_consumer_subscription(cursus_consumer_t *consumer,
                                   size_t i);
 
-/** Get the currently assigned partitions. The caller must free the list. */
+/**
+ * Get the currently assigned partitions. The caller must free the list.
+ *
+ * After `cursus_consumer_assign`, they are complete once `cursus_consumer_start` has returned.
+ */
 cursus_error_t *cursus_consumer_assignment(cursus_consumer_t *consumer,
                                            cursus_partitions_t **partitions);
 
 /**
  * Get the next offset to be polled from a partition, or `CURSUS_NO_OFFSET` if the partition is not
  * assigned. `topic` may be NULL if the consumer has one topic.
+ *
+ * After `cursus_consumer_assign`, it is known once `cursus_consumer_start` has returned.
  */
 cursus_error_t *cursus_consumer_position(cursus_consumer_t *consumer,
                                          const char *topic,

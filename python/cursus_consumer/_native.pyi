@@ -461,10 +461,16 @@ class BaseConsumer(Generic[_K, _V]):
         """
 
     def position(self, partition: TopicPartition | int) -> int | None:
-        """Return the next offset to be polled from a partition, or None if the partition is not assigned."""
+        """Return the next offset to be polled from a partition, or None if the partition is not assigned.
+
+        After `assign`, it is known once `start` has returned.
+        """
 
     def assignment(self) -> list[TopicPartition]:
-        """Return the currently assigned partitions. Also available after close."""
+        """Return the currently assigned partitions. Also available after close.
+
+        After `assign`, they are complete once `start` has returned.
+        """
 
     def owned(self, batch: Batch[_K, _V]) -> Batch[_K, _V]:
         """Return the records of a batch that may still be committed: see `Batch.owned`."""

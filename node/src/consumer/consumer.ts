@@ -605,12 +605,20 @@ export class Consumer<K = Buffer, V = Buffer>
       bigint | undefined
   }
 
-  /** The next offset to be polled from a partition, or `undefined` if the partition is not assigned. */
+  /**
+   * The next offset to be polled from a partition, or `undefined` if the partition is not assigned.
+   *
+   * After `assign`, it is known once `start` has returned.
+   */
   position(partition: Partition): bigint | undefined {
     return this.#native.position(partitionArg(partition))
   }
 
-  /** The currently assigned partitions. Also available after close. */
+  /**
+   * The currently assigned partitions. Also available after close.
+   *
+   * After `assign`, they are complete once `start` has returned.
+   */
   assignment(): TopicPartition[] {
     return partitions(this.#native.assignment())
   }

@@ -329,11 +329,15 @@ impl BaseConsumer {
     }
 
     /// Return the next offset to be polled from a partition, or None if the partition is not assigned.
+    ///
+    /// After `assign`, it is known once `start` has returned.
     fn position(&self, py: Python<'_>, partition: PartitionArg) -> PyResult<Option<u64>> {
         self.client().position(partition.0).or_raise(py)
     }
 
     /// Return the currently assigned partitions. Also available after close.
+    ///
+    /// After `assign`, they are complete once `start` has returned.
     fn assignment(&self, py: Python<'_>) -> PyResult<Vec<TopicPartition>> {
         Ok(self.client().consumer().or_raise(py)?.assignment().into_iter().map(TopicPartition).collect())
     }

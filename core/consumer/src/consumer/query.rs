@@ -18,6 +18,8 @@ use crate::types::{GroupDescription, LogBounds, State, TopicPartition};
 
 impl Consumer {
     /// Returns the partitions currently assigned to this consumer.
+    ///
+    /// After `assign`, they are complete once `start` has returned.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.0.shared.delivery.assignment.active().into_keys().collect()
     }
@@ -70,6 +72,8 @@ impl Consumer {
 
     /// Returns the next offset that poll will return from a partition, or `None` if the partition is not assigned. During
     /// a run, it is the first offset that no handler has received.
+    ///
+    /// After `assign`, it is known once `start` has returned.
     pub fn position(&self, partition: &TopicPartition) -> Option<u64> {
         self.0.shared.delivery.assignment.position(partition)
     }

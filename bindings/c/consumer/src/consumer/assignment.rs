@@ -187,6 +187,8 @@ pub extern "C" fn cursus_consumer_subscription(consumer: Option<&cursus_consumer
 }
 
 /// Get the currently assigned partitions. The caller must free the list.
+///
+/// After `cursus_consumer_assign`, they are complete once `cursus_consumer_start` has returned.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_assignment(
     consumer: Option<&cursus_consumer_t>,
@@ -202,6 +204,8 @@ pub extern "C" fn cursus_consumer_assignment(
 
 /// Get the next offset to be polled from a partition, or `CURSUS_NO_OFFSET` if the partition is not assigned. `topic`
 /// may be NULL if the consumer has one topic.
+///
+/// After `cursus_consumer_assign`, it is known once `cursus_consumer_start` has returned.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_position(
     consumer: Option<&cursus_consumer_t>,
