@@ -92,7 +92,7 @@ fn the_reason_and_a_warning_name_a_hung_callback_in_every_kind_of_group() {
                     } else {
                         consumer.start(None).await.unwrap();
                     }
-                    std::future::pending().await
+                    std::future::pending::<()>().await;
                 };
                 let check = async {
                     let _hung = next_event(&consumer).await;
