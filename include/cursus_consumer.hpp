@@ -477,27 +477,25 @@ public:
   /**
    * The current record, as a batch that can be kept, acknowledged or committed.
    *
-   * After an increment it waits for the next record, unless the program has dereferenced the previous one or found it by
-   * comparing with `end`. It then returns that one, so that `commit(last())` after `std::views::take` covers only what
-   * was read.
+   * After an increment it waits for the next record only in a loop that reads its records with `last` alone. Otherwise it
+   * returns the previous one, so that `commit(last())` after `std::views::take` covers only what was read.
    */
   batch last() const {
-    if (!is_held_by_iterator_) catch_up();
+    const bool was_read_with_last = !is_unread_ && !was_dereferenced_ && !was_compared_;
+    if (was_read_with_last && !was_repeated_) catch_up();
     was_repeated_ = is_behind_;
     is_unread_ = false;
     return batch::from_output([&](auto out) { return cursus_iteration_last(iteration_.get(), out); });
   }
 
-  /** Decodes the optional fields of the current record. The views are valid until the iterator advances. */
-  record_details details() const {
-    catch_up();
-    return last().details(0);
-  }
-  /** The origin and the failure of the current record, if it is a dead letter. */
-  std::optional<cursus::dead_letter> dead_letter() const {
-    catch_up();
-    return last().dead_letter(0);
-  }
+  /**
+   * Decodes the optional fields of the current record. The views are valid until the iterator advances.
+   *
+   * After an increment it waits for the next record, unless the loop compares with `end`, as `std::views::take` does.
+   */
+  record_details details() const { return current().details(0); }
+  /** The origin and the failure of the current record, if it is a dead letter. It waits as `details` does. */
+  std::optional<cursus::dead_letter> dead_letter() const { return current().dead_letter(0); }
 
   iterator begin() {
     // A comparison with `end` may have dequeued an item. Advancing again would commit it unseen.
@@ -524,7 +522,8 @@ private:
     if (was_repeated_) {
       // The program has taken the previous record for the current one, so advancing would skip a record unseen.
       was_repeated_ = false;
-      is_held_by_iterator_ = false;
+      was_dereferenced_ = false;
+      was_compared_ = false;
       return;
     }
     catch_up();
@@ -536,18 +535,22 @@ private:
     if (is_behind_) next();
   }
 
+  /** A loop that compares with `end` catches up by that comparison. If it is still behind, the loop is over. */
+  batch current() const {
+    if (!was_compared_) catch_up();
+    return last();
+  }
+
   bool at_end() {
-    if (is_behind_) {
-      next();
-      is_held_by_iterator_ = true;
-    }
+    catch_up();
+    was_compared_ = true;
     return !item_;
   }
 
   const Item &read() {
     catch_up();
     is_unread_ = false;
-    is_held_by_iterator_ = true;
+    was_dereferenced_ = true;
     return *item_;
   }
 
@@ -555,7 +558,8 @@ private:
     item_.reset();
     is_behind_ = false;
     is_unread_ = false;
-    is_held_by_iterator_ = false;
+    was_dereferenced_ = false;
+    was_compared_ = false;
     was_repeated_ = false;
     if constexpr (std::is_same_v<Item, record>) {
       const cursus_record_t *found = nullptr;
@@ -576,8 +580,10 @@ private:
   mutable std::optional<Item> item_;
   /** The program has not looked at `item_` yet. */
   mutable bool is_unread_ = false;
-  /** The program has dereferenced `item_`, or dequeued it by comparing with `end`. */
-  mutable bool is_held_by_iterator_ = false;
+  /** The program has read `item_` through the iterator. */
+  mutable bool was_dereferenced_ = false;
+  /** The program has compared the iterator with `end` at `item_`. */
+  mutable bool was_compared_ = false;
   /** `last` has returned the previous record since the increment. */
   mutable bool was_repeated_ = false;
 };

@@ -172,6 +172,38 @@ TEST(last_is_the_record_that_was_read_after_a_loop_like_take) {
   }
 }
 
+TEST(details_and_dead_letter_take_no_record_after_a_loop_like_take) {
+  cluster cluster(1);
+  cluster.fill(6);
+  cursus::consumer consumer(cluster.settings().set("commit_mode", "manual"));
+  auto records = consumer.records();
+  std::string seen;
+  for (std::uint64_t round = 1; round <= 2; round++) {
+    auto it = records.begin();
+    for (int count = 0; count < 3 && it != records.end(); count++, ++it) seen += shown(it->offset());
+    records.details();
+    CHECK(!records.dead_letter());
+    consumer.commit_all(time_limit);
+    EQUAL(cluster.committed(), round * 3);
+  }
+  EQUAL(seen, "012345");
+}
+
+TEST(last_stays_at_a_first_record_that_was_compared_with_end_or_skipped) {
+  for (const bool compares : {true, false}) {
+    cluster cluster(1);
+    cluster.fill(10);
+    cursus::consumer consumer(cluster.settings().set("commit_mode", "manual"));
+    auto records = consumer.records();
+    auto it = records.begin();
+    if (compares) CHECK(it != records.end() && records.last().size() == 1);
+    ++it;
+    EQUAL(records.last()[0].offset(), 0u);
+    consumer.commit(records.last(), time_limit);
+    EQUAL(cluster.committed(), 1u);
+  }
+}
+
 TEST(a_loop_that_changes_from_the_iterator_to_last_skips_no_record) {
   cluster cluster(1);
   cluster.fill(10);
