@@ -542,6 +542,21 @@ TEST(a_run_accepts_callables_that_only_claim_to_be_copyable) {
   FAILS(CURSUS_ERR_HANDLER_FAILED, "handle2", runner.work());
 }
 
+TEST(a_run_converts_the_callers_own_object_to_a_handler) {
+  struct service {
+    std::unique_ptr<int> handled = std::make_unique<int>();
+    operator cursus::handler<cursus::record>() {
+      return [this](const cursus::record &) { ++*handled; };
+    }
+  };
+  cluster cluster(1);
+  cluster.fill(3);
+  cursus::consumer consumer(cluster.settings().set("stop_at_end", true));
+  service own;
+  consumer.run(own);
+  EQUAL(*own.handled, 3);
+}
+
 TEST(a_null_function_stays_null) {
   cluster cluster(1);
   cluster.fill(1);

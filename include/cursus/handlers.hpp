@@ -175,18 +175,19 @@ struct run_argument {
   with_optional_call<Arguments...> function;
 
   run_argument(std::nullptr_t = nullptr) {}
-  template <class Target>
-  run_argument(Target callable) : function(convert(std::move(callable))) {}
+  template <class Source, class = std::enable_if_t<!std::is_same_v<std::decay_t<Source>, run_argument>>>
+  run_argument(Source &&callable) : function(convert(std::forward<Source>(callable))) {}
 
 private:
-  template <class Target>
-  static with_optional_call<Arguments...> convert(Target callable) {
-    if constexpr (std::disjunction_v<std::is_invocable<Target &, Arguments..., const call &>,
-                                     std::is_invocable<Target &, Arguments...>>) {
-      return detail::shared(std::move(callable));
+  template <class Source>
+  static with_optional_call<Arguments...> convert(Source &&callable) {
+    using target = std::decay_t<Source>;
+    if constexpr (std::disjunction_v<std::is_invocable<target &, Arguments..., const call &>,
+                                     std::is_invocable<target &, Arguments...>>) {
+      return detail::shared(std::forward<Source>(callable));
     } else {
-      // The argument may have a conversion operator.
-      return callable;
+      // The result of a conversion operator may refer to its object, so that must be the caller's and not a copy.
+      return std::forward<Source>(callable);
     }
   }
 };
