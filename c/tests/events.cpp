@@ -218,6 +218,26 @@ TEST(commit_callbacks_run_in_the_order_of_submission) {
   for (int number = 0; number < submitted; number++) EQUAL(order[number], number);
 }
 
+TEST(a_stalled_commit_does_not_delay_the_timeout_of_a_later_one) {
+  cluster cluster(1);
+  cluster.fill(3);
+  cursus::consumer consumer(cluster.settings().set("commit_mode", "manual"));
+  std::string order;
+  const auto commit = [&](const char *name, cursus::timeout limit) {
+    const auto note = [&order, name](auto *error) { order += error ? std::string(name) + " failed," : name; };
+    consumer.commit_async(consumer.poll_up_to(1, time_limit), note, limit);
+  };
+  const auto hold = held_commit(cluster, [&] { commit("a", cursus::forever); });
+  commit("b", 50ms);
+  commit("c", cursus::forever);
+  const auto deadline = std::chrono::steady_clock::now() + time_limit;
+  while (order.empty() && std::chrono::steady_clock::now() < deadline) consumer.poll(10ms);
+  EQUAL(order, "b failed,");
+  cursus::check(cursus_embedded_release(cluster, hold));
+  consumer.close();
+  EQUAL(order, "b failed,ac");
+}
+
 TEST(a_stalled_commit_does_not_delay_the_callbacks_of_another_topic) {
   cluster cluster(1);
   cursus::check(cursus_embedded_create_topic(cluster, "u", 1));

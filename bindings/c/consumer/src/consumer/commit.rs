@@ -37,7 +37,7 @@ fn commit_async(
 
     let topics = commit_order::topics_of(&target, consumer.client().consumer()?);
     let commit = consumer.client().commit(target, timeout)?;
-    consumer.shared().commit_callbacks.on_completion(commit, topics, callback, user_data)
+    consumer.shared().commit_callbacks.on_completion(commit, topics, timeout, callback, user_data)
 }
 
 /// Commit a batch: for each partition, the offset after its last record in the batch. Blocks until the coordinator
@@ -85,7 +85,8 @@ pub extern "C" fn cursus_consumer_commit_offsets(
 ///
 /// Poll, dispatch or close calls `callback` once with the result. `callback` may be NULL. Errors that are detected
 /// locally, such as a revoked partition or a batch of another consumer, are returned immediately, and `callback` is
-/// then not called. The callbacks of one topic's commits run in the order in which the commits were started.
+/// then not called. The callbacks of one topic's commits run in the order in which the commits were started,
+/// except that a callback does not wait for earlier ones beyond its own `timeout_ms`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_commit_async(
     consumer: Option<&cursus_consumer_t>,

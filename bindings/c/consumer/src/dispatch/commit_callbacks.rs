@@ -7,7 +7,7 @@ use std::ptr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use cursus_bindings_common::timeout::Deadline;
+use cursus_bindings_common::timeout::{Deadline, Timeout};
 use cursus_bindings_common::{guard_async, runtime};
 use cursus_c_pointers::UserData;
 use cursus_consumer::{Error, ErrorKind, Result, Topic};
@@ -73,12 +73,13 @@ impl CommitCallbacks {
         self.completed.notified()
     }
 
-    /// Queues `callback` once `commit` has completed and the callbacks of earlier commits of `topics` are queued. Does
-    /// nothing if `callback` is NULL; the commit proceeds regardless.
+    /// Queues `callback` once `commit` has completed and the callbacks of earlier commits of `topics` are queued, or its
+    /// `timeout` is over. Does nothing if `callback` is NULL; the commit proceeds regardless.
     pub(crate) fn on_completion(
         self: &Arc<Self>,
         commit: impl Future<Output = Result<()>> + Send + 'static,
         topics: BTreeSet<Topic>,
+        timeout: Timeout,
         callback: cursus_commit_callback_t,
         user_data: UserData,
     ) -> Result<()> {
@@ -90,19 +91,23 @@ impl CommitCallbacks {
         self.in_flight.fetch_add(1, Ordering::AcqRel);
         let mut turn = self.order.lock().unwrap_or_else(PoisonError::into_inner).next_turn(topics);
         let commit_callbacks = Arc::downgrade(self);
+        let deadline = timeout.deadline();
         runtime.spawn(async move {
             let error = guard_async(commit).await.err();
-            turn.wait().await;
+            turn.wait_until(deadline).await;
 
             // Skip the callback if the consumer was freed.
             let Some(commit_callbacks) = commit_callbacks.upgrade() else { return };
             commit_callbacks.queue().push_back(CompletedCommit { callback, user_data, error });
-            drop(turn);
             commit_callbacks.in_flight.fetch_sub(1, Ordering::AcqRel);
             commit_callbacks.completed.notify_waiters();
             if let Some(event) = commit_callbacks.event.get() {
                 event.signal();
             }
+            drop(commit_callbacks);
+
+            // If this callback has overtaken earlier ones, the later ones must still wait for those.
+            turn.wait().await;
         });
         Ok(())
     }

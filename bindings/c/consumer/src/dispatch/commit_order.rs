@@ -2,10 +2,15 @@
 //! coordinator does not delay the callbacks of the others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use cursus_bindings_common::client::{CommitTarget, PartitionRef};
+use cursus_bindings_common::timeout::Deadline;
 use cursus_consumer::{Consumer, Topic};
 use tokio::sync::watch;
+
+/// How long a turn is still awaited after its commit's deadline, so that commits which time out together stay in order.
+const DEADLINE_GRACE: Duration = Duration::from_millis(100);
 
 /// For each topic, the turn of its latest commit that has a callback. The channel closes when that turn ends.
 #[derive(Default)]
@@ -34,6 +39,15 @@ impl CommitOrder {
 }
 
 impl Turn {
+    /// Like [`wait`](Self::wait), but gives up just after the deadline. In an outage, an earlier commit without a timeout
+    /// would otherwise hold back the report of a later one's timeout.
+    pub(super) async fn wait_until(&mut self, deadline: Deadline) {
+        match deadline.remaining() {
+            Some(remaining) => _ = tokio::time::timeout(remaining.saturating_add(DEADLINE_GRACE), self.wait()).await,
+            None => self.wait().await,
+        }
+    }
+
     /// Waits until the earlier turns have ended.
     pub(super) async fn wait(&mut self) {
         for turn in &mut self.earlier {
