@@ -49,6 +49,8 @@ pub(crate) struct Log {
     count: AtomicUsize,
     /// Set while a thread delivers messages. It prevents concurrent and reentrant delivery, which would reorder them.
     flushing: AtomicBool,
+    /// A close has waited in vain for the call of the callback that is in progress.
+    is_stalled: AtomicBool,
     arrived: Notify,
 }
 
@@ -81,22 +83,28 @@ pub(crate) fn install_default() {
 /// Delivers the queued messages at the end of a close, because the process may exit next.
 ///
 /// A close that runs out of time logs its warning at the deadline. The deadline therefore ends this wait only if stderr
-/// is full.
+/// is full, or if no message is queued for the callback. Only one close waits for a stalled write or callback.
 pub(crate) fn deliver_after_close(deadline: Deadline) {
     let started = Instant::now();
-    loop {
-        let log = current().filter(|_| !IS_IN_CALLBACK.get());
+    let log = current().filter(|_| !IS_IN_CALLBACK.get());
+    let mut has_found_messages = false;
+    while started.elapsed() < MAX_CLOSE_WAIT {
+        let mut awaits_callback = false;
         if let Some(log) = &log {
             log.flush();
+            has_found_messages |= log.count.load(Ordering::Acquire) > 0;
+            awaits_callback = log.is_delivering() && (has_found_messages || !deadline.has_passed());
         }
-
-        let is_flushing_elsewhere = log.is_some_and(|log| log.flushing.load(Ordering::Acquire));
-        let is_worth_waiting = || !deadline.has_passed() || !stderr_log::is_full();
-        let is_pending = is_flushing_elsewhere || (stderr_log::is_writing() && is_worth_waiting());
-        if !is_pending || started.elapsed() >= MAX_CLOSE_WAIT {
+        let awaits_stderr = stderr_log::is_writing() && (!deadline.has_passed() || !stderr_log::is_full());
+        if !awaits_callback && !awaits_stderr {
             return;
         }
         thread::sleep(Duration::from_millis(1));
+    }
+
+    stderr_log::mark_stalled();
+    if let Some(log) = &log {
+        log.is_stalled.store(true, Ordering::Relaxed);
     }
 }
 
@@ -133,6 +141,7 @@ impl Log {
             lines: Mutex::default(),
             count: AtomicUsize::new(0),
             flushing: AtomicBool::new(false),
+            is_stalled: AtomicBool::new(false),
             arrived: Notify::new(),
         }
     }
@@ -152,6 +161,11 @@ impl Log {
         self.count.load(Ordering::Acquire) > 0 && !self.flushing.load(Ordering::Acquire)
     }
 
+    /// Returns true while a thread delivers messages, unless its callback is known to be stalled.
+    fn is_delivering(&self) -> bool {
+        self.flushing.load(Ordering::Acquire) && !self.is_stalled.load(Ordering::Relaxed)
+    }
+
     /// Passes the queued messages to the callback without holding a lock.
     pub(crate) fn flush(&self) {
         while self.count.load(Ordering::Acquire) > 0 {
@@ -163,6 +177,7 @@ impl Log {
             loop {
                 let Some(LogMessage { level, text: message, .. }) = self.lines().pop_front() else { break };
                 self.count.fetch_sub(1, Ordering::AcqRel);
+                self.is_stalled.store(false, Ordering::Relaxed);
                 let was_in_callback = IS_IN_CALLBACK.replace(true);
                 (self.callback)(Text::new(&text(level)), Text::new(&text(&message)), self.user_data);
                 IS_IN_CALLBACK.set(was_in_callback);

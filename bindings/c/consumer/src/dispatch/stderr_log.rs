@@ -23,6 +23,8 @@ struct Queue {
 struct State {
     lines: VecDeque<String>,
     has_writer: bool,
+    /// A close has waited in vain for the write in progress.
+    is_stalled: bool,
 }
 
 /// A forked child replaces this queue, because it has no writer and a thread of the parent may have held the lock.
@@ -52,6 +54,7 @@ impl Queue {
     fn write_until_empty(&self) {
         loop {
             let mut state = self.state();
+            state.is_stalled = false;
             let Some(line) = state.lines.pop_front() else {
                 state.has_writer = false;
                 return;
@@ -80,9 +83,18 @@ pub(super) fn enqueue(message: &str) {
     state.has_writer = spawned.is_ok();
 }
 
-/// Returns true while a warning is about to be written, or is being written.
+/// Returns true while a warning is about to be written, or is being written, unless that write is known to be stalled.
 pub(super) fn is_writing() -> bool {
-    queue().state().has_writer
+    let queue = queue();
+    let state = queue.state();
+    state.has_writer && !state.is_stalled
+}
+
+/// Keeps later closes from waiting for the write in progress.
+pub(super) fn mark_stalled() {
+    let queue = queue();
+    let mut state = queue.state();
+    state.is_stalled = state.has_writer;
 }
 
 /// Returns true if a write to stderr would wait for its reader.
