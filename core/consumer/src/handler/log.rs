@@ -64,12 +64,24 @@ impl Kind {
         let mut words = letters(first);
 
         // Without a location, as in C++, the type alone would hide all but the first of its unrelated errors.
-        let is_type = first.contains("::") || !first.contains(' ');
-        if is_type && location.is_none() {
-            words += &letters(sections.next().unwrap_or_default());
+        if location.is_none() && is_type_name(first) {
+            words += &letters(&without_ids(sections.next().unwrap_or_default()));
         }
         Self { words, location }
     }
+}
+
+/// Whether the start of an error looks like `std::out_of_range`, `order_error` or `OrderError`, and not like a message.
+fn is_type_name(text: &str) -> bool {
+    let has_hump = text.as_bytes().windows(2).any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase());
+    let is_compound = text.contains('_') || has_hump;
+    text.contains("::") || (is_compound && !text.contains(' '))
+}
+
+/// Removes the words that have a digit. Hexadecimal ids would otherwise differ in their letters.
+fn without_ids(message: &str) -> String {
+    let words = message.split(' ').filter(|word| !word.contains(|character: char| character.is_ascii_digit()));
+    words.collect()
 }
 
 /// The letters of a text before its first colon. The `::` of a qualified name is no such colon.
@@ -317,6 +329,7 @@ mod tests {
         let causes = [
             ("std::runtime_error: no price for order 17", true),
             ("std::runtime_error: no price for order 4096", false),
+            ("std::runtime_error: no price for order 2245bd5f-bb68", false),
             ("std::runtime_error: unknown customer: ada", true),
             ("std::runtime_error: unknown customer: grace", false),
             ("std::out_of_range: no price for order 17", true),
@@ -324,12 +337,17 @@ mod tests {
             ("std::bad_cast", true),
             ("order_error: no price", true),
             ("order_error: no address", true),
+            ("OrderError: no price", true),
+            ("OrderError: no address", true),
+            ("invalid: ada", true),
+            ("invalid: grace", false),
             ("(anonymous namespace)::order_error: no price", true),
             ("(anonymous namespace)::order_error: no address", true),
             ("unknown customer: ada", true),
             ("unknown customer: grace", false),
         ];
         for (cause, is_new) in causes {
+            log.summary = Summary::default();
             log.failed(&failed(cause, ""), now);
             assert_eq!(lines(&mut log).len(), usize::from(is_new), "{cause}");
         }
