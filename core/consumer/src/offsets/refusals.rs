@@ -13,17 +13,25 @@ use crate::types::{TopicPartition, listed};
 /// How long commits must have been refused before a warning is logged.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
+/// How many refusals that takes. Two could be isolated ones on a quiet topic.
+const WARN_AT_COUNT: u32 = 3;
+
 /// The highest refused offset of a partition.
 pub(crate) struct Refusal {
     pub(crate) fenced: FencedOffset,
     pub(crate) reason: Arc<str>,
 }
 
+/// The refusals since a commit last succeeded.
+struct Streak {
+    since: Instant,
+    count: u32,
+}
+
 #[derive(Default)]
 pub(super) struct Refusals {
     partitions: BTreeMap<TopicPartition, Refusal>,
-    /// The time of the first refusal since a commit succeeded.
-    since: Option<Instant>,
+    streak: Option<Streak>,
 }
 
 impl Refusals {
@@ -31,7 +39,7 @@ impl Refusals {
     pub(super) fn record(&mut self, cx: &Context, offsets: &FencedOffsets, reason: &str) {
         self.forget_settled(cx);
         if self.partitions.is_empty() {
-            self.since = None;
+            self.streak = None;
         }
 
         let reason = Arc::<str>::from(reason);
@@ -41,14 +49,16 @@ impl Refusals {
             self.partitions.insert(partition.clone(), Refusal { fenced, reason: Arc::clone(&reason) });
         }
 
-        let lasted = self.since.get_or_insert_with(Instant::now).elapsed();
-        if lasted >= WARN_AFTER {
+        let streak = self.streak.get_or_insert_with(|| Streak { since: Instant::now(), count: 0 });
+        streak.count = streak.count.saturating_add(1);
+        let lasted = streak.since.elapsed();
+        if lasted >= WARN_AFTER && streak.count >= WARN_AT_COUNT {
             cx.health.warn_of_refused_commits(&listed(offsets.keys()), lasted, &reason);
         }
     }
 
     pub(super) fn on_accepted(&mut self) {
-        self.since = None;
+        self.streak = None;
     }
 
     /// Removes and returns the refused offsets that are still uncommitted.
@@ -57,11 +67,12 @@ impl Refusals {
         std::mem::take(&mut self.partitions)
     }
 
-    /// Forgets the offsets that have been committed since, and those whose assignment has ended.
+    /// Forgets the offsets that have been committed since, or that a seek back or a rebalance has made obsolete.
     fn forget_settled(&mut self, cx: &Context) {
         self.partitions.retain(|partition, Refusal { fenced, .. }| {
             let Some(state) = cx.delivery.assignment.get(partition) else { return false };
-            state.epoch == fenced.epoch && state.committed < Some(fenced.offset)
+            let is_current = state.epoch == fenced.epoch && fenced.offset <= state.position;
+            is_current && state.committed < Some(fenced.offset)
         });
     }
 }

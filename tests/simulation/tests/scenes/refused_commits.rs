@@ -5,7 +5,7 @@ use cursus_embedded::WireVersion::V2;
 use cursus_simulation::{Scene, play};
 use tokio::time::sleep;
 
-use crate::lost_tail::{SECOND, config, poll};
+use crate::lost_tail::{SECOND, config, partition, poll};
 use crate::patterns::create;
 use crate::warnings::Warnings;
 
@@ -102,5 +102,34 @@ fn refusals_of_the_applications_own_commits_leave_it_ready() {
         scene.cluster.fail_next("BATCH_COMMIT", 100_000, FINAL).unwrap();
         process(scene, &consumer, 15).await;
         assert_eq!(consumer.health().reason, None);
+    });
+}
+
+#[test]
+fn two_isolated_refusals_on_a_quiet_topic_cause_no_warning() {
+    play(config(1, V2), async |scene| {
+        let warnings = Warnings::capture();
+        let consumer = started(scene, "classic", "manual").await;
+        for error in [FINAL, RETRIED] {
+            scene.cluster.fail_next("BATCH_COMMIT", 1, error).unwrap();
+            process(scene, &consumer, 1).await;
+            poll(&consumer, 20).await;
+        }
+        assert_eq!(scene.cluster.committed("g", "t")[&0], 2);
+        warnings.assert_none();
+    });
+}
+
+#[test]
+fn a_seek_back_makes_a_refused_commit_obsolete() {
+    play(config(1, V2), async |scene| {
+        let warnings = Warnings::capture();
+        let consumer = started(scene, "classic", "manual").await;
+        scene.cluster.fail_next("BATCH_COMMIT", 1, FINAL).unwrap();
+        process(scene, &consumer, 1).await;
+        sleep(SECOND).await;
+        consumer.seek(&partition(), 0).unwrap();
+        stop(&consumer).await;
+        warnings.assert_none();
     });
 }
