@@ -272,7 +272,7 @@ def test_a_configured_offset_reset_applies_unless_from_is_given(run: Run, monkey
 
 @pytest.mark.parametrize("source", ["option", "environment", "file"])
 def test_from_decides_where_a_new_group_starts(run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path, source) -> None:
-    for start, setting, count in [("earliest", "latest", 4), ("earliest", "error", 4), ("latest", "earliest", 0)]:
+    for start, setting, count in [("earliest", "latest", 4), ("latest", "earliest", 0)]:
         options = [f"--group={start}-{setting}", f"--from={start}"]
         if source == "option":
             options.append(f"-Xauto_offset_reset={setting}")

@@ -40,8 +40,9 @@ def test_case_and_spacing_do_not_change_the_meaning(typed, plain):
     assert meaning(typed) == meaning(plain)
 
 
-def test_without_a_group_from_leaves_the_reset_policy_that_is_set():
-    args = parse(["t", "--from", "latest", "-X", "auto_offset_reset=error"])
+@pytest.mark.parametrize("group", [[], ["--group=g"]])
+def test_from_leaves_a_reset_policy_that_fails_instead_of_skipping(group):
+    args = parse(["t", *group, "--from", "latest", "-X", "auto_offset_reset=Error"])
     assert settings(args, args.group)["auto_offset_reset"] == "error"
 
 

@@ -19,9 +19,11 @@ def settings(args: Arguments, group: str) -> dict[str, Any]:
     # Turn off automatic commits, because the command itself commits each batch after printing it.
     found |= {"enable_auto_commit": False, "commit_mode": None}
     overrides = {name: override(args, name) for name in args.overrides}
-    # A member starts where this setting says, so `--from` replaces it. Other readers are assigned their start offsets,
-    # and `--set` may still choose what happens to a position outside the log.
-    if args.start in ("earliest", "latest") and (group or overrides.get("auto_offset_reset") is None):
+    # A member starts where this setting says, so `--from` replaces it, unless it asks to fail instead of skipping
+    # records. Other readers are assigned their start offsets, so for them it only applies outside the log.
+    reset = overrides.get("auto_offset_reset")
+    gives_way = reset is None or (bool(group) and reset != "error")
+    if args.start in ("earliest", "latest") and gives_way:
         overrides["auto_offset_reset"] = args.start
     found |= overrides
     # A service's settings may include run options, but this command runs no handlers.
