@@ -33,6 +33,8 @@ def meaning(options):
         ("-X 'topic = t' -X 'group_id = g'", "t -gg"),
         ("'t ' -g ' g' --replay 'new '", "t -gg --replay new"),
         ("t -g ' '", "t"),
+        ("-gg env=prod", "-gg -t env=prod"),
+        ("env=prod -X mode=polling", "-X mode=polling -t env=prod"),
         ("t -gg --from latest -X auto_offset_reset=", "t -gg --from latest"),
     ],
 )

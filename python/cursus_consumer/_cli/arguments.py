@@ -8,7 +8,7 @@ from itertools import pairwise
 
 from cursus_consumer import __version__
 from cursus_consumer._cli.output import report
-from cursus_consumer._settings import RUN_SETTINGS
+from cursus_consumer._settings import RUN_SETTINGS, ConsumerSettings
 
 EXAMPLES = """
 examples:
@@ -269,8 +269,18 @@ def check_stray_words(args: Arguments, words: Sequence[str], unknown: list[str])
         count = f"{len(unknown)} unrecognized argument{'s' if len(unknown) > 1 else ''}"
         names = f" ({', '.join(options)})" if options else ""
         raise ValueError(f"{count}{names}: give one topic, and each setting as --set NAME=VALUE. See --help")
-    if "=" in args.topic:
-        raise ValueError("a topic cannot contain '=': give each setting its own --set")
+    if is_like_a_setting(args, words):
+        raise ValueError("the topic looks like a setting: give each setting its own --set, or the topic as --topic")
+
+
+def is_like_a_setting(args: Arguments, words: Sequence[str]) -> bool:
+    """Return True if the positional topic may be a setting that lacks its `--set`, and not a name like `env=prod`."""
+    name, has_value, _ = args.topic.partition("=")
+    if not has_value:
+        return False
+    name = name.strip().lower().replace("-", "_")
+    may_follow_set = bool(args.set) and words[0] != args.topic
+    return may_follow_set or "token" in name or name in ConsumerSettings.__annotations__
 
 
 def read_names(args: Arguments) -> None:
