@@ -1,12 +1,10 @@
 //! Malicious input. Parsers must not panic or allocate more than the frame's length justifies, and their errors must
 //! locate the problem.
 
-mod memory;
-
+use crate::memory::{peak_allocation, text_memory_limit};
 use bytes::{Bytes, BytesMut};
 use cursus_wire::reply::*;
 use cursus_wire::{BrokerError, Command, Record, RecordBatch, Reply, ReplyError, batch, frame};
-use memory::{peak_allocation, text_memory_limit};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};

@@ -1,11 +1,9 @@
 //! Frame-sized replies with minimal entries. The list limit must bound the memory needed to parse them.
 
-mod memory;
-
+use crate::memory::{peak_allocation, text_memory_limit};
 use bytes::Bytes;
 use cursus_wire::reply::*;
 use cursus_wire::{MAX_BODY, Reply};
-use memory::{peak_allocation, text_memory_limit};
 
 /// Builds a reply with `count` copies of `entry` between `start` and `end`.
 fn listing(start: &str, entry: &str, count: usize, end: &str) -> Bytes {
