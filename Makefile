@@ -4,6 +4,12 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 
+# Which tests the test targets run: 1, 2 or all. CONTRIBUTING.md defines the tiers.
+TEST_TIER := $(if $(filter test-all,$(MAKECMDGOALS)),all,1)
+ifeq ($(filter 1 2 all,$(TEST_TIER)),)
+$(error TEST_TIER is "$(TEST_TIER)": choose 1, 2 or all)
+endif
+
 # Where cargo builds, which CARGO_TARGET_DIR or build.target-dir may change. It may contain spaces. Our own output is always in target/.
 CARGO_OUTPUT = $(shell cargo metadata --no-deps --format-version=1 | sed 's/.*"target_directory":"\([^"]*\)".*/\1/')
 
@@ -15,7 +21,7 @@ endif
 endif
 
 # Download tools while cargo compiles.
-ifeq ($(filter-out demo dev test,$(MAKECMDGOALS)),)
+ifeq ($(filter-out demo dev test test-all,$(MAKECMDGOALS)),)
 MAKEFLAGS += --jobs=3
 endif
 # Cargo and CMake choose their own number of jobs.

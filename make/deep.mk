@@ -17,7 +17,7 @@ RUST_ONLY = $(filter wire groups stuck,$(WHAT))
 
 ##@ Benchmarks
 
-bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-poll $(VENV)/.test) ## Measure and chart throughput in each language; WHAT=clients, latency, start, memory, scaling, wire, groups or stuck runs bench/WHAT.py instead
+bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-poll $(VENV)/.test $(VENV)/.libraries) ## Measure and chart throughput in each language; WHAT=clients, latency, start, memory, scaling, wire, groups or stuck runs bench/WHAT.py instead
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
 	@$(if $(RUST_ONLY),,$(PIP) -r bench/requirements.txt)
 	$(if $(RUST_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(or $(ARGS),$(if $(WHAT),,--chart docs/throughput.svg))
@@ -29,10 +29,10 @@ instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions p
 ##@ Long test suites
 
 deep: ## Run all of the long test suites; takes most of a day
-	$(MAKE) test-variants test-simulation
+	$(MAKE) test-all
 	$(MAKE) simulations
 	$(MAKE) explore
-	$(MAKE) test-node test-node-packaging test-node-versions test-c test-c-variants RELEASE=1
+	$(MAKE) test-node test-node-versions test-c TEST_TIER=all RELEASE=1
 	$(MAKE) pythons
 	$(MAKE) check-install
 	$(MAKE) check-monitoring
@@ -52,7 +52,7 @@ check-fresh-clone: target/node/24.24.0/node_modules/node/bin/node target/npm/.re
 target/c/metrics: c/examples/metrics.c c/examples/probes.h dev-c
 	@$(call CC_WITH_CURSUS,-pthread $<,$@)
 
-check-monitoring: dev target/c/metrics $(VENV)/.test $(PROMETHEUS) ## Scrape the metrics examples with Prometheus and test the alert rules; CURSUS_BROKER_BIN=path names a real broker's executable
+check-monitoring: dev target/c/metrics $(VENV)/.test $(VENV)/.libraries $(PROMETHEUS) ## Scrape the metrics examples with Prometheus and test the alert rules; CURSUS_BROKER_BIN=path names a real broker's executable
 	PATH="$$PATH:$(CURDIR)/target/prometheus/usr/bin" $(BIN)/python -m pytest -v -rP -p no:asyncio tests/monitoring $(ARGS)
 
 simulate: ## Run consumers through random faults on a simulated network and clock; SEEDS=10000 runs, or SEED=n to trace one; ARGS=--help lists options
@@ -103,7 +103,7 @@ faults: ## Inject known bugs into a copy of the engine and check that tests catc
 SANITIZERS ?= address thread undefined clang valgrind
 
 # ASan and TSan build libraries of their own.
-sanitize: $(if $(filter-out address thread,$(SANITIZERS)),c) $(VENV)/.test ## Run the C tests under sanitizers and valgrind, and with clang; installs those tools; SANITIZERS='address thread' selects some
+sanitize: $(if $(filter-out address thread,$(SANITIZERS)),c) $(VENV)/.test $(VENV)/.libraries ## Run the C tests under sanitizers and valgrind, and with clang; installs those tools; SANITIZERS='address thread' selects some
 	c/tests/sanitize.sh $(SANITIZERS)
 
 # The corpus starts from recorded broker traffic and is kept in target/fuzz. Failing inputs go to tests/fuzzing/found, which the tests replay.

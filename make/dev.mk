@@ -1,4 +1,4 @@
-# The development build, shared by the tests and the linters, and the demo's variant of it. It writes to the same places as release.mk.
+# The development build, shared by the demo, the tests and the linters. It writes to the same places as release.mk.
 #
 # Cargo chooses the dependencies' features from the selected packages, and recompiles when they change. These targets therefore select
 # the whole workspace and package its libraries themselves: maturin and `napi build` can select only one package.
@@ -12,17 +12,8 @@ WORKSPACE := --workspace --locked
 TEST_LIBRARIES := cursus-c-as-rust cursus-exploration cursus-fuzzing cursus-simulation
 PYO3 := PYO3_BUILD_EXTENSION_MODULE=1 PYO3_PYTHON='$(CURDIR)/$(BIN)/python'
 
-ifeq ($(MAKECMDGOALS),demo)
-BUILD_FLAGS := --locked --profile demo -p cursus-consumer-python -p cursus-consumer-node -p cursus-consumer-c -p cursus-embedded-c
-BUILT = $(CARGO_OUTPUT)/demo
-TSC_FLAGS := --noCheck
-STATIC_LIBRARY := OFF
-else
 BUILD_FLAGS := $(WORKSPACE) $(TEST_LIBRARIES:%=--exclude %)
 BUILT = $(CARGO_OUTPUT)/debug
-TSC_FLAGS :=
-STATIC_LIBRARY := ON
-endif
 
 # Compiles the C program $(1) to $(2) against the library in target/c.
 CC_WITH_CURSUS = $(CC) -O2 -Wall -Wextra -Itarget/c/include $(1) -Ltarget/c/lib -lcursus_consumer -Wl,-rpath,'$(CURDIR)/target/c/lib' -o $(2)
@@ -45,11 +36,14 @@ dev-python: dev-libraries $(VENV)/.build
 	@echo "Installing the Python package into $(VENV)"
 	@$(BIN)/python scripts/install_dev_wheel.py '$(BUILT)/lib_native.$(SHARED)'
 
+# `make lint-node` checks the types.
 dev-node: dev-libraries $(NODE_TOOLS)
 	@echo "Building the Node package in node/"
 	@node node/scripts/package-addon.mjs '$(BUILT)/libcursus_consumer_node.$(SHARED)' '$(BUILT)/napi-types'
-	@cd node && npm run --silent build -- $(TSC_FLAGS)
+	@cd node && npm run --silent build -- --noCheck
 
+# The static library takes long to prepare, and only the second tier of the tests links it.
+dev-c: STATIC_LIBRARY = $(if $(NEEDS_ALL_TOOLS),ON,OFF)
 dev-c: dev-libraries
 	@echo "Installing the C libraries into target/c"
 	@$(call INSTALL_C_LOCALLY,$(BUILT))

@@ -23,6 +23,8 @@ PLAIN_CODE := $(addprefix -Dclippy::,needless_for_each match_bool fn_params_exce
 lint-rust: $(VENV)/pyvenv.cfg
 	cargo fmt --all --check
 	$(PYO3) cargo clippy $(WORKSPACE) --all-targets -- -D warnings
+	@# --all-targets omits the second tier's test programs.
+	$(PYO3) cargo clippy $(WORKSPACE) --test '*' -- -D warnings
 	$(PYO3) cargo clippy $(WORKSPACE) --exclude cursus-embedded-c $(TEST_LIBRARIES:%=--exclude %) --lib --no-default-features -- -D warnings $(PLAIN_CODE)
 	RUSTDOCFLAGS='-D warnings' cargo doc --no-deps --locked -p cursus-consumer -p cursus-embedded
 	cargo test $(WORKSPACE) --quiet --bin cursus-generate

@@ -20,6 +20,8 @@ BUILD_C = cargo build --release --locked --target $(HOST) -p cursus-consumer-c -
 	mkdir -p target/release && rm -f target/release/libcursus_*_c.* && \
 	cp '$(CARGO_OUTPUT)/$(HOST)'/release/libcursus_*_c.* target/release
 
+STATIC_LIBRARY := ON
+
 # Installs the libraries in folder $(1) under prefix $(2), with LIBDIR $(3) and DESTDIR $(4).
 INSTALL_C = folder=$$(mktemp -d) && trap 'rm -rf "$$folder"' EXIT && \
 	{ cmake -S c -B "$$folder" -DCURSUS_STATIC=$(STATIC_LIBRARY) -DCURSUS_BUILT='$(1)' -DCMAKE_INSTALL_PREFIX='$(2)' $(if $(3),-DCMAKE_INSTALL_LIBDIR='$(3)') && \
@@ -46,7 +48,7 @@ wheel: $(VENV)/.dist ## Build portable wheels for this architecture in target/wh
 dist: $(VENV)/.dist $(NODE_TOOLS) ## Build all release artifacts and their checksums in target/dist; TARGETS='triple ...' selects Rust targets
 	$(BIN)/python scripts/dist.py $(TARGETS)
 
-check-install: dev-python dist $(VENV)/.test ## Install every package outside the checkout, from git and from target/dist, and run a consumer
+check-install: dev-python dist $(VENV)/.test $(VENV)/.libraries ## Install every package outside the checkout, from git and from target/dist, and run a consumer
 	$(BIN)/python -m pytest -v -rs -p no:asyncio tests/install $(ARGS)
 
 check-windows: TARGETS = x86_64-pc-windows-gnu

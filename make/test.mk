@@ -1,7 +1,7 @@
 # The tests.
 
-.PHONY: test test-core test-rust test-simulation test-variants test-fetch-modes test-node-versions test-python test-node test-c build-rust-tests build-c-tests
-.PHONY: test-python-variants test-python-versions test-node-packaging test-c-variants build-simulation
+.PHONY: test test-all test-rust test-python test-node test-c build-rust-tests build-c-tests
+.PHONY: test-fetch-modes test-node-versions test-python-versions test-simulation build-simulation
 
 # How many Python, Rust or C tests run at a time. Most of them wait on timers, so this may exceed the number of cores.
 TEST_JOBS ?= 6
@@ -11,33 +11,46 @@ DESCRIPTORS := [ $$(ulimit -Sn) = unlimited ] || [ $$(ulimit -Sn) -ge 1024 ] || 
 
 # Followed by a suite's name, its language and its command.
 SUITE := $(BIN)/python scripts/run_suite.py
+# Keeps a run of the second tier from overwriting the log of the first.
+SUITE_NAME = $@$(if $(filter 2,$(TEST_TIER)),-2)
 
 OLDEST_NODE := 20.0.0
 NEWEST_NODE := 26.10.0
 
 ##@ Tests
 
-test: dev $(VENV)/.test ## Run the tests of every language; RELEASE=1 tests the optimised packages, and TEST_JOBS=6 sets the concurrency
-	@scripts/run_tests.sh
+test: dev $(PYTHON_TEST_TOOLS) ## Test our own code in every language; RELEASE=1 tests the optimised packages, and TEST_JOBS=6 sets the concurrency
+	@scripts/run_tests.sh $@ $(TEST_TIER)
 
-test-variants: test-fetch-modes test-python-variants test-node-packaging test-node-versions test-c-variants ## Test packaging, leaks, the other fetch modes, and the oldest and newest Node
-
-test-core: test-rust test-fetch-modes test-simulation ## Run the Rust tests in every fetch mode, and the simulation sample
+test-all: dev $(PYTHON_TEST_TOOLS) ## Also run the second tier: third-party libraries, examples, tools, other fetch modes and runtimes, and the simulation sample
+	@scripts/run_tests.sh $@ $(TEST_TIER) test-fetch-modes test-python-versions test-node-versions test-simulation
 
 CARGO_TEST := cargo test $(WORKSPACE) --exclude cursus-simulation --no-fail-fast
 # These modules of core/consumer/tests/cluster run once, in polling mode.
 SINGLE_MODE := addresses bounds front_example leaderless mapped_ports queries reachability readme redelivery released_api credential_files wire_v2
 
+# These select targets and not packages, which would change the dependencies' features. `--tests` omits those with `test = false`.
+RUST_TIER_1 := --tests
+RUST_TIER_2 := $(addprefix --test=,conformance exactly_once exporters real_broker replay service) $(addprefix --bin=,cursus-generate soak)
+
 build-rust-tests: $(VENV)/pyvenv.cfg
-	$(CARGO_TEST) --no-run --quiet
+	$(if $(filter 1 all,$(TEST_TIER)),$(CARGO_TEST) --no-run --quiet $(RUST_TIER_1))
+	$(if $(filter 2 all,$(TEST_TIER)),$(CARGO_TEST) --no-run --quiet $(RUST_TIER_2))
 
 # Tests against a real broker keep the default of one thread per core.
 RUST_THREADS := $(if $(filter CURSUS_BROKER%,$(.VARIABLES)),,export RUST_TEST_THREADS=$${RUST_TEST_THREADS:-$(TEST_JOBS)};)
 
-test-rust: build-rust-tests
-	@$(DESCRIPTORS) $(RUST_THREADS) $(SUITE) $@ Rust $(CARGO_TEST)
+# Cargo cannot combine `--tests` with named tests, or `--doc` with any other selection, so each is a suite of its own.
+RUST_SUITE = $(SUITE) $(1) Rust $(CARGO_TEST) $(2) || failed=1;
 
-test-fetch-modes: build-rust-tests
+test-rust: build-rust-tests ## Run the Rust tests; for each language, TEST_TIER=2 selects the second tier and TEST_TIER=all both
+	@$(DESCRIPTORS) $(RUST_THREADS) failed=0; \
+	$(if $(filter 1 all,$(TEST_TIER)),$(call RUST_SUITE,$@,$(RUST_TIER_1))) \
+	$(if $(filter 2 all,$(TEST_TIER)),$(call RUST_SUITE,$@-2,$(RUST_TIER_2)) $(call RUST_SUITE,$@-doc,--doc)) \
+	exit $$failed
+
+test-fetch-modes: $(VENV)/pyvenv.cfg
+	$(CARGO_TEST) --no-run --quiet --test cluster --test real_broker
 	@$(DESCRIPTORS) $(RUST_THREADS) failed=0; \
 	for mode in streaming auto; do \
 		CURSUS_TEST_MODE=$$mode $(SUITE) $@-$$mode Rust $(CARGO_TEST) --test cluster --test real_broker -- $(SINGLE_MODE:%=--skip %::) || failed=1; \
@@ -54,27 +67,26 @@ test-simulation: build-simulation ## Run a sample of the simulation, which needs
 # Hundreds of tests start an interpreter. Without a bytecode cache, each would compile its imports, because pip does not.
 BYTECODE_CACHE := env PYTHONDONTWRITEBYTECODE= PYTHONPYCACHEPREFIX='$(CURDIR)/target/pycache'
 PYTEST := $(BYTECODE_CACHE) $(BIN)/python -m pytest -c python/pyproject.toml --verbose python/tests
+PYTHON_TIER_1 := -m 'not second_tier'
+PYTHON_TIER_2 := -m second_tier
 
-test-python: dev $(VENV)/.test ## Run the Python tests
-	@$(DESCRIPTORS) $(SUITE) $@ Python $(PYTEST) --numprocesses $(TEST_JOBS) -m 'not variant'
-
-test-python-variants: dev $(VENV)/.test
-	@$(DESCRIPTORS) $(SUITE) $@ Python $(PYTEST) --numprocesses 2 -m variant
+test-python: dev $(PYTHON_TEST_TOOLS) ## Run the Python tests
+	@$(DESCRIPTORS) $(SUITE) $(SUITE_NAME) Python $(PYTEST) --numprocesses $(TEST_JOBS) $(PYTHON_TIER_$(TEST_TIER))
 
 test-python-versions: dev-python ## Run the tests of threads, asyncio, signals and exit under the other supported Pythons on this machine
 	@$(DESCRIPTORS) $(BYTECODE_CACHE) TEST_JOBS=$(TEST_JOBS) $(BIN)/python scripts/pythons.py
 
 NPM_TEST := sh -c 'cd node && npm test'
+NODE_TIER_1 := build/*.test.mjs
+NODE_TIER_2 := build/second-tier/*.test.mjs build/second-tier/packaging/*.test.mjs
+NODE_TIER_all := $(NODE_TIER_1) $(NODE_TIER_2)
 
-test-node: dev-node $(VENV)/pyvenv.cfg ## Run the Node tests; test-node-on-24 runs them and the packaging tests on that version, which it installs
-	@$(SUITE) $@ Node $(NPM_TEST)
-
-test-node-packaging: dev-node $(VENV)/pyvenv.cfg
-	@CURSUS_TEST_FILES='build/packaging/*.test.mjs' $(SUITE) $@ Node $(NPM_TEST)
+test-node: dev-node $(VENV)/pyvenv.cfg ## Run the Node tests; test-node-on-24 runs both tiers on that version, which it installs
+	@CURSUS_TEST_FILES="$${CURSUS_TEST_FILES:-$(NODE_TIER_$(TEST_TIER))}" $(SUITE) $(SUITE_NAME) Node $(NPM_TEST)
 
 test-node-on-%: dev-node $(VENV)/pyvenv.cfg target/node/%/node_modules/node/bin/node target/npm/.ready
 	@PATH="$(CURDIR)/target/node/$*/node_modules/node/bin:$(CURDIR)/target/npm/node_modules/.bin:$$PATH" \
-		CURSUS_TEST_FILES="$${CURSUS_TEST_FILES:-build/*.test.mjs build/packaging/*.test.mjs}" $(SUITE) $@ Node $(NPM_TEST)
+		CURSUS_TEST_FILES="$${CURSUS_TEST_FILES:-$(NODE_TIER_all)}" $(SUITE) $@ Node $(NPM_TEST)
 
 # The test tools need a later Node than the oldest. It runs the tests of record memory and async context, whose rules differ between versions.
 test-node-versions: target/node/$(OLDEST_NODE)/node_modules/node/bin/node test-node-on-$(NEWEST_NODE)
@@ -82,15 +94,13 @@ test-node-versions: target/node/$(OLDEST_NODE)/node_modules/node/bin/node test-n
 
 BUILD_C_TESTS := MAKEFLAGS=--no-print-directory cmake --build target/c-tests --parallel 2
 CTEST := ctest --test-dir target/c-tests --output-on-failure --no-tests=error --parallel $(TEST_JOBS)
+C_TIER_1 := --label-exclude second_tier
+C_TIER_2 := --label-regex second_tier
 
-build-c-tests: dev-c $(VENV)/.test
+build-c-tests: dev-c $(PYTHON_TEST_TOOLS)
 	cmake -S c/tests -B target/c-tests -DCMAKE_PREFIX_PATH='$(CURDIR)/target/c' -DPKG_CONFIG='$(CURDIR)/$(BIN)/pkgconf' \
 		-DNLOHMANN_JSON="$$(echo '$(CURDIR)'/$(VENV)/lib/python3*/site-packages/nlohmann_json/include)"
-	$(BUILD_C_TESTS)
+	$(BUILD_C_TESTS) --target all $(if $(filter 2 all,$(TEST_TIER)),second_tier)
 
 test-c: build-c-tests ## Run the C and C++ tests
-	@$(DESCRIPTORS) $(SUITE) $@ C $(CTEST) --label-exclude variant
-
-test-c-variants: build-c-tests
-	$(BUILD_C_TESTS) --target variants
-	@$(DESCRIPTORS) $(SUITE) $@ C $(CTEST) --label-regex variant
+	@$(DESCRIPTORS) $(SUITE) $(SUITE_NAME) C $(CTEST) $(C_TIER_$(TEST_TIER))

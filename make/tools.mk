@@ -22,8 +22,8 @@ ifeq ($(KEEP_VENV),)
 endif
 
 # Everything that these goals compile or download waits for one check of all their prerequisites.
-ifneq ($(filter demo dev test,$(MAKECMDGOALS)),)
-PREREQUISITES := rust node cmake c $(if $(filter test,$(MAKECMDGOALS)),c++)
+ifneq ($(filter demo dev test test-all,$(MAKECMDGOALS)),)
+PREREQUISITES := rust node cmake c $(if $(filter test test-all,$(MAKECMDGOALS)),c++)
 node_modules/.ready node/node_modules/.ready c: | prerequisites
 endif
 
@@ -34,16 +34,17 @@ prerequisites:
 $(VENV)/pyvenv.cfg: | prerequisites
 	$(PYTHON) -m venv --clear $(VENV)
 
-$(addprefix $(VENV)/.,build demo test lint dist): $(VENV)/.%: python/requirements/%.txt $(VENV)/pyvenv.cfg
+$(addprefix $(VENV)/.,build demo test libraries lint dist): $(VENV)/.%: python/requirements/%.txt $(VENV)/pyvenv.cfg
 	$(PIP) -r $<
 	@touch $@
 
 # The lists share dependencies, so pip must install them one at a time.
 $(VENV)/.demo $(VENV)/.dist: | $(VENV)/.build
 $(VENV)/.test: | $(VENV)/.demo
-$(VENV)/.lint: | $(VENV)/.test
+$(VENV)/.libraries: | $(VENV)/.test
+$(VENV)/.lint: | $(VENV)/.libraries
 
-# The root manifest has only the build tools. Its prepare script would start a release build.
+# The root manifest has only the build tools, which also suffice for the first tier of the tests. Its prepare script would start a release build.
 node_modules/.ready: package-lock.json
 	npm ci $(NPM_FLAGS) --ignore-scripts
 	@touch $@
@@ -52,7 +53,10 @@ node/node_modules/.ready: node/package-lock.json
 	cd node && npm ci $(NPM_FLAGS)
 	@touch $@
 
-NODE_TOOLS := $(if $(filter tools test% lint% docs%,$(MAKECMDGOALS)),node/)node_modules/.ready
+NEEDS_ALL_TOOLS := $(filter 2 all,$(TEST_TIER))$(filter tools lint% docs% test-node-%,$(MAKECMDGOALS))
+# Once node/node_modules exists, Node prefers it to the root's, so it must stay current.
+NODE_TOOLS := $(if $(NEEDS_ALL_TOOLS)$(wildcard node/node_modules/.ready),node/)node_modules/.ready
+PYTHON_TEST_TOOLS := $(VENV)/.test $(if $(filter 2 all,$(TEST_TIER)),$(VENV)/.libraries)
 
 ##@ Tests
 

@@ -81,7 +81,8 @@ def install(environment: Path, *arguments: str) -> bool:
 
 def pinned_requirements() -> list[str]:
     """Return the requirements of the whole test suite."""
-    lines = (ROOT / "python/requirements/test.txt").read_text().splitlines()
+    files = [ROOT / "python/requirements" / name for name in ("test.txt", "libraries.txt")]
+    lines = [line for file in files for line in file.read_text().splitlines()]
     return [line for line in lines if line and not line.startswith("#")]
 
 
@@ -124,7 +125,7 @@ def test_sample(version: str, python: str, jobs: int) -> bool:
     shutil.copytree(str(distribution("cursus-consumer").locate_file("cursus_consumer")), copy)
 
     suite = [sys.executable, "scripts/run_suite.py", f"test-python-on-{version}", "Python"]
-    options = ["-c", "python/pyproject.toml", "--verbose", f"--numprocesses={jobs}", "-m", "not variant and not costly"]
+    options = ["-c", "python/pyproject.toml", "--verbose", f"--numprocesses={jobs}", "-m", "not costly"]
     files = [f"python/tests/test_{name}.py" for name in SAMPLE]
     return succeeds(*suite, environment / "bin/python", "-m", "pytest", *options, *files)
 

@@ -46,7 +46,7 @@ cpu_bound_suites() {
 }
 
 # Both sequences need these tools, and must not install them at the same time.
-"${make[@]}" --no-print-directory .venv/.test || exit
+"${make[@]}" --no-print-directory .venv/.libraries || exit
 
 # Ctrl-C does not reach a background job, so give it a process group to stop.
 set -m

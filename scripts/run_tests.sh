@@ -1,16 +1,20 @@
 #!/usr/bin/env bash
-# The schedule of `make test`, which has already built the packages. A failed suite does not stop the others.
+# The schedule of `make test` and `make test-all`, which have already built the packages. A failed suite does not stop the others.
+#
+#     run_tests.sh GOAL TIER [FURTHER_TARGET...]
 #
 # Suites that depend on timers run one after another, each with several tests at a time. The later suites are compiled
 # meanwhile, at a lower priority. At the lowest, that would starve on a busy machine.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+goal=$1 tier=$2
+shift 2
 log=$(mktemp)
 # Background jobs ignore Ctrl-C.
 trap 'kill $(jobs -p) 2>/dev/null || true; rm -f "$log"' EXIT
 
 # The runs below must not reinstall the packages under each other.
-make=(make --no-print-directory --keep-going --assume-old=prerequisites --assume-old=dev --assume-old=dev-{python,node,c})
+make=(make --no-print-directory --keep-going --assume-old=prerequisites --assume-old=dev --assume-old=dev-{python,node,c} "TEST_TIER=$tier")
 
 nice -n 5 "${make[@]}" build-c-tests >/dev/null 2>&1 &
 c_build=$!
@@ -30,8 +34,8 @@ else
     run test-c
 fi
 wait
-run test-rust
+run test-rust "$@"
 
 scripts/summarize_tests.sh "$log"
-echo "make test: $result"
+echo "make $goal: $result"
 [ $result = passed ]

@@ -9,9 +9,6 @@ on:
 permissions:
   contents: read
 
-env:
-  CARGO_INCREMENTAL: 0
-
 jobs:
   test:
     strategy:
@@ -24,9 +21,7 @@ jobs:
       - uses: actions/checkout@v6
         with: { persist-credentials: false }
       - uses: ./.github/actions/setup
-      - run: make test
-      - run: make test-variants
-      - run: make test-simulation
+      - run: make test-all
 
   python:
     strategy:
@@ -41,7 +36,7 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           python-version: ${{ matrix.version }}
-      - run: make test-python
+      - run: make test-python TEST_TIER=all
 
   # It needs its own wheel, and some of the test tools do not support it.
   free-threaded-python:

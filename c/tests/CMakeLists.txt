@@ -118,8 +118,8 @@ add_test(NAME an_old_standard_gets_one_error COMMAND sh -ec "
   test $(wc -l <old_standard.log) -eq 1"
   sh ${CMAKE_CXX_COMPILER} -std=c++11 -fsyntax-only -I${PROJECT_SOURCE_DIR}/../../include)
 
-# The programs that only `make test-variants` builds. It runs the tests that have the label `variant`.
-add_custom_target(variants)
+# The rest is the second tier: its programs belong to this target, and its tests have the label of the same name.
+add_custom_target(second_tier)
 
 # Compile the headers in every supported standard.
 set(headers "#include <cursus_consumer.h>\n#include <cursus_embedded.h>\n")
@@ -127,13 +127,13 @@ file(CONFIGURE OUTPUT headers.c CONTENT "${headers}int main(void) { return 0; }\
 foreach(standard 99 11 17)
   add_executable(headers_c${standard} EXCLUDE_FROM_ALL ${CMAKE_CURRENT_BINARY_DIR}/headers.c)
   set_target_properties(headers_c${standard} PROPERTIES C_STANDARD ${standard} C_EXTENSIONS OFF)
-  add_dependencies(variants headers_c${standard})
+  add_dependencies(second_tier headers_c${standard})
 endforeach()
 add_library(cxx20 OBJECT EXCLUDE_FROM_ALL polling.cpp)
-add_dependencies(variants cxx20)
+add_dependencies(second_tier cxx20)
 set_target_properties(cxx20 PROPERTIES CXX_STANDARD 20 CXX_EXTENSIONS OFF)
 add_library(no_rtti OBJECT EXCLUDE_FROM_ALL ../examples/service.cpp)
-add_dependencies(variants no_rtti)
+add_dependencies(second_tier no_rtti)
 target_compile_options(no_rtti PRIVATE -fno-rtti)
 
 # Complete programs in the documentation.
@@ -147,7 +147,7 @@ file(GLOB programs ${shown}/*)
 foreach(program ${programs})
   get_filename_component(name ${program} NAME_WE)
   add_executable(${name} EXCLUDE_FROM_ALL ${program})
-  add_dependencies(variants ${name})
+  add_dependencies(second_tier ${name})
 endforeach()
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ../README.md ../../README.md)
 
@@ -156,10 +156,10 @@ file(GLOB pages CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/../../docs/*.md)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${pages})
 execute_process(COMMAND awk "/^```/ { inside = /^```c$/; next } inside" ${pages}
   OUTPUT_FILE ${CMAKE_CURRENT_BINARY_DIR}/manual.inc COMMAND_ERROR_IS_FATAL ANY)
-add_executable(manual manual.c)
+add_executable(manual EXCLUDE_FROM_ALL manual.c)
 file(MAKE_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/manual-files)
 add_test(NAME manual_examples_run COMMAND manual WORKING_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/manual-files)
-set_tests_properties(manual_examples_run PROPERTIES TIMEOUT 120)
+set_tests_properties(manual_examples_run PROPERTIES TIMEOUT 120 LABELS second_tier)
 
 # The same for its C++ examples, apart from the complete programs above. The libpq recipe gets its own file.
 list(FILTER pages EXCLUDE REGEX "/testing\\.md$")
@@ -167,11 +167,12 @@ file(REMOVE ${CMAKE_CURRENT_BINARY_DIR}/manual_cpp.inc ${CMAKE_CURRENT_BINARY_DI
 execute_process(COMMAND awk "/^#+ / { file = /libpq/ ? \"manual_libpq.inc\" : \"manual_cpp.inc\" }
   /^```/ { inside = /^```cpp$/; next } inside { print > file }" ${pages}
   WORKING_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR} COMMAND_ERROR_IS_FATAL ANY)
-add_executable(manual_cpp main.cpp manual.cpp)
+add_executable(manual_cpp EXCLUDE_FROM_ALL main.cpp manual.cpp)
+add_dependencies(second_tier manual manual_cpp)
 set_target_properties(manual_cpp PROPERTIES UNITY_BUILD ON)
 foreach(name handlers_example_retries_and_commits failures_example_gives_up_only_the_bad_record)
   add_test(NAME ${name} COMMAND manual_cpp ${name})
-  set_tests_properties(${name} PROPERTIES TIMEOUT 120)
+  set_tests_properties(${name} PROPERTIES TIMEOUT 120 LABELS second_tier)
 endforeach()
 
 find_package(PostgreSQL QUIET)
@@ -189,9 +190,9 @@ if(PostgreSQL_FOUND AND INITDB)
 else()
   add_test(NAME ${name} COMMAND sh -c "echo 'needs libpq and a PostgreSQL server program'; exit 77")
 endif()
-set_tests_properties(${name} PROPERTIES TIMEOUT 120 SKIP_RETURN_CODE 77)
+set_tests_properties(${name} PROPERTIES TIMEOUT 120 SKIP_RETURN_CODE 77 LABELS second_tier)
 
 find_program(PKG_CONFIG NAMES pkgconf pkg-config REQUIRED)
 add_subdirectory(installed EXCLUDE_FROM_ALL)
 get_directory_property(drivers DIRECTORY installed BUILDSYSTEM_TARGETS)
-add_dependencies(variants ${drivers})
+add_dependencies(second_tier ${drivers})

@@ -22,7 +22,7 @@ build() {
     shift 2
     cmake -S c/tests -B "target/sanitize/$name" -DCMAKE_PREFIX_PATH="$prefix" -DNLOHMANN_JSON="$json" \
         -DPKG_CONFIG="$root/.venv/bin/pkgconf" "$@" >/dev/null
-    cmake --build "target/sanitize/$name" --parallel 2 --target all variants
+    cmake --build "target/sanitize/$name" --parallel 2 --target all second_tier
 }
 
 # run NAME OPTION...: runs the tests, except those of the examples and of static linking.

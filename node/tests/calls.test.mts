@@ -1,12 +1,10 @@
-/** One handler call: the classification of its error, and its recorded duration. */
+/** One handler call: the classification of its error. */
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { test } from 'node:test'
 
-import { DataPointType, MeterProvider, MetricReader } from '@opentelemetry/sdk-metrics'
 import { UnavailableError } from 'cursus-consumer'
-import { instrument } from 'cursus-consumer/opentelemetry'
 
 import { committed, consume, SHORT_TIMEOUT, startCluster } from './support.mjs'
 
@@ -44,20 +42,4 @@ void test('a misplaced delay of an UnavailableError causes a warning', (t) => {
       'UnavailableError ignores the property delay; it accepts delayMs, cause',
     ],
   )
-})
-
-void test('the duration histogram separates calls by the name of their error', async (t) => {
-  class Declined extends Error {}
-  class Reader extends MetricReader {
-    protected override onShutdown = () => Promise.resolve()
-    protected override onForceFlush = () => Promise.resolve()
-  }
-  const [consumer, reader] = [consume(await startCluster(t, { records: 3 }), { stopAtEnd: true }), new Reader()]
-  instrument(consumer, { meterProvider: new MeterProvider({ readers: [reader] }) })
-  await consumer.run(({ offset }) => offset === 1n && assert.fail(new Declined()), { onFailure() {} })
-  const { metrics } = (await reader.collect()).resourceMetrics.scopeMetrics[0]!
-  const durations = metrics.find(({ descriptor }) => descriptor.name === 'messaging.process.duration')
-  assert.equal(durations?.dataPointType, DataPointType.HISTOGRAM)
-  const counts = durations.dataPoints.map(({ attributes, value }) => [attributes['error.type'] ?? 'none', value.count])
-  assert.deepEqual(Object.fromEntries(counts), { none: 2, Error: 1 })
 })

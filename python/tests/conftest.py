@@ -3,10 +3,12 @@
 import asyncio
 import gc
 import os
+import re
 import sys
 import uuid
 from collections.abc import Callable, Coroutine, Iterator
 from importlib import import_module
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -21,6 +23,7 @@ Run = Callable[[Coroutine[Any, Any, None]], None]
 MakeCluster = Callable[..., EmbeddedCluster]
 
 OTHER_LOOP = "selector" if sys.platform == "win32" else "uvloop"
+SECOND_TIER_MODULE = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.second_tier\b", re.MULTILINE)
 
 
 def pytest_configure() -> None:
@@ -30,6 +33,14 @@ def pytest_configure() -> None:
             del os.environ[name]
     # Without any variable, Python would use the system's proxy on macOS and Windows.
     os.environ.update(no_proxy="*")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Keep the first tier from importing the second tier's modules, whose libraries may not be installed."""
+    if config.getoption("markexpr") != "not second_tier" or not collection_path.match("test_*.py"):
+        return None
+    # False would overrule --ignore.
+    return True if SECOND_TIER_MODULE.search(collection_path.read_text("utf-8")) else None
 
 
 def pytest_collection_finish() -> None:
@@ -126,7 +137,7 @@ def new_event_loop(kind: str) -> asyncio.AbstractEventLoop:
     return asyncio.SelectorEventLoop() if kind == "selector" else import_module(kind).new_event_loop()
 
 
-@pytest.fixture(params=["asyncio", OTHER_LOOP])
+@pytest.fixture(params=["asyncio", pytest.param(OTHER_LOOP, marks=pytest.mark.second_tier)])
 def run(request: pytest.FixtureRequest) -> Iterator[Run]:
     """Run a coroutine on each kind of event loop, and check that the loop reports no errors."""
     loop = new_event_loop(request.param)

@@ -168,7 +168,7 @@ def test_concurrent_queries_answer_beside_waiting_polls(run: Run, consumer: Asyn
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no descriptors to count")
-@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+@pytest.mark.parametrize("loop", ["asyncio", pytest.param("uvloop", marks=pytest.mark.second_tier)])
 @pytest.mark.costly
 def test_waits_use_no_threads_and_leak_no_descriptors(cluster: EmbeddedCluster, loop: str) -> None:
     # Use a subprocess, so that the cluster's threads and sockets are not counted.
@@ -231,6 +231,7 @@ def test_busy_loop_yields_to_other_tasks(cluster: EmbeddedCluster, run: Run, con
     run(main())
 
 
+@pytest.mark.second_tier
 def test_consumer_can_move_between_event_loops(cluster: EmbeddedCluster, consumer: AsyncConsumer) -> None:
     cluster.produce("orders", ["a", "b"], partition=0)
     first = asyncio.run(consumer.poll(10.0, max_records=1))

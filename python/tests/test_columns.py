@@ -10,6 +10,8 @@ from cursus_consumer import Batch, Consumer, Record, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
 from support import fetched, positions
 
+pytestmark = pytest.mark.second_tier
+
 
 @pytest.fixture
 def batch(cluster: EmbeddedCluster, consumer: Consumer) -> Batch:

@@ -36,6 +36,7 @@ def test_letters_are_summarised_by_group_and_cause(cluster: EmbeddedCluster) -> 
     assert not group_changes(cluster)
 
 
+@pytest.mark.second_tier
 def test_one_bug_is_one_row_whatever_its_messages_quote(cluster, make_consumer):
     from pydantic import BaseModel
 

@@ -2,9 +2,12 @@
 
 from contextlib import suppress
 
+import pytest
 from conftest import MakeCluster
 from cursus_consumer import Record
 from test_documentation import Enough, example_with, run_example
+
+pytestmark = pytest.mark.second_tier
 
 
 def test_close_commits_the_processed_records_in_on_revoked(make_cluster: MakeCluster) -> None:

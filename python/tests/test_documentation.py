@@ -23,6 +23,8 @@ from cursus_consumer.testing import EmbeddedCluster
 from prometheus_client import generate_latest
 from support import TIMEOUT, Background, line_of, poll_records, start_python, until
 
+pytestmark = pytest.mark.second_tier
+
 REPOSITORY = Path(__file__).parent.parent.parent
 
 

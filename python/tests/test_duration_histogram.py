@@ -2,9 +2,12 @@
 
 import json
 
+import pytest
 from cursus_consumer.opentelemetry import instrument
 from opentelemetry.sdk.metrics import MeterProvider
 from opentelemetry.sdk.metrics.export import InMemoryMetricReader
+
+pytestmark = pytest.mark.second_tier
 
 
 def test_handler_calls_are_recorded_by_error_type(cluster, make_consumer):

@@ -13,7 +13,7 @@ from servers import http_reply, running_postgresql, scripted_server
 from support import Background, run_python, until
 from test_documentation import example_with, run_example
 
-pytestmark = pytest.mark.xdist_group("client libraries")
+pytestmark = [pytest.mark.second_tier, pytest.mark.xdist_group("client libraries")]
 
 
 def recipe(text, **given):

@@ -13,6 +13,8 @@ from cursus_consumer import Consumer, InvalidArgumentError
 from cursus_consumer.testing import EmbeddedCluster, Hold
 from support import TIMEOUT, until
 
+pytestmark = pytest.mark.second_tier
+
 EXAMPLE = Path(__file__).parent.parent.parent / "examples" / "exactly_once.py"
 COMMANDS = ["INIT_PRODUCER_ID", "BEGIN_TXN", "SEND_OFFSETS_TO_TXN", "TXN_PUBLISH", "END_TXN"]
 """The commands of a transaction, in their order."""

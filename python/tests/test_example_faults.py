@@ -15,6 +15,8 @@ from cursus_consumer.testing import EmbeddedCluster
 from support import Background, until
 from test_examples import load
 
+pytestmark = pytest.mark.second_tier
+
 Rebalance = Callable[[Consumer | AsyncConsumer], None]
 BAD = b"\xff"
 

@@ -29,6 +29,8 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from servers import running_postgresql
 from support import TIMEOUT, Background, line_of, poll_records, until
 
+pytestmark = pytest.mark.second_tier
+
 EXAMPLES = Path(__file__).parent.parent.parent / "examples"
 Start = Callable[..., "subprocess.Popen[str]"]
 

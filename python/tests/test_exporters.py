@@ -20,6 +20,8 @@ from prometheus_client.openmetrics.exposition import generate_latest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 from support import TIMEOUT, poll_records, start_python, until
 
+pytestmark = pytest.mark.second_tier
+
 
 def prometheus_exporter():
     registry = CollectorRegistry()

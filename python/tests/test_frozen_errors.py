@@ -5,10 +5,6 @@ from dataclasses import dataclass
 import pytest
 from blocking_adapter import BlockingAdapter
 from cursus_consumer import Consumer, HandlerFailedError
-from cursus_consumer.opentelemetry import instrument
-from opentelemetry.sdk.trace import TracerProvider
-from opentelemetry.sdk.trace.export import SimpleSpanProcessor
-from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 pytestmark = pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
 
@@ -25,8 +21,14 @@ def raiser(source):
     return fail
 
 
+@pytest.mark.second_tier
 @pytest.mark.parametrize("is_traced", [False, True])
 def test_from_the_handler_and_on_failure(cluster, consumer, is_traced):
+    from cursus_consumer.opentelemetry import instrument
+    from opentelemetry.sdk.trace import TracerProvider
+    from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+    from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+
     cluster.produce("orders", ["x"])
     spans, provider = InMemorySpanExporter(), TracerProvider(shutdown_on_exit=False)
     provider.add_span_processor(SimpleSpanProcessor(spans))

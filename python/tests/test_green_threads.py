@@ -5,7 +5,10 @@ from importlib.util import find_spec
 import pytest
 from support import TIMEOUT, start_python
 
-pytestmark = pytest.mark.skipif(not (find_spec("gevent") and find_spec("eventlet")), reason="needs gevent and eventlet")
+pytestmark = [
+    pytest.mark.second_tier,
+    pytest.mark.skipif(not (find_spec("gevent") and find_spec("eventlet")), reason="needs gevent and eventlet"),
+]
 
 IMPORTS = {"gevent": "from gevent import monkey", "eventlet": "import eventlet"}
 PATCHES = {"gevent": "monkey.patch_all()", "eventlet": "eventlet.monkey_patch()"}

@@ -13,6 +13,8 @@ from command_line import cli
 from cursus_consumer import Consumer, GroupTopicMismatchError, UnsupportedError
 from support import run_python
 
+pytestmark = pytest.mark.second_tier
+
 DOCS = Path(__file__).parents[2] / "docs"
 
 both_versions = pytest.mark.parametrize("wire_version", [1, 2])

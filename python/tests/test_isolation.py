@@ -8,7 +8,7 @@ import psutil
 import pytest
 from support import TIMEOUT, until
 
-pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="requires Unix signals")
+pytestmark = [pytest.mark.second_tier, pytest.mark.skipif(sys.platform == "win32", reason="requires Unix signals")]
 
 ROOT = Path(__file__).resolve().parents[2]
 

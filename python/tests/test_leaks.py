@@ -7,7 +7,10 @@ import pytest
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, line_of, start_python
 
-pytestmark = pytest.mark.skipif(not Path("/proc/self/task").exists(), reason="requires /proc")
+pytestmark = [
+    pytest.mark.second_tier,
+    pytest.mark.skipif(not Path("/proc/self/task").exists(), reason="requires /proc"),
+]
 
 CONSUMERS = 1000
 """Enough consumers to make a memory leak measurable."""
@@ -31,7 +34,6 @@ def memory(process: int) -> int:
 
 
 # This test is CPU-bound, and takes several times its 15 s while other tests share the cores.
-@pytest.mark.variant
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("mode", ["auto", "streaming"])  # `auto` begins by polling.
 def test_closed_consumers_leak_nothing(cluster: EmbeddedCluster, mode: str) -> None:

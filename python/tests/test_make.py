@@ -1,5 +1,6 @@
 """What make reports: its targets, and for `demo` and `test` the missing prerequisites first and a summary last."""
 
+import json
 import os
 import re
 import shutil
@@ -9,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="requires make and bash")
+pytestmark = [pytest.mark.second_tier, pytest.mark.skipif(sys.platform == "win32", reason="requires make and bash")]
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -50,7 +51,7 @@ def test_help_lists_each_described_target_once_with_the_daily_ones_first(checkou
     assert listed[:3] == ["demo", "test", "lint"]
 
 
-@pytest.mark.parametrize("target", ["demo", "test"])
+@pytest.mark.parametrize("target", ["demo", "test", "test-all"])
 def test_one_message_names_every_prerequisite_before_anything_runs(checkout, target):
     write_program(checkout / "bin/python3", "echo Python 3.9.6")
     write_program(checkout / "bin/node", "echo v18.19.0")
@@ -75,7 +76,7 @@ def test_only_an_unusable_environment_is_replaced(checkout, is_usable):
 
 def test_output_ends_with_the_failures_of_an_early_suite(checkout):
     (checkout / "Makefile").write_text(
-        "test: ; @scripts/run_tests.sh\n"
+        "test: ; @scripts/run_tests.sh test 1\n"
         "build-c-tests build-rust-tests test-node test-rust: ; @seq 100\n"
         "test-python: ; @echo 'Python failure: b'; echo 'Python tests: 2 passed, 1 failed, 0 skipped in 1 s'; false\n"
         "test-c: ; @for suite in 1 2; do echo 'C tests: 2 passed, 0 failed, 1 skipped in 1 s'; done\n"
@@ -94,3 +95,12 @@ def test_tools_are_installed_whatever_the_developer_has_exported(checkout, monke
     with (checkout / "Makefile").open("a") as makefile:
         makefile.write('settings: ; @echo "omit=$$(npm config get omit $(NPM_FLAGS)) user=$$PIP_USER"\n')
     assert make(checkout, "settings").stdout == "omit= user=0\n"
+
+
+def test_every_rust_test_program_belongs_to_a_tier():
+    command = ["cargo", "metadata", "--no-deps", "--locked", "--format-version=1"]
+    metadata = json.loads(subprocess.run(command, cwd=ROOT, check=True, capture_output=True).stdout)
+    targets = [target for package in metadata["packages"] for target in package["targets"]]
+    marked = [target["name"] for target in targets if target["kind"] == ["test"] and not target["test"]]
+    [listed] = re.findall(r"^RUST_TIER_2 := \$\(addprefix --test=,(.*?)\)", (ROOT / "make/test.mk").read_text(), re.M)
+    assert sorted(listed.split()) == sorted(marked)

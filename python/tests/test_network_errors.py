@@ -89,6 +89,7 @@ http_clients = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.second_tier
 @http_clients
 @pytest.mark.parametrize(("scheme", "fault"), [*(("http", it) for it in HTTP_FAULTS), ("https", "close")])
 def test_http_outage(get, scheme, fault):
@@ -96,6 +97,7 @@ def test_http_outage(get, scheme, fault):
         assert is_network_error(error_of(get, f"{scheme}://127.0.0.1:{port}", 0.1 if fault == "hang" else TIMEOUT))
 
 
+@pytest.mark.second_tier
 @http_clients
 def test_a_status_or_a_malformed_url_is_no_outage(get):
     with scripted_server(http_reply(500), http_reply(404)) as port:
@@ -103,6 +105,7 @@ def test_a_status_or_a_malformed_url_is_no_outage(get):
         assert [url for url in urls if is_network_error(error_of(get, url, TIMEOUT))] == []
 
 
+@pytest.mark.second_tier
 @pytest.mark.parametrize("fault", FAULTS)
 def test_redis_outage(fault):
     import redis
@@ -112,6 +115,7 @@ def test_redis_outage(fault):
         assert is_network_error(error_of(client.get, "key"))
 
 
+@pytest.mark.second_tier
 @pytest.mark.parametrize("server", [b"Redis", b"Valkey"])
 def test_redis_is_starting(server):
     import redis
@@ -170,6 +174,7 @@ def database():
         yield url
 
 
+@pytest.mark.second_tier
 @sql_clients
 @pytest.mark.parametrize("fault", FAULTS)
 def test_database_outage(execute, fault):
@@ -177,6 +182,7 @@ def test_database_outage(execute, fault):
         assert is_network_error(error_of(execute, f"postgresql://test@127.0.0.1:{port}/test", "SELECT 1"))
 
 
+@pytest.mark.second_tier
 @sql_clients
 @pytest.mark.parametrize("phase", ["starting up", "shutting down"])
 def test_a_database_that_refuses_sessions_during_a_restart(execute, phase, monkeypatch):
@@ -188,6 +194,7 @@ def test_a_database_that_refuses_sessions_during_a_restart(execute, phase, monke
     assert phase in str(error) and is_network_error(error)
 
 
+@pytest.mark.second_tier
 @sql_clients
 def test_a_terminated_session_is_an_outage_and_a_rejected_statement_is_not(execute, database):
     assert is_network_error(error_of(execute, database, "SELECT pg_terminate_backend(pg_backend_pid())"))
@@ -261,6 +268,7 @@ def test_imitated_mysql_errors_with_an_sql_state(module, code, state, expected):
     assert is_network_error(RuntimeError(error)) is expected
 
 
+@pytest.mark.second_tier
 @pytest.mark.parametrize("module", ["MySQLdb", "pymysql.err"])
 def test_an_oversized_packet_is_no_outage_although_the_rollback_then_fails(module):
     from sqlalchemy.exc import DBAPIError
@@ -286,6 +294,7 @@ def test_an_oversized_packet_is_no_outage_although_the_rollback_then_fails(modul
     assert is_network_error(chain(ConnectionRefusedError(), mysql_error(1153, "Got a packet bigger than")))
 
 
+@pytest.mark.second_tier
 def test_an_idle_asyncpg_connection_that_has_received_the_shutdown_message():
     import asyncpg
 
@@ -311,6 +320,7 @@ def test_an_idle_asyncpg_connection_that_has_received_the_shutdown_message():
     assert not is_network_error(asyncpg.InternalClientError("no binary format encoder for type"))
 
 
+@pytest.mark.second_tier
 def test_sharing_an_asyncpg_connection_is_no_outage(database):
     import asyncpg
 
@@ -324,6 +334,7 @@ def test_sharing_an_asyncpg_connection_is_no_outage(database):
     assert "another operation is in progress" in str(error) and not is_network_error(error)
 
 
+@pytest.mark.second_tier
 def test_redis_has_too_many_clients():
     import redis
 
@@ -333,11 +344,13 @@ def test_redis_has_too_many_clients():
     assert "max number" in str(error) and is_network_error(error)
 
 
+@pytest.mark.second_tier
 def test_too_many_parameters_are_no_outage(database):
     error = error_of(with_psycopg, database, "SELECT 1" + ",%s" * 66_000, [None] * 66_000)
     assert type(error).__name__ == "OperationalError" and not is_network_error(error)
 
 
+@pytest.mark.second_tier
 def test_a_missing_parameter_is_no_outage(database):
     psycopg = pytest.importorskip("psycopg")
     with psycopg.connect(database) as connection:
@@ -345,6 +358,7 @@ def test_a_missing_parameter_is_no_outage(database):
     assert error.sqlstate == "08P01" and not is_network_error(error)
 
 
+@pytest.mark.second_tier
 def test_a_connection_that_closes_between_the_statements_of_a_transaction_is_an_outage(database):
     import asyncpg
 
@@ -379,6 +393,7 @@ def test_imitated_errors_of_clients_and_servers_that_are_not_installed(module, n
     assert is_network_error(type(name, (Exception,), {"__module__": module, **fields})()) is expected
 
 
+@pytest.mark.second_tier
 def test_an_exhausted_pool_is_an_outage_and_a_missing_table_is_not():
     from sqlalchemy import QueuePool, create_engine
 

@@ -10,7 +10,6 @@ from itertools import islice, pairwise
 from threading import Event
 
 import pytest
-import tenacity
 from cursus_consumer import (
     AsyncConsumer,
     ClosedError,
@@ -94,6 +93,8 @@ def while_handling(error, handled, from_none=False):
 
 
 def after_retries(error):
+    import tenacity
+
     def fail():
         raise error
 
@@ -125,7 +126,6 @@ def errors_and_outcomes():
         "plain": (down(), "waits"),
         "from": (chain(RuntimeError(), down()), "waits"),
         "deep": (chain(*(RuntimeError() for _ in range(2000)), down()), "waits"),
-        "tenacity": (after_retries(down()), "waits"),
         "unavailable_on between": (chain(RuntimeError(), ConnectionError(), down()), "waits"),
         "a predicate fails on a cause": (chain(RuntimeError(), Unexpected(), down()), "waits"),
         "an outage around a bad record": (chain(RuntimeError(), down(), PermanentError()), "waits"),
@@ -151,9 +151,17 @@ def errors_and_outcomes():
     return rows
 
 
+def errors_of_libraries():
+    return {"tenacity": (after_retries(UnavailableError("down")), "waits")}
+
+
+ERROR_TABLES = [errors_and_outcomes, pytest.param(errors_of_libraries, marks=pytest.mark.second_tier)]
+
+
 @pytest.mark.parametrize("way", HANDLERS)
-def test_a_handler_waits_for_a_wrapped_outage(cluster, make_program, way):
-    rows = errors_and_outcomes()
+@pytest.mark.parametrize("table", ERROR_TABLES)
+def test_a_handler_waits_for_a_wrapped_outage(cluster, make_program, way, table):
+    rows = table()
     cluster.produce("orders", list(rows), partition=0)
     raised, outcomes = set(), {}
 
@@ -174,8 +182,9 @@ def test_a_handler_waits_for_a_wrapped_outage(cluster, make_program, way):
 
 
 @pytest.mark.parametrize("way", HANDLERS)
-def test_on_failure_waits_for_a_wrapped_outage(cluster, make_program, way):
-    rows = errors_and_outcomes()
+@pytest.mark.parametrize("table", ERROR_TABLES)
+def test_on_failure_waits_for_a_wrapped_outage(cluster, make_program, way, table):
+    rows = table()
     cluster.produce("orders", list(rows), partition=0)
     raised, endings = [], set()
 
@@ -198,6 +207,7 @@ def test_on_failure_waits_for_a_wrapped_outage(cluster, make_program, way):
     assert endings == {name for name, (_, outcome) in rows.items() if outcome != "waits"}
 
 
+@pytest.mark.second_tier
 @pytest.mark.parametrize("way", HANDLERS)
 def test_a_wrapped_outage_keeps_its_delay(cluster, make_program, way, caplog):
     cluster.produce("orders", ["order"], partition=0)

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.second_tier
+
 ROOT = Path(__file__).resolve().parents[2]
 SUPPORTED = re.findall(r"Python :: (3\.\d+)", (ROOT / "python/pyproject.toml").read_text())
 

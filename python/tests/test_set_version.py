@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.second_tier
+
 ROOT = Path(__file__).resolve().parents[2]
 CURRENT = json.loads((ROOT / "package.json").read_text())["version"]
 NEW = "98.76.54"

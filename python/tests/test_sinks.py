@@ -10,6 +10,8 @@ from cursus_consumer import RebalancingError
 from support import TIMEOUT, poll_records, until
 from test_readme_programs import ADDRESS, ROOT, command
 
+pytestmark = pytest.mark.second_tier
+
 SETTINGS = {
     "python": ("Consumer(", "group_protocol='{}', heartbeat_interval_ms=100, ", "stop_at_end=True, "),
     "js": ("Consumer({", "groupProtocol: '{}', heartbeatIntervalMs: 100, ", "stopAtEnd: true, "),

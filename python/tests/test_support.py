@@ -1,6 +1,9 @@
 """The helpers that read a program's output lose none of it."""
 
+import pytest
 from support import TIMEOUT, line_of, read_line, start_python
+
+pytestmark = pytest.mark.second_tier
 
 
 def test_communicate_continues_after_the_lines_that_were_read():

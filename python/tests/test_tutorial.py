@@ -15,7 +15,7 @@ import pytest
 from support import TIMEOUT, line_of
 from test_readme_programs import ADDRESS, ROOT
 
-pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="needs SIGINT")
+pytestmark = [pytest.mark.second_tier, pytest.mark.skipif(sys.platform == "win32", reason="needs SIGINT")]
 
 PAGE = (ROOT / "docs/getting-started.md").read_text("utf-8")
 FILES = dict(re.findall(r'```\w+ title="(.+?)"\n(.*?)```', PAGE, re.DOTALL))

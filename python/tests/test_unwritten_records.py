@@ -66,6 +66,7 @@ def assert_waits(cluster, program):
     assert (committed(cluster), cluster.end_offsets("orders.failed")) == (0, {0: 0})
 
 
+@pytest.mark.second_tier
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_a_program_of_the_manual_commits_nothing_on_a_full_disk(cluster, start, tmp_path, name):
     language, source = PROGRAMS[name]
@@ -75,6 +76,7 @@ def test_a_program_of_the_manual_commits_nothing_on_a_full_disk(cluster, start, 
         assert not (cluster.group("billing") or cluster.group("shipping")).members
 
 
+@pytest.mark.second_tier
 @pytest.mark.parametrize("suffix", ["py", "mjs"])
 @pytest.mark.parametrize(("name", "check"), [("loop", assert_fails), ("service", assert_waits)])
 def test_the_tutorial_commits_nothing_on_a_full_disk(cluster, start, tmp_path, suffix, name, check):
@@ -83,11 +85,13 @@ def test_the_tutorial_commits_nothing_on_a_full_disk(cluster, start, tmp_path, s
     check(cluster, start(reader.save(name)))
 
 
+@pytest.mark.second_tier
 @pytest.mark.parametrize("name", ["worker", "streams"])
 def test_an_example_loop_fails_on_a_full_disk(cluster, start, name):
     assert_fails(cluster, start(example(cluster, f"node/examples/{name}.mjs")))
 
 
+@pytest.mark.second_tier
 @pytest.mark.parametrize("path", SERVICES)
 def test_a_service_waits_for_a_full_disk(cluster, start, path):
     assert_waits(cluster, start(example(cluster, path) + SERVICES[path]))

@@ -6,7 +6,6 @@ import pickle
 from dataclasses import asdict, replace
 from typing import Any
 
-import pyarrow as pa  # type: ignore[import-untyped]
 import pytest
 from conftest import MakeCluster, MakeConsumer
 from cursus_consumer import Batch, Consumer, InvalidArgumentError, InvalidSettingError, Record, RecordDetails
@@ -101,9 +100,12 @@ def test_record_version_2_lacks_the_newest_fields(make_cluster: MakeCluster, mak
     assert cluster.end_offsets("orders") == {0: 0}
 
 
+@pytest.mark.second_tier
 @both_versions
 @pytest.mark.parametrize("copied", [True, False])
 def test_detail_columns_are_opt_in(batch: Batch, copied: bool) -> None:
+    import pyarrow as pa  # type: ignore[import-untyped]
+
     default = ["topic", "partition", "offset", "key", "value"]
 
     def row(record: Record) -> dict[str, Any]:
@@ -120,9 +122,12 @@ def test_detail_columns_are_opt_in(batch: Batch, copied: bool) -> None:
     assert frame["event_type"].to_list() == ["créé", None, None, None]
 
 
+@pytest.mark.second_tier
 def test_a_record_too_large_for_a_v1_frame_is_read_and_copied(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer
 ) -> None:
+    import pyarrow as pa  # type: ignore[import-untyped]
+
     value = b"v" * (16 << 20)
     cluster.produce("orders", [(b"k", value)])
     (record,) = poll_records(make_consumer(request_timeout_ms=20_000), 1)

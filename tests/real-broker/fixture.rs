@@ -35,7 +35,7 @@ const DELETE_DELAY: Duration = Duration::from_secs(13);
 /// Topics of a running cluster that are no longer used, and since when.
 static LEFT: Mutex<Vec<(Instant, Topic)>> = Mutex::new(Vec::new());
 
-/// The fetch mode under test, from `CURSUS_TEST_MODE`. `make test-core` runs all three.
+/// The fetch mode under test, from `CURSUS_TEST_MODE`. `make test-all` runs all three.
 pub(crate) fn mode() -> &'static str {
     match std::env::var("CURSUS_TEST_MODE").as_deref() {
         Ok("polling") | Err(_) => "polling",

@@ -13,7 +13,12 @@ JOBS = os.environ.get("TEST_JOBS", "4")
 
 PYTHON_VERSION = "3.11"
 NODE_VERSION = "20.20.2"
-PINS = ["--constraint", ROOT / "python/requirements/test.txt"]
+PINS = [
+    "--constraint",
+    ROOT / "python/requirements/test.txt",
+    "--constraint",
+    ROOT / "python/requirements/libraries.txt",
+]
 PYTEST = ["jsonschema", "pytest", "pytest-timeout", "pytest-xdist", "colorama"]
 MINGW = "x86_64-w64-mingw32"
 

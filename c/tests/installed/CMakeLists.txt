@@ -83,4 +83,4 @@ if(NOT APPLE AND NOT SANITIZER)
 endif()
 
 get_directory_property(all_tests TESTS)
-set_tests_properties(${all_tests} PROPERTIES LABELS variant)
+set_tests_properties(${all_tests} PROPERTIES LABELS second_tier)

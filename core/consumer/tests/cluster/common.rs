@@ -216,7 +216,7 @@ pub async fn overtake_by_retention(cluster: &Cluster, consumer: &Consumer) {
     wait_until("the offset reset", consumer, moved).await;
 }
 
-/// The fetch mode under test, from `CURSUS_TEST_MODE`. `make test-core` runs all three.
+/// The fetch mode under test, from `CURSUS_TEST_MODE`. `make test-all` runs all three.
 pub fn mode() -> &'static str {
     match std::env::var("CURSUS_TEST_MODE").as_deref() {
         Ok("polling") | Err(_) => "polling",

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test, type TestContext } from 'node:test'
 
-import { PACKAGE, run } from '../support.mjs'
+import { PACKAGE, run } from '../../support.mjs'
 
 const tools = join(PACKAGE, 'node_modules')
 const platform = `${process.platform}-${process.arch}${process.platform === 'linux' ? '-gnu' : ''}`

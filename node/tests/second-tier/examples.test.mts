@@ -10,7 +10,7 @@ import { test, type TestContext } from 'node:test'
 import { Consumer } from 'cursus-consumer'
 import type { EmbeddedCluster } from 'cursus-consumer/testing'
 
-import { committed, consume, PACKAGE, TIMEOUT, produce, startCluster } from './support.mjs'
+import { committed, consume, PACKAGE, TIMEOUT, produce, startCluster } from '../support.mjs'
 
 interface Program {
   process: ChildProcess

@@ -18,7 +18,7 @@ import { instrument, uninstrument } from 'cursus-consumer/opentelemetry'
 import { registerMetrics, unregisterMetrics } from 'cursus-consumer/prometheus'
 import { AggregatorRegistry, type OpenMetricsContentType, register, Registry } from 'prom-client'
 
-import { consume, PACKAGE, runNode, startCluster, TIMEOUT } from './support.mjs'
+import { consume, PACKAGE, runNode, startCluster, TIMEOUT } from '../support.mjs'
 
 class Reader extends MetricReader {
   protected override onShutdown = () => Promise.resolve()

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 
-import { PACKAGE, run } from '../support.mjs'
+import { PACKAGE, run } from '../../support.mjs'
 
 void test('the package works under Jest with global fake timers', async () => {
   const config = {

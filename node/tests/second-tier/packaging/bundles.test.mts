@@ -12,7 +12,7 @@ import { test, type TestContext } from 'node:test'
 import type { EmbeddedCluster } from 'cursus-consumer/testing'
 import { build, type BuildOptions, transform } from 'esbuild'
 
-import { committed, consume, PACKAGE, run, startCluster, TIMEOUT } from '../support.mjs'
+import { committed, consume, PACKAGE, run, startCluster, TIMEOUT } from '../../support.mjs'
 
 const SERVICE = 'examples/web_service.mts'
 const read = (path: string) => readFile(join(PACKAGE, path), 'utf8')

@@ -13,8 +13,8 @@ import { test, type TestContext } from 'node:test'
 
 import type { EmbeddedCluster } from 'cursus-consumer/testing'
 
-import { answerQuery, fakePostgres, listen } from './servers.mjs'
-import { type ExitResult, PACKAGE, run, runNode, startCluster, TIMEOUT } from './support.mjs'
+import { answerQuery, fakePostgres, listen } from '../servers.mjs'
+import { type ExitResult, PACKAGE, run, runNode, startCluster, TIMEOUT } from '../support.mjs'
 
 const DOCS = join(PACKAGE, '../docs')
 const IMPORTS =

@@ -15,8 +15,8 @@ import axios from 'axios'
 import { isNetworkError, TimedOutError } from 'cursus-consumer'
 import pg from 'pg'
 
-import { answerQuery, fakePostgres, listen, refusingPort } from './servers.mjs'
-import { committed, consume, failureOf, PACKAGE, startCluster, TIMEOUT } from './support.mjs'
+import { answerQuery, fakePostgres, listen, refusingPort } from '../servers.mjs'
+import { committed, consume, failureOf, PACKAGE, startCluster, TIMEOUT } from '../support.mjs'
 
 type Client = (port: number, timeout: number) => Promise<unknown>
 type Fault = (socket: Socket) => void
