@@ -209,6 +209,7 @@ def test_a_terminated_session_is_an_outage_and_a_rejected_statement_is_not(execu
         assert message in str(error) and not is_network_error(error)
 
 
+@pytest.mark.second_tier
 def test_a_host_whose_two_addresses_refuse_connections(monkeypatch):
     with scripted_server("refuse") as first, scripted_server("refuse") as second:
         addresses = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port)) for port in (first, second)]
@@ -409,6 +410,7 @@ def test_system_errors(tmp_path):
     assert not any(map(is_network_error, [error_of(open, tmp_path / "missing"), PermissionError(), OSError()]))
 
 
+@pytest.mark.second_tier
 def test_wrappers_are_followed_but_a_fallback_fails_by_itself(tmp_path):
     def after_outage(function, *arguments):
         try:
