@@ -116,7 +116,6 @@ def test_cluster_module_is_imported_only_if_used(pytester: pytest.Pytester) -> N
     pytester.runpytest_subprocess().assert_outcomes(passed=1)
 
 
-@pytest.mark.second_tier
 def test_fixtures_work_in_async_tests(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(
         """
