@@ -149,7 +149,7 @@ table('no other error becomes an outage or changes its class', HANDLERS, async (
 
 async function hang(t: TestContext, way: Way, records: number): Promise<void> {
   const cluster = await startCluster(t, { brokers: 1, records })
-  const consumer = consume(cluster, { ...way.settings, maxPollIntervalMs: 500 })
+  const consumer = consume(cluster, { ...way.settings, maxPollIntervalMs: SHORT_TIMEOUT })
   const released = deferred()
   const sink = t.mock.fn(() => released.promise)
   const ended = Promise.allSettled([way.consume(consumer, sink)])
