@@ -1,9 +1,11 @@
-"""What a type checker accepts. These tests need mypy, which `make lint` installs."""
+"""What a type checker accepts."""
 
 import subprocess
 import sys
 
 import pytest
+
+pytestmark = pytest.mark.second_tier
 
 PROGRAM = """
 from collections import deque
@@ -28,7 +30,6 @@ def calls(methods, arguments):
 
 @pytest.mark.costly
 def test_mypy_accepts_the_records_and_offsets_that_the_calls_accept(tmp_path):
-    pytest.importorskip("mypy")
     refused = calls(COMMITS + ACKS, REFUSED)
     lines = [*PROGRAM.splitlines(), *calls(COMMITS + ACKS, RECORDS), *calls(COMMITS, OFFSETS), *refused]
     (tmp_path / "program.py").write_text("\n".join(lines))
