@@ -1233,8 +1233,8 @@ cursus_error_t *cursus_consumer_commit_offsets(cursus_consumer_t *consumer,
  * Poll, dispatch or close calls `callback` once with the result. `callback` may be NULL. Errors
  * that are detected locally, such as a revoked partition or a batch of another consumer, are
  * returned immediately, and `callback` is then not called. The callbacks of one topic's commits run
- * in the order in which the commits were started,
- * except that a callback does not wait for earlier ones beyond its own `timeout_ms`.
+ * in the order in which the commits were started, except that a callback does not wait for earlier
+ * ones beyond its own `timeout_ms`.
  */
 cursus_error_t *cursus_consumer_commit_async(cursus_consumer_t *consumer,
                                              const cursus_batch_t *batch,
