@@ -1,4 +1,4 @@
-"""What a type checker accepts."""
+"""Checks that mypy accepts the same arguments of commits and acknowledgements as the calls do."""
 
 import subprocess
 import sys
