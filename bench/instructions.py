@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Count instructions with callgrind, and fail if an overhead exceeds its limit.
 
-A record may cost 2 % more in C than in Rust, and validating assignments may add 5 % to a heartbeat. A call of an
-empty handler has a limit of its own. The count covers all threads of the consumer's process, but not the cluster.
+A record may cost 2 % more in C than in Rust, or 45 instructions more if its key and value are read. Validating
+assignments may add 5 % to a heartbeat. A call of an empty handler has a limit of its own. The count covers all threads
+of the consumer's process, but not the cluster.
 """
 
 import argparse
@@ -14,11 +15,11 @@ from measuring import HERE, TOPIC, add_wire_version, built, cluster, filled_clus
 
 # Enough to make start-up negligible, including dynamic linking in C.
 RECORDS = 2_000_000
-PROGRAMS = {
-    "batches": (["engine"], "batches"),
-    "every key and value": (["engine", "--touch"], "values"),
-}
 C_PROGRAM = str(HERE.parent / "target/c/bench-poll")
+
+MAX_SHARE_ADDED_TO_POLLING = 0.02
+# C reads from an array of records, which its ABI requires the library to fill first.
+MAX_INSTRUCTIONS_ADDED_TO_READING = 45
 
 CALLS = 300_000
 MAX_INSTRUCTIONS_PER_CALL = 5_500
@@ -32,6 +33,14 @@ def instructions(command: list[str], options: list[str]) -> int:
     if done.returncode != 0 or counted is None:
         raise SystemExit(f"{command[0]}: {done.stderr}")
     return int(counted[1])
+
+
+def per_record(name: str, rust: list[str], c_mode: str, options: list[str]) -> tuple[float, float]:
+    """Print and return the instructions per record in Rust and in C."""
+    in_rust = instructions([*rust, *options, f"--group=Rust-{c_mode}"], []) / RECORDS
+    in_c = instructions([C_PROGRAM, c_mode, *options, f"--group=C-{c_mode}"], []) / RECORDS
+    print(f"{name:<24}{in_rust:>8.0f}{in_c:>8.0f}{in_c - in_rust:>8.0f}{in_c / in_rust - 1:>8.1%}")
+    return in_rust, in_c
 
 
 def heartbeats(program: str) -> float:
@@ -59,21 +68,23 @@ def main() -> int:
     add_wire_version(parser)
     arguments = parser.parse_args()
     binaries = built()
-    most = 0.0
-    print(f"{'instructions per record':<24}{'Rust':>8}{'C':>8}{'C adds':>10}")
+    engine = [str(binaries / "cursus-bench"), "engine"]
+    print(f"{'instructions per record':<24}{'Rust':>8}{'C':>8}{'C adds':>16}")
     with cluster(binaries, 1, 2, [(RECORDS, 100)], arguments.wire_version) as brokers:
         options = [f"--brokers={brokers}", f"--topic={TOPIC}", f"--records={RECORDS}", "--batch=8192"]
-        for name, (rust, c) in PROGRAMS.items():
-            in_rust = instructions([str(binaries / "cursus-bench"), *rust, *options, f"--group=Rust-{c}"], []) / RECORDS
-            in_c = instructions([C_PROGRAM, c, *options, f"--group=C-{c}"], []) / RECORDS
-            most = max(most, in_c / in_rust - 1)
-            print(f"{name:<24}{in_rust:>8.0f}{in_c:>8.0f}{in_c / in_rust - 1:>10.1%}")
+        rust_polling, c_polling = per_record("batches", engine, "batches", options)
+        rust_reading, c_reading = per_record("every key and value", [*engine, "--touch"], "values", options)
     check = heartbeats(str(binaries / "cursus-bench-heartbeats"))
     per_call = handler_calls(arguments.wire_version)
 
     exceeded = []
-    if most > 0.02:
-        exceeded.append(f"C adds {most:.1%} to a record, and the limit is 2%")
+    share = c_polling / rust_polling - 1
+    if share > MAX_SHARE_ADDED_TO_POLLING:
+        exceeded.append(f"C adds {share:.1%} to polling a record, and the limit is {MAX_SHARE_ADDED_TO_POLLING:.0%}")
+    added = c_reading - rust_reading
+    if added > MAX_INSTRUCTIONS_ADDED_TO_READING:
+        limit = MAX_INSTRUCTIONS_ADDED_TO_READING
+        exceeded.append(f"C adds {added:.1f} instructions to reading a record, and the limit is {limit}")
     if check > 0.05:
         exceeded.append(f"the check adds {check:.1%} to a heartbeat, and the limit is 5%")
     if per_call > MAX_INSTRUCTIONS_PER_CALL:
