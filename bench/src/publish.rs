@@ -1,4 +1,4 @@
-//! Fills a topic with JSON values. At a fixed rate, each value starts with its send time instead.
+//! Fills a topic with JSON values. At a fixed rate, each value starts with its send time, and the JSON follows.
 
 use std::io::{Write as _, copy, sink};
 use std::thread::{sleep, spawn};
@@ -49,10 +49,9 @@ pub(crate) fn run(
             let due = Duration::from_secs_f64(sent as f64 / rate as f64);
             sleep(due.saturating_sub(begun.elapsed()));
         }
-        let mut values: Vec<_> = (0..count).map(|_| order(&random, size)).collect();
-        if rate.is_some() {
-            values[0].splice(..size.min(8), now().to_be_bytes());
-        }
+        let send_time = if rate.is_some() { now().to_be_bytes().to_vec() } else { Vec::new() };
+        let json_size = size.saturating_sub(send_time.len());
+        let values: Vec<_> = (0..count).map(|_| [send_time.as_slice(), &order(&random, json_size)].concat()).collect();
         // Each key belongs to one partition.
         let draw = |keys: u64| (random.below(keys.div_ceil(stride)) * stride + u64::from(turn)).to_string();
         let drawn: Vec<_> = (0..count).map(|_| keys.map(draw).unwrap_or_default()).collect();
