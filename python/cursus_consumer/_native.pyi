@@ -800,13 +800,19 @@ class Runner:
         """The id that the consumer's `close` passes to `is_inside_run`."""
 
     def next_job(self, consumer: BaseConsumer[Any, Any]) -> Job | None:
-        """Block until there is a job to start, running rebalance callbacks meanwhile. Returns None if the run ends."""
+        """Block until there is a job for which no worker thread is idle. Returns None if the run ends.
+
+        Meanwhile this runs rebalance callbacks and signal handlers, and the other jobs go to `wait_as_worker`.
+        """
+
+    def wait_as_worker(self) -> Job | None:
+        """Block an idle worker thread until it gets a job. Returns None after `abort`, and in a forked child."""
 
     def watch_event_loop(self) -> None:
         """Leave the time in which the event loop is blocked out of the handler timeout."""
 
     def abort(self) -> None:
-        """End the run: cancel all jobs, and rewind each partition to its first unfinished record."""
+        """End the run and its workers: cancel all jobs, and rewind each partition to its first unfinished record."""
 
 @final
 class Job:

@@ -179,6 +179,22 @@ impl CallbackDispatcher {
         }
     }
 
+    /// Returns true if a callback is running or may start. A pending one is left to the callers of `next`.
+    pub(crate) fn has_callback(&self, driver: &Driver) -> bool {
+        if !self.0.listening.load(Ordering::Acquire) {
+            return false;
+        }
+        let active_caller = self.lock();
+        if active_caller.is_some() {
+            return true;
+        }
+        let event = driver.next_rebalance();
+        let is_pending = event.is_some();
+        // Requeue the event under the lock, so that no other caller mistakes it for a running callback.
+        drop(event);
+        is_pending
+    }
+
     fn lock(&self) -> MutexGuard<'_, Option<u64>> {
         self.0.active_caller.lock().unwrap_or_else(PoisonError::into_inner)
     }

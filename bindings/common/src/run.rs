@@ -54,14 +54,32 @@ impl Runner {
             Dispatch::Ready(()) => None,
         };
 
+        Ok(match self.try_next(run)? {
+            Some(event) => Step::Done(event),
+            None => Step::Wait(WaitFuture::either(changed, finished)),
+        })
+    }
+
+    /// Like [`step`](Self::step), for a thread that must not run rebalance callbacks. Returns `None` if one is pending
+    /// or running.
+    pub(crate) fn step_unless_callback(&self) -> Result<Option<Step<RunEvent>>> {
+        let driver = self.client.driver()?;
+        let changed = driver.changed();
+        if self.client.dispatcher().has_callback(driver) {
+            return Ok(None);
+        }
+        Ok(Some(match self.try_next(self.run.get()?)? {
+            Some(event) => Step::Done(event),
+            None => Step::Wait(WaitFuture::either(changed, None)),
+        }))
+    }
+
+    fn try_next(&self, run: &Run) -> Result<Option<RunEvent>> {
         let event = guard(|| run.try_next());
         if matches!(event, Ok(Some(RunEvent::End)) | Err(_)) {
             self.has_ended.store(true, Relaxed);
         }
-        Ok(match event? {
-            Some(event) => Step::Done(event),
-            None => Step::Wait(WaitFuture::either(changed, finished)),
-        })
+        event
     }
 
     /// Whether `step` has returned the run's result. Its other errors concern only their caller.

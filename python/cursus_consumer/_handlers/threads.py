@@ -1,9 +1,7 @@
 """Runs handlers on threads. `ThreadPoolExecutor` is unsuitable, because a stuck handler would block process exit."""
 
-import os
 import sys
 import time
-from _queue import SimpleQueue  # gevent replaces the one in `queue` with one that does not work between threads.
 from contextvars import Context
 from inspect import iscoroutinefunction
 from threading import Thread
@@ -40,27 +38,20 @@ class ThreadRun(BaseRun):
             raise TypeError(f"{name} is a coroutine function, which Consumer cannot await: use AsyncConsumer")
 
     def run(self) -> None:
-        """Pass jobs (sequences of handler calls) to the threads until the run ends."""
-        queue: SimpleQueue[Job | None] = SimpleQueue()
+        """Start a thread for each job (a sequence of handler calls) that finds none idle, until the run ends."""
         workers: list[_Worker] = []
-        unfinished: set[Job] = set()
         token = enclosing_runs.set(self.runs)
         try:
             with self:
                 while job := self.runner.next_job(self.consumer):
-                    unfinished.add(job)
-                    if len(workers) < len(unfinished):
-                        workers.append(_Worker(self, queue, unfinished, len(workers)))
-                        workers[-1].start()
-                    queue.put(job)
+                    workers.append(_Worker(self, job, len(workers)))
+                    workers[-1].start()
         finally:
             # Note which workers are not cancelled yet, and wait only for those after `abort` has cancelled them. The
             # engine has already waited for handler calls that were cancelled earlier.
             awaited = [worker for worker in workers if worker.is_alive() and not worker.is_cancelled()]
             self.runner.abort()
             enclosing_runs.reset(token)
-            for _ in workers:
-                queue.put(None)
             deadline = time.monotonic() + CANCELLATION_TIMEOUT
             for worker in awaited:
                 worker.join(deadline - time.monotonic())
@@ -95,28 +86,24 @@ class ThreadRun(BaseRun):
 
 
 class _Worker(Thread):
-    """Runs jobs from a queue."""
+    """Runs its first job, and then those that it gets while it is idle."""
 
-    def __init__(self, owner: ThreadRun, queue: SimpleQueue[Job | None], unfinished: set[Job], number: int) -> None:
+    def __init__(self, owner: ThreadRun, job: Job, number: int) -> None:
         super().__init__(name=f"cursus-handler-{number}", daemon=True)
-        self.owner, self.queue, self.unfinished = owner, queue, unfinished
-        self.job: Job | None = None
-        self.process = os.getpid()
+        self.owner = owner
+        self.job: Job | None = job
 
     def is_cancelled(self) -> bool:
         job = self.job
         return job is not None and job.cancelled
 
     def run(self) -> None:
-        while job := self.queue.get():
-            self.job = job
+        while job := self.job:
             try:
                 self.owner.work(job)
             except BaseException as error:
                 self.owner.interrupt(job, error)
             finally:
                 self.job = None
-                self.unfinished.remove(job)
                 job.release()
-            if os.getpid() != self.process:
-                return  # The handler forked, and the child gets no more jobs.
+            self.job = self.owner.runner.wait_as_worker()

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cursus_bindings_common::{Caller, ForkGuard, Runner as CommonRunner, Step};
+use cursus_bindings_common::{Caller, ForkGuard, IdleWorkers, Runner as CommonRunner, Step};
 use cursus_consumer::driver::{self, KeptErrors, RunEvent};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -11,7 +11,8 @@ use pyo3::types::PyDict;
 use super::job::{Errors, Job, LoopBudget};
 use super::run_options::run_options;
 use crate::convert::arguments::{MaxRecords, Seconds};
-use crate::interop::runtime::{enter, wait_forever};
+use crate::interop::errors::OrRaise;
+use crate::interop::runtime::{detached, enter, longest_wait};
 use crate::state::Shared;
 
 /// Hands out the jobs of one `run` call. A job is a sequence of handler calls for one thread or task.
@@ -22,6 +23,7 @@ pub(crate) struct Runner {
     is_batched: bool,
     budget: Arc<LoopBudget>,
     errors: Errors,
+    idle_workers: ForkGuard<IdleWorkers>,
 }
 
 impl Runner {
@@ -38,7 +40,8 @@ impl Runner {
 
         let runner = enter(py, || shared.client.run(&options, batching, has_failure_callback))?;
         let errors = Arc::new(ForkGuard::new(KeptErrors::default()));
-        Ok(Self { runner, shared, is_batched: batching.is_some(), budget: Arc::default(), errors })
+        let idle_workers = ForkGuard::new(IdleWorkers::default());
+        Ok(Self { runner, shared, is_batched: batching.is_some(), budget: Arc::default(), errors, idle_workers })
     }
 
     /// Wraps a job for an asyncio task. The jobs of a run share a time budget, after which they yield to the event
@@ -60,20 +63,46 @@ impl Runner {
         self.shared.id()
     }
 
-    /// Block until there is a job to start, running rebalance callbacks meanwhile. Returns None if the run ends.
+    /// Block until there is a job for which no worker thread is idle. Returns None if the run ends.
+    ///
+    /// Meanwhile this runs rebalance callbacks and signal handlers, and the other jobs go to `wait_as_worker`.
     fn next_job(&self, consumer: &Bound<'_, PyAny>) -> PyResult<Option<Job>> {
         let py = consumer.py();
         loop {
-            match enter(py, || self.runner.step(&Caller::this_thread()))? {
-                Step::Done(RunEvent::Start(job)) => return Ok(Some(self.job(job, None))),
+            // Handle signals while no job is held here, because an exception would drop it.
+            py.check_signals()?;
+            let idle_workers = self.idle_workers.get().or_raise(py)?;
+            let job = match enter(py, || self.runner.step(&Caller::this_thread()))? {
+                Step::Done(RunEvent::Start(job)) => Some(job),
                 // A cancelled job needs no action here, because a thread cannot be interrupted. Its handler can check
                 // `handler_context().cancelled`.
-                Step::Done(RunEvent::Cancel(_)) => {}
+                Step::Done(RunEvent::Cancel(_)) => None,
                 Step::Done(RunEvent::End) => return Ok(None),
-                Step::Callback(event) => self.shared.dispatch(consumer, event)?,
-                Step::Wait(change) => wait_forever(py, change)?,
+                Step::Callback(event) => {
+                    self.shared.dispatch(consumer, event)?;
+                    None
+                }
+                Step::Wait(change) => {
+                    let time = longest_wait(py);
+                    detached(py, || idle_workers.wait_as_caller(change, time))?
+                }
+            };
+
+            // Offer a job from the wait again, because a worker may have become idle while this thread took the GIL.
+            let Some(job) = job else { continue };
+            if let Some(job) = idle_workers.give(job) {
+                return Ok(Some(self.job(job, None)));
             }
         }
+    }
+
+    /// Block an idle worker thread until it gets a job. Returns None after `abort`, and in a forked child.
+    fn wait_as_worker(&self, py: Python<'_>) -> Option<Job> {
+        let idle_workers = self.idle_workers.get().ok()?;
+        // Become idle before releasing the GIL, or `next_job` could take it first and ask for a needless thread.
+        let inbox = idle_workers.add_worker();
+        let job = py.detach(|| idle_workers.wait_as_worker(inbox, &self.runner))?;
+        Some(self.job(job, None))
     }
 
     /// Leave the time in which the event loop is blocked out of the handler timeout.
@@ -81,9 +110,12 @@ impl Runner {
         self.runner.watch_event_loop();
     }
 
-    /// End the run: cancel all jobs, and rewind each partition to its first unfinished record.
+    /// End the run and its workers: cancel all jobs, and rewind each partition to its first unfinished record.
     fn abort(&self) {
         self.runner.abort();
+        if let Ok(idle_workers) = self.idle_workers.get() {
+            idle_workers.dismiss();
+        }
         // The errors' tracebacks refer to this object, in a cycle that the garbage collector cannot see.
         if let Ok(errors) = self.errors.get() {
             drop(errors.take_all());

@@ -71,6 +71,11 @@ fn handles_signals(py: Python<'_>) -> bool {
     is_main
 }
 
+/// How long this thread may block before it checks for signals.
+pub(crate) fn longest_wait(py: Python<'_>) -> Duration {
+    if handles_signals(py) { blocking::SIGNAL_CHECK_INTERVAL } else { Duration::MAX }
+}
+
 /// Runs a non-blocking engine call, converting errors and panics to exceptions.
 #[inline]
 pub(crate) fn enter<T>(py: Python<'_>, run: impl FnOnce() -> Result<T>) -> PyResult<T> {
@@ -101,7 +106,7 @@ fn wait_boxed<T: Send>(
     // A signal handler may fork. The child must then stop waiting and leak the future, whose sockets and timers belong
     // to the parent.
     let mut future = ForkGuard::new(future);
-    let longest = if handles_signals(py) { blocking::SIGNAL_CHECK_INTERVAL } else { Duration::MAX };
+    let longest = longest_wait(py);
     loop {
         let slice = deadline.slice(longest);
         let output = detached(py, || Ok(blocking::block_for(future.get_mut()?.as_mut(), slice)))?;
