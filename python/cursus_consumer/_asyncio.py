@@ -21,12 +21,15 @@ from cursus_consumer._native import (
     AsyncResult,
     BaseConsumer,
     Batch,
+    CancelJob,
+    End,
     Job,
     Poller,
     RebalanceEvent,
     Record,
     Runner,
     TopicPartition,
+    YieldToLoop,
 )
 from cursus_consumer._run_options import RunOptions
 from cursus_consumer._typing import ErrorTypes, K, Partitions, Timeout, V
@@ -253,7 +256,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
     async def _drive(
         self,
         poller: Poller[_T],
-        step: _T | RebalanceEvent | AsyncResult[None] | EllipsisType | None,
+        step: _T | RebalanceEvent | AsyncResult[None] | YieldToLoop | End,
         deadline: float | None = None,
         *,
         closing: bool = False,
@@ -268,22 +271,24 @@ class AsyncConsumer(BaseConsumer[K, V]):
             step.requeue()
             poller.nest_in(context.poller)
             step = poller.next()
-        elif isinstance(step, (AsyncResult, EllipsisType)):
+        elif isinstance(step, (AsyncResult, YieldToLoop)):
             outer = context.poller if (context := _current_callback.get()) else None
             if outer is not None:
                 poller.nest_in(outer)
-            if (outer is not None or _requeue_orphaned_events()) and step is not ...:
+            if (outer is not None or _requeue_orphaned_events()) and isinstance(step, AsyncResult):
                 # Call `next` again instead of awaiting `step`, which may wait for a rebalance callback that cannot
                 # finish: the one that made this call, or one whose event loop was closed.
                 step = poller.next()
         while True:
             if isinstance(step, AsyncResult):
                 await await_result(step)
-            elif isinstance(step, EllipsisType):
+            elif isinstance(step, YieldToLoop):
                 await _yield_to_loop()
             elif isinstance(step, RebalanceEvent):
                 if not await self._dispatch(step, _CallbackContext(poller), deadline):
                     return None
+            elif isinstance(step, End):
+                return None
             else:
                 return step
             # Raise the stored error of an earlier rebalance callback. `close` raises it only after running the
@@ -379,7 +384,7 @@ class _RunEvents:
             self._poller.nest_in(outer.poller)
         _requeue_orphaned_events()
 
-    async def next(self) -> Job | int | None:
+    async def next(self) -> Job | CancelJob | End:
         while True:
             if self._consumer._failures:
                 raise self._consumer._failures.pop(0)
@@ -388,7 +393,7 @@ class _RunEvents:
             step = self._poller.next()
             if isinstance(step, AsyncResult):
                 await await_result(step)
-            elif isinstance(step, EllipsisType):
+            elif isinstance(step, YieldToLoop):
                 await _yield_to_loop()
             elif isinstance(step, RebalanceEvent):
                 self._context = _CallbackContext(self._poller)
@@ -396,7 +401,7 @@ class _RunEvents:
                 # Continue the run with a new poller. The old poller is registered as running the callback, so its next
                 # step would be rejected as a call from inside that callback.
                 self._poller = self._consumer._async_calls.run(self._runner)
-            elif step is None and self._callback and not self._callback.done():
+            elif self._callback and not self._callback.done() and isinstance(step, End):
                 await asyncio.wait([self._callback])
             else:
                 return step
@@ -429,8 +434,9 @@ class _Iterator(Generic[_T]):
             raise self._failures.pop(0)
         step = self._poller.next()
         if not isinstance(step, (Record, Batch)):
-            step = await self._consumer._drive(self._poller, step)
-            if step is None:
+            item = await self._consumer._drive(self._poller, step)
+            if item is None:
                 raise StopAsyncIteration
+            step = item
         self._leased = self._poller.lease() or _NO_LEASE
         return step

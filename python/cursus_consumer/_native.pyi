@@ -28,9 +28,11 @@ __all__ = [
     "Batch",
     "BatchIterator",
     "Batches",
+    "CancelJob",
     "Columns",
     "Consumer",
     "EmbeddedCluster",
+    "End",
     "Hold",
     "Job",
     "PendingCommit",
@@ -42,6 +44,7 @@ __all__ = [
     "TopicPartition",
     "Transaction",
     "TransactionalWriter",
+    "YieldToLoop",
     "__version__",
     "_error_table",
     "_raise_error",
@@ -732,7 +735,7 @@ class AsyncCalls(Generic[_K, _V]):
 
     def poll(self, timeout: Timeout, max_records: int | None) -> Poller[Batch[_K, _V]]: ...
     def records(self) -> Poller[Record[_K, _V]]: ...
-    def run(self, runner: Runner) -> Poller[Job | int]: ...
+    def run(self, runner: Runner) -> Poller[Job | CancelJob]: ...
     def batches(self, max_records: int | None, max_wait: Timeout) -> Poller[Batch[_K, _V]]: ...
 
 @final
@@ -766,17 +769,32 @@ else:
         def take(self) -> list[int]: ...
 
 @final
+class YieldToLoop:
+    """The task has used up its time slice, and must yield to the event loop before it calls `Poller.next` again."""
+
+@final
+class End:
+    """The poller's operation has ended."""
+
+@final
+class CancelJob:
+    """The run must cancel the task of a job, if it still runs."""
+
+    @property
+    def job_id(self) -> int: ...
+
+@final
 class Poller(Generic[_T]):
     """Advances one operation without blocking the event loop.
 
     The operation is a poll, an iteration, a handler run, or the rebalance callbacks that `close` runs.
     """
 
-    def next(self) -> _T | RebalanceEvent | AsyncResult[None] | EllipsisType | None:
+    def next(self) -> _T | RebalanceEvent | AsyncResult[None] | YieldToLoop | End:
         """Advance the operation.
 
-        Returns an item, a `RebalanceEvent` to handle, an `AsyncResult` to await, `...` if the task must yield to the
-        event loop, or None at the end. An item is a record, a batch, a job to start or the id of a job to cancel.
+        Returns an item, a `RebalanceEvent` to handle, an `AsyncResult` to await, `YieldToLoop` or `End`. An item is a
+        record, a batch, a `Job` to start or a `CancelJob`.
         """
 
     def lease(self) -> Iterator[_T] | None:

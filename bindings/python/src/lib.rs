@@ -33,7 +33,8 @@ mod _native {
     #[pymodule_export]
     use crate::{
         admin::Admin,
-        consumer::{AsyncCalls, BaseConsumer, Batches, Consumer, PendingCommit, Poller, RebalanceEvent, Records},
+        consumer::{AsyncCalls, BaseConsumer, Batches, Consumer, PendingCommit, Records},
+        consumer::{CancelJob, End, Poller, RebalanceEvent, YieldToLoop},
         convert::partition::TopicPartition,
         convert::settings::{read_setting, read_variable, setting_names},
         convert::statistics::statistic_names,

@@ -13,7 +13,7 @@ from cursus_consumer._handlers.executors import RunThreads, run_threads
 from cursus_consumer._handlers.failures import CallNotes
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._handlers.turns import Turns
-from cursus_consumer._native import Job
+from cursus_consumer._native import CancelJob, End, Job
 from cursus_consumer.errors import UnavailableError
 
 # Keeps handler tasks from being garbage collected. The event loop holds only weak references, and a task that ignores
@@ -29,11 +29,8 @@ class TaskRun(BaseRun):
         """Where cancelled calls were waiting. After a timeout, another job reports the failure."""
         return CallNotes()
 
-    async def run(self, next_event: Callable[[], Awaitable[Job | int | None]]) -> None:
-        """Start and cancel handler tasks until the run ends.
-
-        `next_event` returns a job to start, the id of a job to cancel, or None at the end.
-        """
+    async def run(self, next_event: Callable[[], Awaitable[Job | CancelJob | End]]) -> None:
+        """Start and cancel handler tasks until the run ends."""
         uncancelled: dict[int, asyncio.Task[None]] = {}
         working: dict[int, tuple[Job, Work]] = {}
         turns = Turns()
@@ -50,7 +47,8 @@ class TaskRun(BaseRun):
 
         try:
             with self:
-                while (event := await next_event()) is not None:
+                while True:
+                    event = await next_event()
                     if isinstance(event, Job):
                         work: Any = self._work(event, turns, threads.refusals)
                         working[event.id] = event, work
@@ -58,9 +56,11 @@ class TaskRun(BaseRun):
                         uncancelled[event.id] = task
                         _all_tasks.add(task)
                         task.add_done_callback(partial(on_done, event))
-                    elif event in uncancelled:
-                        self._note_waiting_place(*working[event])
-                        uncancelled.pop(event).cancel()
+                    elif isinstance(event, End):
+                        break
+                    elif event.job_id in uncancelled:
+                        self._note_waiting_place(*working[event.job_id])
+                        uncancelled.pop(event.job_id).cancel()
         finally:
             self.runner.abort()
             threads.close()

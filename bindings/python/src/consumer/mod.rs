@@ -14,4 +14,4 @@ pub(crate) use base::BaseConsumer;
 pub(crate) use blocking::Consumer;
 pub(crate) use commits::PendingCommit;
 pub(crate) use iterators::{Batches, Records};
-pub(crate) use poller::{Poller, RebalanceEvent};
+pub(crate) use poller::{CancelJob, End, Poller, RebalanceEvent, YieldToLoop};

@@ -6,7 +6,7 @@ use cursus_bindings_common::callbacks::RebalanceEvent as CommonEvent;
 use cursus_bindings_common::{Caller, PollEvent, Poller as CommonPoller, Step, Timeout};
 use cursus_consumer::driver::RunEvent;
 use pyo3::prelude::*;
-use pyo3::types::{PyEllipsis, PyList};
+use pyo3::types::PyList;
 
 use super::lease::{LeasedRecords, LoopLease};
 use crate::convert::partition::TopicPartition;
@@ -45,13 +45,13 @@ impl Poller {
 impl Poller {
     /// Advance the operation.
     ///
-    /// Returns an item, a `RebalanceEvent` to handle, an `AsyncResult` to await, `...` if the task must yield to the
-    /// event loop, or None at the end. An item is a record, a batch, a job to start or the id of a job to cancel.
-    fn next<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
+    /// Returns an item, a `RebalanceEvent` to handle, an `AsyncResult` to await, `YieldToLoop` or `End`. An item is a
+    /// record, a batch, a `Job` to start or a `CancelJob`.
+    fn next<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let shared = &self.shared;
         if shared.time_slice.is_exhausted(1) {
             shared.time_slice.reset();
-            return Ok(Some(PyEllipsis::get(py).to_owned().into_any()));
+            return Ok(Bound::new(py, YieldToLoop)?.into_any());
         }
 
         loop {
@@ -59,9 +59,9 @@ impl Poller {
                 Operation::Poll(poller) => enter(py, || lock(poller).step())?,
                 Operation::Run { runner, caller } => match enter(py, || runner.get().runner.step(&lock(caller)))? {
                     Step::Done(RunEvent::Start(job)) => {
-                        return Ok(Some(Bound::new(py, runner.get().task_job(job))?.into_any()));
+                        return Ok(Bound::new(py, runner.get().task_job(job))?.into_any());
                     }
-                    Step::Done(RunEvent::Cancel(job)) => return Ok(Some(job.into_pyobject(py)?.into_any())),
+                    Step::Done(RunEvent::Cancel(job_id)) => return Ok(Bound::new(py, CancelJob { job_id })?.into_any()),
                     Step::Done(RunEvent::End) => PollEvent::End,
                     Step::Callback(event) => PollEvent::Callback(event),
                     Step::Wait(change) => PollEvent::Wait(change, Timeout::NEVER.deadline()),
@@ -69,7 +69,7 @@ impl Poller {
             };
 
             let item = match event {
-                PollEvent::End => return Ok(None),
+                PollEvent::End => Bound::new(py, End)?.into_any(),
                 PollEvent::Record(record) => shared.record(py, record)?.into_any(),
                 PollEvent::Batch(batch) => Bound::new(py, shared.batch(py, batch))?.into_any(),
                 PollEvent::Wait(waiting, deadline) => {
@@ -91,7 +91,7 @@ impl Poller {
                     Bound::new(py, RebalanceEvent { callback, partitions, event })?.into_any()
                 }
             };
-            return Ok(Some(item));
+            return Ok(item);
         }
     }
 
@@ -128,6 +128,21 @@ impl Poller {
             Operation::Run { caller, .. } => *lock(caller) = outer.nested(),
         }
     }
+}
+
+/// The task has used up its time slice, and must yield to the event loop before it calls `Poller.next` again.
+#[pyclass(frozen, module = "cursus_consumer._native")]
+pub(crate) struct YieldToLoop;
+
+/// The poller's operation has ended.
+#[pyclass(frozen, module = "cursus_consumer._native")]
+pub(crate) struct End;
+
+/// The run must cancel the task of a job, if it still runs.
+#[pyclass(frozen, module = "cursus_consumer._native")]
+pub(crate) struct CancelJob {
+    #[pyo3(get)]
+    job_id: u64,
 }
 
 /// A rebalance callback to run, and the partitions to pass to it.
