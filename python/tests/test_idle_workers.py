@@ -186,9 +186,14 @@ def on_signal(function):
 """
 
 
-def test_ctrl_c_ends_the_run_and_its_workers():
-    program = """
-when_idle(lambda: os.kill(os.getpid(), signal.SIGINT))
+INTERRUPTS = ["os.kill(os.getpid(), signal.SIGINT)", "signal.raise_signal(signal.SIGINT)", "_thread.interrupt_main()"]
+
+
+@pytest.mark.parametrize("interrupt", INTERRUPTS)
+def test_ctrl_c_ends_the_run_and_its_workers(interrupt):
+    program = f"""
+import _thread
+when_idle(lambda: {interrupt})
 try:
     run()
 except KeyboardInterrupt:

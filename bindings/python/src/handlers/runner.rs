@@ -2,6 +2,7 @@
 //! Python package makes on one thread or asyncio task.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cursus_bindings_common::{Caller, ForkGuard, IdleWorkers, Runner as CommonRunner, Step};
 use cursus_consumer::driver::{self, KeptErrors, RunEvent};
@@ -12,8 +13,12 @@ use super::job::{Errors, Job, LoopBudget};
 use super::run_options::run_options;
 use crate::convert::arguments::{MaxRecords, Seconds};
 use crate::interop::errors::OrRaise;
-use crate::interop::runtime::{detached, enter, longest_wait};
+use crate::interop::runtime::{detached, enter, handles_signals};
 use crate::state::Shared;
+
+/// How often `run` checks for signals that do not interrupt its wait, such as those of `_thread.interrupt_main`. It is
+/// shorter than in other waits, because records do not wake this thread, and the workers keep handling them meanwhile.
+const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Hands out the jobs of one `run` call. A job is a sequence of handler calls for one thread or task.
 #[pyclass(frozen, module = "cursus_consumer._native")]
@@ -83,7 +88,7 @@ impl Runner {
                     None
                 }
                 Step::Wait(change) => {
-                    let time = longest_wait(py);
+                    let time = if handles_signals(py) { SIGNAL_CHECK_INTERVAL } else { Duration::MAX };
                     detached(py, || idle_workers.wait_as_caller(change, time))?
                 }
             };

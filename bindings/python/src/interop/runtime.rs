@@ -54,7 +54,7 @@ pub(crate) fn is_finalizing(py: Python<'_>) -> bool {
 }
 
 /// Returns true on the main thread. Other threads never handle signals, so they need no periodic wakeup.
-fn handles_signals(py: Python<'_>) -> bool {
+pub(crate) fn handles_signals(py: Python<'_>) -> bool {
     let process = fork::process_id();
     if let Some(role) = THREAD_ROLE.get()
         && role.process == process
@@ -69,11 +69,6 @@ fn handles_signals(py: Python<'_>) -> bool {
     let is_main = !rejection.is_some_and(|rejection| rejection.is_instance_of::<PyValueError>(py));
     THREAD_ROLE.set(Some(ThreadRole { process, is_main }));
     is_main
-}
-
-/// How long this thread may block before it checks for signals.
-pub(crate) fn longest_wait(py: Python<'_>) -> Duration {
-    if handles_signals(py) { blocking::SIGNAL_CHECK_INTERVAL } else { Duration::MAX }
 }
 
 /// Runs a non-blocking engine call, converting errors and panics to exceptions.
@@ -106,7 +101,7 @@ fn wait_boxed<T: Send>(
     // A signal handler may fork. The child must then stop waiting and leak the future, whose sockets and timers belong
     // to the parent.
     let mut future = ForkGuard::new(future);
-    let longest = longest_wait(py);
+    let longest = if handles_signals(py) { blocking::SIGNAL_CHECK_INTERVAL } else { Duration::MAX };
     loop {
         let slice = deadline.slice(longest);
         let output = detached(py, || Ok(blocking::block_for(future.get_mut()?.as_mut(), slice)))?;
