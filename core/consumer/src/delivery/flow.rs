@@ -42,7 +42,7 @@ impl Flow {
         for partition in assigned(&mut inner, partitions, "pause")? {
             set_paused(&mut inner, &partition, true);
         }
-        inner.buffer.grant();
+        inner.buffer.distribute_memory();
         Ok(())
     }
 
@@ -119,7 +119,7 @@ impl Flow {
         let is_current = inner.buffer.current(partition, epoch).is_some_and(|state| state.fetch_epoch == fetch_epoch);
         if is_current {
             inner.reset_back(partition, offset);
-            inner.buffer.grant();
+            inner.buffer.distribute_memory();
         }
         is_current
     }
@@ -150,7 +150,7 @@ impl Flow {
         } else {
             inner.reset_back(partition, offset);
         }
-        inner.buffer.grant();
+        inner.buffer.distribute_memory();
         true
     }
 }

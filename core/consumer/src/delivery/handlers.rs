@@ -8,7 +8,9 @@ use cursus_wire::Topic;
 use tokio::time::Instant;
 
 use super::flow::Refetch;
-use super::state::{Activity, Calls, Config, FinishRule, Grant, Holder, Inner, Lease, Monitor, Progress, RunOrder};
+use super::state::{
+    ActiveLease, Activity, Calls, Config, FinishRule, Holder, Inner, Lease, Monitor, Progress, RunOrder,
+};
 use crate::batch::{AssignmentEpoch, MemberInfo, Slice};
 use crate::error::Result;
 use crate::types::{State, TopicPartition};
@@ -274,7 +276,7 @@ impl HandlerView<'_> {
         }
         let count = buffer.count_within(bytes)?.clamp(1, records);
         let slice = buffer.pop(count, FinishRule::Handler, Instant::now())?;
-        buffer.grant();
+        buffer.distribute_memory();
         Some(slice)
     }
 
@@ -303,8 +305,8 @@ impl HandlerView<'_> {
     /// Lets a handler take these dequeued records one by one without locking. Taking one marks all earlier records of
     /// the partition as processed.
     pub(crate) fn lease(&mut self, slice: Slice) -> Lease {
-        let (grant, lease) = Grant::new(self.config.consumer_id, Holder::Worker, slice);
-        self.inner.leases.push(grant);
+        let (active, lease) = ActiveLease::new(self.config.consumer_id, Holder::Worker, slice);
+        self.inner.leases.push(active);
         lease
     }
 
@@ -339,7 +341,7 @@ impl HandlerView<'_> {
         if let Some(epoch) = evicted {
             self.requests.refetch.push((partition.clone(), epoch));
         }
-        self.inner.buffer.grant();
+        self.inner.buffer.distribute_memory();
         self.notify();
     }
 
@@ -349,7 +351,7 @@ impl HandlerView<'_> {
         self.revoke_leases(None);
         self.requests.refetch.extend(rewind(self.inner));
         self.inner.buffer.release_from_handlers();
-        self.inner.buffer.grant();
+        self.inner.buffer.distribute_memory();
 
         self.inner.run = None;
         self.inner.dead_letter_topic = None;

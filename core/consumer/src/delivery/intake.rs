@@ -23,7 +23,7 @@ impl Intake {
         demand: Demand,
     ) -> Result<Reservation, Stale> {
         let monitor = &self.0;
-        let granted = loop {
+        let allocation = loop {
             let resumed = monitor.resumed.notified();
             {
                 let buffer = &mut monitor.lock().buffer;
@@ -39,7 +39,7 @@ impl Intake {
         };
 
         // The channel's sender is dropped if the fetcher becomes stale or the consumer closes.
-        let Size { records, bytes } = Queued { monitor, granted }.size().await?;
+        let Size { records, bytes } = Queued { monitor, allocation }.size().await?;
         let reserved = Reserved { monitor: monitor.clone(), records, bytes: bytes.into(), arriving: 0.into() };
         Ok(Reservation(Arc::new(reserved)))
     }
@@ -85,7 +85,7 @@ impl Intake {
 
         let result =
             if inner.is_closing() { Err(Stale) } else { inner.buffer.push(partition, epoch, fetch_epoch, batch) };
-        inner.buffer.grant();
+        inner.buffer.distribute_memory();
 
         let wakes_polls = result.as_ref().is_ok_and(|pushed| pushed.wakes_polls);
         self.0.notify_if(wakes_polls, inner);
@@ -167,7 +167,7 @@ impl Arrival {
         let length = self.length.swap(0, Relaxed).min(self.reserved.arriving.load(Relaxed));
         self.reserved.arriving.fetch_sub(length, Relaxed);
         buffer.budget.release(0, length);
-        buffer.grant();
+        buffer.distribute_memory();
     }
 }
 
@@ -179,23 +179,23 @@ impl Drop for Reserved {
     }
 }
 
-/// A fetcher's wait for memory. If the fetcher is cancelled just after the memory was granted, dropping this releases
+/// A fetcher's wait for memory. If the fetcher is cancelled just after the memory was reserved, dropping this releases
 /// it.
 struct Queued<'a> {
     monitor: &'a Monitor,
-    granted: oneshot::Receiver<Size>,
+    allocation: oneshot::Receiver<Size>,
 }
 
 impl Queued<'_> {
     async fn size(&mut self) -> Result<Size, Stale> {
-        (&mut self.granted).await.map_err(|_| Stale)
+        (&mut self.allocation).await.map_err(|_| Stale)
     }
 }
 
 impl Drop for Queued<'_> {
     fn drop(&mut self) {
-        self.granted.close();
-        if let Ok(size) = self.granted.try_recv() {
+        self.allocation.close();
+        if let Ok(size) = self.allocation.try_recv() {
             release(self.monitor, size.bytes, 0);
         }
     }
@@ -204,5 +204,5 @@ impl Drop for Queued<'_> {
 fn release(monitor: &Monitor, reserved: u64, arriving: u64) {
     let buffer = &mut monitor.lock().buffer;
     buffer.budget.release(reserved, arriving);
-    buffer.grant();
+    buffer.distribute_memory();
 }

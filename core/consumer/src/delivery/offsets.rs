@@ -187,7 +187,7 @@ impl Offsets {
         state.learn_commit(offset);
 
         let must_restart = if state.commits.has_seeked() { false } else { buffer.skip_to(partition, offset) };
-        buffer.grant();
+        buffer.distribute_memory();
         must_restart
     }
 
@@ -200,7 +200,7 @@ impl Offsets {
             for slice in slices {
                 inner.buffer.skip(slice);
             }
-            inner.buffer.grant();
+            inner.buffer.distribute_memory();
             self.0.unlock_and_notify(inner);
             return Ok(slices.iter().map(|slice| (slice.partition.clone(), slice.epoch)).collect());
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::{Duration, Instant, sleep_until};
 
-use super::state::{FinishRule, Grant, Holder, Inner, IteratorState, Lease, Monitor, concurrent_use};
+use super::state::{ActiveLease, FinishRule, Holder, Inner, IteratorState, Lease, Monitor, concurrent_use};
 use super::{PollTimer, end_status::is_fetched_to_end};
 use crate::batch::{Batch, Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
@@ -142,7 +142,7 @@ impl Polls {
         let member = if is_one_topic { inner.topics.member_of(topic).cloned() } else { None };
 
         inner.polls.on_records();
-        inner.buffer.grant();
+        inner.buffer.distribute_memory();
         inner.batches.record(&slices);
         Some(Batch::new(self.0.config.consumer_id, member, slices))
     }
@@ -223,8 +223,8 @@ impl Polls {
         {
             inner.lease_acks(&current, current.records.start);
         }
-        let (grant, lease) = Grant::new(self.0.config.consumer_id, Holder::Loop(iterator.id()), records);
-        inner.leases.push(grant);
+        let (active, lease) = ActiveLease::new(self.0.config.consumer_id, Holder::Loop(iterator.id()), records);
+        inner.leases.push(active);
         Some(lease)
     }
 
@@ -234,7 +234,7 @@ impl Polls {
             let slice = inner.buffer.pop(1, inner.rule(), now)?;
             inner.polls.on_records();
             inner.loops.set_current(iterator.id(), std::slice::from_ref(&slice));
-            inner.buffer.grant();
+            inner.buffer.distribute_memory();
             Some(Record::first_of(self.0.config.consumer_id, slice))
         })
     }

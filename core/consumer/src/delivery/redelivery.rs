@@ -84,6 +84,6 @@ fn rewind(inner: &mut Inner, mut spans: Vec<Span>) -> Refetch {
             state.progress.void(target.offset);
         }
     }
-    inner.buffer.grant();
+    inner.buffer.distribute_memory();
     targets.into_iter().map(|target| (target.partition, target.epoch)).collect()
 }

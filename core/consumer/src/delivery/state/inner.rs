@@ -6,7 +6,7 @@ use cursus_wire::Topic;
 use tokio::time::Instant;
 
 use super::activity::Activity;
-use super::application::{AckLease, BatchHistory, Grant, Holder, Loops, PollState, Wakers};
+use super::application::{AckLease, ActiveLease, BatchHistory, Holder, Loops, PollState, Wakers};
 use super::assignment::{CutOffs, PendingAssignment, PendingEvents, Topics};
 use super::buffer::Buffer;
 use super::end_offsets::Ends;
@@ -32,7 +32,7 @@ pub(crate) struct Inner {
     /// The deadline of the graceful stop, if one has begun. No records are delivered once it is set.
     pub(crate) stop_deadline: Option<Instant>,
     /// The active leases: records that one iterator, or the handlers, may take without this lock.
-    pub(crate) leases: Vec<Grant>,
+    pub(crate) leases: Vec<ActiveLease>,
     ack_lease: Option<AckLease>,
     pub(crate) topics: Topics,
     pub(crate) pending_assignment: PendingAssignment,
@@ -139,10 +139,10 @@ impl Inner {
 
     /// Ends the selected leases, and reports the records that were taken through them without the lock.
     pub(crate) fn revoke_leases(&mut self, which: impl Fn(&Slice) -> bool) {
-        while let Some(index) = self.leases.iter().rposition(|grant| which(&grant.slice)) {
-            let grant = self.leases.swap_remove(index);
-            let holder = grant.holder;
-            if let Some(claimed) = grant.revoke() {
+        while let Some(index) = self.leases.iter().rposition(|lease| which(&lease.slice)) {
+            let lease = self.leases.swap_remove(index);
+            let holder = lease.holder;
+            if let Some(claimed) = lease.revoke() {
                 self.on_claimed(holder, &claimed);
             }
         }
@@ -158,7 +158,7 @@ impl Inner {
             self.buffer.pop(claimed.records.len(), rule, now);
             self.loops.set_current(id, std::slice::from_ref(&last));
             self.polls.on_records();
-            self.buffer.grant();
+            self.buffer.distribute_memory();
         }
 
         // Under these rules, claiming a record reports that the previous one is finished.

@@ -15,8 +15,8 @@ mod partition;
 
 pub(crate) use activity::{Activity, OldestWait};
 pub(crate) use application::Calls;
+pub(super) use application::{ActiveLease, Holder, Span, concurrent_use, run_wake_up};
 pub use application::{Changed, IteratorState, Lease};
-pub(super) use application::{Grant, Holder, Span, concurrent_use, run_wake_up};
 pub(super) use assignment::CallbackEvent;
 pub(crate) use assignment::SubscribedPattern;
 #[cfg(test)]

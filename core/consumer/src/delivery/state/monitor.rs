@@ -55,7 +55,7 @@ impl Monitor {
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut Inner) -> T) -> T {
         let mut inner = self.lock();
         let result = change(&mut inner);
-        inner.buffer.grant();
+        inner.buffer.distribute_memory();
         self.unlock_and_notify(inner);
         self.resumed.notify_waiters();
         result

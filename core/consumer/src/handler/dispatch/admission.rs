@@ -35,7 +35,7 @@ pub(crate) enum Admission {
 /// The limits on the calls of a whole run.
 pub(crate) struct Gate {
     concurrency: usize,
-    grants_leases: bool,
+    allows_leases: bool,
     /// No call starts until the dead-letter topic is known to be usable.
     awaits_topic_check: bool,
     is_closed: bool,
@@ -50,7 +50,7 @@ impl Gate {
     pub(crate) fn new(policy: &Policy, now: Instant) -> Self {
         Self {
             concurrency: policy.options.concurrency,
-            grants_leases: policy.allows_leases(),
+            allows_leases: policy.allows_leases(),
             awaits_topic_check: policy.dead_letter_topic.is_some(),
             is_closed: false,
             rate: policy.options.max_calls_per_second.map(|rate| RateLimit::new(rate, now)),
@@ -97,7 +97,7 @@ impl Gate {
         let rate_limited = self.rate.as_ref().map(|rate| rate.start_at(ahead, now));
         match rate_limited.max(paced) {
             Some(time) if now < time => Admission::NotBefore(time),
-            None if self.grants_leases => Admission::Now { lease: last_turn.map_or(0, lease_after) },
+            None if self.allows_leases => Admission::Now { lease: last_turn.map_or(0, lease_after) },
             _ => Admission::Now { lease: 0 },
         }
     }
@@ -106,7 +106,7 @@ impl Gate {
     /// causes cache misses that take as long as a quick call.
     #[inline]
     pub(crate) fn extends_turn(&mut self, turn: Turn, ready_partitions: usize) -> bool {
-        if ready_partitions < MANY_PARTITIONS || self.grants_leases || self.rate.is_some() {
+        if ready_partitions < MANY_PARTITIONS || self.allows_leases || self.rate.is_some() {
             return false;
         }
         let is_quick = turn.took <= LEASE_TIME / MAX_QUICK_CALLS;

@@ -71,13 +71,13 @@ pub(crate) enum Holder {
 }
 
 /// The delivery state's handle to a `Lease`, used to revoke it and to learn how many records were taken from it.
-pub(crate) struct Grant {
+pub(crate) struct ActiveLease {
     pub(crate) slice: Slice,
     pub(in crate::delivery::state) holder: Holder,
     cursor: Arc<Cursor>,
 }
 
-impl Grant {
+impl ActiveLease {
     pub(crate) fn new(consumer: u64, holder: Holder, slice: Slice) -> (Self, Lease) {
         let cursor = Arc::<Cursor>::default();
         let lease = Lease { part: FramePart::new(consumer, slice.clone()), cursor: cursor.clone() };

@@ -12,7 +12,7 @@ pub(super) use batch_history::BatchHistory;
 pub(crate) use batch_history::Span;
 pub(super) use leases::AckLease;
 pub use leases::Lease;
-pub(crate) use leases::{Grant, Holder};
+pub(crate) use leases::{ActiveLease, Holder};
 pub use loops::IteratorState;
 pub(super) use loops::Loops;
 pub(super) use poll_state::PollState;

@@ -109,14 +109,14 @@ impl Budget {
         backlog == 0 || backlog.saturating_add(estimate) <= three_quarters(self.unparked_limit())
     }
 
-    /// Adds a waiting fetcher. Returns a channel that fires once [`grant`](Self::grant) has reserved its memory.
+    /// Adds a waiting fetcher. Returns a channel that fires once [`distribute_memory`](Self::distribute_memory) has reserved its memory.
     pub(super) fn request(
         &mut self,
         partition: &TopicPartition,
         state: &mut PartitionState,
         demand: Demand,
     ) -> oneshot::Receiver<Size> {
-        let (granted, receiver) = oneshot::channel();
+        let (allocation, receiver) = oneshot::channel();
         self.last_sequence += 1;
         state.deferred.push(Waiter {
             partition: partition.clone(),
@@ -124,7 +124,7 @@ impl Budget {
             fetch_epoch: state.fetch_epoch,
             demand,
             sequence: self.last_sequence,
-            granted,
+            allocation,
         });
         self.review_deferred(state);
         receiver
@@ -189,11 +189,11 @@ impl Budget {
     pub(crate) fn is_contended(&self) -> bool {
         let is_tight = self.buffered > self.parked && self.buffered + self.reserved > three_quarters(self.limit);
         let mut waiters = self.starved.iter().chain(&self.prefetching);
-        is_tight || waiters.any(|waiter| !waiter.granted.is_closed())
+        is_tight || waiters.any(|waiter| !waiter.allocation.is_closed())
     }
 
     /// Reserves memory for the queued fetchers, oldest first. Returns the bytes that the next one has to wait for.
-    pub(super) fn grant(&mut self, partitions: &mut Partitions) -> Option<u64> {
+    pub(super) fn distribute_memory(&mut self, partitions: &mut Partitions) -> Option<u64> {
         if std::mem::take(&mut self.has_blocked_response) {
             self.freed.notify_waiters();
         }
@@ -210,7 +210,7 @@ impl Budget {
             }
 
             let waiter = self.waiters(next.queue).pop_front()?;
-            if waiter.granted.send(next.size).is_ok() {
+            if waiter.allocation.send(next.size).is_ok() {
                 self.reserved += next.size.bytes;
             }
         }
@@ -255,5 +255,5 @@ impl Budget {
 }
 
 fn is_current(waiter: &Waiter, state: &PartitionState) -> bool {
-    waiter.epoch == state.epoch && waiter.fetch_epoch == state.fetch_epoch && !waiter.granted.is_closed()
+    waiter.epoch == state.epoch && waiter.fetch_epoch == state.fetch_epoch && !waiter.allocation.is_closed()
 }

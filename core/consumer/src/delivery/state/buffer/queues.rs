@@ -473,9 +473,9 @@ impl Buffer {
     /// Asks for memory for a partition's fetcher. The channel fires once it has been reserved.
     pub(crate) fn request(&mut self, partition: &TopicPartition, demand: Demand) -> Option<oneshot::Receiver<Size>> {
         let state = self.partitions.get_mut(partition)?;
-        let granted = self.budget.request(partition, state, demand);
-        self.grant();
-        Some(granted)
+        let allocation = self.budget.request(partition, state, demand);
+        self.distribute_memory();
+        Some(allocation)
     }
 
     /// Lifts the partitions' limits on read-ahead until the next record is taken, so that an iterator's batch can fill.
@@ -487,12 +487,12 @@ impl Buffer {
         for state in self.partitions.values_mut().filter(|state| !state.is_parked()) {
             self.budget.review_deferred(state);
         }
-        self.grant();
+        self.distribute_memory();
     }
 
-    /// Grants memory to waiting fetchers, evicting the records of paused partitions if necessary.
-    pub(crate) fn grant(&mut self) {
-        while let Some(bytes) = self.budget.grant(&mut self.partitions) {
+    /// Reserves memory for waiting fetchers, evicting the records of paused partitions if necessary.
+    pub(crate) fn distribute_memory(&mut self) {
+        while let Some(bytes) = self.budget.distribute_memory(&mut self.partitions) {
             if !self.evict_for(bytes) {
                 break;
             }

@@ -1,4 +1,4 @@
-//! A fetcher's request for buffer memory, and the size that it is granted.
+//! A fetcher's request for buffer memory, and the size that it is allocated.
 
 use tokio::sync::oneshot;
 
@@ -40,5 +40,5 @@ pub(in crate::delivery::state) struct Waiter {
     pub(in crate::delivery::state) fetch_epoch: u64,
     pub(in crate::delivery::state) demand: Demand,
     pub(in crate::delivery::state) sequence: u64,
-    pub(in crate::delivery::state) granted: oneshot::Sender<Size>,
+    pub(in crate::delivery::state) allocation: oneshot::Sender<Size>,
 }
