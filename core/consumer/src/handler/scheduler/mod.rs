@@ -173,6 +173,11 @@ impl Scheduler {
         }
     }
 
+    /// Makes the next `reconcile` update and advance every queue, although the delivery state has not changed.
+    fn request_reconcile(&mut self) {
+        self.version = None;
+    }
+
     #[cold]
     fn update_queues(&mut self, view: &mut HandlerView<'_>) {
         // The broker expands a glob, so only now may it turn out to include the dead-letter topic.
@@ -510,8 +515,8 @@ impl Scheduler {
     /// Applies the outcome of a call to its record or batch.
     fn settle(&mut self, mut item: Item, outcome: Outcome, took: Duration, view: &mut HandlerView<'_>) {
         if !self.queues.is_current(&item) {
-            // The partition's queue may be waiting for this call to end, so force a `reconcile`, which unblocks it.
-            self.version = None;
+            // The partition's queue may be waiting for this call to end.
+            self.request_reconcile();
         }
         if item.wait.is_some() {
             self.retries.request_review();
@@ -567,8 +572,8 @@ impl Scheduler {
         let Some(scope) = extra_calls else { return };
         self.queues.retry_exhausted(item, scope, &self.retries);
         if scope == ExtraCalls::AllBudgeted {
-            // Other queues have changed too, so force a `reconcile`, which advances them.
-            self.version = None;
+            // Other queues have changed too.
+            self.request_reconcile();
         }
     }
 
@@ -646,7 +651,7 @@ impl Scheduler {
             self.log.held(&item.partition().topic, delay, &wait.message, self.now);
             self.queues.update_claims(&self.retries);
             view.revoke_leases(None);
-            self.version = None;
+            self.request_reconcile();
         }
         self.queues.put_back(item.again(), Some(delay), view, self.now);
     }
@@ -823,7 +828,7 @@ impl Scheduler {
     fn halt(&mut self, result: Result<()>, view: &mut HandlerView<'_>) {
         self.result.get_or_insert(result);
         self.workers.gate.close();
-        self.version = None;
+        self.request_reconcile();
         view.revoke_leases(None);
     }
 
