@@ -48,7 +48,7 @@ impl Assignment {
         member: Option<MemberInfo>,
         is_incremental: bool,
     ) {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         for (partition, start) in starts {
             inner.ends.report(end_outcome::Event::Committed(partition.clone(), start.committed.unwrap_or(0)));
         }
@@ -181,7 +181,7 @@ impl Assignment {
 
     /// Describes the work that the next owners of those of these partitions that are being revoked would repeat.
     pub(crate) fn repeats(&self, partitions: &BTreeSet<TopicPartition>) -> Vec<Repeats> {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         let revoking = inner.buffer.iter().filter(|(name, state)| state.revoking && partitions.contains(name));
         revoking.filter_map(|(name, state)| inner.describe_repeats(name, state)).collect()
     }
@@ -205,12 +205,12 @@ impl Assignment {
     }
 
     pub(crate) fn get(&self, partition: &TopicPartition) -> Option<PartitionSnapshot> {
-        self.0.lock().buffer.get(partition).map(PartitionState::snapshot)
+        self.0.lock_settling_leases().buffer.get(partition).map(PartitionState::snapshot)
     }
 
     /// The position of an installed partition, or the target of a seek that has followed `assign`.
     pub(crate) fn position(&self, partition: &TopicPartition) -> Option<u64> {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         match inner.buffer.get(partition) {
             Some(state) => Some(state.progress.position()),
             None => inner.pending_assignment.partitions.get(partition)?.seek,
@@ -219,29 +219,29 @@ impl Assignment {
 
     /// A topic's partitions, including those being revoked.
     pub(crate) fn of_topic(&self, topic: &Topic) -> BTreeMap<TopicPartition, PartitionSnapshot> {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         let partitions = inner.buffer.range(TopicPartition::all_of(topic));
         partitions.map(|(partition, state)| (partition.clone(), state.snapshot())).collect()
     }
 
     /// The assignment that the application sees, which excludes partitions being revoked.
     pub(crate) fn active(&self) -> BTreeMap<TopicPartition, PartitionSnapshot> {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         let partitions = inner.buffer.iter().filter(|(_, state)| !state.revoking);
         partitions.map(|(partition, state)| (partition.clone(), state.snapshot())).collect()
     }
 
     pub(crate) fn local_generation(&self) -> u64 {
-        self.0.lock().topics.local_generation()
+        self.0.lock_settling_leases().topics.local_generation()
     }
 
     pub(crate) fn member(&self) -> Option<Arc<MemberInfo>> {
-        self.0.lock().topics.any_member()
+        self.0.lock_settling_leases().topics.any_member()
     }
 
     /// Updates the member id, generation and ownership tokens of a topic's assignment, without changing its partitions.
     pub(crate) fn update_member(&self, topic: &Topic, member: MemberInfo) {
-        if let Some(current) = self.0.lock().topics.member_of(topic) {
+        if let Some(current) = self.0.lock_settling_leases().topics.member_of(topic) {
             *current = Arc::new(member);
         }
     }

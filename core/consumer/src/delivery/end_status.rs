@@ -126,7 +126,7 @@ impl End {
 
     /// The offsets of the records that are processed but not committed.
     pub(crate) fn uncommitted(&self) -> OffsetMap {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         existing(&inner).filter_map(|(name, state)| Some((name.clone(), state.uncommitted()?))).collect()
     }
 

@@ -33,12 +33,12 @@ impl Flow {
 
     /// Fails as [`seek`](Self::seek) would for any of these partitions.
     pub(crate) fn check_seekable(&self, partitions: &[TopicPartition]) -> Result<()> {
-        assigned(&mut self.0.lock(), partitions, "seek").map(drop)
+        assigned(&mut self.0.lock_settling_leases(), partitions, "seek").map(drop)
     }
 
     /// Stops delivering and fetching these partitions. Pauses none of them if any is not assigned.
     pub(crate) fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         for partition in assigned(&mut inner, partitions, "pause")? {
             set_paused(&mut inner, &partition, true);
         }
@@ -61,7 +61,7 @@ impl Flow {
     }
 
     pub(crate) fn paused(&self) -> Vec<TopicPartition> {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         let installed = inner.buffer.iter().filter(|(_, state)| state.paused && !state.revoking);
         let pending = inner.pending_assignment.partitions.iter().filter(|(_, requests)| requests.is_paused);
         installed.map(|(name, _)| name).chain(pending.map(|(name, _)| name)).cloned().collect()
@@ -115,7 +115,7 @@ impl Flow {
         fetch_epoch: u64,
         offset: u64,
     ) -> bool {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         let is_current = inner.buffer.current(partition, epoch).is_some_and(|state| state.fetch_epoch == fetch_epoch);
         if is_current {
             inner.reset_back(partition, offset);
@@ -132,7 +132,7 @@ impl Flow {
         fetch_epoch: u64,
         offset: u64,
     ) -> bool {
-        let inner = &mut *self.0.lock();
+        let inner = &mut *self.0.lock_settling_leases();
         let Some(state) = inner.buffer.current(partition, epoch) else { return false };
         if state.fetch_epoch != fetch_epoch {
             return false;

@@ -50,7 +50,7 @@ impl Handlers {
     }
 
     pub(crate) fn are_attached(&self) -> bool {
-        self.0.lock().run.is_some()
+        self.0.lock_settling_leases().run.is_some()
     }
 
     pub(crate) fn dead_letter_topic(&self) -> Option<Topic> {

@@ -26,7 +26,7 @@ impl Intake {
         let allocation = loop {
             let resumed = monitor.resumed.notified();
             {
-                let buffer = &mut monitor.lock().buffer;
+                let buffer = &mut monitor.lock_settling_leases().buffer;
                 let state = buffer.current(partition, epoch).ok_or(Stale)?;
                 if state.fetch_epoch != fetch_epoch {
                     return Err(Stale);
@@ -53,7 +53,7 @@ impl Intake {
 
     /// Whether a stream's frame is one of several that exceed their partitions' shares.
     pub(crate) fn is_flood(&self, partition: &TopicPartition, bytes: u64) -> bool {
-        let buffer = &self.0.lock().buffer;
+        let buffer = &self.0.lock_settling_leases().buffer;
         let Some(state) = buffer.get(partition) else { return false };
         buffer.budget.read_ahead.is_flood(state, bytes, buffer.budget.buffered())
     }
@@ -65,7 +65,7 @@ impl Intake {
 
     /// Whether a stream's frame would take a partition beyond its read-ahead.
     pub(crate) fn is_too_far_ahead(&self, partition: &TopicPartition, bytes: u64) -> bool {
-        let buffer = &self.0.lock().buffer;
+        let buffer = &self.0.lock_settling_leases().buffer;
         buffer.get(partition).is_some_and(|state| buffer.budget.is_too_far_ahead(state, bytes))
     }
 
@@ -78,7 +78,7 @@ impl Intake {
         batch: RecordBatch,
         Reservation(reserved): Reservation,
     ) -> Result<u64, Stale> {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         let bytes = reserved.bytes.swap(0, Relaxed);
         let arriving = reserved.arriving.swap(0, Relaxed);
         inner.buffer.budget.release(bytes, arriving);
@@ -94,11 +94,11 @@ impl Intake {
 
     /// Whether any fetcher waits for memory, or soon may.
     pub(crate) fn is_contended(&self) -> bool {
-        self.0.lock().buffer.budget.is_contended()
+        self.0.lock_settling_leases().buffer.budget.is_contended()
     }
 
     pub(crate) fn counts(&self) -> Counts {
-        self.0.lock().buffer.counts()
+        self.0.lock_settling_leases().buffer.counts()
     }
 }
 
@@ -144,7 +144,7 @@ impl Arrival {
 
     fn try_admit(&self, length: u64) -> Option<OwnedNotified> {
         let Reserved { monitor, bytes, arriving, .. } = &*self.reserved;
-        let buffer = &mut monitor.lock().buffer;
+        let buffer = &mut monitor.lock_settling_leases().buffer;
         // Grow the reservation to the response's actual size before waiting, so that new fetches cannot take the memory
         // that becomes free.
         let reserved = bytes.fetch_max(length, Relaxed);
@@ -161,7 +161,7 @@ impl Arrival {
 
     /// Releases the memory of a response whose connection failed.
     pub(crate) fn lost(&self) {
-        let buffer = &mut self.reserved.monitor.lock().buffer;
+        let buffer = &mut self.reserved.monitor.lock_settling_leases().buffer;
         // If the duplicate fetch on another connection has finished first, adding its records to the buffer has already
         // released this memory. `min` prevents releasing it twice.
         let length = self.length.swap(0, Relaxed).min(self.reserved.arriving.load(Relaxed));
@@ -202,7 +202,7 @@ impl Drop for Queued<'_> {
 }
 
 fn release(monitor: &Monitor, reserved: u64, arriving: u64) {
-    let buffer = &mut monitor.lock().buffer;
+    let buffer = &mut monitor.lock_settling_leases().buffer;
     buffer.budget.release(reserved, arriving);
     buffer.distribute_memory();
 }

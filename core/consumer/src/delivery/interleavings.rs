@@ -180,18 +180,22 @@ fn run(order: &[Call], max_buffered: u64) {
     }
     for fetcher in &mut fetchers {
         fetcher.poll_reservation();
-        let fits = delivery.intake.0.lock().buffer.budget.fits(ESTIMATE);
+        let fits = delivery.intake.0.lock_settling_leases().buffer.budget.fits(ESTIMATE);
         assert!(fetcher.waits.is_none() || expected.paused || !fits, "a fetcher waits although memory is available");
     }
     drop(fetchers);
-    assert_eq!(delivery.intake.0.lock().buffer.budget.reserved_and_arriving().0, 0, "a reservation has leaked");
+    assert_eq!(
+        delivery.intake.0.lock_settling_leases().buffer.budget.reserved_and_arriving().0,
+        0,
+        "a reservation has leaked"
+    );
 }
 
 /// Checks the budget's totals against the queues and reservations.
 fn check_accounts(delivery: &Delivery, fetchers: &[Fetcher<'_>]) {
     let reserved = fetchers.iter().filter(|fetcher| fetcher.reservation.is_some()).count() as u64;
     let waiting = fetchers.iter().filter(|fetcher| fetcher.waits.is_some()).count() as u64;
-    let inner = delivery.intake.0.lock();
+    let inner = delivery.intake.0.lock_settling_leases();
     // A waiting fetcher may not have seen its grant yet.
     assert!(
         (reserved * ESTIMATE..=(reserved + waiting) * ESTIMATE)

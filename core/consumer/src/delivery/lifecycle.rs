@@ -9,7 +9,7 @@ pub(crate) struct Lifecycle(pub(super) Arc<Monitor>);
 
 impl Lifecycle {
     pub(crate) fn state(&self) -> State {
-        self.0.lock().state
+        self.0.lock_settling_leases().state
     }
 
     /// Returns a future that completes at the next change of the delivery state. Create it before checking that state,
@@ -19,7 +19,7 @@ impl Lifecycle {
     }
 
     pub(crate) fn fatal(&self) -> Option<Error> {
-        self.0.lock().fatal.clone()
+        self.0.lock_settling_leases().fatal.clone()
     }
 
     /// The error for a call on a consumer that has stopped.

@@ -15,7 +15,7 @@ pub(crate) struct Notifications(pub(super) Arc<Monitor>);
 impl Notifications {
     /// Starts queueing rebalance events. Each blocks delivery until it has been handled.
     pub(crate) fn listen(&self) {
-        self.0.lock().events.enable_callbacks();
+        self.0.lock_settling_leases().events.enable_callbacks();
     }
 
     /// Like `listen`. The first call also queues the current assignment, unless records have been delivered: a seek in
@@ -42,7 +42,7 @@ impl Notifications {
 
     /// Returns the next rebalance event whose callback may start. Returns `None` while another event is being handled.
     pub(crate) fn next_rebalance(&self) -> Option<RebalanceEvent> {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         if inner.events.is_in_callback() {
             return None;
         }
@@ -81,7 +81,7 @@ impl Notifications {
     }
 
     pub(crate) fn is_listening(&self) -> bool {
-        self.0.lock().events.are_enabled()
+        self.0.lock_settling_leases().events.are_enabled()
     }
 
     /// Waits until the application has had its chance to choose start offsets: no rebalance callback is queued or
@@ -95,7 +95,7 @@ impl Notifications {
     }
 
     pub(crate) fn wake_up(&self, callback: impl Fn() + Send + Sync + 'static) -> WakeUp {
-        let inner = &mut *self.0.lock();
+        let inner = &mut *self.0.lock_settling_leases();
         let key = inner.wakers.add(Arc::new(callback), inner.state);
         WakeUp { monitor: self.0.clone(), key }
     }
@@ -189,7 +189,7 @@ pub struct WakeUp {
 impl WakeUp {
     /// Requests one call of the wake-up function. Does nothing if already armed, and does not start the consumer.
     pub fn arm(&self) {
-        let mut inner = self.monitor.lock();
+        let mut inner = self.monitor.lock_settling_leases();
         let state = inner.state;
         let is_ready = inner.is_ready();
         let Some(waker) = inner.wakers.get(self.key).filter(|waker| !waker.is_armed) else { return };
@@ -206,7 +206,7 @@ impl WakeUp {
 
     /// Cancels the call that `arm` requested. A call that has already been triggered may still run.
     pub fn disarm(&self) {
-        let mut inner = self.monitor.lock();
+        let mut inner = self.monitor.lock_settling_leases();
         if let Some(waker) = inner.wakers.get(self.key)
             && waker.is_armed
         {
@@ -218,14 +218,14 @@ impl WakeUp {
 
     /// Whether `arm` has requested a call of the wake-up function that has not been triggered yet.
     pub fn is_armed(&self) -> bool {
-        self.monitor.lock().wakers.get(self.key).is_some_and(|waker| waker.is_armed)
+        self.monitor.lock_settling_leases().wakers.get(self.key).is_some_and(|waker| waker.is_armed)
     }
 }
 
 impl Drop for WakeUp {
     fn drop(&mut self) {
         self.disarm();
-        let waker = self.monitor.lock().wakers.remove(self.key);
+        let waker = self.monitor.lock_settling_leases().wakers.remove(self.key);
         // The callback's destructor is application code, so it must run outside the lock.
         drop(waker);
     }

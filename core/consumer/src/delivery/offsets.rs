@@ -18,7 +18,7 @@ impl Offsets {
     /// Records that these offsets are about to be committed. Fails with the rebalancing error if any is from an
     /// assignment that has ended.
     pub(crate) fn check_and_mark_submitted(&self, offsets: &FencedOffsets) -> Result<()> {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         check_epochs(&inner, offsets)?;
         for (partition, FencedOffset { epoch, offset }) in offsets {
             if let Some(state) = inner.buffer.current(partition, *epoch) {
@@ -35,7 +35,7 @@ impl Offsets {
     /// Validates the offsets that the application passed to a commit, and adds each partition's current assignment
     /// epoch.
     pub(crate) fn of_explicit(&self, offsets: &OffsetMap) -> Result<FencedOffsets> {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         inner.check_open()?;
         if let Some(other) = offsets.keys().find(|partition| !inner.topics.was_ever_subscribed(&partition.topic)) {
             return Err(never_subscribed(&inner, other));
@@ -64,7 +64,7 @@ impl Offsets {
 
     /// Returns the offsets to commit for these records. Fails if any record was read under an earlier assignment.
     pub(crate) fn of_records(&self, slices: &[Slice]) -> Result<FencedOffsets> {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         inner.check_open()?;
         check_slices(&inner, slices)?;
 
@@ -94,7 +94,7 @@ impl Offsets {
     /// before the first unfinished one. They stop before `undelivered` records, which a binding has not passed to the
     /// application yet, and before a record that an ended iterator left unprocessed.
     pub(crate) fn of_all(&self, undelivered: &[FramePart]) -> Result<FencedOffsets> {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         inner.check_open()?;
 
         let stale: Vec<_> = inner.events.stale().iter().cloned().collect();
@@ -124,7 +124,7 @@ impl Offsets {
     /// Returns a topic's processed but uncommitted offsets for an automatic commit, and records that they are about to
     /// be committed.
     pub(crate) fn uncommitted(&self, topic: &Topic) -> FencedOffsets {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         let mut fenced = FencedOffsets::new();
         for (partition, state) in inner.buffer.iter_mut(Some(topic)) {
             if let Some(offset) = state.uncommitted() {
@@ -145,7 +145,7 @@ impl Offsets {
 
     /// Returns, for those of these offsets that may cover lost records, the highest offset that does not.
     pub(crate) fn exceeded_ceilings(&self, offsets: &FencedOffsets) -> FencedOffsets {
-        let buffer = &mut self.0.lock().buffer;
+        let buffer = &mut self.0.lock_settling_leases().buffer;
         let exceeded = offsets.iter().filter_map(|(partition, FencedOffset { epoch, offset })| {
             let ceiling = buffer.current(partition, *epoch)?.commit_ceiling()?;
             (ceiling < *offset).then(|| (partition.clone(), FencedOffset { epoch: *epoch, offset: ceiling }))
@@ -158,7 +158,7 @@ impl Offsets {
     pub(crate) fn withhold_truncated(&self, offsets: &FencedOffsets) -> FencedOffsets {
         let ceilings = self.exceeded_ceilings(offsets);
         for (partition, ceiling) in &ceilings {
-            if let Some(state) = self.0.lock().buffer.current(partition, ceiling.epoch)
+            if let Some(state) = self.0.lock_settling_leases().buffer.current(partition, ceiling.epoch)
                 && state.commits.limit.is_some()
             {
                 state.commits.withhold(offsets[partition].offset);
@@ -169,7 +169,7 @@ impl Offsets {
 
     /// Records a successful commit by this consumer.
     pub(crate) fn set_committed(&self, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         inner.ends.report(end_outcome::Event::Committed(partition.clone(), offset));
         let Some(state) = inner.buffer.current(partition, epoch) else { return };
         state.confirm_commit(offset);
@@ -181,7 +181,7 @@ impl Offsets {
     /// Records the group's committed offset, and skips the records below it unless the application has seeked. Returns true
     /// if the fetcher must restart.
     pub(crate) fn learn_committed(&self, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) -> bool {
-        let Inner { buffer, ends, .. } = &mut *self.0.lock();
+        let Inner { buffer, ends, .. } = &mut *self.0.lock_settling_leases();
         ends.report(end_outcome::Event::Committed(partition.clone(), offset));
         let Some(state) = buffer.current(partition, epoch) else { return false };
         state.learn_commit(offset);
@@ -194,7 +194,7 @@ impl Offsets {
     /// Acknowledges records: all of them or none. Records on which the last run failed are skipped, in any commit mode
     /// and even without a group. Returns the partitions whose fetchers must restart for that.
     pub(crate) fn acknowledge(&self, slices: &[Slice], check_group: impl FnOnce() -> Result<()>) -> Result<Refetch> {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         inner.check_open()?;
         if are_failed(&inner, slices) {
             for slice in slices {
@@ -250,7 +250,7 @@ impl Offsets {
     }
 
     pub(crate) fn is_current(&self, partition: &TopicPartition, epoch: AssignmentEpoch) -> bool {
-        self.0.lock().buffer.current(partition, epoch).is_some()
+        self.0.lock_settling_leases().buffer.current(partition, epoch).is_some()
     }
 }
 

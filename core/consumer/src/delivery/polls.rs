@@ -19,7 +19,7 @@ pub(crate) struct Polls(pub(super) Arc<Monitor>);
 impl Polls {
     /// Starts a poll. With auto-commit, this marks the records of the previous poll as processed.
     pub(crate) fn begin(&self) -> Result<PollGuard> {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         if inner.awaits_verdict() {
             drop(inner);
             return Ok(self.begin_wait());
@@ -48,7 +48,7 @@ impl Polls {
 
     /// Suspends the poll-interval timer without starting a poll.
     pub(crate) fn begin_wait(&self) -> PollGuard {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         let was_awaited = inner.polls.begin_wait();
         self.0.notify_if(was_awaited, inner);
         PollGuard { monitor: self.0.clone(), waiter: Waiter::Other }
@@ -56,7 +56,7 @@ impl Polls {
 
     /// Like [`begin_wait`](Self::begin_wait), for an iterator that takes a step after every change.
     pub(crate) fn begin_iterator_wait(&self) -> PollGuard {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         let was_awaited = inner.polls.begin_responsive_wait();
         self.0.notify_if(was_awaited, inner);
         PollGuard { monitor: self.0.clone(), waiter: Waiter::Iterator }
@@ -76,7 +76,7 @@ impl Polls {
     /// run is busy with nothing but a rebalance callback. Leaving the group would repeat a slow callback forever, so that
     /// only ends liveness.
     pub(crate) fn idle_time(&self) -> Option<Duration> {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         if inner.polls.is_in_run_callback() && inner.activity.handlers_in_flight == 0 {
             return None;
         }
@@ -88,12 +88,12 @@ impl Polls {
     /// Removes and returns the error for an exceeded `max_poll_interval_ms`, which the next poll would otherwise
     /// return.
     pub(crate) fn take_timeout(&self) -> Option<Error> {
-        self.0.lock().events.take_timeout()
+        self.0.lock_settling_leases().events.take_timeout()
     }
 
     /// Dequeues up to `max` records, if any are ready.
     pub(crate) fn try_next(&self, max: usize) -> Result<Option<Batch>> {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         if inner.awaits_verdict() {
             return Ok(None);
         }
@@ -153,7 +153,7 @@ impl Polls {
         if batch.consumer != self.0.config.consumer_id {
             return;
         }
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         for slice in batch.slices().iter().rev() {
             if inner.buffer.get(&slice.partition).is_some_and(|state| state.is_source_of(slice)) {
                 inner.buffer.requeue(slice);
@@ -205,7 +205,7 @@ impl Polls {
     }
 
     pub(crate) fn lease(&self, iterator: &IteratorState) -> Option<Lease> {
-        let inner = &mut *self.0.lock();
+        let inner = &mut *self.0.lock_settling_leases();
         let has_event = inner.events.has_callback() || inner.events.has_timeout() || !inner.events.stale().is_empty();
         let is_draining = inner.polls.is_awaited() || inner.stop_deadline.is_some();
         if has_event || is_draining || inner.check_pollable().is_err() {
@@ -241,7 +241,7 @@ impl Polls {
 
     /// Ends an iterator. If its last record or batch was not processed, the next poll or iterator redelivers it.
     pub(crate) fn end_iteration(&self, iterator: &IteratorState) {
-        let mut guard = self.0.lock();
+        let mut guard = self.0.lock_settling_leases();
         let inner = &mut *guard;
         let Some(last) = inner.loops.end(iterator.id()) else { return };
         if inner.mode_rule == FinishRule::NextPoll {
@@ -259,7 +259,7 @@ impl Polls {
     /// With auto-commit, marks the record or batch that an iterator last returned as processed, without dequeuing
     /// another. Errors are ignored, because the iterator's next call returns them.
     pub(crate) fn advance(&self, iterator: &IteratorState) {
-        let _ = self.try_advance(&mut self.0.lock(), iterator);
+        let _ = self.try_advance(&mut self.0.lock_settling_leases(), iterator);
     }
 
     fn try_advance(&self, inner: &mut Inner, iterator: &IteratorState) -> Result<()> {
@@ -286,7 +286,7 @@ impl Polls {
         iterator: &IteratorState,
         dequeue: impl FnOnce(&mut Inner, Instant) -> Option<T>,
     ) -> Result<Iteration<T>> {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         match self.try_advance(&mut inner, iterator) {
             Ok(()) => {}
             Err(error) if error.kind() != ErrorKind::Closed => return Err(error),
@@ -363,7 +363,7 @@ enum Waiter {
 
 impl Drop for PollGuard {
     fn drop(&mut self) {
-        let polls = &mut self.monitor.lock().polls;
+        let polls = &mut self.monitor.lock_settling_leases().polls;
         match self.waiter {
             Waiter::Poll => {
                 polls.is_exclusive = false;

@@ -12,7 +12,7 @@ pub(crate) struct Redelivery(pub(super) Arc<Monitor>);
 impl Redelivery {
     /// Moves the positions back, so that these records and all that follow them in their batches are delivered again.
     pub(crate) fn nack(&self, slices: &[Slice]) -> Result<Refetch> {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         if inner.is_closing() && !slices.is_empty() {
             inner.ends.report(end_outcome::Event::Rewound);
         }
@@ -32,7 +32,7 @@ impl Redelivery {
         if self.0.config.commit_mode != CommitMode::Ack {
             return Refetch::new();
         }
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         if let Some(iterator) = iterator {
             if iterator.id() == 0 {
                 inner.loops.begin(iterator);

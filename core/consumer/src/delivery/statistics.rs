@@ -56,7 +56,7 @@ impl Statistics {
     /// The statistics of the partitions that are not being revoked. The fields `leader` and `unacknowledged_offset` are
     /// left as `None`.
     pub(crate) fn partitions(&self) -> BTreeMap<TopicPartition, PartitionStatistics> {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         let partitions = inner.buffer.iter().filter(|(_, state)| !state.revoking).map(|(partition, state)| {
             let position = state.progress.position();
             let committed = state.commits.committed().max(state.observed_commit);
@@ -79,7 +79,7 @@ impl Statistics {
 
     /// The oldest unfinished record of each partition. Empty unless the application uses `ack` or handlers.
     pub(crate) fn unfinished(&self) -> BTreeMap<TopicPartition, UnfinishedRecord> {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         if !inner.rule().reports_each_record() {
             return BTreeMap::new();
         }
@@ -113,13 +113,13 @@ impl Statistics {
 
     /// Notes the offset that a warning names, and returns the previous one.
     fn replace_reported_stall(&self, partition: &TopicPartition, offset: u64) -> Option<u64> {
-        self.0.lock().buffer.get_mut(partition)?.reported_stall.replace(offset)
+        self.0.lock_settling_leases().buffer.get_mut(partition)?.reported_stall.replace(offset)
     }
 
     fn describe_stall(&self, partition: &TopicPartition, offset: u64, limit: Duration) -> String {
         let setting = self.0.config.spelling.spell("max_poll_interval_ms");
         let limit = limit.as_millis();
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         let (condition, remedy) = match inner.run {
             Some(_) if inner.activity.is_out_of_threads => {
                 ("waiting for a thread", "make the handler return when it is cancelled")
@@ -154,7 +154,7 @@ impl Statistics {
 
     /// Whether the application has exceeded the poll interval and has made no progress since.
     pub(crate) fn is_stuck(&self, limit: Duration) -> bool {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         let busy = inner.polls.elapsed();
         // With handlers, the consumer rejoins automatically after a poll timeout. Stalled handlers stop counting as
         // stuck once the new assignment is installed and none of them is running.

@@ -35,7 +35,7 @@ impl Stop {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.0.lock().stop_deadline
+        self.0.lock_settling_leases().stop_deadline
     }
 
     /// Waits until the consumer is stopping or closing. Returns true in the first case.
@@ -54,7 +54,7 @@ impl Stop {
 
     /// Whether a stop is in progress during a run, and has not begun to close the consumer.
     pub(crate) fn is_run_stopping(&self) -> bool {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         let is_open = matches!(inner.state, State::Running | State::Rebalancing);
         inner.run.is_some() && inner.stop_deadline.is_some() && is_open
     }
@@ -67,7 +67,7 @@ impl Stop {
     /// Whether the consumer is open, has rebalance callbacks and is in a cooperative group. Its revocation callback
     /// must then run before the close, so that the callback can still commit.
     pub(crate) fn has_cooperative_callback(&self) -> bool {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         inner.check_open().is_ok() && inner.events.are_enabled() && inner.topics.is_cooperative()
     }
 
@@ -109,7 +109,7 @@ impl Stop {
     /// Describes the work that the partitions' next owners would repeat if the stop ended now. Empty unless the
     /// consumer is stopping and has not begun to close.
     pub(crate) fn repeats(&self) -> Vec<Repeats> {
-        let inner = self.0.lock();
+        let inner = self.0.lock_settling_leases();
         if inner.stop_deadline.is_none() || inner.is_closing() {
             return Vec::new();
         }

@@ -63,7 +63,7 @@ impl Subscription {
     }
 
     pub(crate) fn pattern(&self) -> Option<SubscribedPattern> {
-        self.0.lock().topics.pattern.clone()
+        self.0.lock_settling_leases().topics.pattern.clone()
     }
 
     /// False while a pattern may match existing topics that the consumer has not found.
@@ -77,16 +77,16 @@ impl Subscription {
     }
 
     pub(crate) fn topics(&self) -> BTreeSet<Topic> {
-        self.0.lock().topics.subscribed()
+        self.0.lock_settling_leases().topics.subscribed()
     }
 
     /// The unsubscribed topics whose revocation has not ended, even if they were subscribed to again.
     pub(crate) fn dropped(&self) -> BTreeSet<Topic> {
-        self.0.lock().topics.dropped()
+        self.0.lock_settling_leases().topics.dropped()
     }
 
     pub(crate) fn ever_included(&self, topic: &Topic) -> bool {
-        self.0.lock().topics.was_ever_subscribed(topic)
+        self.0.lock_settling_leases().topics.was_ever_subscribed(topic)
     }
 
     /// Forgets an unsubscribed topic once its revocation has ended.
@@ -114,7 +114,7 @@ impl Subscription {
     }
 
     fn update_if(&self, changes: impl FnOnce(&mut Inner) -> bool) {
-        let mut inner = self.0.lock();
+        let mut inner = self.0.lock_settling_leases();
         if changes(&mut inner) {
             inner.update_state();
             self.0.unlock_and_notify(inner);

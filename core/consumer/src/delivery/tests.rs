@@ -66,7 +66,7 @@ pub(super) fn push(
 
 /// The offset that an automatic commit would send.
 fn stored(delivery: &Delivery, partition: u32) -> Option<u64> {
-    delivery.offsets.0.lock().buffer[&tp(partition)].progress.processed()
+    delivery.offsets.0.lock_settling_leases().buffer[&tp(partition)].progress.processed()
 }
 
 /// Takes records as the handler scheduler does when it starts a call.
@@ -248,7 +248,7 @@ fn memory_is_granted_in_order_and_one_frame_may_exceed_the_limit() {
     drop(fifth);
     assert!(!delivery.intake.is_contended(), "the waiter was cancelled");
     drop((second, fourth));
-    assert_eq!(delivery.intake.0.lock().buffer.budget.reserved_and_arriving().0, 0);
+    assert_eq!(delivery.intake.0.lock_settling_leases().buffer.budget.reserved_and_arriving().0, 0);
 }
 
 #[test]
@@ -288,7 +288,10 @@ fn concurrent_rebalances_deliver_no_stale_record_and_lose_no_current_one() {
             assert!(pushed <= 50);
         });
         assert_eq!(
-            (delivery.intake.counts().buffered_bytes, delivery.intake.0.lock().buffer.budget.reserved_and_arriving().0),
+            (
+                delivery.intake.counts().buffered_bytes,
+                delivery.intake.0.lock_settling_leases().buffer.budget.reserved_and_arriving().0
+            ),
             (0, 0)
         );
     }

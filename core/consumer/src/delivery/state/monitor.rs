@@ -37,8 +37,10 @@ impl Monitor {
         Self { inner, changed: Arc::default(), armed: AtomicUsize::new(0), resumed: Notify::new(), config }
     }
 
+    /// Locks and ends all leases, so that the partitions' progress includes the records taken or acknowledged through
+    /// them.
     #[inline]
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
+    pub(crate) fn lock_settling_leases(&self) -> MutexGuard<'_, Inner> {
         let mut inner = self.lock_keeping_leases();
         inner.revoke_all_leases();
         inner
@@ -53,7 +55,7 @@ impl Monitor {
 
     /// Applies a change, then wakes every poll and fetcher that it may have unblocked.
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut Inner) -> T) -> T {
-        let mut inner = self.lock();
+        let mut inner = self.lock_settling_leases();
         let result = change(&mut inner);
         inner.buffer.distribute_memory();
         self.unlock_and_notify(inner);
@@ -71,7 +73,7 @@ impl Monitor {
     pub(crate) async fn until(&self, condition: impl Fn(&Inner) -> bool) {
         loop {
             let changed = self.changed();
-            if condition(&self.lock()) {
+            if condition(&self.lock_settling_leases()) {
                 return;
             }
             changed.await;
@@ -103,7 +105,7 @@ impl Monitor {
             return;
         }
 
-        let mut inner = self.lock();
+        let mut inner = self.lock_settling_leases();
         let state = inner.state;
         let is_ready = inner.is_ready();
         let callbacks = inner.wakers.fire(state, is_ready);

@@ -112,7 +112,7 @@ fn stalled_responses_do_not_block_their_hedged_copies() {
     halves.iter().for_each(Arrival::lost);
     waiting.now_or_never().expect("a lost response releases its memory");
     drop((first, second, halves, rooms));
-    let budget = &delivery.intake.0.lock().buffer.budget;
+    let budget = &delivery.intake.0.lock_settling_leases().buffer.budget;
     assert_eq!((budget.buffered(), budget.reserved_and_arriving()), (0, (0, 0)));
 }
 

@@ -38,7 +38,7 @@ async fn a_poll_during_a_pause_earns_no_extra_time() {
 async fn a_call_that_starts_during_a_slow_callback_gets_the_whole_interval() {
     let delivery = delivery(1 << 20, false);
     install(&delivery, &[(0, 0)]);
-    delivery.polls.0.lock().polls.begin_run_callback();
+    delivery.polls.0.lock_settling_leases().polls.begin_run_callback();
     advance(400 * SECOND).await;
 
     // A record arrives, but the callback blocks the only thread.

@@ -215,7 +215,7 @@ fn a_requeued_record_that_the_log_has_deleted_does_not_block_commits() {
         refetch(&delivery);
         delivery.polls.requeue(&poll(&delivery, 2));
         delivery.flow.pause(&[tp(0)]).unwrap();
-        assert!(delivery.polls.0.lock().buffer.evict_for(u64::MAX));
+        assert!(delivery.polls.0.lock_settling_leases().buffer.evict_for(u64::MAX));
         delivery.flow.resume(&[tp(0)]).unwrap();
         let state = delivery.assignment.get(&tp(0)).unwrap();
         assert!(!is_reset || delivery.flow.reset(&tp(0), state.epoch, state.fetch_epoch, 5));

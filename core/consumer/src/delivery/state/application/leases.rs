@@ -1,8 +1,8 @@
 //! Lets a fast loop or handler take and finish consecutive records without the delivery lock.
 //!
 //! A lease is a range of records with an atomic cursor, which the application advances to claim or acknowledge each
-//! record. Locking the delivery state revokes every lease and reports those records to their partition's progress
-//! first, so other callers see the same state as if each had been reported under the lock.
+//! record. `Monitor::lock_settling_leases` revokes every lease and reports those records to their partition's
+//! progress first, so its callers see the same state as if each had been reported under the lock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
