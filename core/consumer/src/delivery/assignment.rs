@@ -90,10 +90,9 @@ impl Assignment {
         if inner.topics.is_stable() {
             inner.set_state(State::Running);
         }
+        inner.request_wake_up();
         drop(inner);
-
         log("assigned", starts.keys());
-        self.0.notify();
     }
 
     /// Removes the partitions of one topic, or of all, immediately. The next poll returns the rebalancing error.

@@ -42,7 +42,6 @@ impl Flow {
         for partition in assigned(&mut inner, partitions, "pause")? {
             set_paused(&mut inner, &partition, true);
         }
-        inner.buffer.distribute_memory();
         Ok(())
     }
 
@@ -119,7 +118,6 @@ impl Flow {
         let is_current = inner.buffer.current(partition, epoch).is_some_and(|state| state.fetch_epoch == fetch_epoch);
         if is_current {
             inner.reset_back(partition, offset);
-            inner.buffer.distribute_memory();
         }
         is_current
     }
@@ -139,18 +137,11 @@ impl Flow {
         }
 
         if offset >= state.fetched {
-            // A reset to a later offset leaves the buffered and delivered records valid, so only the fetcher skips
-            // ahead. Advancing the fetch epoch makes the check above reject a late duplicate of this reset.
-            state.progress.forget_deleted(state.fetched..offset);
-            state.fetched = offset;
-            state.fetch_epoch += 1;
-            if state.buffered == 0 {
-                state.progress.advance_to(offset);
-            }
+            // This advances the fetch epoch, so that the check above rejects a late duplicate of this reset.
+            inner.buffer.skip_deleted(partition, offset);
         } else {
             inner.reset_back(partition, offset);
         }
-        inner.buffer.distribute_memory();
         true
     }
 }

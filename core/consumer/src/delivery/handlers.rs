@@ -61,12 +61,9 @@ impl Handlers {
     /// leases (records that handlers take without locking).
     pub(crate) fn access<T>(&self, action: impl FnOnce(&mut HandlerView<'_>) -> T) -> (T, EngineRequests) {
         let mut inner = self.0.lock_keeping_leases();
-        let mut view =
-            HandlerView { inner: &mut inner, config: &self.0.config, notifies: false, requests: Default::default() };
+        let mut view = HandlerView { inner: &mut inner, config: &self.0.config, requests: Default::default() };
         let result = action(&mut view);
-        let HandlerView { notifies, requests, .. } = view;
-        self.0.notify_if(notifies, inner);
-        (result, requests)
+        (result, view.requests)
     }
 }
 
@@ -104,14 +101,13 @@ pub(crate) struct HeldPartition {
 pub(crate) struct HandlerView<'a> {
     inner: &'a mut Inner,
     config: &'a Config,
-    notifies: bool,
     requests: EngineRequests,
 }
 
 impl HandlerView<'_> {
     /// Wakes all waiters once the lock is released.
-    pub(crate) fn notify(&mut self) {
-        self.notifies = true;
+    pub(crate) fn request_wake_up(&mut self) {
+        self.inner.request_wake_up();
     }
 
     pub(crate) fn check_open(&self) -> Result<()> {
@@ -168,18 +164,13 @@ impl HandlerView<'_> {
     fn discard_poll_errors(&mut self) {
         let timeout = self.inner.events.take_timeout();
         if timeout.is_some() {
-            self.notify();
             // Restart the poll-interval timer, or a handler that ignores its cancellation would exceed the interval
             // again right after the rejoin.
             self.inner.polls.restart_timer();
             self.inner.activity.have_handlers_stalled = true;
             self.warn_of_poll_timeout();
         }
-
-        let stale = self.inner.events.take_stale();
-        if !stale.is_empty() {
-            self.notify();
-        }
+        self.inner.events.take_stale();
     }
 
     fn warn_of_poll_timeout(&self) {
@@ -228,7 +219,7 @@ impl HandlerView<'_> {
         if let Some(state) = self.inner.buffer.get_mut(partition) {
             state.is_held = false;
         }
-        self.notify();
+        self.request_wake_up();
     }
 
     /// Notes the first running call of each partition that the handlers have lost. A poll timeout has its own warning.
@@ -253,7 +244,7 @@ impl HandlerView<'_> {
         if let Some(epoch) = buffer.get(partition).map(|state| state.epoch) {
             buffer.changed.insert(epoch);
         }
-        self.notify();
+        self.request_wake_up();
     }
 
     /// Whether `stop_at_end` leaves no further record to dequeue.
@@ -270,14 +261,7 @@ impl HandlerView<'_> {
     /// Dequeues a partition's next records from one fetch response: at most `records` of them, and at most `bytes` in
     /// total. The first record is returned whatever its size.
     pub(crate) fn dequeue(&mut self, partition: &TopicPartition, records: usize, bytes: usize) -> Option<Slice> {
-        let buffer = &mut self.inner.buffer;
-        if !buffer.select(partition) {
-            return None;
-        }
-        let count = buffer.count_within(bytes)?.clamp(1, records);
-        let slice = buffer.pop(count, FinishRule::Handler, Instant::now())?;
-        buffer.distribute_memory();
-        Some(slice)
+        self.inner.buffer.pop_for_handlers(partition, records, bytes)
     }
 
     /// The progress of a partition that the handlers hold.
@@ -337,12 +321,11 @@ impl HandlerView<'_> {
     /// Stops or resumes fetching a partition, independently of `pause`. While it is stopped, its buffered records may
     /// be evicted to free memory for other partitions.
     pub(crate) fn set_throttled(&mut self, partition: &TopicPartition, throttled: bool) {
-        let evicted = self.inner.buffer.set_flag(partition, |state| state.throttled = throttled);
+        let evicted = self.inner.buffer.set_throttled(partition, throttled);
         if let Some(epoch) = evicted {
             self.requests.refetch.push((partition.clone(), epoch));
         }
-        self.inner.buffer.distribute_memory();
-        self.notify();
+        self.request_wake_up();
     }
 
     /// Switches delivery from handlers back to polls, which resume at the first unfinished record of each partition.
@@ -351,7 +334,6 @@ impl HandlerView<'_> {
         self.revoke_leases(None);
         self.requests.refetch.extend(rewind(self.inner));
         self.inner.buffer.release_from_handlers();
-        self.inner.buffer.distribute_memory();
 
         self.inner.run = None;
         self.inner.dead_letter_topic = None;
@@ -360,7 +342,7 @@ impl HandlerView<'_> {
         self.inner.activity.backoff = None;
         self.inner.activity.is_failing = false;
         self.inner.activity.thread_wait = None;
-        self.notify();
+        self.request_wake_up();
     }
 }
 

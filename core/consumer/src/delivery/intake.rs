@@ -82,14 +82,7 @@ impl Intake {
         let bytes = reserved.bytes.swap(0, Relaxed);
         let arriving = reserved.arriving.swap(0, Relaxed);
         inner.buffer.budget.release(bytes, arriving);
-
-        let result =
-            if inner.is_closing() { Err(Stale) } else { inner.buffer.push(partition, epoch, fetch_epoch, batch) };
-        inner.buffer.distribute_memory();
-
-        let wakes_polls = result.as_ref().is_ok_and(|pushed| pushed.wakes_polls);
-        self.0.notify_if(wakes_polls, inner);
-        result.map(|pushed| pushed.next_offset)
+        if inner.is_closing() { Err(Stale) } else { inner.buffer.push(partition, epoch, fetch_epoch, batch) }
     }
 
     /// Whether any fetcher waits for memory, or soon may.
@@ -167,14 +160,14 @@ impl Arrival {
         let length = self.length.swap(0, Relaxed).min(self.reserved.arriving.load(Relaxed));
         self.reserved.arriving.fetch_sub(length, Relaxed);
         buffer.budget.release(0, length);
-        buffer.distribute_memory();
     }
 }
 
 impl Drop for Reserved {
     fn drop(&mut self) {
         if *self.bytes.get_mut() > 0 {
-            release(&self.monitor, *self.bytes.get_mut(), *self.arriving.get_mut());
+            let budget = &mut self.monitor.lock_settling_leases().buffer.budget;
+            budget.release(*self.bytes.get_mut(), *self.arriving.get_mut());
         }
     }
 }
@@ -196,13 +189,7 @@ impl Drop for Queued<'_> {
     fn drop(&mut self) {
         self.allocation.close();
         if let Ok(size) = self.allocation.try_recv() {
-            release(self.monitor, size.bytes, 0);
+            self.monitor.lock_settling_leases().buffer.budget.release(size.bytes, 0);
         }
     }
-}
-
-fn release(monitor: &Monitor, reserved: u64, arriving: u64) {
-    let buffer = &mut monitor.lock_settling_leases().buffer;
-    buffer.budget.release(reserved, arriving);
-    buffer.distribute_memory();
 }

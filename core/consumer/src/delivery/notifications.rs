@@ -1,11 +1,11 @@
 //! Rebalance events and readiness callbacks for the application.
 
 use std::fmt;
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use tokio::time::Duration;
 
-use super::state::{CallbackEvent, Inner, Monitor, run_wake_up};
+use super::state::{CallbackEvent, Inner, Monitor};
 use crate::end_outcome;
 use crate::settings::Spelling;
 use crate::types::{Rebalance, State, listed};
@@ -189,19 +189,7 @@ pub struct WakeUp {
 impl WakeUp {
     /// Requests one call of the wake-up function. Does nothing if already armed, and does not start the consumer.
     pub fn arm(&self) {
-        let mut inner = self.monitor.lock_settling_leases();
-        let state = inner.state;
-        let is_ready = inner.is_ready();
-        let Some(waker) = inner.wakers.get(self.key).filter(|waker| !waker.is_armed) else { return };
-        if let Some(callback) = waker.fire(state, is_ready) {
-            drop(inner);
-            return run_wake_up(&callback);
-        }
-
-        waker.is_armed = true;
-        self.monitor.armed.fetch_add(1, Ordering::Release);
-        let was_awaited = inner.polls.begin_wait();
-        self.monitor.notify_if(was_awaited, inner);
+        self.monitor.lock_settling_leases().arm(self.key);
     }
 
     /// Cancels the call that `arm` requested. A call that has already been triggered may still run.
@@ -212,7 +200,6 @@ impl WakeUp {
         {
             waker.is_armed = false;
             inner.polls.end_wait();
-            self.monitor.armed.fetch_sub(1, Ordering::Release);
         }
     }
 

@@ -107,7 +107,6 @@ impl Offsets {
                 format!("a rebalance ended the assignment of {}", listed(&stale))
             };
             inner.events.mark_urgent();
-            self.0.unlock_and_notify(inner);
             let message = format!("nothing was committed: {cause}. Poll to continue");
             return Err(Error::rebalancing(message, stale, Vec::new()));
         }
@@ -173,9 +172,7 @@ impl Offsets {
         inner.ends.report(end_outcome::Event::Committed(partition.clone(), offset));
         let Some(state) = inner.buffer.current(partition, epoch) else { return };
         state.confirm_commit(offset);
-
-        let is_awaited = inner.is_draining(&inner.buffer[partition]);
-        self.0.notify_if(is_awaited, inner);
+        inner.on_progress(partition);
     }
 
     /// Records the group's committed offset, and skips the records below it unless the application has seeked. Returns true
@@ -185,10 +182,7 @@ impl Offsets {
         ends.report(end_outcome::Event::Committed(partition.clone(), offset));
         let Some(state) = buffer.current(partition, epoch) else { return false };
         state.learn_commit(offset);
-
-        let must_restart = if state.commits.has_seeked() { false } else { buffer.skip_to(partition, offset) };
-        buffer.distribute_memory();
-        must_restart
+        if state.commits.has_seeked() { false } else { buffer.skip_to(partition, offset) }
     }
 
     /// Acknowledges records: all of them or none. Records on which the last run failed are skipped, in any commit mode
@@ -200,8 +194,7 @@ impl Offsets {
             for slice in slices {
                 inner.buffer.skip(slice);
             }
-            inner.buffer.distribute_memory();
-            self.0.unlock_and_notify(inner);
+            inner.request_wake_up();
             return Ok(slices.iter().map(|slice| (slice.partition.clone(), slice.epoch)).collect());
         }
 
@@ -218,11 +211,9 @@ impl Offsets {
         }
         for slice in slices {
             inner.finish(slice);
+            inner.on_progress(&slice.partition);
         }
         inner.lease_acks(last, last.records.end);
-
-        let is_awaited = slices.iter().any(|slice| inner.is_draining(&inner.buffer[&slice.partition]));
-        self.0.notify_if(is_awaited, inner);
         Ok(Refetch::new())
     }
 

@@ -37,8 +37,7 @@ impl Polls {
             inner.polls.overlap.report(self.0.config.spelling);
         }
 
-        let was_awaited = inner.polls.begin_responsive_wait();
-        self.0.notify_if(was_awaited, inner);
+        inner.polls.begin_responsive_wait();
         Ok(PollGuard { monitor: self.0.clone(), waiter: Waiter::Poll })
     }
 
@@ -48,17 +47,13 @@ impl Polls {
 
     /// Suspends the poll-interval timer without starting a poll.
     pub(crate) fn begin_wait(&self) -> PollGuard {
-        let mut inner = self.0.lock_settling_leases();
-        let was_awaited = inner.polls.begin_wait();
-        self.0.notify_if(was_awaited, inner);
+        self.0.lock_settling_leases().polls.begin_wait();
         PollGuard { monitor: self.0.clone(), waiter: Waiter::Other }
     }
 
     /// Like [`begin_wait`](Self::begin_wait), for an iterator that takes a step after every change.
     pub(crate) fn begin_iterator_wait(&self) -> PollGuard {
-        let mut inner = self.0.lock_settling_leases();
-        let was_awaited = inner.polls.begin_responsive_wait();
-        self.0.notify_if(was_awaited, inner);
+        self.0.lock_settling_leases().polls.begin_responsive_wait();
         PollGuard { monitor: self.0.clone(), waiter: Waiter::Iterator }
     }
 
@@ -68,8 +63,9 @@ impl Polls {
         let mut inner = self.0.lock_keeping_leases();
         inner.polls.expect_response();
         // The wait of a binding's iterator ends when it is woken, which starts the timer too.
-        let has_waiters = inner.run.is_none() && inner.polls.is_waiting();
-        self.0.notify_if(has_waiters, inner);
+        if inner.run.is_none() && inner.polls.is_waiting() {
+            inner.request_wake_up();
+        }
     }
 
     /// The time since the last poll. `None` while the application waits for records or has no assignment, and while a
@@ -100,16 +96,7 @@ impl Polls {
         inner.polls.on_response();
         inner.check_open()?;
 
-        let batch = match may_deliver(&mut inner) {
-            Ok(true) => self.dequeue(&mut inner, max),
-            Ok(false) => None,
-            Err(error) => {
-                // An assignment callback on another task may have been waiting for this error to be taken.
-                self.0.unlock_and_notify(inner);
-                return Err(error);
-            }
-        };
-
+        let batch = if may_deliver(&mut inner)? { self.dequeue(&mut inner, max) } else { None };
         if let Some(batch) = &batch
             && inner.rule() == FinishRule::NextPoll
         {
@@ -142,7 +129,6 @@ impl Polls {
         let member = if is_one_topic { inner.topics.member_of(topic).cloned() } else { None };
 
         inner.polls.on_records();
-        inner.buffer.distribute_memory();
         inner.batches.record(&slices);
         Some(Batch::new(self.0.config.consumer_id, member, slices))
     }
@@ -159,7 +145,7 @@ impl Polls {
                 inner.buffer.requeue(slice);
             }
         }
-        self.0.unlock_and_notify(inner);
+        inner.request_wake_up();
     }
 
     pub(crate) fn next_batch(&self, iterator: &IteratorState, max: usize) -> Result<Iteration<Batch>> {
@@ -199,7 +185,7 @@ impl Polls {
         Some(async move {
             sleep_until(due).await;
             if let Some(monitor) = monitor.upgrade() {
-                monitor.notify();
+                monitor.lock_keeping_leases().request_wake_up();
             }
         })
     }
@@ -234,15 +220,13 @@ impl Polls {
             let slice = inner.buffer.pop(1, inner.rule(), now)?;
             inner.polls.on_records();
             inner.loops.set_current(iterator.id(), std::slice::from_ref(&slice));
-            inner.buffer.distribute_memory();
             Some(Record::first_of(self.0.config.consumer_id, slice))
         })
     }
 
     /// Ends an iterator. If its last record or batch was not processed, the next poll or iterator redelivers it.
     pub(crate) fn end_iteration(&self, iterator: &IteratorState) {
-        let mut guard = self.0.lock_settling_leases();
-        let inner = &mut *guard;
+        let inner = &mut *self.0.lock_settling_leases();
         let Some(last) = inner.loops.end(iterator.id()) else { return };
         if inner.mode_rule == FinishRule::NextPoll {
             // Nothing can finish these records any more, except a commit that names them.
@@ -253,7 +237,7 @@ impl Polls {
             // Without a waiting loop, the application can still acknowledge them before its next loop or poll.
             inner.requeue_ended_loops();
         }
-        self.0.unlock_and_notify(guard);
+        inner.request_wake_up();
     }
 
     /// With auto-commit, marks the record or batch that an iterator last returned as processed, without dequeuing
@@ -296,15 +280,13 @@ impl Polls {
         }
 
         let now = inner.polls.restart_timer();
-        // Iterators discard the rebalancing error instead of returning it. An assignment callback may have been waiting
-        // for that error to be taken, so `notify_if` below wakes the task that runs the callback.
-        let skipped_error = !inner.events.take_stale().is_empty();
+        // Iterators discard the rebalancing error instead of returning it.
+        inner.events.take_stale();
         let may_deliver = may_deliver(&mut inner)?;
-        let was_awaited = inner.polls.on_poll();
+        inner.polls.on_poll();
 
         let item = if may_deliver { dequeue(&mut inner, now) } else { None };
         inner.polls.found_nothing = item.is_none();
-        self.0.notify_if(was_awaited || skipped_error, inner);
         Ok(item.map_or(Iteration::Wait, Iteration::Item))
     }
 }

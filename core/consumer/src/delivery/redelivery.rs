@@ -19,10 +19,7 @@ impl Redelivery {
         inner.check_pollable()?;
 
         let spans = inner.batches.with_successors(slices, &inner.buffer);
-        let rewound = rewind(&mut inner, spans);
-        let is_awaited = rewound.iter().any(|(partition, _)| inner.is_draining(&inner.buffer[partition]));
-        self.0.notify_if(is_awaited, inner);
-        Ok(rewound)
+        Ok(rewind(&mut inner, spans))
     }
 
     /// In `ack` mode, requeues the records that ended loops left unacknowledged. Call it before each poll, with `None`,
@@ -48,9 +45,8 @@ impl Redelivery {
         // Only a loop's last step is kept in memory, so earlier records must be fetched again.
         let abandoned = |state| Some(Span::rest_of(state, inner.loops.first_abandoned(state)?));
         let abandoned = inner.buffer.values().filter_map(abandoned).collect();
-        let rewound = rewind(&mut inner, abandoned);
-        self.0.unlock_and_notify(inner);
-        rewound
+        inner.request_wake_up();
+        rewind(&mut inner, abandoned)
     }
 }
 
@@ -83,7 +79,7 @@ fn rewind(inner: &mut Inner, mut spans: Vec<Span>) -> Refetch {
         if let Some(state) = inner.buffer.rewind(&target.partition, target.offset) {
             state.progress.void(target.offset);
         }
+        inner.on_progress(&target.partition);
     }
-    inner.buffer.distribute_memory();
     targets.into_iter().map(|target| (target.partition, target.epoch)).collect()
 }

@@ -117,7 +117,7 @@ impl Subscription {
         let mut inner = self.0.lock_settling_leases();
         if changes(&mut inner) {
             inner.update_state();
-            self.0.unlock_and_notify(inner);
+            inner.request_wake_up();
         }
     }
 }

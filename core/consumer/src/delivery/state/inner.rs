@@ -1,6 +1,7 @@
 //! The parts of the delivery state, and the rules that involve several of them.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 
 use cursus_wire::Topic;
 use tokio::time::Instant;
@@ -9,6 +10,7 @@ use super::activity::Activity;
 use super::application::{AckLease, ActiveLease, BatchHistory, Holder, Loops, PollState, Wakers};
 use super::assignment::{CutOffs, PendingAssignment, PendingEvents, Topics};
 use super::buffer::Buffer;
+use super::effects::Effects;
 use super::end_offsets::Ends;
 use super::finish_rule::FinishRule;
 use super::partition::PartitionState;
@@ -51,6 +53,7 @@ pub(crate) struct Inner {
     pub(crate) wakers: Wakers,
     pub(crate) activity: Activity,
     pub(crate) cut_offs: CutOffs,
+    pub(crate) effects: Effects,
 }
 
 impl Inner {
@@ -80,6 +83,54 @@ impl Inner {
             wakers: Default::default(),
             activity: Activity::default(),
             cut_offs: Default::default(),
+            effects: Effects::default(),
+        }
+    }
+
+    /// Wakes the waiters once the lock is released. That happens by itself when records arrive, a poll that something
+    /// awaits begins, or a poll's error is taken or becomes urgent.
+    pub(crate) fn request_wake_up(&mut self) {
+        self.effects.wakes_waiters = true;
+    }
+
+    /// Notes a change of a partition's progress, for which a stop or revocation may be waiting.
+    pub(crate) fn on_progress(&mut self, partition: &TopicPartition) {
+        self.effects.wakes_waiters |= self.is_draining(&self.buffer[partition]);
+    }
+
+    /// Ends a critical section. Returns what its changes require after the unlock, if anything.
+    #[inline]
+    pub(super) fn take_effects(&mut self) -> Option<Effects> {
+        self.buffer.distribute_memory();
+        self.effects.wakes_waiters |= take(&mut self.buffer.wakes_waiters);
+        self.effects.wakes_waiters |= take(&mut self.polls.wakes_waiters);
+        self.effects.wakes_waiters |= take(&mut self.events.wakes_waiters);
+        if self.effects.is_empty() {
+            return None;
+        }
+        if self.effects.wakes_waiters && self.wakers.is_any_armed() {
+            self.fire_wakers();
+        }
+        Some(take(&mut self.effects))
+    }
+
+    fn fire_wakers(&mut self) {
+        self.revoke_all_leases();
+        for callback in self.wakers.fire(self.state, self.is_ready()) {
+            self.polls.end_wait();
+            self.effects.callbacks.push(callback);
+        }
+    }
+
+    /// Arms a `WakeUp`, or fires it if there is something to report already.
+    pub(crate) fn arm(&mut self, key: u64) {
+        let is_ready = self.is_ready();
+        let Some(waker) = self.wakers.get(key).filter(|waker| !waker.is_armed) else { return };
+        if let Some(callback) = waker.fire(self.state, is_ready) {
+            self.effects.callbacks.push(callback);
+        } else {
+            waker.is_armed = true;
+            self.polls.begin_wait();
         }
     }
 
@@ -186,7 +237,7 @@ impl Inner {
     }
 
     /// Whether a stop or revocation may be waiting for this partition's progress.
-    pub(crate) fn is_draining(&self, state: &PartitionState) -> bool {
+    fn is_draining(&self, state: &PartitionState) -> bool {
         state.revoking || self.stop_deadline.is_some()
     }
 

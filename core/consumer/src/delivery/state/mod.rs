@@ -1,12 +1,13 @@
 //! The delivery state, which one lock protects: the record buffer, progress, topics and pending events.
 //!
-//! `monitor` is the lock, and `inner` combines the parts. Of those, `application` imports `buffer` and `partition`, and
-//! `buffer` imports `partition`.
+//! `monitor` is the lock, `effects` is what its guard carries out, and `inner` combines the parts.
+//! Of those, `application` imports `buffer` and `partition`, and `buffer` imports `partition`.
 
 mod activity;
 mod application;
 mod assignment;
 mod buffer;
+mod effects;
 mod end_offsets;
 mod finish_rule;
 mod inner;
@@ -15,7 +16,7 @@ mod partition;
 
 pub(crate) use activity::{Activity, OldestWait};
 pub(crate) use application::Calls;
-pub(super) use application::{ActiveLease, Holder, Span, concurrent_use, run_wake_up};
+pub(super) use application::{ActiveLease, Holder, Span, concurrent_use};
 pub use application::{Changed, IteratorState, Lease};
 pub(super) use assignment::CallbackEvent;
 pub(crate) use assignment::SubscribedPattern;

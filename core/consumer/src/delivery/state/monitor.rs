@@ -1,12 +1,13 @@
-//! The lock around the delivery state, and the waiting for its changes.
+//! The lock around the delivery state, its guard, and the waiting for its changes.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cursus_wire::Topic;
 use tokio::sync::Notify;
 
 use super::application::{Changed, run_wake_up};
+use super::effects::Effects;
 use super::inner::Inner;
 use crate::settings::{CommitMode, Spelling};
 
@@ -23,9 +24,6 @@ pub(crate) struct Config {
 pub(crate) struct Monitor {
     inner: Mutex<Inner>,
     changed: Arc<Notify>,
-    /// The number of `WakeUp` callbacks waiting to be called. It is usually 0, and then [`notify`](Self::notify) skips
-    /// the lock.
-    pub(crate) armed: AtomicUsize,
     /// Wakes the fetchers that have reached the end offset of `stop_at_end`.
     pub(crate) resumed: Notify,
     pub(crate) config: Config,
@@ -34,13 +32,13 @@ pub(crate) struct Monitor {
 impl Monitor {
     pub(crate) fn new(config: Config, topic: Option<Topic>) -> Self {
         let inner = Mutex::new(Inner::new(topic, config.max_buffered, config.max_poll_records, config.commit_mode));
-        Self { inner, changed: Arc::default(), armed: AtomicUsize::new(0), resumed: Notify::new(), config }
+        Self { inner, changed: Arc::default(), resumed: Notify::new(), config }
     }
 
     /// Locks and ends all leases, so that the partitions' progress includes the records taken or acknowledged through
     /// them.
     #[inline]
-    pub(crate) fn lock_settling_leases(&self) -> MutexGuard<'_, Inner> {
+    pub(crate) fn lock_settling_leases(&self) -> Guard<'_> {
         let mut inner = self.lock_keeping_leases();
         inner.revoke_all_leases();
         inner
@@ -48,18 +46,20 @@ impl Monitor {
 
     /// Locks without revoking the leases, so the partitions' progress may not include the records taken or
     /// acknowledged through a lease.
-    pub(crate) fn lock_keeping_leases(&self) -> MutexGuard<'_, Inner> {
+    #[inline]
+    pub(crate) fn lock_keeping_leases(&self) -> Guard<'_> {
         // Nothing should panic under this lock. If it does, continuing is better than a panic in every later poll.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        Guard { inner, after_unlock: AfterUnlock { monitor: self, effects: None } }
     }
 
-    /// Applies a change, then wakes every poll and fetcher that it may have unblocked.
+    /// Applies a change that any poll or fetcher may depend on, such as one of the assignment or the lifecycle.
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut Inner) -> T) -> T {
         let mut inner = self.lock_settling_leases();
         let result = change(&mut inner);
-        inner.buffer.distribute_memory();
-        self.unlock_and_notify(inner);
-        self.resumed.notify_waiters();
+        inner.buffer.budget.needs_distribution = true;
+        inner.effects.wakes_waiters = true;
+        inner.effects.resumes_fetchers = true;
         result
     }
 
@@ -80,44 +80,60 @@ impl Monitor {
         }
     }
 
-    /// Releases the lock, and wakes waiting polls.
-    #[inline]
-    pub(crate) fn unlock_and_notify(&self, inner: MutexGuard<'_, Inner>) {
-        drop(inner);
-        self.notify();
-    }
-
-    /// Releases the lock, and wakes waiting polls if the condition holds.
-    #[inline]
-    pub(crate) fn notify_if(&self, condition: bool, inner: MutexGuard<'_, Inner>) {
-        drop(inner);
-        if condition {
-            self.notify();
+    fn carry_out(&self, effects: &Effects) {
+        if effects.wakes_waiters {
+            self.changed.notify_waiters();
         }
-    }
-
-    /// Wakes waiting polls. The lock must not be held.
-    pub(crate) fn notify(&self) {
-        self.changed.notify_waiters();
-        // `WakeUp::arm` checks readiness under the lock, so it has either seen this change or already incremented
-        // `armed`.
-        if self.armed.load(Ordering::Acquire) == 0 {
-            return;
-        }
-
-        let mut inner = self.lock_settling_leases();
-        let state = inner.state;
-        let is_ready = inner.is_ready();
-        let callbacks = inner.wakers.fire(state, is_ready);
-        for _ in &callbacks {
-            inner.polls.end_wait();
-        }
-        self.armed.fetch_sub(callbacks.len(), Ordering::Release);
-
-        // Release the lock first, because a wake-up callback may call into the consumer.
-        drop(inner);
-        for callback in &callbacks {
+        for callback in &effects.callbacks {
             run_wake_up(callback);
+        }
+        if effects.resumes_fetchers {
+            self.resumed.notify_waiters();
+        }
+    }
+}
+
+/// The locked delivery state. Dropping it distributes the memory that has become free, unlocks, and then carries out the
+/// [`Effects`] of the changes.
+pub(crate) struct Guard<'a> {
+    // Fields are dropped in order, so this one must come first.
+    inner: MutexGuard<'a, Inner>,
+    after_unlock: AfterUnlock<'a>,
+}
+
+impl Deref for Guard<'_> {
+    type Target = Inner;
+
+    #[inline]
+    fn deref(&self) -> &Inner {
+        &self.inner
+    }
+}
+
+impl DerefMut for Guard<'_> {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut Inner {
+        &mut self.inner
+    }
+}
+
+impl Drop for Guard<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        self.after_unlock.effects = self.inner.take_effects();
+    }
+}
+
+struct AfterUnlock<'a> {
+    monitor: &'a Monitor,
+    effects: Option<Effects>,
+}
+
+impl Drop for AfterUnlock<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        if let Some(effects) = &self.effects {
+            self.monitor.carry_out(effects);
         }
     }
 }

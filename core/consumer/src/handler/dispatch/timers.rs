@@ -55,7 +55,7 @@ impl TimerTable {
         let Some(time) = time else { return };
         let is_earliest = self.set(timer, time);
         if is_earliest {
-            view.notify();
+            view.request_wake_up();
         }
     }
 

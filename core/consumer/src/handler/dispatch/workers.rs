@@ -172,7 +172,7 @@ impl Workers {
         let is_due = timers.take_expired(TimerKind::EventLoop, now);
         if is_due && self.slots.len() > 0 {
             watch.ping(now);
-            view.notify();
+            view.request_wake_up();
         }
         watch.awaits_answer()
     }

@@ -119,7 +119,7 @@ impl Scheduler {
     fn publish(&mut self, view: &mut HandlerView<'_>) {
         if self.is_awaited && (self.workers.slots.has_cancellation() || self.can_start_worker(view)) {
             self.is_awaited = false;
-            view.notify();
+            view.request_wake_up();
         }
 
         let running = self.workers.running();
@@ -703,7 +703,7 @@ impl Scheduler {
             }
             if let Some(write) = queue.letters.next_write() {
                 self.writes.push(write);
-                view.notify();
+                view.request_wake_up();
             }
             return;
         }

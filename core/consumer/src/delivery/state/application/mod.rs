@@ -19,4 +19,4 @@ pub(super) use poll_state::PollState;
 pub(crate) use poll_state::{Calls, concurrent_use};
 pub use wakers::Changed;
 pub(super) use wakers::Wakers;
-pub(crate) use wakers::run_wake_up;
+pub(super) use wakers::{Callback, run_wake_up};

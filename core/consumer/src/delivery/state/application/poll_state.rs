@@ -46,6 +46,8 @@ pub(crate) struct PollState {
     pause: Option<TimerPause>,
     /// Why the last run failed. The next poll, loop or run clears it.
     pub(crate) failed_run: Option<String>,
+    /// A poll has begun for which a revocation or a start offset was waiting.
+    pub(in crate::delivery::state) wakes_waiters: bool,
 }
 
 /// The timer is paused while calls of the application wait for a broker.
@@ -74,6 +76,7 @@ impl PollState {
             last_activity: Instant::now(),
             pause: None,
             failed_run: None,
+            wakes_waiters: false,
         }
     }
 
@@ -138,14 +141,14 @@ impl PollState {
         }
     }
 
-    /// Records the start of a poll. Returns true if a revocation or a start offset was waiting for it.
-    pub(crate) fn on_poll(&mut self) -> bool {
+    /// Records the start of a poll.
+    pub(crate) fn on_poll(&mut self) {
         self.on_response();
         self.is_idle = true;
         self.failed_run = None;
         let was_positioning = std::mem::take(&mut self.is_positioning);
         let awaited = std::mem::take(&mut self.awaited);
-        !awaited.is_empty() || was_positioning
+        self.wakes_waiters |= !awaited.is_empty() || was_positioning;
     }
 
     pub(crate) fn on_manual_assignment(&mut self) {
@@ -162,14 +165,14 @@ impl PollState {
     }
 
     /// Like [`on_poll`](Self::on_poll), and suspends the timer until [`end_wait`](Self::end_wait).
-    pub(crate) fn begin_wait(&mut self) -> bool {
+    pub(crate) fn begin_wait(&mut self) {
         self.waiting += 1;
-        self.on_poll()
+        self.on_poll();
     }
 
-    pub(crate) fn begin_responsive_wait(&mut self) -> bool {
+    pub(crate) fn begin_responsive_wait(&mut self) {
         self.responsive += 1;
-        self.begin_wait()
+        self.begin_wait();
     }
 
     pub(crate) fn end_responsive_wait(&mut self) {

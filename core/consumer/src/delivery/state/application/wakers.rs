@@ -29,7 +29,7 @@ impl Future for Changed {
     }
 }
 
-type Callback = Arc<dyn Fn() + Send + Sync>;
+pub(crate) type Callback = Arc<dyn Fn() + Send + Sync>;
 
 #[derive(Default)]
 pub(crate) struct Wakers {
@@ -70,6 +70,10 @@ impl Wakers {
 
     pub(crate) fn remove(&mut self, key: u64) -> Option<Waker> {
         self.wakers.remove(&key)
+    }
+
+    pub(in crate::delivery::state) fn is_any_armed(&self) -> bool {
+        self.wakers.values().any(|waker| waker.is_armed)
     }
 
     pub(in crate::delivery::state) fn fire(&mut self, state: State, is_ready: bool) -> Vec<Callback> {

@@ -41,6 +41,8 @@ pub(crate) struct PendingEvents {
     running: Option<RunningCallback>,
     /// The partitions of the assignment callback that is running.
     assigning: BTreeSet<TopicPartition>,
+    /// An error has become urgent, so a waiting poll must return it, or has been taken, so an assignment callback may start.
+    pub(in crate::delivery::state) wakes_waiters: bool,
 }
 
 impl PendingEvents {
@@ -54,6 +56,7 @@ impl PendingEvents {
 
     pub(crate) fn take_stale(&mut self) -> BTreeSet<TopicPartition> {
         self.is_urgent = false;
+        self.wakes_waiters |= !self.stale.is_empty();
         std::mem::take(&mut self.stale)
     }
 
@@ -61,6 +64,7 @@ impl PendingEvents {
     /// commit or seek fails with an error that tells the application to poll.
     pub(crate) fn mark_urgent(&mut self) {
         self.is_urgent = !self.stale.is_empty();
+        self.wakes_waiters = true;
     }
 
     pub(in crate::delivery::state) fn is_urgent(&self) -> bool {
@@ -80,6 +84,7 @@ impl PendingEvents {
     }
 
     pub(crate) fn take_timeout(&mut self) -> Option<Error> {
+        self.wakes_waiters |= self.timeout.is_some();
         self.timeout.take()
     }
 

@@ -31,6 +31,8 @@ pub(crate) struct Budget {
     /// A fetch response does not fit into the buffer, and its reader waits for `freed` to be notified.
     has_blocked_response: bool,
     freed: Arc<Notify>,
+    /// A waiting fetcher may fit now, because memory was freed or a partition's records or position have changed.
+    pub(in crate::delivery::state) needs_distribution: bool,
 }
 
 /// Names one of the budget's two queues of fetchers.
@@ -132,6 +134,7 @@ impl Budget {
 
     /// Queues a partition's deferred fetcher if it may now read ahead, or stops it if it is stale.
     pub(super) fn review_deferred(&mut self, state: &mut PartitionState) {
+        self.needs_distribution = true;
         for index in (0..state.deferred.len()).rev() {
             let waiter = &state.deferred[index];
             if !is_current(waiter, state) {
@@ -165,6 +168,7 @@ impl Budget {
     pub(crate) fn release(&mut self, reserved: u64, arriving: u64) {
         self.reserved -= reserved;
         self.arriving -= arriving;
+        self.needs_distribution = true;
     }
 
     /// Returns whether a response of `length` bytes may be read now, and if so counts it in `arriving`. The `hedged`

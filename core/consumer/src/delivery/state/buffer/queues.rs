@@ -19,13 +19,6 @@ use crate::types::TopicPartition;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Stale;
 
-/// The result of buffering a fetched batch.
-pub(crate) struct Pushed {
-    /// The next offset to fetch.
-    pub(crate) next_offset: u64,
-    pub(crate) wakes_polls: bool,
-}
-
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Counts {
     pub(crate) records: u64,
@@ -51,6 +44,8 @@ pub(crate) struct Buffer {
     counts: Counts,
     /// The size of the frames that the application still references.
     held: Arc<AtomicU64>,
+    /// A fetch has brought records that can be delivered, or has reached the end offset.
+    pub(in crate::delivery::state) wakes_waiters: bool,
 }
 
 /// Gives read-only access to the map of assigned partitions.
@@ -175,14 +170,24 @@ impl Buffer {
         self.order.iter().map(|partition| &self.partitions[partition])
     }
 
-    /// Makes a partition the next to deliver. Returns false if it has nothing to deliver.
-    pub(crate) fn select(&mut self, partition: &TopicPartition) -> bool {
-        let Some(state) = self.partitions.get(partition) else { return false };
-        let has_records = !state.is_parked() && !state.queue.is_empty();
-        if has_records {
-            self.order.put_first(partition);
+    /// Dequeues a partition's next records for handlers: at most `records` of them, and at most `bytes` in total. The
+    /// first record is returned whatever its size.
+    pub(crate) fn pop_for_handlers(
+        &mut self,
+        partition: &TopicPartition,
+        records: usize,
+        bytes: usize,
+    ) -> Option<Slice> {
+        let state = self.partitions.get(partition)?;
+        if state.is_parked() || state.queue.is_empty() {
+            return None;
         }
-        has_records
+        self.order.put_first(partition);
+        let count = self.count_within(bytes)?.clamp(1, records);
+        let slice = self.pop(count, FinishRule::Handler, Instant::now())?;
+        // The scheduler may take more before it unlocks, which would change the size of the next fetch.
+        self.distribute_memory();
+        Some(slice)
     }
 
     /// Returns up to `max` of the records that [`pop`](Self::pop) would return, without removing them. Excludes the
@@ -196,14 +201,14 @@ impl Buffer {
     }
 
     /// Buffers a fetched batch, except for records below the fetch position and those that the application has
-    /// skipped.
+    /// skipped. Returns the next offset to fetch.
     pub(crate) fn push(
         &mut self,
         partition: &TopicPartition,
         epoch: AssignmentEpoch,
         fetch_epoch: u64,
         batch: RecordBatch,
-    ) -> Result<Pushed, Stale> {
+    ) -> Result<u64, Stale> {
         let state = self.partitions.get_mut(partition).ok_or(Stale)?;
         if state.epoch != epoch || state.fetch_epoch != fetch_epoch {
             return Err(Stale);
@@ -217,7 +222,8 @@ impl Buffer {
             None => records,
         };
         if records.is_empty() {
-            return Ok(Pushed { next_offset: state.fetched, wakes_polls: state.is_fetched_to_end() });
+            self.wakes_waiters |= state.is_fetched_to_end();
+            return Ok(state.fetched);
         }
 
         let next = batch.offset(records.end - 1) + 1;
@@ -249,7 +255,8 @@ impl Buffer {
             state.queue.push_back(slice);
         }
         self.changed.insert(epoch);
-        Ok(Pushed { next_offset: state.fetched, wakes_polls: !state.is_parked() })
+        self.wakes_waiters |= !state.is_parked();
+        Ok(state.fetched)
     }
 
     /// How many of the records that `pop` would return next fit into `bytes`. `None` if there is nothing to deliver.
@@ -381,12 +388,20 @@ impl Buffer {
             _ => {}
         }
         if state.is_parked() {
+            self.budget.needs_distribution = true;
             return None;
         }
 
         self.budget.review_deferred(state);
         let was_evicted = std::mem::take(&mut state.evicted);
         was_evicted.then_some(state.epoch)
+    }
+
+    /// Like [`set_flag`](Self::set_flag), for the scheduler, which may change more before it unlocks.
+    pub(crate) fn set_throttled(&mut self, partition: &TopicPartition, throttled: bool) -> Option<AssignmentEpoch> {
+        let evicted = self.set_flag(partition, |state| state.throttled = throttled);
+        self.distribute_memory();
+        evicted
     }
 
     /// Sets a partition's position and discards its buffered records. Returns `None` if the partition is not assigned.
@@ -433,6 +448,7 @@ impl Buffer {
         state.fetched = state.progress.position();
         state.deferred.clear();
         self.order.remove(partition);
+        self.budget.needs_distribution = true;
         Some(state)
     }
 
@@ -470,12 +486,23 @@ impl Buffer {
         is_beyond_fetched
     }
 
+    /// Moves a partition's fetcher forward to `offset`, because the log no longer has the records in between. The buffered
+    /// and delivered records stay valid.
+    pub(crate) fn skip_deleted(&mut self, partition: &TopicPartition, offset: u64) {
+        let Some(state) = self.partitions.get_mut(partition) else { return };
+        state.progress.forget_deleted(state.fetched..offset);
+        state.fetched = offset;
+        state.fetch_epoch += 1;
+        if state.buffered == 0 {
+            state.progress.advance_to(offset);
+        }
+        self.budget.needs_distribution = true;
+    }
+
     /// Asks for memory for a partition's fetcher. The channel fires once it has been reserved.
     pub(crate) fn request(&mut self, partition: &TopicPartition, demand: Demand) -> Option<oneshot::Receiver<Size>> {
         let state = self.partitions.get_mut(partition)?;
-        let allocation = self.budget.request(partition, state, demand);
-        self.distribute_memory();
-        Some(allocation)
+        Some(self.budget.request(partition, state, demand))
     }
 
     /// Lifts the partitions' limits on read-ahead until the next record is taken, so that an iterator's batch can fill.
@@ -487,11 +514,15 @@ impl Buffer {
         for state in self.partitions.values_mut().filter(|state| !state.is_parked()) {
             self.budget.review_deferred(state);
         }
-        self.distribute_memory();
+        self.budget.needs_distribution = true;
     }
 
     /// Reserves memory for waiting fetchers, evicting the records of paused partitions if necessary.
-    pub(crate) fn distribute_memory(&mut self) {
+    #[inline]
+    pub(in crate::delivery::state) fn distribute_memory(&mut self) {
+        if !std::mem::take(&mut self.budget.needs_distribution) {
+            return;
+        }
         while let Some(bytes) = self.budget.distribute_memory(&mut self.partitions) {
             if !self.evict_for(bytes) {
                 break;

@@ -1,0 +1,20 @@
+//! What a change of the delivery state requires once the lock is released.
+
+use super::application::Callback;
+
+#[derive(Default)]
+pub(crate) struct Effects {
+    /// Wakes every future that waits for a change, such as a poll.
+    pub(super) wakes_waiters: bool,
+    /// Wakes the fetchers that have reached the end offset of `stop_at_end`.
+    pub(super) resumes_fetchers: bool,
+    /// The functions of the `WakeUp`s that have fired.
+    pub(super) callbacks: Vec<Callback>,
+}
+
+impl Effects {
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        !self.wakes_waiters && !self.resumes_fetchers && self.callbacks.is_empty()
+    }
+}
