@@ -95,6 +95,7 @@ mod group;
 mod handler;
 mod health;
 mod histogram;
+mod logging;
 mod metadata;
 pub mod metrics;
 mod offsets;

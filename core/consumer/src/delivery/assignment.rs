@@ -50,7 +50,7 @@ impl Assignment {
     ) {
         let mut inner = self.0.lock_settling_leases();
         for (partition, start) in starts {
-            inner.ends.report(end_outcome::Event::Committed(partition.clone(), start.committed.unwrap_or(0)));
+            inner.report_to_job(end_outcome::Event::Committed(partition.clone(), start.committed.unwrap_or(0)));
         }
         let is_replaced = inner.pending_assignment.unreceived > 0;
         if inner.is_closing() || is_replaced {
@@ -90,9 +90,8 @@ impl Assignment {
         if inner.topics.is_stable() {
             inner.set_state(State::Running);
         }
+        log_change(&mut inner, "assigned", starts.keys());
         inner.request_wake_up();
-        drop(inner);
-        log("assigned", starts.keys());
     }
 
     /// Removes the partitions of one topic, or of all, immediately. The next poll returns the rebalancing error.
@@ -158,9 +157,11 @@ impl Assignment {
     /// Starts a graceful revocation: delivery stops, but commits succeed until [`release`](Self::release). Returns the
     /// partitions that were not being revoked yet.
     pub(crate) fn revoke(&self, partitions: &BTreeSet<TopicPartition>) -> BTreeSet<TopicPartition> {
-        let revoked = self.0.update(|inner| inner.begin_revocation(|partition| partitions.contains(partition)));
-        log("revoking", revoked.iter());
-        revoked.into_iter().collect()
+        self.0.update(|inner| {
+            let revoked = inner.begin_revocation(|partition| partitions.contains(partition));
+            log_change(inner, "revoking", revoked.iter());
+            revoked.into_iter().collect()
+        })
     }
 
     /// Tells the handlers when the revocation of these partitions ends even if records are unfinished.
@@ -199,7 +200,7 @@ impl Assignment {
         // A run reports its own calls, because a record that waits for a retry is open too.
         if inner.run.is_none() {
             let open = removed.iter().filter_map(|(name, state)| Some((name.clone(), state.progress.first_open()?)));
-            inner.cut_offs.on_rebalance(open.collect(), self.0.config.spelling);
+            inner.cut_offs.on_rebalance(open.collect(), self.0.config.spelling, &mut inner.effects.log);
         }
     }
 
@@ -269,8 +270,13 @@ fn uncommitted(removed: Removed) -> OffsetMap {
     removed.into_iter().filter_map(|(partition, state)| Some((partition, state.uncommitted()?))).collect()
 }
 
-fn log<'a>(change: &str, partitions: impl ExactSizeIterator<Item = &'a TopicPartition>) {
+fn log_change<'a>(
+    inner: &mut Inner,
+    change: &'static str,
+    partitions: impl ExactSizeIterator<Item = &'a TopicPartition>,
+) {
     if partitions.len() > 0 {
-        tracing::info!(target: "cursus_consumer::group", "{change} {}", listed(partitions));
+        let partitions = listed(partitions);
+        inner.effects.log.defer(move || tracing::info!(target: "cursus_consumer::group", "{change} {partitions}"));
     }
 }

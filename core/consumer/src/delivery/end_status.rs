@@ -107,7 +107,7 @@ impl End {
 
     /// Reports an event to the job, if the consumer is one.
     pub(crate) fn report(&self, event: Event) {
-        self.0.lock_keeping_leases().ends.report(event);
+        self.0.lock_keeping_leases().report_to_job(event);
     }
 
     pub(crate) fn is_finishing(&self) -> bool {
@@ -140,10 +140,10 @@ impl End {
             inner.stop_deadline = Some(deadline);
 
             for topic in inner.topics.missing() {
-                inner.ends.report(Event::Skipped(Reason::MissingTopic(topic)));
+                inner.report_to_job(Event::Skipped(Reason::MissingTopic(topic)));
             }
             if let Some(reason) = skipped {
-                inner.ends.report(Event::Skipped(reason));
+                inner.report_to_job(Event::Skipped(reason));
             }
 
             for (_, state) in inner.buffer.iter_mut(None) {
@@ -151,7 +151,7 @@ impl End {
                     end.final_position = Some(state.progress.position());
                 }
             }
-            inner.ends.report(Event::EndReached);
+            inner.report_to_job(Event::EndReached);
             true
         })
     }

@@ -13,6 +13,7 @@ use super::state::{
 };
 use crate::batch::{AssignmentEpoch, MemberInfo, Slice};
 use crate::error::Result;
+use crate::logging::DeferredLog;
 use crate::types::{State, TopicPartition};
 
 pub(crate) struct Handlers(pub(super) Arc<Monitor>);
@@ -110,6 +111,10 @@ impl HandlerView<'_> {
         self.inner.request_wake_up();
     }
 
+    pub(crate) fn log(&mut self) -> &mut DeferredLog {
+        &mut self.inner.effects.log
+    }
+
     pub(crate) fn check_open(&self) -> Result<()> {
         self.inner.check_open()
     }
@@ -173,7 +178,7 @@ impl HandlerView<'_> {
         self.inner.events.take_stale();
     }
 
-    fn warn_of_poll_timeout(&self) {
+    fn warn_of_poll_timeout(&mut self) {
         let activity = &self.inner.activity;
         let setting = self.config.spelling.spell("max_poll_interval_ms");
         let remedy = if activity.handlers_in_flight == 0 && !activity.is_out_of_threads {
@@ -183,11 +188,11 @@ impl HandlerView<'_> {
         } else {
             "set a handler timeout"
         };
-        tracing::warn!(
-            target: "cursus_consumer::stalled",
+        let message = format!(
             "no handler returned within {setting}, so the running handlers were cancelled and the consumer \
              rejoins its group as soon as it can start a call: {remedy}, or raise that setting"
         );
+        self.log().defer(move || tracing::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 
     /// Gives newly assigned partitions to the handlers once the assignment callback has returned. Returns all
@@ -225,7 +230,7 @@ impl HandlerView<'_> {
     /// Notes the first running call of each partition that the handlers have lost. A poll timeout has its own warning.
     pub(crate) fn on_cut_off(&mut self, records: BTreeMap<TopicPartition, u64>) {
         if !self.inner.activity.have_handlers_stalled {
-            self.inner.cut_offs.on_rebalance(records, self.config.spelling);
+            self.inner.cut_offs.on_rebalance(records, self.config.spelling, &mut self.inner.effects.log);
         }
     }
 

@@ -46,7 +46,7 @@ impl Lifecycle {
     /// Records the first fatal error.
     pub(crate) fn fail(&self, error: Error) {
         self.0.update(|inner| {
-            inner.ends.report(end_outcome::Event::Failed(error.to_string()));
+            inner.report_to_job(end_outcome::Event::Failed(error.to_string()));
             inner.fatal.get_or_insert(error.into_fatal());
         });
     }
@@ -60,6 +60,8 @@ impl Lifecycle {
     /// Drops the assignment and enters `Closed`, after the engine has stopped. Both happen under one lock, or a loop on
     /// another thread could take the last revocation callback from the caller of `close`.
     pub(crate) fn finish(&self) {
+        // A job's verdict has its own critical section, so that its warning is logged before `close` can return.
+        self.0.lock_keeping_leases().report_to_job(end_outcome::Event::Closed);
         self.0.update(|inner| {
             if inner.state != State::Closed {
                 inner.remove(|_, _| true);
@@ -72,6 +74,7 @@ impl Lifecycle {
 }
 
 fn change_state(inner: &mut Inner, state: State) {
-    tracing::debug!(target: "cursus_consumer::group", from = %inner.state, to = %state, "state");
+    let from = inner.state;
+    inner.effects.log.defer(move || tracing::debug!(target: "cursus_consumer::group", %from, to = %state, "state"));
     inner.set_state(state);
 }

@@ -76,8 +76,7 @@ impl Notifications {
         }
         callback.is_reported = true;
         let message = describe_overdue(&callback.event, limit, self.0.config.spelling);
-        drop(inner);
-        tracing::warn!(target: "cursus_consumer::stalled", "{message}");
+        inner.effects.log.defer(move || tracing::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 
     pub(crate) fn is_listening(&self) -> bool {
@@ -145,7 +144,7 @@ impl RebalanceEvent {
     /// committed, because the callback may have had records to write.
     #[doc(hidden)]
     pub fn set_failed(&self) {
-        self.monitor.lock_keeping_leases().ends.report(end_outcome::Event::CallbackFailed);
+        self.monitor.lock_keeping_leases().report_to_job(end_outcome::Event::CallbackFailed);
     }
 
     /// Marks the event as handled, so that delivery continues.

@@ -18,8 +18,8 @@ impl Offsets {
     /// Records that these offsets are about to be committed. Fails with the rebalancing error if any is from an
     /// assignment that has ended.
     pub(crate) fn check_and_mark_submitted(&self, offsets: &FencedOffsets) -> Result<()> {
-        let mut inner = self.0.lock_settling_leases();
-        check_epochs(&inner, offsets)?;
+        let inner = &mut *self.0.lock_settling_leases();
+        check_epochs(inner, offsets)?;
         for (partition, FencedOffset { epoch, offset }) in offsets {
             if let Some(state) = inner.buffer.current(partition, *epoch) {
                 state.commits.submit(*offset);
@@ -27,7 +27,7 @@ impl Offsets {
         }
         // Without a commit mode, only this shows that the application commits instead of acknowledging.
         if inner.rule() == FinishRule::CommitUntilAck {
-            inner.polls.overlap.report(self.0.config.spelling);
+            inner.polls.overlap.report(self.0.config.spelling, &mut inner.effects.log);
         }
         Ok(())
     }
@@ -169,7 +169,7 @@ impl Offsets {
     /// Records a successful commit by this consumer.
     pub(crate) fn set_committed(&self, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) {
         let mut inner = self.0.lock_settling_leases();
-        inner.ends.report(end_outcome::Event::Committed(partition.clone(), offset));
+        inner.report_to_job(end_outcome::Event::Committed(partition.clone(), offset));
         let Some(state) = inner.buffer.current(partition, epoch) else { return };
         state.confirm_commit(offset);
         inner.on_progress(partition);
@@ -178,11 +178,11 @@ impl Offsets {
     /// Records the group's committed offset, and skips the records below it unless the application has seeked. Returns true
     /// if the fetcher must restart.
     pub(crate) fn learn_committed(&self, partition: &TopicPartition, epoch: AssignmentEpoch, offset: u64) -> bool {
-        let Inner { buffer, ends, .. } = &mut *self.0.lock_settling_leases();
-        ends.report(end_outcome::Event::Committed(partition.clone(), offset));
-        let Some(state) = buffer.current(partition, epoch) else { return false };
+        let mut inner = self.0.lock_settling_leases();
+        inner.report_to_job(end_outcome::Event::Committed(partition.clone(), offset));
+        let Some(state) = inner.buffer.current(partition, epoch) else { return false };
         state.learn_commit(offset);
-        if state.commits.has_seeked() { false } else { buffer.skip_to(partition, offset) }
+        if state.commits.has_seeked() { false } else { inner.buffer.skip_to(partition, offset) }
     }
 
     /// Acknowledges records: all of them or none. Records on which the last run failed are skipped, in any commit mode

@@ -19,10 +19,10 @@ pub(crate) struct Polls(pub(super) Arc<Monitor>);
 impl Polls {
     /// Starts a poll. With auto-commit, this marks the records of the previous poll as processed.
     pub(crate) fn begin(&self) -> Result<PollGuard> {
-        let mut inner = self.0.lock_settling_leases();
+        let inner = &mut *self.0.lock_settling_leases();
         if inner.awaits_verdict() {
-            drop(inner);
-            return Ok(self.begin_wait());
+            inner.polls.begin_wait();
+            return Ok(PollGuard { monitor: self.0.clone(), waiter: Waiter::Other });
         }
         inner.check_pollable()?;
         inner.polls.check_not_polling(self.0.config.spelling)?;
@@ -30,11 +30,11 @@ impl Polls {
         let is_exclusive = inner.rule() == FinishRule::NextPoll;
         inner.polls.is_exclusive = is_exclusive;
         if is_exclusive {
-            take_over(&mut inner);
+            take_over(inner);
         }
         inner.polls.overlap.on_poll_begun();
         if inner.rule() == FinishRule::Commit {
-            inner.polls.overlap.report(self.0.config.spelling);
+            inner.polls.overlap.report(self.0.config.spelling, &mut inner.effects.log);
         }
 
         inner.polls.begin_responsive_wait();

@@ -14,7 +14,7 @@ impl Redelivery {
     pub(crate) fn nack(&self, slices: &[Slice]) -> Result<Refetch> {
         let mut inner = self.0.lock_settling_leases();
         if inner.is_closing() && !slices.is_empty() {
-            inner.ends.report(end_outcome::Event::Rewound);
+            inner.report_to_job(end_outcome::Event::Rewound);
         }
         inner.check_pollable()?;
 

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 
 pub(crate) use reason::{Obstacle, Reason, sink_remedy};
 
+use crate::logging::DeferredLog;
 use crate::settings::Spelling;
 use crate::types::{OffsetMap, TopicPartition};
 
@@ -65,6 +66,8 @@ pub(crate) struct Remainder {
 pub(crate) struct EndOutcome {
     phase: Phase,
     reasons: BTreeSet<Reason>,
+    /// The reasons that the current event has added.
+    new_reasons: Vec<Reason>,
     /// The commits that the verdict waits for.
     unconfirmed: OffsetMap,
     /// Delivered records were left uncommitted, which is fine if the application stores its offsets elsewhere.
@@ -77,6 +80,7 @@ impl EndOutcome {
         Self {
             phase: Phase::Reading,
             reasons: BTreeSet::new(),
+            new_reasons: Vec::new(),
             unconfirmed: OffsetMap::new(),
             has_open_records: false,
             spelling,
@@ -94,7 +98,16 @@ impl EndOutcome {
         self.phase != Phase::Reading && self.reasons.is_empty() && self.unconfirmed.is_empty()
     }
 
-    pub(crate) fn on(&mut self, event: Event) {
+    /// Applies an event, and warns of each new reason why the job is incomplete.
+    pub(crate) fn on(&mut self, event: Event, log: &mut DeferredLog) {
+        self.apply(event);
+        let spelling = self.spelling;
+        for reason in self.new_reasons.drain(..) {
+            log.defer(move || reason.log(spelling));
+        }
+    }
+
+    fn apply(&mut self, event: Event) {
         use Phase::{Committing, Done, Flushing, Reading};
         match (self.phase, event) {
             (Reading | Flushing | Committing, Event::Skipped(reason)) => self.add(reason),
@@ -162,7 +175,7 @@ impl EndOutcome {
 
     fn add(&mut self, reason: Reason) {
         if !self.reasons.contains(&reason) {
-            reason.log(self.spelling);
+            self.new_reasons.push(reason.clone());
             self.reasons.insert(reason);
         }
     }

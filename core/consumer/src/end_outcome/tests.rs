@@ -65,7 +65,7 @@ fn events_lead_to_one_verdict() {
     ];
     for (events, phase, reason) in table {
         let mut outcome = EndOutcome::new(Spelling::Snake);
-        events.iter().cloned().for_each(|event| outcome.on(event));
+        events.iter().cloned().for_each(|event| outcome.apply(event));
         if phase == Done {
             assert_eq!(outcome.reached_end(), reason.is_none(), "{events:?}");
         }

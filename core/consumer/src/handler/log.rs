@@ -9,7 +9,7 @@ use tracing::field::Empty;
 
 use super::call::{BRIEF, Ending, Item, messages, timeout_name};
 use super::{Ordering, RunOptions, errors::redaction, retry::MINUTE};
-use crate::{health::Health, settings::Settings, types::TopicPartition};
+use crate::{health::Health, logging::DeferredLog, settings::Settings, types::TopicPartition};
 
 /// The time that a summary covers. Other repeated messages are at least this far apart too.
 pub(super) const INTERVAL: Duration = Duration::from_secs(10);
@@ -232,7 +232,13 @@ impl FailureLog {
     }
 
     /// Explains, once, why batches are smaller than the application has asked for.
-    pub(super) fn batch_cut(&mut self, partition: &TopicPartition, ordering: Ordering, settings: &Settings) {
+    pub(super) fn batch_cut(
+        &mut self,
+        partition: &TopicPartition,
+        ordering: Ordering,
+        settings: &Settings,
+        log: &mut DeferredLog,
+    ) {
         if self.has_explained_cut {
             return;
         }
@@ -245,12 +251,12 @@ impl FailureLog {
             Ordering::Key => ", or use partition ordering, which keeps each key in order too and fills its batches",
             Ordering::Partition | Ordering::None => "",
         };
-        tracing::info!(
-            target: "cursus_consumer::reading",
+        let message = format!(
             "a batch of {partition} has fewer than {records} records, because the partition has reached {pending} or its share \
              of {bytes} ({}): raise them for larger batches{alternative}",
             settings.max_buffered_bytes()
         );
+        log.defer(move || tracing::info!(target: "cursus_consumer::reading", "{message}"));
     }
 
     fn warn(&mut self, message: String) {

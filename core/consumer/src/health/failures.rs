@@ -103,13 +103,11 @@ impl OngoingFailures {
         self.0.values()
     }
 
-    /// Records a failure. It is logged only if its reason has changed.
-    pub(super) fn record(&mut self, operation: Operation, reason: &str, cause: Cause) {
+    /// Records a failure. Returns true if it is new, or its reason has changed.
+    pub(super) fn record(&mut self, operation: Operation, reason: &str, cause: Cause) -> bool {
         let known = self.0.get(&operation);
         let unchanged = known.filter(|failure| failure.reason == reason);
-        if unchanged.is_none() {
-            tracing::warn!(target: "cursus_consumer::brokers", "{operation} failed: {reason}");
-        }
+        let is_new = unchanged.is_none();
 
         let since = known.map_or_else(Instant::now, |failure| failure.since);
         let unreachable = cause == Cause::NoResponse || unchanged.is_some_and(|failure| failure.unreachable);
@@ -121,6 +119,7 @@ impl OngoingFailures {
         };
         let failure = OngoingFailure { reason: reason.to_owned(), since, unreachable, unreachable_since, cause };
         self.0.insert(operation, failure);
+        is_new
     }
 
     /// Records that the broker responded to a failing operation, although with an error.
@@ -132,11 +131,9 @@ impl OngoingFailures {
         }
     }
 
-    /// Removes the operation's failure, if it has one, and then logs `message`.
-    pub(super) fn clear(&mut self, operation: &Operation, message: fmt::Arguments<'_>) {
-        if self.0.remove(operation).is_some() {
-            tracing::info!(target: "cursus_consumer::brokers", "{message}");
-        }
+    /// Removes the operation's failure. Returns true if it had one.
+    pub(super) fn clear(&mut self, operation: &Operation) -> bool {
+        self.0.remove(operation).is_some()
     }
 
     /// Whether any operation fails because its broker is unreachable or unavailable.

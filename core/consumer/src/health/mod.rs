@@ -5,6 +5,7 @@ mod failures;
 mod status;
 mod warnings;
 
+use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -34,15 +35,20 @@ impl Health {
     /// Records and logs the commits and group leave requests that `close` could not complete.
     pub(crate) fn abandon(&self, notes: impl IntoIterator<Item = String>) {
         for note in notes {
-            self.status().warnings.abandon(note);
+            // Applications rarely read statistics after closing.
+            tracing::warn!(target: "cursus_consumer::group", "close abandoned {note}");
+            self.status().warnings.abandoned.push(note);
         }
     }
 
     /// Records and logs the work that a stop or revocation, named by `cause`, leaves to the partitions' next owners.
     /// `timeout` names the limit that it had.
     pub(crate) fn report_repeats(&self, cause: &str, timeout: &str, notes: Vec<Repeats>) {
-        for note in notes {
-            self.status().warnings.report_repeats(cause, timeout, note);
+        for Repeats { extent, reason } in notes {
+            let advice = format!("That is expected if handlers were failing or backing off. Otherwise raise {timeout}");
+            let note = format!("{cause} ended before all work was finished: {extent}. {}", reason.unwrap_or(&advice));
+            tracing::warn!(target: "cursus_consumer::stalled", "{note}");
+            self.status().warnings.add_repeats(note);
         }
     }
 
@@ -62,7 +68,10 @@ impl Health {
     /// Warns that a connection could not be opened for lack of descriptors. The outage warning would miss that while
     /// the open connections work.
     pub(crate) fn out_of_descriptors(&self, reason: &str) {
-        self.status().warnings.out_of_descriptors(reason);
+        let is_due = self.status().warnings.descriptors.restart_if_due();
+        if is_due {
+            tracing::warn!(target: "cursus_consumer::stalled", "cannot connect: {reason}; the consumer keeps retrying");
+        }
     }
 
     /// Warns that commits have been refused for a while. All topics share one warning a minute.
@@ -95,10 +104,9 @@ impl Health {
     /// Counts and logs a response that matches no request.
     pub(crate) fn unsolicited(&self, reason: &str) {
         self.corrupt_frame();
-        let mut status = self.status();
-        if status.last_error.as_deref() != Some(reason) {
+        let previous = self.status().last_error.replace(reason.to_owned());
+        if previous.as_deref() != Some(reason) {
             tracing::warn!(target: "cursus_consumer::brokers", "{reason}");
-            status.last_error = Some(reason.to_owned());
         }
     }
 
@@ -118,9 +126,14 @@ impl Health {
     }
 
     fn note(&self, operation: Operation, reason: &str, cause: Cause) {
+        let message = format!("{operation} failed: {reason}");
         let mut status = self.status();
         status.last_error = Some(reason.to_owned());
-        status.failures.record(operation, reason, cause);
+        let is_new = status.failures.record(operation, reason, cause);
+        drop(status);
+        if is_new {
+            tracing::warn!(target: "cursus_consumer::brokers", "{message}");
+        }
     }
 
     /// Records that the broker is reachable for a failing operation, because it responded, even if with an error.
@@ -138,12 +151,12 @@ impl Health {
     }
 
     pub(crate) fn recovered(&self, operation: &Operation) {
-        self.status().failures.clear(operation, format_args!("{operation} works again"));
+        self.clear(operation, format_args!("{operation} works again"));
     }
 
     /// Clears a failure because the broker answers, although that does not show that the failed request would succeed.
     pub(crate) fn answered(&self, operation: &Operation) {
-        self.status().failures.clear(operation, format_args!("another {operation} was answered"));
+        self.clear(operation, format_args!("another {operation} was answered"));
     }
 
     /// Removes the member id, coordinator address and ongoing failures of a group that the consumer has left.
@@ -156,7 +169,15 @@ impl Health {
 
     /// Clears the failure of an operation that is no longer needed.
     pub(crate) fn cancelled(&self, operation: &Operation) {
-        self.status().failures.clear(operation, format_args!("{operation} is no longer retried"));
+        self.clear(operation, format_args!("{operation} is no longer retried"));
+    }
+
+    /// Removes the operation's failure, if it has one, and then logs `message`.
+    fn clear(&self, operation: &Operation, message: fmt::Arguments<'_>) {
+        let was_failing = self.status().failures.clear(operation);
+        if was_failing {
+            tracing::info!(target: "cursus_consumer::brokers", "{message}");
+        }
     }
 }
 

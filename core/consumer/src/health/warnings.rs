@@ -38,30 +38,15 @@ pub(crate) struct Warnings {
     pub(crate) abandoned: Vec<String>,
     /// The most recent work that a stop or revocation left to be repeated, oldest first.
     pub(crate) repeats: VecDeque<String>,
-    descriptors: LastWarning,
+    pub(super) descriptors: LastWarning,
     pub(super) refused_commits: LastWarning,
 }
 
 impl Warnings {
-    /// The work is logged too, because applications rarely read statistics after closing.
-    pub(super) fn abandon(&mut self, note: String) {
-        tracing::warn!(target: "cursus_consumer::group", "close abandoned {note}");
-        self.abandoned.push(note);
-    }
-
-    pub(super) fn report_repeats(&mut self, cause: &str, timeout: &str, Repeats { extent, reason }: Repeats) {
-        let advice = format!("That is expected if handlers were failing or backing off. Otherwise raise {timeout}");
-        let note = format!("{cause} ended before all work was finished: {extent}. {}", reason.unwrap_or(&advice));
-        tracing::warn!(target: "cursus_consumer::stalled", "{note}");
+    pub(super) fn add_repeats(&mut self, note: String) {
         self.repeats.push_back(note);
         if self.repeats.len() > MAX_REPEATS {
             self.repeats.pop_front();
-        }
-    }
-
-    pub(super) fn out_of_descriptors(&mut self, reason: &str) {
-        if self.descriptors.restart_if_due() {
-            tracing::warn!(target: "cursus_consumer::stalled", "cannot connect: {reason}; the consumer keeps retrying");
         }
     }
 }

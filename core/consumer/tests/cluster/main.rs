@@ -34,6 +34,7 @@ mod redelivery;
 mod released_api;
 mod revocation;
 mod streams;
+mod subscribers;
 mod subscription;
 mod subscription_groups;
 mod transactions;

@@ -1,9 +1,11 @@
 //! What a change of the delivery state requires once the lock is released.
 
 use super::application::Callback;
+use crate::logging::DeferredLog;
 
 #[derive(Default)]
 pub(crate) struct Effects {
+    pub(crate) log: DeferredLog,
     /// Wakes every future that waits for a change, such as a poll.
     pub(super) wakes_waiters: bool,
     /// Wakes the fetchers that have reached the end offset of `stop_at_end`.
@@ -15,6 +17,6 @@ pub(crate) struct Effects {
 impl Effects {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
-        !self.wakes_waiters && !self.resumes_fetchers && self.callbacks.is_empty()
+        !self.wakes_waiters && !self.resumes_fetchers && self.callbacks.is_empty() && self.log.is_empty()
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use cursus_wire::RecordBatch;
 
-use crate::end_outcome::{EndOutcome, Event};
+use crate::end_outcome::EndOutcome;
 use crate::types::{OffsetMap, TopicPartition};
 
 /// The state of `stop_at_end` that outlives an assignment.
@@ -24,12 +24,6 @@ pub(crate) struct Ends {
 }
 
 impl Ends {
-    pub(crate) fn report(&mut self, event: Event) {
-        if let Some(outcome) = &mut self.outcome {
-            outcome.on(event);
-        }
-    }
-
     pub(crate) fn is_finishing(&self) -> bool {
         self.outcome.as_ref().is_some_and(EndOutcome::is_finishing)
     }

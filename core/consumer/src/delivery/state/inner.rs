@@ -321,10 +321,7 @@ impl Inner {
         if begins_close {
             self.report_rewinds();
             let remainders = self.buffer.iter().filter_map(|(name, state)| self.remainder(name, state)).collect();
-            self.ends.report(end_outcome::Event::Closing(remainders));
-        }
-        if state == State::Closed {
-            self.ends.report(end_outcome::Event::Closed);
+            self.report_to_job(end_outcome::Event::Closing(remainders));
         }
         self.state = state;
         self.activity.on_state(state);
@@ -429,7 +426,7 @@ impl Inner {
 
         for (partition, state) in &removed {
             if let Some(remainder) = self.remainder(partition, state) {
-                self.ends.report(end_outcome::Event::Revoked(remainder));
+                self.report_to_job(end_outcome::Event::Revoked(remainder));
             }
         }
         removed
@@ -454,6 +451,13 @@ impl Inner {
         })
     }
 
+    /// Reports an event to the job, if the consumer is one.
+    pub(crate) fn report_to_job(&mut self, event: end_outcome::Event) {
+        if let Some(outcome) = &mut self.ends.outcome {
+            outcome.on(event, &mut self.effects.log);
+        }
+    }
+
     /// Tells a job that is finishing if a `nack`, a seek or an abandoned loop has put records back.
     pub(crate) fn report_rewinds(&mut self) {
         let is_rewound = |state: &PartitionState| {
@@ -461,7 +465,7 @@ impl Inner {
             final_position.is_some_and(|reached| state.progress.position() < reached)
         };
         if self.ends.is_finishing() && self.buffer.values().any(is_rewound) {
-            self.ends.report(end_outcome::Event::Rewound);
+            self.report_to_job(end_outcome::Event::Rewound);
         }
     }
 

@@ -80,7 +80,9 @@ impl Monitor {
         }
     }
 
-    fn carry_out(&self, effects: &Effects) {
+    fn carry_out(&self, effects: Effects) {
+        // The log comes first, because a program may exit as soon as it is woken.
+        effects.log.flush();
         if effects.wakes_waiters {
             self.changed.notify_waiters();
         }
@@ -132,7 +134,7 @@ struct AfterUnlock<'a> {
 impl Drop for AfterUnlock<'_> {
     #[inline]
     fn drop(&mut self) {
-        if let Some(effects) = &self.effects {
+        if let Some(effects) = self.effects.take() {
             self.monitor.carry_out(effects);
         }
     }

@@ -11,6 +11,7 @@ use super::{admission::Turn, timers::earlier};
 use crate::batch::AssignmentEpoch;
 use crate::delivery::{Activity, Lease};
 use crate::handler::call::{Action, CANCEL_GRACE, Item};
+use crate::logging::DeferredLog;
 use crate::types::TopicPartition;
 
 /// The turns of a busy event loop that a call gets before it can time out, however long they take.
@@ -218,7 +219,7 @@ impl Slots {
     }
 
     /// Frees and returns the slots of the cancelled workers that have not returned in time.
-    pub(crate) fn abandon_overdue(&mut self, now: Instant) -> Vec<Slot> {
+    pub(crate) fn abandon_overdue(&mut self, now: Instant, log: &mut DeferredLog) -> Vec<Slot> {
         let due = self.slots.iter().filter(|(_, slot)| slot.is_cancelled() && slot.is_due(now));
         let indexes: Vec<_> = due.map(|(index, _)| index).collect();
 
@@ -228,11 +229,11 @@ impl Slots {
             if self.abandoned.is_empty() {
                 let partition = slot.item.partition();
                 let offset = slot.offset();
-                tracing::warn!(
-                    target: "cursus_consumer::stalled",
+                let message = format!(
                     "a cancelled handler of {partition} (from offset {offset}) did not return and was abandoned. It may overlap \
                      with later calls: make the handler return when it is cancelled"
                 );
+                log.defer(move || tracing::warn!(target: "cursus_consumer::stalled", "{message}"));
             }
             self.abandoned.insert(slot.worker.id);
             overdue.push(slot);

@@ -11,6 +11,7 @@ use super::slots::{CancelReason, Slot, SlotKey, Slots, Worker};
 use super::timers::{TimerKind, TimerTable};
 use crate::delivery::{HandlerView, Lease};
 use crate::handler::call::{Action, Item, Policy, Profile};
+use crate::logging::DeferredLog;
 
 pub(crate) struct Workers {
     policy: Arc<Policy>,
@@ -97,8 +98,8 @@ impl Workers {
     }
 
     /// Frees and returns the slots of the cancelled workers that have not returned in time.
-    pub(crate) fn abandon_overdue(&mut self, now: Instant) -> Vec<Slot> {
-        let overdue = self.slots.abandon_overdue(now);
+    pub(crate) fn abandon_overdue(&mut self, now: Instant, log: &mut DeferredLog) -> Vec<Slot> {
+        let overdue = self.slots.abandon_overdue(now, log);
         for slot in &overdue {
             if slot.is_suspended {
                 self.gate.on_resumed();

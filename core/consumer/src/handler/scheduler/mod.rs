@@ -241,7 +241,7 @@ impl Scheduler {
         if advanced.has_cut_batch
             && let Some(queue) = self.queues.get(epoch)
         {
-            self.log.batch_cut(&queue.name, self.policy.options.ordering, &self.shared.settings);
+            self.log.batch_cut(&queue.name, self.policy.options.ordering, &self.shared.settings, view.log());
         }
         self.timers.schedule(TimerKind::Queues, advanced.deadline, view);
     }
@@ -425,7 +425,7 @@ impl Scheduler {
     /// Abandons the cancelled calls that have not returned in time, and cancels those that have timed out.
     fn expire_calls(&mut self, view: &mut HandlerView<'_>) {
         let now = self.now;
-        for mut slot in self.workers.abandon_overdue(now) {
+        for mut slot in self.workers.abandon_overdue(now, view.log()) {
             let epoch = slot.item.epoch();
             let leased_calls = self.queues.end_lease(&mut slot, view);
             let turn = Turn { calls: leased_calls + 1, took: now - slot.since };

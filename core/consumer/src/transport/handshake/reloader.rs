@@ -48,10 +48,9 @@ impl FileReloader {
     }
 
     pub(super) fn warn_once(&self, message: &str) {
-        let mut last_warning = self.last_warning();
-        if *last_warning != message {
+        let previous = std::mem::replace(&mut *self.last_warning(), message.to_owned());
+        if previous != message {
             tracing::warn!(target: "cursus_consumer::brokers", "{message}");
-            message.clone_into(&mut last_warning);
         }
     }
 }

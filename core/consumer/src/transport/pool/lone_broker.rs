@@ -22,14 +22,21 @@ struct Period {
 
 impl LoneBroker {
     pub(in crate::transport) fn on_alone(&self, reason: &str) {
+        let must_warn = self.extend_period();
+        if must_warn {
+            tracing::warn!(target: "cursus_consumer::stalled", "{reason}");
+        }
+    }
+
+    /// Returns true the first time that the period is long enough for a warning.
+    fn extend_period(&self) -> bool {
         let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         let period = period.get_or_insert(Period { start: now, end: now, has_warned: false });
         period.end = now;
-        if now >= period.start + WARN_AFTER && !period.has_warned {
-            period.has_warned = true;
-            tracing::warn!(target: "cursus_consumer::stalled", "{reason}");
-        }
+        let must_warn = now >= period.start + WARN_AFTER && !period.has_warned;
+        period.has_warned |= must_warn;
+        must_warn
     }
 
     /// Records a quorum. Returns true once the brokers have had as long to recover as one was alone, up to

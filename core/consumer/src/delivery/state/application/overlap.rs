@@ -1,6 +1,7 @@
 //! Detects overlapping polls. With manual commits, a commit of one poll's records also covers those of the other,
 //! which may be unprocessed, or lost if the application has abandoned that poll.
 
+use crate::logging::DeferredLog;
 use crate::settings::Spelling;
 
 #[derive(Default)]
@@ -21,17 +22,20 @@ impl Overlap {
     }
 
     /// Warns, once, if polls have overlapped.
-    pub(crate) fn report(&mut self, spelling: Spelling) {
+    pub(crate) fn report(&mut self, spelling: Spelling, log: &mut DeferredLog) {
         if self.has_occurred && !self.is_reported {
             self.is_reported = true;
-            tracing::warn!(
-                target: "cursus_consumer::stalled",
-                "a poll began while another was in progress, so a manual commit can cover records that were never \
-                 processed. {}",
-                remedy(spelling)
-            );
+            log.defer(move || warn(spelling));
         }
     }
+}
+
+fn warn(spelling: Spelling) {
+    tracing::warn!(
+        target: "cursus_consumer::stalled",
+        "a poll began while another was in progress, so a manual commit can cover records that were never processed. {}",
+        remedy(spelling)
+    );
 }
 
 pub(super) fn remedy(spelling: Spelling) -> &'static str {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use tokio::time::{Duration, Instant};
 
+use crate::logging::DeferredLog;
 use crate::settings::Spelling;
 use crate::types::TopicPartition;
 
@@ -30,7 +31,12 @@ pub(crate) struct CutOffs {
 
 impl CutOffs {
     /// Notes the first record that was being processed in each partition that a rebalance has removed.
-    pub(crate) fn on_rebalance(&mut self, records: BTreeMap<TopicPartition, u64>, spelling: Spelling) {
+    pub(crate) fn on_rebalance(
+        &mut self,
+        records: BTreeMap<TopicPartition, u64>,
+        spelling: Spelling,
+        log: &mut DeferredLog,
+    ) {
         if records.is_empty() {
             return;
         }
@@ -43,15 +49,20 @@ impl CutOffs {
             let may_warn = self.warned_at.is_none_or(|time| time + WARNING_INTERVAL <= now);
             if count >= SUSPICIOUS_COUNT && may_warn {
                 self.warned_at = Some(now);
-                let protocol = spelling.spell("group_protocol");
-                tracing::warn!(
-                    target: "cursus_consumer::stalled",
-                    "{count} rebalances in a row have cut off the processing of offset {offset} of {partition}, so it is \
-                     redelivered and never committed: stop the member that keeps joining or leaving the group, finish \
-                     each record or batch sooner, or use {protocol}=cooperative, whose rebalances wait for running work"
-                );
+                let partition = partition.clone();
+                log.defer(move || warn(&partition, offset, count, spelling));
             }
             self.streaks.insert(partition, Streak { offset, count, last: now });
         }
     }
+}
+
+fn warn(partition: &TopicPartition, offset: u64, count: u32, spelling: Spelling) {
+    let protocol = spelling.spell("group_protocol");
+    tracing::warn!(
+        target: "cursus_consumer::stalled",
+        "{count} rebalances in a row have cut off the processing of offset {offset} of {partition}, so it is \
+         redelivered and never committed: stop the member that keeps joining or leaving the group, finish \
+         each record or batch sooner, or use {protocol}=cooperative, whose rebalances wait for running work"
+    );
 }
