@@ -4,6 +4,7 @@
 use tokio::time::{Duration, Instant};
 
 use crate::end_outcome::{Event, Reason};
+use crate::logging;
 use crate::shared::Shared;
 use crate::sightings::{RECOVERY_TIMEOUT, REPLAY_TIME, Subject};
 
@@ -51,7 +52,7 @@ impl Absence {
             format!("{} s once they have a quorum (up to {minutes} minutes without one)", REPLAY_TIME.as_secs())
         };
         let setting = shared.settings.spelled("topic_missing_timeout_ms");
-        tracing::warn!(
+        logging::warn!(
             target: "cursus_consumer::stalled",
             "the reachable brokers report {subject} as missing, but may still be recovering from a restart, so the \
              consumer waits for {wait}. Check that it exists and that all brokers are running, or set {setting} to \

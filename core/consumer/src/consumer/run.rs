@@ -18,6 +18,7 @@ use super::{Cause, Consumer, Handler, HandlerError};
 use crate::batch::{Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
 use crate::handler::{Job, KeptErrors, Policy, Run, RunEvent, RunOptions};
+use crate::logging;
 use crate::types::TopicPartition;
 
 /// The task that handles one partition. [`Consumer::run_on`] passes it to the application's executor.
@@ -143,7 +144,7 @@ impl Consumer {
         self.check_group("a handler")?;
         let unused = self.settings().run_option_names().join(", ");
         if !unused.is_empty() {
-            tracing::warn!(
+            logging::warn!(
                 target: "cursus_consumer::handlers",
                 "the run options among the settings ({unused}) have no effect on `run` and `run_on`: use `run_with`"
             );

@@ -8,6 +8,7 @@ use super::{CLOSE_TIMEOUT, Consumer, close_deadline, last_commits::await_last_co
 use crate::delivery::stop_work_at;
 use crate::end_outcome::{Event, sink_remedy};
 use crate::error::{Error, ErrorKind};
+use crate::logging;
 use crate::settings::CommitMode;
 
 /// A deadline that is further away than this stands for no timeout.
@@ -147,7 +148,7 @@ fn warn_of_unfinished_work(consumer: &Consumer) {
         Some(reason) => format!("check the coordinator, for which a commit may be waiting: {reason}"),
         None => "pass a longer timeout to avoid that".to_owned(),
     };
-    tracing::warn!(
+    logging::warn!(
         target: "cursus_consumer::stalled",
         "closing before the application has finished its records or callbacks, because the stop or close \
          timeout is nearly over. Uncommitted records will be redelivered; {advice}"

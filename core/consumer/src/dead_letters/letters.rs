@@ -7,6 +7,7 @@ use cursus_wire::publish::NewEvent;
 
 use super::envelope::Envelope;
 use crate::batch::{RecordView, Slice};
+use crate::logging;
 use crate::{context::Context, types::TopicPartition};
 
 /// The size at which a request takes no further record.
@@ -72,7 +73,7 @@ fn letter(record: RecordView<'_>, failed: &FailedRecords, topic: &Topic, cx: &Co
     }
 
     if envelope.reduce() {
-        tracing::warn!(
+        logging::warn!(
             "the dead letter for offset {} of {} omits the record's metadata, producer and transaction fields, because it \
              has room for only {room} bytes of JSON: read them from the original record",
             record.offset(),

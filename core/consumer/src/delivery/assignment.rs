@@ -14,6 +14,7 @@ use crate::batch::MemberInfo;
 use crate::end_outcome;
 use crate::error::Error;
 use crate::health::Repeats;
+use crate::logging;
 use crate::types::{OffsetMap, Rebalance, State, TopicPartition, listed};
 
 type Removed = BTreeMap<TopicPartition, PartitionState>;
@@ -149,7 +150,7 @@ impl Assignment {
             removed
         });
         if !removed.is_empty() {
-            tracing::info!(target: "cursus_consumer::group", "no longer assigned {}: {cause}", listed(removed.keys()));
+            logging::info!(target: "cursus_consumer::group", "no longer assigned {}: {cause}", listed(removed.keys()));
         }
         uncommitted(removed)
     }
@@ -277,6 +278,6 @@ fn log_change<'a>(
 ) {
     if partitions.len() > 0 {
         let partitions = listed(partitions);
-        inner.effects.log.defer(move || tracing::info!(target: "cursus_consumer::group", "{change} {partitions}"));
+        inner.effects.log.defer(move || logging::info!(target: "cursus_consumer::group", "{change} {partitions}"));
     }
 }

@@ -7,6 +7,7 @@ use cursus_wire::Topic;
 use super::state::{Inner, Monitor};
 use crate::batch::AssignmentEpoch;
 use crate::error::{Error, ErrorKind, Result};
+use crate::logging;
 use crate::types::{TopicPartition, listed};
 
 /// The partitions whose fetchers must restart at a new position.
@@ -82,9 +83,9 @@ impl Flow {
 
         if !partitions.is_empty() {
             if suspended {
-                tracing::warn!(target: "cursus_consumer::group", "{}", self.describe_suspension(topic));
+                logging::warn!(target: "cursus_consumer::group", "{}", self.describe_suspension(topic));
             } else {
-                tracing::info!(target: "cursus_consumer::group", "delivery of topic {topic} has resumed");
+                logging::info!(target: "cursus_consumer::group", "delivery of topic {topic} has resumed");
             }
         }
         evicted

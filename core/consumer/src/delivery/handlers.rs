@@ -13,7 +13,7 @@ use super::state::{
 };
 use crate::batch::{AssignmentEpoch, MemberInfo, Slice};
 use crate::error::Result;
-use crate::logging::DeferredLog;
+use crate::logging::{self, DeferredLog};
 use crate::types::{State, TopicPartition};
 
 pub(crate) struct Handlers(pub(super) Arc<Monitor>);
@@ -192,7 +192,7 @@ impl HandlerView<'_> {
             "no handler returned within {setting}, so the running handlers were cancelled and the consumer \
              rejoins its group as soon as it can start a call: {remedy}, or raise that setting"
         );
-        self.log().defer(move || tracing::warn!(target: "cursus_consumer::stalled", "{message}"));
+        self.log().defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 
     /// Gives newly assigned partitions to the handlers once the assignment callback has returned. Returns all

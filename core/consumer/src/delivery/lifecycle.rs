@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::state::{Changed, Inner, Monitor};
+use crate::logging;
 use crate::{end_outcome, error::Error, types::State};
 
 pub(crate) struct Lifecycle(pub(super) Arc<Monitor>);
@@ -75,6 +76,6 @@ impl Lifecycle {
 
 fn change_state(inner: &mut Inner, state: State) {
     let from = inner.state;
-    inner.effects.log.defer(move || tracing::debug!(target: "cursus_consumer::group", %from, to = %state, "state"));
+    inner.effects.log.defer(move || logging::debug!(target: "cursus_consumer::group", %from, to = %state, "state"));
     inner.set_state(state);
 }

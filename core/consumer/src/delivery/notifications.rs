@@ -7,6 +7,7 @@ use tokio::time::Duration;
 
 use super::state::{CallbackEvent, Inner, Monitor};
 use crate::end_outcome;
+use crate::logging;
 use crate::settings::Spelling;
 use crate::types::{Rebalance, State, listed};
 
@@ -76,7 +77,7 @@ impl Notifications {
         }
         callback.is_reported = true;
         let message = describe_overdue(&callback.event, limit, self.0.config.spelling);
-        inner.effects.log.defer(move || tracing::warn!(target: "cursus_consumer::stalled", "{message}"));
+        inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 
     pub(crate) fn is_listening(&self) -> bool {

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 use tokio::time::{Duration, Instant};
 
 use super::state::{Activity, Monitor};
+use crate::logging;
 use crate::statistics::PartitionStatistics;
 use crate::types::{State, TopicPartition};
 
@@ -106,7 +107,7 @@ impl Statistics {
         for (partition, UnfinishedRecord { offset, .. }) in stalled {
             if self.replace_reported_stall(&partition, offset) != Some(offset) {
                 let stall = self.describe_stall(&partition, offset, limit);
-                tracing::warn!(target: "cursus_consumer::stalled", "{stall}");
+                logging::warn!(target: "cursus_consumer::stalled", "{stall}");
             }
         }
     }

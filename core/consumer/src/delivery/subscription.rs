@@ -6,6 +6,7 @@ use cursus_assignment::Pattern;
 use cursus_wire::Topic;
 
 use super::state::{Inner, Monitor, SubscribedPattern};
+use crate::logging;
 use crate::types::listed;
 
 pub(crate) struct Subscription(pub(super) Arc<Monitor>);
@@ -58,7 +59,7 @@ impl Subscription {
             inner.begin_revocation(|partition| !topics.contains(&partition.topic))
         });
         if !revoked.is_empty() {
-            tracing::info!(target: "cursus_consumer::group", "unsubscribed from {}", listed(&revoked));
+            logging::info!(target: "cursus_consumer::group", "unsubscribed from {}", listed(&revoked));
         }
     }
 

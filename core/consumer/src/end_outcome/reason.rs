@@ -2,6 +2,7 @@
 
 use cursus_wire::Topic;
 
+use crate::logging;
 use crate::settings::Spelling;
 use crate::sightings::Subject;
 use crate::types::{TopicPartition, listed};
@@ -62,8 +63,8 @@ impl Reason {
         let message = self.describe(spelling);
         match self {
             // The application knows of these already, so they appear only if it has configured logging.
-            Self::Stopped | Self::Failed(_) => tracing::warn!(target: "cursus_consumer::reading", "{message}"),
-            _ => tracing::warn!(target: "cursus_consumer::stalled", "{message}"),
+            Self::Stopped | Self::Failed(_) => logging::warn!(target: "cursus_consumer::reading", "{message}"),
+            _ => logging::warn!(target: "cursus_consumer::stalled", "{message}"),
         }
     }
 

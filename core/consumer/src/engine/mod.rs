@@ -18,6 +18,7 @@ use crate::channel::close_and_drain;
 use crate::context::{Context, Spawner};
 use crate::error::{Error, Result};
 use crate::group::{self, Change, Input, Members, Selector, pattern, pattern::PatternResolver};
+use crate::logging;
 use crate::transport::{ConnectionPool, Handshake, Resolver, Routes, TransportContext};
 use crate::{protocol::Negotiator, shared::Shared, types::State};
 pub(crate) use requests::{CommitRequest, Message, Query, Responder};
@@ -159,7 +160,7 @@ impl Engine {
         let abandoned = self.cx.health.status().warnings.abandoned.first().cloned();
         let was_stopped = self.cx.delivery.stop.deadline().is_some();
         if was_stopped && let Some(first) = abandoned {
-            tracing::warn!(
+            logging::warn!(
                 target: "cursus_consumer::stalled",
                 "the shutdown was incomplete. The first operation left unfinished: {first}. Uncommitted records may be \
                  redelivered"

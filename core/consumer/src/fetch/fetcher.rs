@@ -15,6 +15,7 @@ use super::stream_delay::StreamDelay;
 use super::truncation::{Truncation, Verdict, Verifier};
 use crate::delivery::{Delivery, Demand, Reservation, Stale};
 use crate::health::{Health, Operation};
+use crate::logging;
 use crate::transport::{Connection, ConnectionCheckout, Purpose, RequestError};
 use crate::{batch::AssignmentEpoch, types::TopicPartition};
 
@@ -188,7 +189,7 @@ impl Fetcher {
         let resumed = self.delivery.intake.pause_changed_at(&self.partition);
         let waited = since.max(resumed.unwrap_or(since)).elapsed();
         if let Some(delay) = self.stream_delay.on_wait(waited, Instant::now()) {
-            tracing::info!(
+            logging::info!(
                 target: "cursus_consumer::reading",
                 partition = %self.partition,
                 "the application has fallen behind again, so this partition uses fetch requests, which have a higher \

@@ -10,6 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, WeakShared};
 use tokio::time::{Duration, Instant, sleep, timeout};
 
+use crate::logging;
 use crate::{address::Address, transport::Connection};
 
 /// The response lists the whole topic, so it costs less than the fetches only if this many partitions are assigned, and
@@ -102,7 +103,7 @@ fn log_ends(connection: Connection, topic: Topic, interval: Duration) -> Check {
             Err(_) => format!("no response within {CHECK_TIMEOUT:?}"),
         };
         // The fetches continue, and report to `health` if they fail too.
-        tracing::info!(
+        logging::info!(
             target: "cursus_consumer::reading",
             topic = %request.topic, broker = %connection.address(),
             "the log ends are unavailable, so idle partitions are fetched one by one for {RETRY_DELAY:?}: {problem}"

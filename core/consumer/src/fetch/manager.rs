@@ -14,6 +14,7 @@ use super::truncation::{Claim, SharedHistory, Truncation};
 use crate::context::{Context, Spawner};
 use crate::delivery::{PartitionSnapshot, Start};
 use crate::error::{Error, ErrorKind, Result};
+use crate::logging;
 use crate::metadata::{LogClient, TopicMetadata};
 use crate::offsets::{MemberGeneration, OffsetResolver, ResetError, is_fencing};
 use crate::{address::Address, batch::AssignmentEpoch, health::Operation};
@@ -195,7 +196,7 @@ impl FetchManager {
             if let Some(from) = entry.fetch.stream_source()
                 && is_stale(name.partition, from)
             {
-                tracing::info!(target: "cursus_consumer::reading", partition = %name, %from, "reopening a stream because the partition leader changed or the topic reappeared");
+                logging::info!(target: "cursus_consumer::reading", partition = %name, %from, "reopening a stream because the partition leader changed or the topic reappeared");
                 stale.push((name.clone(), entry.epoch));
             }
         }
@@ -223,7 +224,7 @@ impl FetchManager {
                 );
                 return Err(Error::new(ErrorKind::OffsetGap, message));
             }
-            tracing::warn!(target: "cursus_consumer::stalled", %partition, position, "{cause}; reading from offset 0");
+            logging::warn!(target: "cursus_consumer::stalled", %partition, position, "{cause}; reading from offset 0");
             self.cx.delivery.flow.reset(&partition, state.epoch, state.fetch_epoch, 0);
             self.restart(&partition, state.epoch);
         }
@@ -499,7 +500,7 @@ fn report_reset(cx: &Context, partition: &TopicPartition, from: u64, to: u64) {
         Some(skipped) => format!("has been deleted, probably by retention, so {skipped} unread offsets are skipped"),
         None => "is past the end of the log".to_owned(),
     };
-    tracing::warn!(
+    logging::warn!(
         target: "cursus_consumer::stalled",
         "offset {from} of {partition} {problem}. Reading continues at offset {to}. To fail instead, set {policy} to error"
     );

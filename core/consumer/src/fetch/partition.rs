@@ -18,6 +18,7 @@ use super::stream_delay::StreamDelay;
 use super::truncation::{SharedHistory, Truncation, Verifier};
 use super::{polling, streaming};
 use crate::error::{Error, ErrorKind, Result};
+use crate::logging;
 use crate::protocol::{Fencing, StreamEnd, scratch_group};
 use crate::transport::{ConnectionCheckout, StreamPermit};
 use crate::{address::Address, backoff::Backoff, context::Context, delivery::PartitionSnapshot};
@@ -335,7 +336,7 @@ impl PartitionFetch {
                 return Ok(Retry::AfterMetadata);
             }
             End::NoStream { fallback, reason } => {
-                tracing::info!(target: "cursus_consumer::reading", %partition, reason, "no stream is available; using fetch requests");
+                logging::info!(target: "cursus_consumer::reading", %partition, reason, "no stream is available; using fetch requests");
                 mode.fallback = fallback;
                 mode.suspend_streaming();
             }
@@ -403,7 +404,7 @@ impl PartitionFetch {
             StreamEnd::Idle => return Retry::Now,
             StreamEnd::Replaced => {
                 self.mode.was_replaced = true;
-                tracing::info!(target: "cursus_consumer::reading", %partition, "another consumer took over the group's stream; continuing to read under a private group name that never commits");
+                logging::info!(target: "cursus_consumer::reading", %partition, "another consumer took over the group's stream; continuing to read under a private group name that never commits");
                 return Retry::AfterHeartbeat;
             }
             StreamEnd::OutOfRange => self.on_out_of_range(close.earliest, failures, backoff),

@@ -5,6 +5,7 @@ use cursus_wire::{Group, Meaning, Member, Topic};
 use futures_util::future::join_all;
 use tokio::time::{Duration, sleep, timeout};
 
+use crate::logging;
 use crate::offsets::{GroupOffsets, is_fencing};
 use crate::types::{OffsetMap, listed};
 use crate::{context::Context, error::Error, health::Operation};
@@ -48,7 +49,7 @@ pub(super) fn time_out(cx: &Context, group: &Group, topic: Option<&Topic>) -> Of
     let setting = cx.settings.spelled("max_poll_interval_ms");
     let records = cx.settings.spelled("max_poll_records");
     let limit = format!("{setting}={}", cx.settings.max_poll_interval_ms());
-    tracing::warn!(target: "cursus_consumer::group", %group, limit, "poll interval exceeded; leaving the group");
+    logging::warn!(target: "cursus_consumer::group", %group, limit, "poll interval exceeded; leaving the group");
 
     let reason =
         format!("the application did not poll for more than {limit}, so this member left group {:?}", group.as_str());

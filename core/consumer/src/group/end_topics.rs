@@ -10,6 +10,7 @@ use cursus_wire::{Topic, reply};
 use tokio::time::{Duration, Instant, sleep};
 
 use super::pattern_warnings::NO_MATCH_REMEDY;
+use crate::logging;
 use crate::sightings::{REPLAY_TIME, Subject};
 use crate::transport::{RequestError, quorum};
 use crate::{absence::Absence, context::Context, delivery::EndStatus, types::State};
@@ -70,7 +71,7 @@ impl EndTopics {
         let has_lasted = self.idle_since.get_or_insert_with(Instant::now).elapsed() >= WARN_AFTER;
         if has_lasted && !self.has_warned {
             self.has_warned = true;
-            tracing::warn!(
+            logging::warn!(
                 target: "cursus_consumer::stalled",
                 "the job has read its topics, but waits up to {} s for more, because it has lost a connection and \
                  restarted brokers list their topics only gradually. Subscribe to topics by name to avoid this wait",
@@ -120,7 +121,7 @@ pub(super) async fn list_until_matched(cx: &Context, pattern: &Pattern) -> Resul
         }
 
         if absence.on_denial(cx, requested) {
-            tracing::warn!(
+            logging::warn!(
                 target: "cursus_consumer::stalled",
                 "the job has nothing to read, because no topic matches {:?}. {NO_MATCH_REMEDY}",
                 pattern.as_str()

@@ -10,6 +10,7 @@ use super::end_topics::{EndTopics, list_until_matched};
 use super::pattern_warnings::PatternWarnings;
 use crate::context::{Context, Spawner};
 use crate::delivery::SubscribedPattern;
+use crate::logging;
 use crate::transport::{RequestError, quorum::list_topics};
 use crate::{backoff::Backoff, health::Operation};
 
@@ -142,7 +143,7 @@ impl PatternResolver {
         let is_refusal = matches!(error, RequestError::Broker(_));
         if has_lasted && is_refusal && !self.has_warned {
             self.has_warned = true;
-            tracing::warn!(
+            logging::warn!(
                 target: "cursus_consumer::stalled",
                 "cannot find the topics that match {:?}, because the brokers do not list them: {error}. Check the \
                  permissions, and that the Raft leader is reachable; the consumer keeps retrying",

@@ -8,6 +8,7 @@ use tokio::time::{Duration, Instant};
 
 use crate::context::Context;
 use crate::end_outcome::{Event, Reason};
+use crate::logging;
 
 /// How long a service's pattern may wait for its first topic before a warning is logged.
 const FIRST_TOPIC_GRACE: Duration = Duration::from_secs(10);
@@ -41,7 +42,7 @@ impl PatternWarnings {
             }
             FirstTopic::AwaitedSince(since) if since.elapsed() >= FIRST_TOPIC_GRACE => {
                 self.first_topic = FirstTopic::FoundOrReported;
-                tracing::warn!(
+                logging::warn!(
                     target: "cursus_consumer::stalled",
                     "the consumer has nothing to read, because no topic matches {:?} yet. {NO_MATCH_REMEDY}",
                     pattern.as_str()
@@ -67,7 +68,7 @@ impl PatternWarnings {
         if are_required {
             cx.delivery.end.report(Event::Skipped(Reason::RejectedTopics(explanation)));
         } else {
-            tracing::warn!(target: "cursus_consumer::stalled", "{explanation}");
+            logging::warn!(target: "cursus_consumer::stalled", "{explanation}");
         }
         self.rejected.extend(problems.into_keys());
     }

@@ -12,6 +12,7 @@ use super::subscription::{SubscriptionGroup, unavailable};
 use super::{classic::Classic, manual::Manual, membership::Event, multi_topic::MultiTopic};
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
+use crate::logging;
 use crate::transport::{Coordinator, RequestError, is_retryable};
 use crate::{backoff::Backoff, health::Operation, settings::GroupKind, shared::SingleTopic};
 
@@ -135,7 +136,7 @@ impl Selector {
     /// Handles a coordinator that has rejected the subscription protocol.
     fn fall_back_to_classic(&mut self, error: &BrokerError, members: &Members) -> Result<()> {
         self.check_fallback(&error.to_string())?;
-        tracing::info!(
+        logging::info!(
             target: "cursus_consumer::group",
             %error,
             "cannot join the group with the subscription protocol; falling back to the classic protocol"

@@ -9,7 +9,8 @@ use tracing::field::Empty;
 
 use super::call::{BRIEF, Ending, Item, messages, timeout_name};
 use super::{Ordering, RunOptions, errors::redaction, retry::MINUTE};
-use crate::{health::Health, logging::DeferredLog, settings::Settings, types::TopicPartition};
+use crate::logging::{self, DeferredLog};
+use crate::{health::Health, settings::Settings, types::TopicPartition};
 
 /// The time that a summary covers. Other repeated messages are at least this far apart too.
 pub(super) const INTERVAL: Duration = Duration::from_secs(10);
@@ -256,7 +257,7 @@ impl FailureLog {
              of {bytes} ({}): raise them for larger batches{alternative}",
             settings.max_buffered_bytes()
         );
-        log.defer(move || tracing::info!(target: "cursus_consumer::reading", "{message}"));
+        log.defer(move || logging::info!(target: "cursus_consumer::reading", "{message}"));
     }
 
     fn warn(&mut self, message: String) {
@@ -276,9 +277,9 @@ impl FailureReport {
             if is_failed_call {
                 // The Python binding attaches the call's exception to events that declare this field. It has no value,
                 // so subscribers do not print it.
-                tracing::warn!(target: "cursus_consumer::handlers", failed_call = Empty, "{message}{traceback}");
+                logging::warn!(target: "cursus_consumer::handlers", failed_call = Empty, "{message}{traceback}");
             } else {
-                tracing::warn!(target: "cursus_consumer::handlers", "{message}{traceback}");
+                logging::warn!(target: "cursus_consumer::handlers", "{message}{traceback}");
             }
         }
         if self.last_error.is_some() {

@@ -4,7 +4,7 @@
 use std::any::Any;
 use std::fmt;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::sync::oneshot;
@@ -21,13 +21,14 @@ use crate::dead_letters::{Letters, loop_error};
 use crate::delivery::{EngineRequests, HandlerView, Lease, PollGuard, RunOrder};
 use crate::engine::{Message, Query};
 use crate::error::{Error, ErrorKind, Result};
+use crate::logging::{self, QuietMutex};
 use crate::shared::Shared;
 
 /// The state shared by a `Run`, its `Job`s and its timer task.
 struct RunState {
     shared: Arc<Shared>,
     /// Lock this only while holding the delivery lock.
-    scheduler: Mutex<Scheduler>,
+    scheduler: QuietMutex<Scheduler>,
     send: Box<dyn Fn(Message) + Send + Sync>,
     policy: Arc<Policy>,
 }
@@ -36,7 +37,7 @@ impl RunState {
     fn with<T>(&self, operation: impl FnOnce(&mut Scheduler, &mut HandlerView<'_>) -> T) -> T {
         let mut report = None;
         let (result, requests) = self.shared.delivery.handlers.access(|view| {
-            let mut scheduler = self.scheduler.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut scheduler = self.scheduler.lock();
             let result = scheduler.enter(view, operation);
             report = scheduler.take_report();
             result
@@ -162,7 +163,7 @@ impl Run {
         let state = Arc::new(RunState {
             shared: shared.clone(),
             policy: policy.clone(),
-            scheduler: Mutex::new(Scheduler::new(shared.clone(), policy)),
+            scheduler: QuietMutex::new(Scheduler::new(shared.clone(), policy)),
             send: Box::new(send),
         });
         let has_handler_timeout = state.policy.options.handler_timeout.is_some();
@@ -328,7 +329,7 @@ impl Job {
         let text = redaction::cause(text.unwrap_or("no message"), batch.iter().map(|record| record.value()));
         let caller = if self.action() == Action::Report { "the failure callback" } else { "the handler" };
         let message = format!("{caller} panicked at offset {} of {}: {text}", record.offset(), record.partition());
-        tracing::error!(target: "cursus_consumer::handlers", "{message}");
+        logging::error!(target: "cursus_consumer::handlers", "{message}");
         self.pass_outcome(Outcome::Dropped(Some(message)));
     }
 

@@ -6,6 +6,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::time::{Duration, Instant};
 
+use crate::logging;
+
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -46,7 +48,7 @@ impl BrokerOutage {
         state.last_progress = Some(Instant::now());
         drop(state);
         if ended.is_reported {
-            tracing::info!(target: "cursus_consumer::outage", "a broker is usable again");
+            logging::info!(target: "cursus_consumer::outage", "a broker is usable again");
         }
     }
 
@@ -103,7 +105,7 @@ impl BrokerOutage {
         let seconds = WARN_AFTER.as_secs();
         let cause = state.cause.clone();
         drop(state);
-        tracing::warn!(
+        logging::warn!(
             target: "cursus_consumer::outage",
             "no usable broker for {seconds} s: {cause}. Check that the brokers are reachable and healthy; the consumer keeps retrying"
         );

@@ -6,7 +6,6 @@ mod status;
 mod warnings;
 
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cursus_wire::{BrokerError, Group};
@@ -18,25 +17,26 @@ pub(crate) use status::JoinedMember;
 use status::Status;
 pub(crate) use warnings::Repeats;
 
+use crate::logging::{self, QuietGuard, QuietMutex};
 use crate::sightings::Sightings;
 
 #[derive(Default)]
 pub(crate) struct Health {
-    status: Mutex<Status>,
+    status: QuietMutex<Status>,
     pub(crate) broker_outage: BrokerOutage,
     pub(crate) sightings: Sightings,
 }
 
 impl Health {
-    pub(crate) fn status(&self) -> MutexGuard<'_, Status> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn status(&self) -> QuietGuard<'_, Status> {
+        self.status.lock()
     }
 
     /// Records and logs the commits and group leave requests that `close` could not complete.
     pub(crate) fn abandon(&self, notes: impl IntoIterator<Item = String>) {
         for note in notes {
             // Applications rarely read statistics after closing.
-            tracing::warn!(target: "cursus_consumer::group", "close abandoned {note}");
+            logging::warn!(target: "cursus_consumer::group", "close abandoned {note}");
             self.status().warnings.abandoned.push(note);
         }
     }
@@ -47,7 +47,7 @@ impl Health {
         for Repeats { extent, reason } in notes {
             let advice = format!("That is expected if handlers were failing or backing off. Otherwise raise {timeout}");
             let note = format!("{cause} ended before all work was finished: {extent}. {}", reason.unwrap_or(&advice));
-            tracing::warn!(target: "cursus_consumer::stalled", "{note}");
+            logging::warn!(target: "cursus_consumer::stalled", "{note}");
             self.status().warnings.add_repeats(note);
         }
     }
@@ -70,7 +70,7 @@ impl Health {
     pub(crate) fn out_of_descriptors(&self, reason: &str) {
         let is_due = self.status().warnings.descriptors.restart_if_due();
         if is_due {
-            tracing::warn!(target: "cursus_consumer::stalled", "cannot connect: {reason}; the consumer keeps retrying");
+            logging::warn!(target: "cursus_consumer::stalled", "cannot connect: {reason}; the consumer keeps retrying");
         }
     }
 
@@ -79,7 +79,7 @@ impl Health {
         let is_due = self.status().warnings.refused_commits.restart_if_due();
         if is_due {
             let seconds = lasted.as_secs();
-            tracing::warn!(
+            logging::warn!(
                 target: "cursus_consumer::stalled",
                 "the broker has refused commits for {seconds} s, most recently of {partitions}: {reason}. Check the \
                  group's coordinator; uncommitted records are redelivered after a rebalance or a restart"
@@ -106,7 +106,7 @@ impl Health {
         self.corrupt_frame();
         let previous = self.status().last_error.replace(reason.to_owned());
         if previous.as_deref() != Some(reason) {
-            tracing::warn!(target: "cursus_consumer::brokers", "{reason}");
+            logging::warn!(target: "cursus_consumer::brokers", "{reason}");
         }
     }
 
@@ -132,7 +132,7 @@ impl Health {
         let is_new = status.failures.record(operation, reason, cause);
         drop(status);
         if is_new {
-            tracing::warn!(target: "cursus_consumer::brokers", "{message}");
+            logging::warn!(target: "cursus_consumer::brokers", "{message}");
         }
     }
 
@@ -176,7 +176,7 @@ impl Health {
     fn clear(&self, operation: &Operation, message: fmt::Arguments<'_>) {
         let was_failing = self.status().failures.clear(operation);
         if was_failing {
-            tracing::info!(target: "cursus_consumer::brokers", "{message}");
+            logging::info!(target: "cursus_consumer::brokers", "{message}");
         }
     }
 }

@@ -8,6 +8,7 @@ use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
 use crate::context::{Context, Spawner};
+use crate::logging;
 use crate::replay_command::replay_command;
 use crate::types::{OffsetMap, TopicPartition};
 use crate::{address::Address, batch::AssignmentEpoch, delivery::Refetch, health::Operation, transport::Coordinator};
@@ -261,7 +262,7 @@ impl LogMonitor {
         let is_known = self.cx.health.status().failures.contains(&operation);
         // A job names the unread partitions when it ends.
         if !is_known && !self.cx.settings.stop_at_end() {
-            tracing::warn!(target: "cursus_consumer::stalled", "{reason}");
+            logging::warn!(target: "cursus_consumer::stalled", "{reason}");
         }
         self.cx.health.failed(operation, &reason);
     }

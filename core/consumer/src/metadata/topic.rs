@@ -9,6 +9,7 @@ use super::client::{LogClient, MetadataError, MetadataSnapshot};
 use super::{leaders::Leaders, lifecycle::LifecycleEpoch};
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
+use crate::logging;
 use crate::{absence::Absence, sightings::Subject};
 use crate::{backoff::Backoff, health::Operation, transport::RequestError};
 
@@ -183,7 +184,7 @@ impl TopicMetadata {
     fn warn_of_absence(&mut self) {
         if self.cx.delivery.subscription.pattern().is_none() && !self.has_warned {
             self.has_warned = true;
-            tracing::warn!(
+            logging::warn!(
                 target: "cursus_consumer::stalled",
                 "cannot read topic {:?}, because the brokers report it as missing. Check its name, or create it",
                 self.client.topic.as_str()

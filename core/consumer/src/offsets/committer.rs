@@ -17,6 +17,7 @@ use crate::batch::{AssignmentEpoch, FencedOffset, FencedOffsets};
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::{Health, Operation};
+use crate::logging;
 use crate::transport::{Precondition, RequestError, is_retryable};
 use crate::types::{OffsetMap, State, TopicPartition, listed};
 use crate::{backoff::Backoff, delivery::Refetch, protocol::CommitOutcome};
@@ -413,7 +414,7 @@ impl Committer {
         for (partition, FencedOffset { epoch, offset }) in committed {
             handover.note_committed(&partition, offset);
             if self.cx.delivery.offsets.learn_committed(&partition, epoch, offset) {
-                tracing::info!(target: "cursus_consumer::group", %partition, offset, "skipping ahead to the group's committed offset");
+                logging::info!(target: "cursus_consumer::group", %partition, offset, "skipping ahead to the group's committed offset");
                 skipped.push((partition, epoch));
             }
         }

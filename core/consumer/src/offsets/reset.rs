@@ -9,6 +9,7 @@ use tokio::time::{Duration, timeout};
 
 use super::client::{GroupOffsets, is_fencing};
 use crate::error::{Error, ErrorKind};
+use crate::logging;
 use crate::metadata::{LogClient, Watermarks};
 use crate::settings::{Reset, Spelling};
 use crate::{delivery::Start, protocol::Prober, transport::RequestError, types::TopicPartition};
@@ -78,7 +79,7 @@ pub(super) async fn all_of<T>(
 /// Warns if a group that has committed offset 0 must start later, at `earliest`.
 pub(super) fn warn_if_zero_is_deleted(partition: &TopicPartition, earliest: u64) {
     if earliest > 0 {
-        tracing::warn!(
+        logging::warn!(
             target: "cursus_consumer::stalled",
             "the committed offset 0 of {partition} has been deleted, probably by retention, so {earliest} unread offsets \
              are skipped. Reading continues at offset {earliest}"
@@ -165,7 +166,7 @@ impl OffsetResolver {
     fn warn_of_new_topic(&self, skipped: u64) {
         let topic = &self.logs.topic;
         let policy = self.spelling.spell("auto_offset_reset");
-        tracing::warn!(
+        logging::warn!(
             target: "cursus_consumer::stalled",
             "skipping the first {skipped} offsets of topic {topic}, which were written before the pattern found it, \
              because {policy} is latest. Read them with another group, and set {policy} to earliest to read new topics \

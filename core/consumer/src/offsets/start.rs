@@ -7,6 +7,7 @@ use futures_util::future::try_join_all;
 use super::client::{GroupOffsets, is_fencing};
 use super::end_lookup::look_up_ends;
 use super::reset::{CONCURRENCY, OffsetResolver, ResetError, StartOffsets, Starts, all_of, warn_if_zero_is_deleted};
+use crate::logging;
 use crate::transport::{RequestError, is_retryable};
 use crate::{delivery::Start, shared::Shared, types::TopicPartition};
 
@@ -168,7 +169,7 @@ impl StartLookup {
                 Err(error) if is_fencing(&error) => Err(error.into()),
                 Err(RequestError::Broker(error)) if error.is_unstable_offset() || !is_retryable(&error.meaning()) => {
                     // Give up on this commit. At worst, the records that it would have covered are delivered again.
-                    tracing::debug!(target: "cursus_consumer::group", %partition, offset, %error, "could not commit an offset from before the rebalance");
+                    logging::debug!(target: "cursus_consumer::group", %partition, offset, %error, "could not commit an offset from before the rebalance");
                     Ok(None)
                 }
                 Err(error) => Err(error.into()),

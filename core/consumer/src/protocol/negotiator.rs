@@ -15,6 +15,7 @@ use super::binary::BinaryProtocol;
 use super::interface::Protocol;
 use super::text::TextProtocol;
 use crate::health::Health;
+use crate::logging;
 use crate::settings::Settings;
 use crate::transport::{Connector, Dialer, FramedSocket, HandshakeError};
 
@@ -77,7 +78,7 @@ impl Negotiator {
 
         let previous = self.health.status().wire_version.replace(version);
         if previous == Some(other(version)) {
-            tracing::warn!(target: "cursus_consumer::brokers", "the cluster was replaced and now speaks Wire v{version}; discarding all positions");
+            logging::warn!(target: "cursus_consumer::brokers", "the cluster was replaced and now speaks Wire v{version}; discarding all positions");
             self.changed.notify_one();
         }
         Ok(connection)

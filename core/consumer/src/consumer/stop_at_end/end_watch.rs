@@ -14,6 +14,7 @@ use crate::consumer::{CLOSE_TIMEOUT, Consumer, close_deadline};
 use crate::delivery::EndStatus;
 use crate::engine::{Message, Query};
 use crate::error::{Error, ErrorKind, Result};
+use crate::logging;
 use crate::offsets::{Peers, is_denial};
 use crate::{backoff::Backoff, end_outcome::sink_remedy};
 
@@ -141,7 +142,7 @@ impl EndWatch {
     fn warn_of_acks(&mut self, consumer: &Consumer, count: u64) {
         if !self.has_warned_of_acks {
             self.has_warned_of_acks = true;
-            tracing::warn!(
+            logging::warn!(
                 target: "cursus_consumer::stalled",
                 "the job has delivered its last record, and its loop ends only when all are acknowledged \
                  (unacknowledged for {ACK_WARNING_DELAY:?}: {count}). {}",
@@ -168,7 +169,7 @@ impl EndWatch {
         let has_begun = end.begin_stop(&self.status, unassigned(&peers), deadline);
         if has_begun {
             log_unfinished(&peers);
-            tracing::info!(target: "cursus_consumer::reading", "stopping, because every partition has reached its end");
+            logging::info!(target: "cursus_consumer::reading", "stopping, because every partition has reached its end");
             close_when_settled(consumer, deadline, timeout, WaitFor::RecordsAndCallback);
         }
         Ok(())

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use tokio::time::{Duration, Instant};
 
+use crate::logging;
 use crate::offsets::{Holder, Peers};
 use crate::{end_outcome::Reason, shared::Shared, types::listed};
 
@@ -48,7 +49,7 @@ impl PeerWait {
             self.has_logged = true;
             let group = shared.settings.group_id().unwrap_or_default();
             let names = listed(awaited.iter().copied());
-            tracing::info!(
+            logging::info!(
                 target: "cursus_consumer::end",
                 "waiting for other members of group {group} to release partitions, or to show that they are alive: {names}"
             );
@@ -91,7 +92,7 @@ pub(super) fn log_unfinished(peers: &Peers) {
     let held = Vec::from_iter(peers.keys().filter(|name| peers[name] != Holder::Nobody));
     if !held.is_empty() {
         let names = listed(held);
-        tracing::warn!(target: "cursus_consumer::end", "leaving unfinished partitions to the live members that hold them: {names}");
+        logging::warn!(target: "cursus_consumer::end", "leaving unfinished partitions to the live members that hold them: {names}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! The lock around the delivery state, its guard, and the waiting for its changes.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use cursus_wire::Topic;
 use tokio::sync::Notify;
@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 use super::application::{Changed, run_wake_up};
 use super::effects::Effects;
 use super::inner::Inner;
+use crate::logging::{QuietGuard, QuietMutex};
 use crate::settings::{CommitMode, Spelling};
 
 pub(crate) struct Config {
@@ -22,7 +23,7 @@ pub(crate) struct Config {
 
 /// The lock around the delivery state, and the notifiers that wake the tasks waiting for that state to change.
 pub(crate) struct Monitor {
-    inner: Mutex<Inner>,
+    inner: QuietMutex<Inner>,
     changed: Arc<Notify>,
     /// Wakes the fetchers that have reached the end offset of `stop_at_end`.
     pub(crate) resumed: Notify,
@@ -31,7 +32,8 @@ pub(crate) struct Monitor {
 
 impl Monitor {
     pub(crate) fn new(config: Config, topic: Option<Topic>) -> Self {
-        let inner = Mutex::new(Inner::new(topic, config.max_buffered, config.max_poll_records, config.commit_mode));
+        let inner =
+            QuietMutex::new(Inner::new(topic, config.max_buffered, config.max_poll_records, config.commit_mode));
         Self { inner, changed: Arc::default(), resumed: Notify::new(), config }
     }
 
@@ -48,9 +50,7 @@ impl Monitor {
     /// acknowledged through a lease.
     #[inline]
     pub(crate) fn lock_keeping_leases(&self) -> Guard<'_> {
-        // Nothing should panic under this lock. If it does, continuing is better than a panic in every later poll.
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        Guard { inner, after_unlock: AfterUnlock { monitor: self, effects: None } }
+        Guard { inner: self.inner.lock(), after_unlock: AfterUnlock { monitor: self, effects: None } }
     }
 
     /// Applies a change that any poll or fetcher may depend on, such as one of the assignment or the lifecycle.
@@ -99,7 +99,7 @@ impl Monitor {
 /// [`Effects`] of the changes.
 pub(crate) struct Guard<'a> {
     // Fields are dropped in order, so this one must come first.
-    inner: MutexGuard<'a, Inner>,
+    inner: QuietGuard<'a, Inner>,
     after_unlock: AfterUnlock<'a>,
 }
 

@@ -2,6 +2,7 @@
 
 use crate::end_outcome::{Event, Reason};
 use crate::error::{Error, ErrorKind, Result};
+use crate::logging;
 use crate::{context::Context, replay_command::replay_command, settings::Reset, types::TopicPartition};
 
 /// How many records are repeated on the mere suspicion that a loss began earlier than the log shows. A replay below the
@@ -58,7 +59,7 @@ impl Truncation {
             };
             message = format!("{message}. If earlier records were replaced too, {remedy}");
         }
-        tracing::warn!(target: "cursus_consumer::stalled", "{message}");
+        logging::warn!(target: "cursus_consumer::stalled", "{message}");
         cx.health.status().last_error = Some(message);
         Ok(())
     }

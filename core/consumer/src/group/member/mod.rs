@@ -27,6 +27,7 @@ use super::membership::{Action, Event as Input, Membership, MembershipFailure};
 use crate::context::{Context, Spawner};
 use crate::delivery::{LossCause, Refetch};
 use crate::health::{JoinedMember, Operation};
+use crate::logging;
 use crate::offsets::{GroupFate, GroupOffsets, Handover, MemberGeneration, OffsetResolver, QueryClient, StartOffsets};
 use crate::transport::{Coordinator, RequestError};
 use crate::types::{OffsetMap, TopicPartition};
@@ -527,7 +528,7 @@ impl TopicMember {
     fn perform_one(&mut self, action: Action) {
         let ticket = self.state().ticket();
         let assignment = &self.cx.delivery.assignment;
-        tracing::trace!(target: "cursus_consumer::group", group = %self.group(), ?action, "membership");
+        logging::trace!(target: "cursus_consumer::group", group = %self.group(), ?action, "membership");
         match action {
             Action::Locate => self.emit(Event::Locate(ticket)),
             Action::Join { resume: None } => self.spawner.spawn(self.request().join(self.identity.id.clone(), None)),
@@ -600,7 +601,7 @@ impl TopicMember {
     fn install(&mut self) {
         let StartOffsets { starts, unresolved } = std::mem::take(&mut self.prepared);
         if starts.is_empty() && self.state().is_classic() {
-            tracing::info!(
+            logging::info!(
                 target: "cursus_consumer::group",
                 group = %self.group(),
                 "nothing is assigned: the group has more members than partitions, so this one is a standby"

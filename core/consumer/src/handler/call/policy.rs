@@ -10,6 +10,7 @@ use crate::backoff;
 use crate::batch::{Batching, MAX_DURATION};
 use crate::error::{Error, ErrorKind, Result};
 use crate::handler::errors::Retry;
+use crate::logging;
 use crate::settings::run_options::{MAX_PENDING, Ordering, RunOptions};
 use crate::settings::{Settings, Spelling};
 
@@ -197,7 +198,7 @@ fn check_timeout(options: &RunOptions, settings: &Settings) -> Result<()> {
         let message = format!("a {name} of {timeout:?} would not expire before {setting} ({interval:?}): {remedy}");
         return Err(Error::new(ErrorKind::InvalidArgument, message));
     }
-    tracing::warn!(
+    logging::warn!(
         target: "cursus_consumer::stalled",
         "a {name} of {timeout:?} is too close to {setting} ({interval:?}). A call that ignores its cancellation is \
          abandoned {CANCEL_GRACE:?} later, so it would be repeated without ever spending an attempt: {remedy}"

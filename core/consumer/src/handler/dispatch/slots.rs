@@ -11,7 +11,7 @@ use super::{admission::Turn, timers::earlier};
 use crate::batch::AssignmentEpoch;
 use crate::delivery::{Activity, Lease};
 use crate::handler::call::{Action, CANCEL_GRACE, Item};
-use crate::logging::DeferredLog;
+use crate::logging::{self, DeferredLog};
 use crate::types::TopicPartition;
 
 /// The turns of a busy event loop that a call gets before it can time out, however long they take.
@@ -233,7 +233,7 @@ impl Slots {
                     "a cancelled handler of {partition} (from offset {offset}) did not return and was abandoned. It may overlap \
                      with later calls: make the handler return when it is cancelled"
                 );
-                log.defer(move || tracing::warn!(target: "cursus_consumer::stalled", "{message}"));
+                log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
             }
             self.abandoned.insert(slot.worker.id);
             overdue.push(slot);

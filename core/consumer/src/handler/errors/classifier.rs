@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::any_error::{AnyError, BoxedError};
 use super::error_chain::chain;
 use super::failure::{Failure, Retry};
+use crate::logging;
 
 type Custom<E> = Box<dyn Fn(&E) -> Failure + Send + Sync>;
 type Predicate = Box<dyn Fn(&(dyn Error + 'static)) -> bool + Send + Sync>;
@@ -51,7 +52,7 @@ impl<E: 'static> Classifier<E> {
     fn name_type(&self) -> Failure {
         let name = type_name::<E>();
         if !self.has_warned.swap(true, Ordering::Relaxed) {
-            tracing::warn!(
+            logging::warn!(
                 target: "cursus_consumer::handlers",
                 "the run cannot read the handler's errors of type {name}, so it omits their messages and ignores a \
                  `Failure` in them: use `run_with` with `Handler::each_record` or `Handler::each_batch`"

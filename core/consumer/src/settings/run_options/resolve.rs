@@ -3,6 +3,7 @@
 use super::{RUN_OPTIONS, RunOptions};
 use crate::batch::MAX_DURATION;
 use crate::error::Result;
+use crate::logging;
 use crate::settings::{OptionValue, Settings};
 
 impl RunOptions {
@@ -27,7 +28,7 @@ impl RunOptions {
             }
             match (argument, setting) {
                 (None, Some(setting)) => options.set(row.name, setting.clone())?,
-                (Some(argument), Some(setting)) if argument != setting => tracing::warn!(
+                (Some(argument), Some(setting)) if argument != setting => logging::warn!(
                     target: "cursus_consumer::handlers",
                     "the setting {} ({setting}) has no effect, because the run was started with {} ({argument}): remove \
                      one of them",

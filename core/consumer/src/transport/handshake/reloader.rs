@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::{Duration, timeout};
 
 use crate::error::Error;
+use crate::logging;
 
 /// The time limit for reading the files, which may be on a slow network file system.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
@@ -50,7 +51,7 @@ impl FileReloader {
     pub(super) fn warn_once(&self, message: &str) {
         let previous = std::mem::replace(&mut *self.last_warning(), message.to_owned());
         if previous != message {
-            tracing::warn!(target: "cursus_consumer::brokers", "{message}");
+            logging::warn!(target: "cursus_consumer::brokers", "{message}");
         }
     }
 }

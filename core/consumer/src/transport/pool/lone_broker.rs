@@ -4,6 +4,8 @@ use std::sync::{Mutex, PoisonError};
 
 use tokio::time::{Duration, Instant};
 
+use crate::logging;
+
 /// The longest wait after a second broker has returned. Until an election and a replay, it is as outdated as the first.
 const SETTLING_TIME: Duration = Duration::from_secs(15);
 
@@ -24,7 +26,7 @@ impl LoneBroker {
     pub(in crate::transport) fn on_alone(&self, reason: &str) {
         let must_warn = self.extend_period();
         if must_warn {
-            tracing::warn!(target: "cursus_consumer::stalled", "{reason}");
+            logging::warn!(target: "cursus_consumer::stalled", "{reason}");
         }
     }
 

@@ -1,7 +1,7 @@
 //! Detects overlapping polls. With manual commits, a commit of one poll's records also covers those of the other,
 //! which may be unprocessed, or lost if the application has abandoned that poll.
 
-use crate::logging::DeferredLog;
+use crate::logging::{self, DeferredLog};
 use crate::settings::Spelling;
 
 #[derive(Default)]
@@ -31,7 +31,7 @@ impl Overlap {
 }
 
 fn warn(spelling: Spelling) {
-    tracing::warn!(
+    logging::warn!(
         target: "cursus_consumer::stalled",
         "a poll began while another was in progress, so a manual commit can cover records that were never processed. {}",
         remedy(spelling)

@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 
 use tokio::sync::{Notify, futures::OwnedNotified};
 
+use crate::logging;
 use crate::types::State;
 
 /// A future that completes when the result of a poll may have changed.
@@ -90,6 +91,6 @@ impl Wakers {
 /// Calls a wake-up callback. A panic is caught and logged, because the calling thread may be the engine's.
 pub(crate) fn run_wake_up(callback: &Callback) {
     if catch_unwind(AssertUnwindSafe(|| callback())).is_err() {
-        tracing::error!(target: "cursus_consumer::reading", "a wake-up callback panicked");
+        logging::error!(target: "cursus_consumer::reading", "a wake-up callback panicked");
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tokio::time::{Duration, Instant};
 
-use crate::logging::DeferredLog;
+use crate::logging::{self, DeferredLog};
 use crate::settings::Spelling;
 use crate::types::TopicPartition;
 
@@ -59,7 +59,7 @@ impl CutOffs {
 
 fn warn(partition: &TopicPartition, offset: u64, count: u32, spelling: Spelling) {
     let protocol = spelling.spell("group_protocol");
-    tracing::warn!(
+    logging::warn!(
         target: "cursus_consumer::stalled",
         "{count} rebalances in a row have cut off the processing of offset {offset} of {partition}, so it is \
          redelivered and never committed: stop the member that keeps joining or leaving the group, finish \
