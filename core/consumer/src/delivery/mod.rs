@@ -2,7 +2,8 @@
 //! application threads.
 //!
 //! The data lives in the components of `state`, under one lock that is never held across a wait. Each field of [`Delivery`]
-//! is the interface for one kind of caller, and each of its methods is one critical section.
+//! is the interface for one kind of caller, and each of its methods is one critical section. When that ends, the lock's
+//! guard distributes free memory, logs and wakes the waiters, as the changes require.
 //!
 //! Fetches, records and commits carry counters that identify stale work:
 //! - The *assignment epoch* is unique to one assignment of one partition. No record or offset from an earlier
