@@ -240,6 +240,11 @@ impl Offsets {
         Ok(())
     }
 
+    /// The error for a commit of these offsets, if any is from an assignment that has ended.
+    pub(crate) fn rebalancing_error(&self, offsets: &FencedOffsets) -> Option<Error> {
+        check_epochs(&self.0.lock_settling_leases(), offsets).err()
+    }
+
     pub(crate) fn is_current(&self, partition: &TopicPartition, epoch: AssignmentEpoch) -> bool {
         self.0.lock_settling_leases().buffer.current(partition, epoch).is_some()
     }

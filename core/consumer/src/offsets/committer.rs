@@ -459,8 +459,7 @@ impl Committer {
     fn fail_stale(&mut self) {
         let offsets = &self.cx.delivery.offsets;
         for pending in self.queue.take_stale(|partition, epoch| offsets.is_current(partition, epoch)) {
-            // For a stale commit, the check only supplies the rebalancing error.
-            if let Err(error) = offsets.check_and_mark_submitted(&pending.offsets()) {
+            if let Some(error) = offsets.rebalancing_error(&pending.offsets()) {
                 pending.end_stale(error);
             }
         }
