@@ -3,6 +3,7 @@
 
 mod requests;
 mod session;
+mod sessions;
 mod shutdown;
 mod timers;
 
@@ -23,7 +24,7 @@ use crate::transport::{ConnectionPool, Handshake, Resolver, Routes, TransportCon
 use crate::{protocol::Negotiator, shared::Shared, types::State};
 pub(crate) use requests::{CommitRequest, Message, Query, Responder};
 use shutdown::{LINGER, Shutdown};
-use {requests::Sessions, session::Session, timers::Timers};
+use {session::Session, sessions::Sessions, timers::Timers};
 
 /// The most responses that the engine handles before its next pass over the per-topic `Session`s. Handling many per
 /// pass saves time, because the cost of a pass grows with the number of topics.
@@ -110,7 +111,7 @@ impl Engine {
             spawner,
             scheduled,
             running: FuturesUnordered::new(),
-            sessions: Sessions::new(),
+            sessions: Sessions::default(),
             last_session: 0,
             shutdown: None,
         };
@@ -191,8 +192,11 @@ impl Engine {
         }
 
         let now = Instant::now();
-        self.each_session(|session| session.release_finished(now));
-        self.remove_finished_sessions();
+        self.sessions.update_each(|session| session.release_finished(now));
+        let has_removed = self.sessions.remove_finished();
+        if has_removed {
+            self.sync_sessions();
+        }
 
         if self.shutdown.is_none() {
             let change = self.with_group(Selector::reconcile);
@@ -206,22 +210,8 @@ impl Engine {
 
     /// Speeds up heartbeats and automatic commits if the assignment of any topic has changed.
     fn boost_timers(&mut self) {
-        let mut largest_group = None;
-        for session in self.sessions.values_mut() {
-            largest_group = largest_group.max(session.take_rebalanced());
-        }
-        if let Some(members) = largest_group {
+        if let Some(members) = self.sessions.take_rebalanced() {
             self.timers.boost(members);
-        }
-    }
-
-    fn remove_finished_sessions(&mut self) {
-        let count = self.sessions.len();
-        for (_, session) in self.sessions.extract_if(.., |_, session| session.member.is_finished()) {
-            session.dispose();
-        }
-        if self.sessions.len() < count {
-            self.sync_sessions();
         }
     }
 
@@ -232,35 +222,22 @@ impl Engine {
 
         let Some(shutdown) = &mut self.shutdown else { return };
         if shutdown.should_leave(is_flushed) {
-            self.each_session(Session::close);
+            self.sessions.update_each(Session::close);
             self.with_group(|group, members| group.protocol.leave(members));
         }
     }
 
-    fn each_session(&mut self, mut action: impl FnMut(&mut Session)) {
-        for session in self.sessions.values_mut() {
-            action(session);
-            session.route();
-        }
-    }
-
     fn with_group<T>(&mut self, action: impl FnOnce(&mut Selector, &mut Members) -> T) -> T {
-        let mut members: Vec<_> = self.sessions.values_mut().map(|session| &mut session.member).collect();
-        let result = action(&mut self.group, &mut members);
-        for session in self.sessions.values_mut() {
-            session.route();
-        }
-        result
+        self.sessions.update_together(|sessions| {
+            let mut members: Vec<_> = sessions.values_mut().map(|session| &mut session.member).collect();
+            action(&mut self.group, &mut members)
+        })
     }
 
     fn on_response(&mut self, response: Response) {
         let is_closing = self.shutdown.is_some();
         match response {
-            Response::Session(id, response) => {
-                if let Some(session) = self.sessions.get_mut(&id) {
-                    session.on_response(response);
-                }
-            }
+            Response::Session(id, response) => self.sessions.update(id, |session| session.on_response(response)),
             Response::Group(response) => {
                 let change = self.with_group(|group, members| group.on_response(response, members, is_closing));
                 self.apply(change);
@@ -328,8 +305,10 @@ impl Engine {
                 self.cx.delivery.assignment.on_manual_received();
                 self.with_group(|group, members| group.protocol.assign(&partitions, members));
             }
-            Message::Moved(partition, epoch) => self.each_session(|session| session.fetches.restart(&partition, epoch)),
-            Message::ShortLog(partition, broker, end) => self.each_session(|session| {
+            Message::Moved(partition, epoch) => {
+                self.sessions.update_each(|session| session.fetches.restart(&partition, epoch));
+            }
+            Message::ShortLog(partition, broker, end) => self.sessions.update_each(|session| {
                 if session.member.topic == partition.topic {
                     session.fetches.on_short_log(&partition, broker.clone(), end, session.member.queries().logs);
                 }
@@ -351,43 +330,38 @@ impl Engine {
         let timeout = self.group.protocol.revocation_timeout().unwrap_or(self.cx.settings.revocation_timeout());
         let dropped = subscription.dropped();
         let deadline = Instant::now() + timeout;
-        for session in self.sessions.values_mut() {
-            if dropped.contains(&session.member.topic) {
-                session.unsubscribe(deadline);
-            }
-        }
-
         let active: BTreeSet<_> = self.sessions.values().map(|session| session.member.topic.clone()).collect();
-        for topic in dropped.difference(&active) {
-            subscription.remove_dropped(topic);
-        }
-        for topic in subscription.topics().difference(&active) {
-            self.add_session(topic);
-        }
-        self.with_group(|group, _| group.protocol.on_subscription_changed());
-    }
 
-    fn add_session(&mut self, topic: &Topic) {
-        let Some(identity) = self.group.protocol.identity(topic) else { return };
-        self.last_session += 1;
-        let id = self.last_session;
-        let spawner = self.spawner.child(move |response| Response::Session(id, response));
+        self.sessions.update_together(|sessions| {
+            for session in sessions.values_mut() {
+                if dropped.contains(&session.member.topic) {
+                    session.unsubscribe(deadline);
+                }
+            }
+            for topic in dropped.difference(&active) {
+                subscription.remove_dropped(topic);
+            }
 
-        let mut session = Session::new(self.cx.clone(), topic, identity, &spawner);
-        if self.group.is_started() {
-            session.member.handle(Input::Start);
-        }
-        self.sessions.insert(id, session);
+            for topic in subscription.topics().difference(&active) {
+                let Some(identity) = self.group.protocol.identity(topic) else { continue };
+                self.last_session += 1;
+                let id = self.last_session;
+                let spawner = self.spawner.child(move |response| Response::Session(id, response));
+
+                let mut session = Session::new(self.cx.clone(), topic, identity, &spawner);
+                if self.group.is_started() {
+                    session.member.handle(Input::Start);
+                }
+                sessions.insert(id, session);
+            }
+            self.group.protocol.on_subscription_changed();
+        });
     }
 
     fn on_cluster_replaced(&mut self) {
-        let mut result = self.with_group(|group, members| group.protocol.on_cluster_replaced(members));
-        for session in self.sessions.values_mut() {
-            session.metadata.forget_epochs();
-            let restarted = session.on_offsets_restarted("the cluster was replaced");
-            result = result.and(restarted);
-        }
-        self.check(result);
+        let group_result = self.with_group(|group, members| group.protocol.on_cluster_replaced(members));
+        let sessions_result = self.sessions.on_cluster_replaced();
+        self.check(group_result.and(sessions_result));
     }
 
     fn next_deadline(&self) -> Instant {
@@ -406,7 +380,7 @@ impl Engine {
         self.cx.health.broker_outage.warn_if_due(is_failing);
 
         self.with_group(|group, members| group.protocol.heartbeat(due.heartbeat, members));
-        self.each_session(|session| {
+        self.sessions.update_each(|session| {
             session.committer.expire(now);
             if due.commit {
                 session.auto_commit();
@@ -466,7 +440,7 @@ impl Engine {
         let has_peers = self.sessions.values().any(Session::has_eager_peers);
         let max_linger = if has_peers { LINGER } else { Duration::ZERO };
         self.shutdown = Some(Shutdown::new(deadline, max_linger));
-        self.each_session(|session| {
+        self.sessions.update_each(|session| {
             drop(session.fetches.stop(None));
             session.report_unreached_commits();
             session.auto_commit();
@@ -480,14 +454,12 @@ impl Engine {
     }
 
     /// Ends all tasks, after giving connections a `grace` period to send their requests, and enters `Closed`.
-    async fn stop(mut self, grace: Option<Duration>) {
+    async fn stop(self, grace: Option<Duration>) {
         let cx = self.cx.clone();
         let cancelled = self.cancelled.clone();
-        for session in self.sessions.values_mut() {
-            drop(session.fetches.stop(None));
-        }
         // This drops the pending responders, whose callers then get the closed error.
-        drop((self.sessions, self.running, self.scheduled));
+        self.sessions.stop();
+        drop((self.running, self.scheduled));
 
         cx.pool.clear();
         cx.tasks.close();

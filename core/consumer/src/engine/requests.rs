@@ -7,7 +7,7 @@ use cursus_wire::Topic;
 use futures_util::future::{BoxFuture, TryFuture, TryJoinAll, join_all, try_join_all};
 use tokio::{sync::oneshot, time::Instant};
 
-use super::session::Session;
+use super::{session::Session, sessions::Sessions};
 use crate::batch::{AssignmentEpoch, FencedOffsets};
 use crate::dead_letters::{DeadLetterWriter, Letters};
 use crate::error::{Error, ErrorKind, Result};
@@ -17,10 +17,6 @@ use crate::types::{GroupDescription, LogBounds, OffsetMap, TopicPartition, take_
 use crate::{address::Address, context::Context, health::Operation};
 
 pub(crate) type Responder<T> = oneshot::Sender<Result<T>>;
-
-/// The per-topic sessions by id. A topic that is subscribed to again gets a new id, so that late responses for its old
-/// session are dropped.
-pub(super) type Sessions = BTreeMap<usize, Session>;
 
 /// A request from the application to the engine. While closing, the engine drops every message except `Close`, and a
 /// caller that waits for a response gets `ErrorKind::Closed`.
@@ -78,18 +74,20 @@ impl CommitRequest {
         }
 
         let mut results = Vec::new();
-        for session in sessions.values_mut() {
-            let offsets = take_topic(&mut self.offsets, &session.member.topic);
+        for id in sessions.ids() {
+            let offsets = take_topic(&mut self.offsets, sessions.topic(id));
             let is_only_topic = self.offsets.is_empty() && results.is_empty();
             if is_only_topic {
-                session.committer.commit(offsets, self.may_lag, self.deadline, self.responder);
-                session.route();
+                sessions.update(id, |session| {
+                    session.committer.commit(offsets, self.may_lag, self.deadline, self.responder);
+                });
                 return None;
             }
             if !offsets.is_empty() {
                 let (responder, result) = oneshot::channel();
-                session.committer.commit(offsets, self.may_lag.clone(), self.deadline, responder);
-                session.route();
+                sessions.update(id, |session| {
+                    session.committer.commit(offsets, self.may_lag.clone(), self.deadline, responder);
+                });
                 results.push(result);
             }
         }

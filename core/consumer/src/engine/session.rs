@@ -25,7 +25,7 @@ pub(super) enum Response {
     Revocation(revocation::Response),
 }
 
-/// The engine's components for one topic. Call [`route`](Self::route) after any call on the session or its components.
+/// The engine's components for one topic.
 pub(super) struct Session {
     cx: Arc<Context>,
     pub(super) member: TopicMember,
@@ -64,7 +64,7 @@ impl Session {
     }
 
     /// Passes the group member's pending events to the other components, then sends the commits and starts the fetchers
-    /// that are due.
+    /// that are due. [`Sessions`](super::sessions::Sessions) calls this after it has lent out the session.
     pub(super) fn route(&mut self) {
         while let Some(event) = self.member.poll_event() {
             self.on_member_event(event);
@@ -112,7 +112,6 @@ impl Session {
         if let Err(error) = self.dispatch(response) {
             self.fatal.get_or_insert(error);
         }
-        self.route();
     }
 
     fn dispatch(&mut self, response: Response) -> Result<()> {

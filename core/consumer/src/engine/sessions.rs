@@ -1,0 +1,94 @@
+//! The engine's [`Session`]s. A caller can change one only in a closure, after which its events are routed.
+
+use std::collections::{BTreeMap, btree_map::Values};
+
+use cursus_wire::Topic;
+
+use super::session::Session;
+use crate::error::Result;
+
+/// The per-topic sessions by id. A topic that is subscribed to again gets a new id, so that late responses for its old
+/// session are dropped.
+#[derive(Default)]
+pub(super) struct Sessions(BTreeMap<usize, Session>);
+
+impl Sessions {
+    pub(super) fn values(&self) -> Values<'_, usize, Session> {
+        self.0.values()
+    }
+
+    pub(super) fn ids(&self) -> Vec<usize> {
+        self.0.keys().copied().collect()
+    }
+
+    /// The topic of a session, which must exist.
+    pub(super) fn topic(&self, id: usize) -> &Topic {
+        &self.0[&id].member.topic
+    }
+
+    /// Changes one session, unless it has been removed.
+    pub(super) fn update(&mut self, id: usize, change: impl FnOnce(&mut Session)) {
+        if let Some(session) = self.0.get_mut(&id) {
+            change(session);
+            session.route();
+        }
+    }
+
+    /// Changes each session, and routes its events before changing the next.
+    pub(super) fn update_each(&mut self, mut change: impl FnMut(&mut Session)) {
+        for session in self.0.values_mut() {
+            change(session);
+            session.route();
+        }
+    }
+
+    /// Makes one change that spans the sessions or adds some, then routes the events of all.
+    pub(super) fn update_together<T>(&mut self, change: impl FnOnce(&mut BTreeMap<usize, Session>) -> T) -> T {
+        let result = change(&mut self.0);
+        for session in self.0.values_mut() {
+            session.route();
+        }
+        result
+    }
+
+    /// Forgets what the sessions know about the old cluster's logs. This only marks fetchers as due. They start with
+    /// the next update, which `Engine::advance` makes before the engine waits again.
+    pub(super) fn on_cluster_replaced(&mut self) -> Result<()> {
+        let mut result = Ok(());
+        for session in self.0.values_mut() {
+            session.metadata.forget_epochs();
+            let restarted = session.on_offsets_restarted("the cluster was replaced");
+            result = result.and(restarted);
+        }
+        result
+    }
+
+    /// Returns the estimated size of the largest group in which an assignment has changed since the last call.
+    pub(super) fn take_rebalanced(&mut self) -> Option<u32> {
+        let mut largest_group = None;
+        for session in self.0.values_mut() {
+            largest_group = largest_group.max(session.take_rebalanced());
+        }
+        largest_group
+    }
+
+    /// Removes the sessions whose members have finished. Returns true if there were any.
+    pub(super) fn remove_finished(&mut self) -> bool {
+        let count = self.0.len();
+        for (_, session) in self.0.extract_if(.., |_, session| session.member.is_finished()) {
+            session.dispose();
+        }
+        self.0.len() < count
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    /// Stops all fetchers, then drops the sessions.
+    pub(super) fn stop(mut self) {
+        for session in self.0.values_mut() {
+            drop(session.fetches.stop(None));
+        }
+    }
+}
