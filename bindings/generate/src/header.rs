@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::ops::Range;
 use std::path::Path;
 
-use cbindgen::{Builder, Config, DocumentationStyle, Language, Style};
+use cbindgen::{Builder, Config, DocumentationStyle, ExportConfig, Language, Style};
 
 pub(crate) fn consumer(root: &Path) -> String {
     let about = "A consumer for the Cursus message broker, with consumer groups or manual partition assignment.";
@@ -66,6 +66,12 @@ fn header(root: &Path, library: &str, files: &[&str], about: &str) -> String {
             "/* {about}\n *\n * Generated from bindings/c/{library}/src by `make generate`. Do not edit. */"
         )),
         after_includes: Some(version),
+        // The header shows the wrapper of an array's length as a plain `size_t`.
+        export: ExportConfig {
+            exclude: vec!["Count".to_owned()],
+            rename: [("Count".to_owned(), "size_t".to_owned())].into(),
+            ..ExportConfig::default()
+        },
         ..Config::default()
     };
 

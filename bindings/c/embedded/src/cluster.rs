@@ -4,7 +4,7 @@
 use std::ffi::CString;
 
 use cursus_bindings_common::testing::{ClusterError, TestCluster, set_option};
-use cursus_c_pointers::{Array, Out, Required as _, Text, text};
+use cursus_c_pointers::{Array, Count, Out, Required as _, Text, text};
 use cursus_consumer::{Error, ErrorKind, Result};
 use cursus_embedded::control_port::TABLE;
 use cursus_embedded::{ClusterConfig, NewRecord, Options, SubscriptionGroups};
@@ -101,15 +101,15 @@ impl cursus_embedded_options_t<'_> {
 
 /// A record to write. The bytes are copied.
 #[repr(C)]
-pub struct cursus_embedded_record_t<'a> {
+pub struct cursus_embedded_record_t<'k, 'v> {
     /// The key; NULL for none.
-    pub key: Array<'a, u8>,
+    pub key: Array<'k, u8>,
     /// The length of the key in bytes.
-    pub key_length: usize,
+    pub key_length: Count<'k>,
     /// The value; NULL for an empty one.
-    pub value: Array<'a, u8>,
+    pub value: Array<'v, u8>,
     /// The length of the value in bytes.
-    pub value_length: usize,
+    pub value_length: Count<'v>,
 }
 
 /// Start a cluster. `options` may be NULL. The caller must free the cluster.
@@ -118,7 +118,7 @@ pub extern "C" fn cursus_embedded_new(
     options: Option<&cursus_embedded_options_t<'_>>,
     cluster: Out<'_, Option<Box<cursus_embedded_t>>>,
 ) -> Option<Box<cursus_embedded_error_t>> {
-    cursus_embedded_new_with(options, Array::null(), 0, cluster)
+    cursus_embedded_new_with(options, Array::null(), Count::zero(), cluster)
 }
 
 /// A numeric option of a cluster, by name.
@@ -136,10 +136,10 @@ pub struct cursus_embedded_option_t<'a> {
 
 /// Start a cluster like `cursus_embedded_new`, with `count` named options that are applied after `options`.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_embedded_new_with(
+pub extern "C" fn cursus_embedded_new_with<'a>(
     options: Option<&cursus_embedded_options_t<'_>>,
-    named: Array<'_, cursus_embedded_option_t<'_>>,
-    count: usize,
+    named: Array<'a, cursus_embedded_option_t<'_>>,
+    count: Count<'a>,
     cluster: Out<'_, Option<Box<cursus_embedded_t>>>,
 ) -> Option<Box<cursus_embedded_error_t>> {
     ffi_result(async {
@@ -182,12 +182,12 @@ pub extern "C" fn cursus_embedded_free(cluster: Option<Box<cursus_embedded_t>>) 
 /// If `partition` is `CURSUS_EMBEDDED_ALL`, records with a key are partitioned by its hash and the others round-robin,
 /// and `end` is left unchanged.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_embedded_produce(
+pub extern "C" fn cursus_embedded_produce<'a>(
     cluster: Option<&cursus_embedded_t>,
     topic: Text<'_>,
     partition: u32,
-    records: Array<'_, cursus_embedded_record_t<'_>>,
-    count: usize,
+    records: Array<'a, cursus_embedded_record_t<'_, '_>>,
+    count: Count<'a>,
     end: Out<'_, u64>,
 ) -> Option<Box<cursus_embedded_error_t>> {
     ffi_result(async {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cursus_bindings_common::testing::ClusterError;
 use cursus_bindings_common::{ForkGuard, Timeout};
-use cursus_c_pointers::{Array, Out, Required as _, Text};
+use cursus_c_pointers::{Array, Count, Out, Required as _, Text};
 use cursus_embedded::{GroupMetadata, TransactionalWriter};
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -73,14 +73,14 @@ pub extern "C" fn cursus_embedded_writer_publish(
 /// Write one record immediately, outside any transaction. The key and the value may be binary, and NULL if their length is 0.
 /// `partition` is as for `cursus_embedded_writer_publish`. The record may be written twice if a reply is lost.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_embedded_writer_send(
+pub extern "C" fn cursus_embedded_writer_send<'k, 'v>(
     writer: Option<&cursus_embedded_writer_t>,
     topic: Text<'_>,
     partition: u32,
-    key: Array<'_, u8>,
-    key_length: usize,
-    value: Array<'_, u8>,
-    value_length: usize,
+    key: Array<'k, u8>,
+    key_length: Count<'k>,
+    value: Array<'v, u8>,
+    value_length: Count<'v>,
 ) -> Option<Box<cursus_embedded_error_t>> {
     ffi_result(async {
         let key = key.required(key_length, "key")?;
@@ -97,15 +97,15 @@ pub extern "C" fn cursus_embedded_writer_send(
 // The fields of `cursus_group_metadata_t` are separate arguments, because this library does not depend on the consumer
 // library's types.
 #[allow(clippy::too_many_arguments)]
-pub extern "C" fn cursus_embedded_writer_send_offsets(
+pub extern "C" fn cursus_embedded_writer_send_offsets<'a>(
     writer: Option<&cursus_embedded_writer_t>,
     group: Text<'_>,
     topic: Text<'_>,
     member: Text<'_>,
     generation: u64,
-    partitions: Array<'_, u32>,
-    offsets: Array<'_, u64>,
-    count: usize,
+    partitions: Array<'a, u32>,
+    offsets: Array<'a, u64>,
+    count: Count<'a>,
 ) -> Option<Box<cursus_embedded_error_t>> {
     cursus_embedded_writer_send_offsets_with_ownership(
         writer,
@@ -124,16 +124,16 @@ pub extern "C" fn cursus_embedded_writer_send_offsets(
 /// partition ownership. `ownership` is the result of `cursus_group_metadata_ownership`, and may be NULL.
 #[unsafe(no_mangle)]
 #[allow(clippy::too_many_arguments)]
-pub extern "C" fn cursus_embedded_writer_send_offsets_with_ownership(
+pub extern "C" fn cursus_embedded_writer_send_offsets_with_ownership<'a>(
     writer: Option<&cursus_embedded_writer_t>,
     group: Text<'_>,
     topic: Text<'_>,
     member: Text<'_>,
     generation: u64,
     ownership: Text<'_>,
-    partitions: Array<'_, u32>,
-    offsets: Array<'_, u64>,
-    count: usize,
+    partitions: Array<'a, u32>,
+    offsets: Array<'a, u64>,
+    count: Count<'a>,
 ) -> Option<Box<cursus_embedded_error_t>> {
     ffi_result(async {
         let metadata = GroupMetadata {

@@ -2,7 +2,7 @@
 //!
 //! The wrappers appear in the signatures of exported functions, where C sees plain pointers. Each encodes the header's
 //! contract: the pointer is NULL or valid for the duration of the call. Other crates cannot build one from a raw
-//! pointer, so the compiler checks the function bodies.
+//! pointer, or a [`Count`] from a number, so the compiler checks the function bodies.
 //!
 //! A pointer to a single object is an `Option<&T>`, and an object that C owns is a `Box<T>`.
 
@@ -91,10 +91,30 @@ unsafe impl Send for cursus_bytes_t {}
 // SAFETY: as for `Send`.
 unsafe impl Sync for cursus_bytes_t {}
 
-/// An array argument that does not change during the call. It may be NULL if its length is 0.
+/// The `size_t` with which C gives the length of an [`Array`].
+///
+/// A signature or a struct pairs the two by giving them the same lifetime, which it must not give to another count.
+/// The lifetime is invariant, so the compiler rejects the count of any other array.
 #[repr(transparent)]
 #[derive(Clone, Copy)]
-pub struct Array<'a, T>(*const T, PhantomData<&'a T>);
+pub struct Count<'a>(usize, PhantomData<fn(&'a ()) -> &'a ()>);
+
+impl Count<'_> {
+    /// Returns 0, which is safe for any array.
+    pub fn zero() -> Self {
+        Self(0, PhantomData)
+    }
+
+    /// Returns true if the count is 0.
+    pub fn is_zero(self) -> bool {
+        self.0 == 0
+    }
+}
+
+/// An array argument that does not change during the call. It may be NULL if its [`Count`] is 0.
+#[repr(transparent)]
+#[derive(Clone, Copy)]
+pub struct Array<'a, T>(*const T, PhantomData<(&'a T, Count<'a>)>);
 
 // SAFETY: this is equivalent to a shared reference to immutable data.
 unsafe impl<T: Sync> Send for Array<'_, T> {}
@@ -113,7 +133,24 @@ impl<'a, T> Array<'a, T> {
     }
 
     /// Returns the array as a slice of `count` elements, after checking the pointer and the length.
-    pub fn required(self, count: usize, name: &str) -> Result<&'a [T]> {
+    ///
+    /// ```
+    /// # use cursus_c_pointers::{Array, Count};
+    /// fn read<'k, 'v>(key: Array<'k, u8>, key_length: Count<'k>, value_length: Count<'v>) {
+    ///     let _ = key.required(key_length, "key");
+    /// }
+    /// ```
+    ///
+    /// The count of another array does not compile:
+    ///
+    /// ```compile_fail
+    /// # use cursus_c_pointers::{Array, Count};
+    /// fn read<'k, 'v>(key: Array<'k, u8>, key_length: Count<'k>, value_length: Count<'v>) {
+    ///     let _ = key.required(value_length, "key");
+    /// }
+    /// ```
+    pub fn required(self, count: Count<'a>, name: &str) -> Result<&'a [T]> {
+        let count = count.0;
         if count == 0 {
             return Ok(&[]);
         }
@@ -124,8 +161,8 @@ impl<'a, T> Array<'a, T> {
         if !self.0.is_aligned() || count > max_count {
             return invalid(format!("{name} is misaligned or too long: {count} values at {:p}", self.0));
         }
-        // SAFETY: the pointer and the size were checked above. The C caller guarantees `count` values that do not
-        // change during the call.
+        // SAFETY: the pointer and the size were checked above. The lifetime shows that C passed `count` for this
+        // array, and the C caller guarantees that many values, which do not change during the call.
         Ok(unsafe { std::slice::from_raw_parts(self.0, count) })
     }
 }
@@ -315,11 +352,13 @@ mod tests {
 
         let numbers = [7_u32, 8];
         let array = |first: *const u32| Array(first, PhantomData);
-        assert_eq!(array(numbers.as_ptr()).required(2, "numbers").unwrap(), numbers);
-        assert!(array(null()).required(0, "numbers").unwrap().is_empty());
-        assert_eq!(message(array(null()).required(3, "numbers")), "numbers is NULL, but its count is 3");
-        for (first, count) in [(numbers.as_ptr().wrapping_byte_add(1), 1), (numbers.as_ptr(), usize::MAX)] {
-            assert!(message(array(first).required(count, "numbers")).starts_with("numbers is misaligned or too long"));
+        let count = |count: usize| Count(count, PhantomData);
+        assert_eq!(array(numbers.as_ptr()).required(count(2), "numbers").unwrap(), numbers);
+        assert!(array(null()).required(Count::zero(), "numbers").unwrap().is_empty());
+        assert_eq!(message(array(null()).required(count(3), "numbers")), "numbers is NULL, but its count is 3");
+        for (first, length) in [(numbers.as_ptr().wrapping_byte_add(1), 1), (numbers.as_ptr(), usize::MAX)] {
+            let result = array(first).required(count(length), "numbers");
+            assert!(message(result).starts_with("numbers is misaligned or too long"));
         }
     }
 

@@ -1,6 +1,6 @@
 //! Subscription, assignment, seeking and pausing.
 
-use cursus_c_pointers::{Array, Out, Required as _, Text};
+use cursus_c_pointers::{Array, Count, Out, Required as _, Text};
 
 use super::lifecycle::{block_on, cursus_consumer_t, timeout};
 use crate::values::errors::{cursus_error_t, ffi_result};
@@ -32,10 +32,10 @@ pub extern "C" fn cursus_consumer_seek(
 ///
 /// Waits for the first assignment if necessary, then fetches the offsets from the leaders.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_consumer_seek_to_beginning(
+pub extern "C" fn cursus_consumer_seek_to_beginning<'a>(
     consumer: Option<&cursus_consumer_t>,
-    partitions: Array<'_, cursus_partition_t<'_>>,
-    count: usize,
+    partitions: Array<'a, cursus_partition_t<'_>>,
+    count: Count<'a>,
     timeout_ms: i64,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
@@ -50,10 +50,10 @@ pub extern "C" fn cursus_consumer_seek_to_beginning(
 ///
 /// Waits for the first assignment if necessary, then fetches the offsets from the leaders.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_consumer_seek_to_end(
+pub extern "C" fn cursus_consumer_seek_to_end<'a>(
     consumer: Option<&cursus_consumer_t>,
-    partitions: Array<'_, cursus_partition_t<'_>>,
-    count: usize,
+    partitions: Array<'a, cursus_partition_t<'_>>,
+    count: Count<'a>,
     timeout_ms: i64,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
@@ -68,10 +68,10 @@ pub extern "C" fn cursus_consumer_seek_to_end(
 /// Keep polling to stay in the group. A pause ends when its partition is revoked. Fails for the same reasons as
 /// `cursus_consumer_seek`, in which case no partition is paused.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_consumer_pause(
+pub extern "C" fn cursus_consumer_pause<'a>(
     consumer: Option<&cursus_consumer_t>,
-    partitions: Array<'_, cursus_partition_t<'_>>,
-    count: usize,
+    partitions: Array<'a, cursus_partition_t<'_>>,
+    count: Count<'a>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| consumer.required("consumer")?.client().pause(partition_refs(partitions, count)?))
 }
@@ -79,10 +79,10 @@ pub extern "C" fn cursus_consumer_pause(
 /// Resume paused partitions, ignoring those that are not paused. Fails for the same reasons as `cursus_consumer_seek`,
 /// in which case no partition is resumed.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_consumer_resume(
+pub extern "C" fn cursus_consumer_resume<'a>(
     consumer: Option<&cursus_consumer_t>,
-    partitions: Array<'_, cursus_partition_t<'_>>,
-    count: usize,
+    partitions: Array<'a, cursus_partition_t<'_>>,
+    count: Count<'a>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| consumer.required("consumer")?.client().resume(partition_refs(partitions, count)?))
 }
@@ -110,10 +110,10 @@ pub extern "C" fn cursus_consumer_paused(
 ///
 /// Fails with `CURSUS_ERR_INVALID_STATE` if "group_id" is set.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_consumer_assign(
+pub extern "C" fn cursus_consumer_assign<'a>(
     consumer: Option<&cursus_consumer_t>,
-    partitions: Array<'_, cursus_partition_t<'_>>,
-    count: usize,
+    partitions: Array<'a, cursus_partition_t<'_>>,
+    count: Count<'a>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let entries = offsets(partitions, count)?;
@@ -137,10 +137,10 @@ pub extern "C" fn cursus_consumer_assign(
 /// topic. Without a template, the first poll fails with `CURSUS_ERR_GROUP_TOPIC_MISMATCH`. If the consumer already
 /// knows that its group reads only one topic, this function fails with `CURSUS_ERR_INVALID_STATE` instead.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_consumer_subscribe(
+pub extern "C" fn cursus_consumer_subscribe<'a>(
     consumer: Option<&cursus_consumer_t>,
-    topics: Array<'_, Text<'_>>,
-    count: usize,
+    topics: Array<'a, Text<'_>>,
+    count: Count<'a>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let topics = topics.required(count, "topics")?;

@@ -1,7 +1,7 @@
 //! Commits and acknowledgements.
 
 use cursus_bindings_common::client::CommitTarget;
-use cursus_c_pointers::{Array, Out, Required as _, UserData};
+use cursus_c_pointers::{Array, Count, Out, Required as _, UserData};
 use cursus_consumer::Result;
 
 use super::lifecycle::{block_on, cursus_consumer_t, timeout};
@@ -71,10 +71,10 @@ pub extern "C" fn cursus_consumer_commit_all(
 /// Commit the given offsets. Each is the next offset to read from its partition. May block. Fails like
 /// `cursus_consumer_commit`, and also for an offset beyond the records that this consumer has read.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_consumer_commit_offsets(
+pub extern "C" fn cursus_consumer_commit_offsets<'a>(
     consumer: Option<&cursus_consumer_t>,
-    partitions: Array<'_, cursus_partition_t<'_>>,
-    count: usize,
+    partitions: Array<'a, cursus_partition_t<'_>>,
+    count: Count<'a>,
     timeout_ms: i64,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| commit(consumer, offsets(partitions, count).map(CommitTarget::Offsets), timeout_ms))
@@ -111,10 +111,10 @@ pub extern "C" fn cursus_consumer_commit_all_async(
 
 /// Start committing the given offsets without blocking. Otherwise like `cursus_consumer_commit_async`.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_consumer_commit_offsets_async(
+pub extern "C" fn cursus_consumer_commit_offsets_async<'a>(
     consumer: Option<&cursus_consumer_t>,
-    partitions: Array<'_, cursus_partition_t<'_>>,
-    count: usize,
+    partitions: Array<'a, cursus_partition_t<'_>>,
+    count: Count<'a>,
     timeout_ms: i64,
     callback: cursus_commit_callback_t,
     user_data: UserData,

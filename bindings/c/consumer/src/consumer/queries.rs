@@ -1,7 +1,7 @@
 //! Offset and metadata queries.
 
 use cursus_bindings_common::client::Offsets;
-use cursus_c_pointers::{Array, Out, Required as _, Text};
+use cursus_c_pointers::{Array, Count, Out, Required as _, Text};
 use cursus_consumer::Result;
 
 use super::lifecycle::{block_on, cursus_consumer_t, timeout};
@@ -47,10 +47,10 @@ pub extern "C" fn cursus_consumer_committed(
 ///
 /// Partitions that do not exist are omitted. The caller must free the list.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_consumer_begin_offsets(
+pub extern "C" fn cursus_consumer_begin_offsets<'a>(
     consumer: Option<&cursus_consumer_t>,
-    partitions: Array<'_, cursus_partition_t<'_>>,
-    count: usize,
+    partitions: Array<'a, cursus_partition_t<'_>>,
+    count: Count<'a>,
     timeout_ms: i64,
     offsets: Out<'_, Option<Box<cursus_partitions_t>>>,
 ) -> Option<Box<cursus_error_t>> {
@@ -68,10 +68,10 @@ pub extern "C" fn cursus_consumer_begin_offsets(
 /// consumer's position never reaches the end offset. Partitions that do not exist are omitted. The caller must free the
 /// list.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_consumer_end_offsets(
+pub extern "C" fn cursus_consumer_end_offsets<'a>(
     consumer: Option<&cursus_consumer_t>,
-    partitions: Array<'_, cursus_partition_t<'_>>,
-    count: usize,
+    partitions: Array<'a, cursus_partition_t<'_>>,
+    count: Count<'a>,
     timeout_ms: i64,
     offsets: Out<'_, Option<Box<cursus_partitions_t>>>,
 ) -> Option<Box<cursus_error_t>> {

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use cursus_bindings_common::details::with_details;
-use cursus_c_pointers::{Array, Out, Required as _, Text};
+use cursus_c_pointers::{Array, Count, Out, Required as _, Text};
 use cursus_consumer::settings::Spelling;
 use cursus_consumer::{Batch, Error, ErrorKind, Record, Topic, TopicPartition};
 
@@ -20,18 +20,18 @@ pub struct cursus_field_t<'a> {
     /// The field's bytes, or the decimal digits of a number.
     pub data: Array<'a, u8>,
     /// The length of `data` in bytes.
-    pub length: usize,
+    pub length: Count<'a>,
 }
 
 /// Create a batch of one record with copies of `count` fields, to test a handler. It cannot be committed. The caller
 /// must free it.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_test_record_new(
+pub extern "C" fn cursus_test_record_new<'a>(
     topic: Text<'_>,
     partition: u32,
     offset: u64,
-    fields: Array<'_, cursus_field_t<'_>>,
-    count: usize,
+    fields: Array<'a, cursus_field_t<'_>>,
+    count: Count<'a>,
     batch: Out<'_, Option<Box<cursus_batch_t>>>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {

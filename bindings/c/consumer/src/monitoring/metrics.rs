@@ -2,7 +2,7 @@
 
 use std::ffi::CString;
 
-use cursus_c_pointers::{Array, Out, Required as _, Text, text};
+use cursus_c_pointers::{Array, Count, Out, Required as _, Text, text};
 use cursus_consumer::metrics::exposition;
 
 use crate::consumer::cursus_consumer_t;
@@ -15,9 +15,9 @@ pub struct cursus_metrics_t {
 
 /// Take a snapshot of the metrics of `count` consumers. Sends no request, and also works after close. The caller must free it.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_metrics_collect(
-    consumers: Array<'_, Option<&cursus_consumer_t>>,
-    count: usize,
+pub extern "C" fn cursus_metrics_collect<'a>(
+    consumers: Array<'a, Option<&cursus_consumer_t>>,
+    count: Count<'a>,
     metrics: Out<'_, Option<Box<cursus_metrics_t>>>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {

@@ -1,6 +1,6 @@
 //! The functions that read, copy and free a `cursus_batch_t`.
 
-use cursus_c_pointers::{Address, Array, Out, Required as _};
+use cursus_c_pointers::{Address, Array, Count, Out, Required as _};
 use cursus_consumer::{Batch, Error, ErrorKind, RecordDetails};
 
 use super::errors::{cursus_error_t, ffi_result, or_on_panic};
@@ -78,10 +78,10 @@ pub extern "C" fn cursus_batch_slice(
 /// up to the highest selected offset, including any records that were left out before it. The caller must free the new
 /// batch. Fails with `CURSUS_ERR_INVALID_ARGUMENT` if an index is out of range.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_batch_select(
+pub extern "C" fn cursus_batch_select<'a>(
     batch: Option<&cursus_batch_t>,
-    places: Array<'_, usize>,
-    count: usize,
+    places: Array<'a, usize>,
+    count: Count<'a>,
     selected: Out<'_, Option<Box<cursus_batch_t>>>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
@@ -101,9 +101,9 @@ pub extern "C" fn cursus_batch_select(
 /// Concatenate `count` batches of the same consumer into one that can be committed. A `count` of 0 yields an empty
 /// batch. The caller must free it.
 #[unsafe(no_mangle)]
-pub extern "C" fn cursus_batch_join(
-    batches: Array<'_, Option<&cursus_batch_t>>,
-    count: usize,
+pub extern "C" fn cursus_batch_join<'a>(
+    batches: Array<'a, Option<&cursus_batch_t>>,
+    count: Count<'a>,
     joined: Out<'_, Option<Box<cursus_batch_t>>>,
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use cursus_bindings_common::PartitionRef;
-use cursus_c_pointers::{Address, Array, Out, Text, text};
+use cursus_c_pointers::{Address, Array, Count, Out, Text, text};
 use cursus_consumer::{Error, ErrorKind, Result, Topic, TopicPartition};
 
 /// The absence of an offset. In a result, it means that there is no committed offset or position. In
@@ -57,7 +57,10 @@ pub(crate) fn partition_ref(topic: Text<'_>, partition: u32) -> Result<Partition
 }
 
 /// Converts a C array of partitions with offsets.
-pub(crate) fn offsets(partitions: Array<'_, cursus_partition_t<'_>>, count: usize) -> Result<Vec<(PartitionRef, u64)>> {
+pub(crate) fn offsets<'a>(
+    partitions: Array<'a, cursus_partition_t<'_>>,
+    count: Count<'a>,
+) -> Result<Vec<(PartitionRef, u64)>> {
     let partitions = partitions.required(count, "partitions")?;
     partitions
         .iter()
@@ -66,7 +69,10 @@ pub(crate) fn offsets(partitions: Array<'_, cursus_partition_t<'_>>, count: usiz
 }
 
 /// Converts a C array of partitions, ignoring the offsets.
-pub(crate) fn partition_refs(partitions: Array<'_, cursus_partition_t<'_>>, count: usize) -> Result<Vec<PartitionRef>> {
+pub(crate) fn partition_refs<'a>(
+    partitions: Array<'a, cursus_partition_t<'_>>,
+    count: Count<'a>,
+) -> Result<Vec<PartitionRef>> {
     partitions.required(count, "partitions")?.iter().map(|entry| partition_ref(entry.topic, entry.partition)).collect()
 }
 
@@ -154,9 +160,9 @@ pub extern "C" fn cursus_partitions_free(partitions: Option<Box<cursus_partition
 }
 
 /// Converts a partition list. NULL with a count of 0 becomes `None`, which selects all assigned partitions.
-pub(crate) fn partitions_or_assigned(
-    partitions: Array<'_, cursus_partition_t<'_>>,
-    count: usize,
+pub(crate) fn partitions_or_assigned<'a>(
+    partitions: Array<'a, cursus_partition_t<'_>>,
+    count: Count<'a>,
 ) -> Result<Option<Vec<PartitionRef>>> {
-    if partitions.is_null() && count == 0 { Ok(None) } else { partition_refs(partitions, count).map(Some) }
+    if partitions.is_null() && count.is_zero() { Ok(None) } else { partition_refs(partitions, count).map(Some) }
 }
