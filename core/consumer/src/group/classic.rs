@@ -7,7 +7,7 @@ use cursus_wire::{Topic, command::LeaveGroup};
 
 use super::interface::{GroupProtocol, Members};
 use super::member::Identity;
-use super::membership::{Event, MembershipFailure};
+use super::membership::{Input, MembershipFailure};
 use crate::offsets::{GroupFate, GroupOffsets};
 use crate::{context::Context, error::Result};
 
@@ -22,27 +22,27 @@ impl GroupProtocol for Classic {
     fn heartbeat(&mut self, is_tick: bool, members: &mut Members) {
         if is_tick {
             for member in members {
-                member.handle(Event::HeartbeatDue);
+                member.handle(Input::HeartbeatDue);
             }
         }
     }
 
     fn on_poll_timeout(&mut self, members: &mut Members) {
         for member in members {
-            member.handle(Event::PollTimeout);
+            member.handle(Input::PollTimeout);
         }
     }
 
     fn rejoin(&mut self, members: &mut Members) {
         for member in members {
-            member.handle(Event::Rejoin);
+            member.handle(Input::Rejoin);
         }
     }
 
     fn on_cluster_replaced(&mut self, members: &mut Members) -> Result<()> {
         for member in members.iter_mut().filter(|member| member.state().is_classic()) {
             if let Some((id, generation)) = member.state().identity() {
-                member.handle(Event::RequestFailed {
+                member.handle(Input::RequestFailed {
                     member: id.clone(),
                     generation,
                     failure: MembershipFailure::UnknownMember,

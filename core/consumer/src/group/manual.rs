@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use cursus_wire::Topic;
 
 use super::interface::{GroupProtocol, Members};
-use super::{member::Identity, membership::Event};
+use super::{member::Identity, membership::Input};
 use crate::{context::Context, types::TopicPartition};
 
 pub(super) struct Manual(pub(super) Arc<Context>);
@@ -18,7 +18,7 @@ impl GroupProtocol for Manual {
     fn assign(&mut self, partitions: &BTreeMap<TopicPartition, Option<u64>>, members: &mut Members) {
         for member in members {
             member.handover.choose(partitions);
-            member.handle(Event::Assigned(partitions.keys().map(|name| name.partition).collect()));
+            member.handle(Input::Assigned(partitions.keys().map(|name| name.partition).collect()));
         }
     }
 }

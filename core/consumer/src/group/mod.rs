@@ -25,5 +25,5 @@ mod subscription;
 
 pub(crate) use interface::{Change, Members};
 pub(crate) use member::TopicMember;
-pub(crate) use membership::{Event as Input, MembershipFailure};
+pub(crate) use membership::{Input, MembershipFailure};
 pub(crate) use selector::{Response, Selector};

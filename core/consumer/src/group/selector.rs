@@ -9,7 +9,7 @@ use super::cooperative::{Conversion, Cooperative};
 use super::interface::{self, Change, GroupProtocol, Members};
 use super::lookup::{JoinError, Kind, LookupPurpose, lookup};
 use super::subscription::{SubscriptionGroup, unavailable};
-use super::{classic::Classic, manual::Manual, membership::Event, multi_topic::MultiTopic};
+use super::{classic::Classic, manual::Manual, membership::Input, multi_topic::MultiTopic};
 use crate::context::{Context, Spawner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::logging;
@@ -74,7 +74,7 @@ impl Selector {
             self.protocol = Box::new(Cooperative::new(self.cx.clone(), Conversion::Forbidden, spawner));
         }
         for member in members {
-            member.handle(Event::Start);
+            member.handle(Input::Start);
         }
         self.cx.delivery.subscription.set_rebalancing(false);
         Ok(())

@@ -23,7 +23,7 @@ use super::departure::{commit_final, report_failed_leave, time_out};
 use super::errors::{GROUP_MISSING_GRACE, MissingGroup, SHORT_GROUP_MISSING_GRACE};
 use super::errors::{classify, is_superseded, multi_topic};
 use super::lookup::{JoinError, Kind};
-use super::membership::{Action, Event as Input, Membership, MembershipFailure};
+use super::membership::{Action, Input, Membership, MembershipFailure};
 use crate::context::{Context, Spawner};
 use crate::delivery::{LossCause, Refetch};
 use crate::health::{JoinedMember, Operation};

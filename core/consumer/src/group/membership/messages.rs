@@ -21,7 +21,7 @@ pub(crate) enum MembershipFailure {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) enum Event {
+pub(crate) enum Input {
     Start,
     /// The check requested by `Action::Locate` has found that the topic exists.
     Located,
@@ -64,7 +64,7 @@ pub(crate) enum Event {
 /// An instruction from the state machine, which its caller must carry out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// The caller must check that the topic exists, and report the result as an event.
+    /// The caller must check that the topic exists, and report the result as an input.
     Locate,
     /// Send JOIN_GROUP: as a new member, or with the member id and generation in `resume` to resume that membership.
     Join {
@@ -82,13 +82,13 @@ pub(crate) enum Action {
         member: Member,
         generation: u64,
     },
-    /// End the assignment with a rebalancing error, stop its fetchers, then report [`Event::Stopped`].
+    /// End the assignment with a rebalancing error, stop its fetchers, then report [`Input::Stopped`].
     LoseAssignment(LossCause),
     /// Like `LoseAssignment`, but the application gets no rebalancing error.
     ClearAssignment,
     /// Like `LoseAssignment`, with the poll-timeout error.
     TimeOut,
-    /// Look up the start offsets, then report [`Event::Prepared`].
+    /// Look up the start offsets, then report [`Input::Prepared`].
     Prepare {
         partitions: Vec<u32>,
     },
@@ -102,7 +102,7 @@ pub(crate) enum Action {
     /// The coordinator does not know this member: end the assignments of all topics that share the membership, and let
     /// the group protocol join again.
     LoseAll,
-    /// Back off, then report [`Event::Retry`].
+    /// Back off, then report [`Input::Retry`].
     BackOff,
     /// The coordinator has accepted the member: reset the backoff.
     Confirmed,

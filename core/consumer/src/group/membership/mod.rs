@@ -1,5 +1,5 @@
-//! The membership of one topic as a state machine without I/O: events in, actions out. Tests drive it through every
-//! order of events.
+//! The membership of one topic as a state machine without I/O: inputs in, actions out. Tests drive it through every
+//! order of inputs.
 //!
 //! The *phase* says which step of joining or leaving the group is in progress. The assignment is tracked separately: it
 //! stays valid from when fetching starts until the first sign of a rebalance, even while the coordinator is
@@ -16,7 +16,7 @@ use cursus_wire::reply::Assignment;
 
 use crate::{delivery::LossCause, error::Error};
 
-pub(crate) use messages::{Action, Event, MembershipFailure};
+pub(crate) use messages::{Action, Input, MembershipFailure};
 
 /// The maximum number of LEAVE_GROUP attempts while the coordinator is unreachable.
 const MAX_LEAVE_ATTEMPTS: u32 = 6;
@@ -61,7 +61,7 @@ enum Assigner {
 #[derive(Debug, Clone)]
 pub(crate) struct Membership {
     phase: Phase,
-    /// No request is in flight: the machine waits for [`Event::Retry`], or has failed fatally.
+    /// No request is in flight: the machine waits for [`Input::Retry`], or has failed fatally.
     backing_off: bool,
     /// The member id and generation.
     identity: Option<(Member, u64)>,
@@ -161,8 +161,8 @@ impl Membership {
     }
 
     /// Handles a response, unless its request has been superseded.
-    pub(crate) fn on_response(&mut self, ticket: u64, event: Event) -> Vec<Action> {
-        if ticket == self.ticket { self.on(event) } else { Vec::new() }
+    pub(crate) fn on_response(&mut self, ticket: u64, input: Input) -> Vec<Action> {
+        if ticket == self.ticket { self.on(input) } else { Vec::new() }
     }
 
     /// Records that the heartbeat in flight has finished, so that the next one can be sent.
@@ -220,43 +220,43 @@ impl Membership {
         self.error.as_ref()
     }
 
-    pub(crate) fn on(&mut self, event: Event) -> Vec<Action> {
+    pub(crate) fn on(&mut self, input: Input) -> Vec<Action> {
         let mut actions = Vec::new();
-        match event {
-            Event::Start if self.phase == Phase::New && !self.is_manually_assigned() => self.locate(&mut actions),
-            Event::Assigned(partitions) if !self.is_classic() => self.assigned(partitions, &mut actions),
-            Event::Evicted if !self.closing => self.evicted(&mut actions),
-            Event::Located if self.awaits_response_in(Phase::Locating) => self.located(&mut actions),
-            Event::Joined(assignment) if self.awaits_join() => self.joined(assignment, &mut actions),
-            Event::Synced(assignment) if self.awaits_response_in(Phase::Syncing) => {
+        match input {
+            Input::Start if self.phase == Phase::New && !self.is_manually_assigned() => self.locate(&mut actions),
+            Input::Assigned(partitions) if !self.is_classic() => self.assigned(partitions, &mut actions),
+            Input::Evicted if !self.closing => self.evicted(&mut actions),
+            Input::Located if self.awaits_response_in(Phase::Locating) => self.located(&mut actions),
+            Input::Joined(assignment) if self.awaits_join() => self.joined(assignment, &mut actions),
+            Input::Synced(assignment) if self.awaits_response_in(Phase::Syncing) => {
                 self.synced(assignment, &mut actions);
             }
-            Event::Prepared if self.awaits_response_in(Phase::Preparing) => self.prepared(&mut actions),
-            Event::Failed(failure) if self.awaits_response() => self.failed(failure, &mut actions),
-            Event::Stopped => self.stopped(&mut actions),
-            Event::Retry if self.backing_off => self.retry(&mut actions),
-            Event::HeartbeatDue if !self.heartbeat_in_flight && self.is_member() => {
+            Input::Prepared if self.awaits_response_in(Phase::Preparing) => self.prepared(&mut actions),
+            Input::Failed(failure) if self.awaits_response() => self.failed(failure, &mut actions),
+            Input::Stopped => self.stopped(&mut actions),
+            Input::Retry if self.backing_off => self.retry(&mut actions),
+            Input::HeartbeatDue if !self.heartbeat_in_flight && self.is_member() => {
                 if let Some((member, generation)) = self.identity.clone() {
                     self.heartbeat_in_flight = true;
                     actions.push(Action::Heartbeat { member, generation });
                 }
             }
-            Event::Alive { member, generation }
+            Input::Alive { member, generation }
                 if self.is_current(&member, generation) && self.phase == Phase::Stable =>
             {
                 actions.push(Action::Confirmed);
             }
             // Ignore a failure that was reported for an earlier member id or generation. Comparing the generation alone
             // is not enough, because a restarted broker reuses generation numbers.
-            Event::RequestFailed { member, generation, failure } if self.is_current(&member, generation) => {
+            Input::RequestFailed { member, generation, failure } if self.is_current(&member, generation) => {
                 self.fenced(failure, &mut actions);
             }
-            Event::PollTimeout if self.is_assigned && !self.closing && self.is_classic() => self.depart(&mut actions),
-            Event::Rejoin if self.phase == Phase::Away => self.join(&mut actions),
-            Event::Rejoin if self.phase == Phase::Departing => self.phase = Phase::Returning,
-            Event::Close => self.close(&mut actions),
-            Event::Left if self.is_departing() => self.away(&mut actions),
-            Event::Left if self.phase == Phase::Leaving => self.end(&mut actions),
+            Input::PollTimeout if self.is_assigned && !self.closing && self.is_classic() => self.depart(&mut actions),
+            Input::Rejoin if self.phase == Phase::Away => self.join(&mut actions),
+            Input::Rejoin if self.phase == Phase::Departing => self.phase = Phase::Returning,
+            Input::Close => self.close(&mut actions),
+            Input::Left if self.is_departing() => self.away(&mut actions),
+            Input::Left if self.phase == Phase::Leaving => self.end(&mut actions),
             _ => {}
         }
         actions

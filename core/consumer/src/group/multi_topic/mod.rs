@@ -15,8 +15,8 @@ use super::departure::{report_failed_leave, time_out};
 use super::errors::{MissingGroup, SHORT_GROUP_MISSING_GRACE, classify, is_superseded};
 use super::interface::{Change, GroupProtocol, Members, MultiTopicReply as Reply, Registration, Response};
 use super::lookup::{JoinError, Kind, unsupported};
-use super::member::{Event as MemberEvent, Identity, take_fenced};
-use super::membership::{Action, Event, MembershipFailure};
+use super::member::{Event, Identity, take_fenced};
+use super::membership::{Action, Input, MembershipFailure};
 use crate::context::{Context, Spawner};
 use crate::delivery::LossCause;
 use crate::health::{JoinedMember, Operation};
@@ -51,7 +51,7 @@ impl MultiTopic {
             backoff,
             missing_group: MissingGroup::default(),
         };
-        group.handle(Event::Start, &mut []);
+        group.handle(Input::Start, &mut []);
         group
     }
 
@@ -70,15 +70,15 @@ impl MultiTopic {
         classify(error, &self.identity.group, &self.any_topic(), &self.cx.settings.spelled("group_protocol"))
     }
 
-    fn handle(&mut self, event: Event, members: &mut Members) {
+    fn handle(&mut self, input: Input, members: &mut Members) {
         let mut immediate = Vec::new();
-        for action in self.identity.machine.on(event) {
-            if let Some(event) = self.perform(action, members) {
-                immediate.push(event);
+        for action in self.identity.machine.on(input) {
+            if let Some(input) = self.perform(action, members) {
+                immediate.push(input);
             }
         }
-        for event in immediate {
-            self.handle(event, members);
+        for input in immediate {
+            self.handle(input, members);
         }
 
         if self.identity.machine.identity().is_none() {
@@ -87,7 +87,7 @@ impl MultiTopic {
             // offsets to a recreated topic would skip records.
             for member in members.iter_mut() {
                 let uncommitted = member.handover.take_carried();
-                member.emit(MemberEvent::Uncommitted(uncommitted));
+                member.emit(Event::Uncommitted(uncommitted));
                 member.handover.end_membership(GroupFate::MayBeRecreated);
             }
         }
@@ -107,13 +107,13 @@ impl MultiTopic {
         self.spawner.spawn(request.map(move |result| Response::MultiTopic { ticket, result }));
     }
 
-    /// Performs an action of the group's state machine. Returns the resulting event if the action completes
+    /// Performs an action of the group's state machine. Returns the resulting input if the action completes
     /// immediately. Checking that the topics exist, stopping fetchers and looking up start offsets complete immediately
     /// here, because each `TopicMember` does them for its own topic.
-    fn perform(&mut self, action: Action, members: &mut Members) -> Option<Event> {
+    fn perform(&mut self, action: Action, members: &mut Members) -> Option<Input> {
         match action {
-            Action::Locate => return Some(Event::Located),
-            Action::Prepare { .. } => return Some(Event::Prepared),
+            Action::Locate => return Some(Input::Located),
+            Action::Prepare { .. } => return Some(Input::Prepared),
             Action::Join { resume: None } => self.join(self.identity.id.clone(), None),
             Action::Join { resume: Some((member, generation)) } => self.join(member, Some(generation)),
             Action::Sync { member, generation } => self.sync(member, generation),
@@ -125,11 +125,11 @@ impl MultiTopic {
             }
             Action::LoseAssignment(cause) => {
                 self.lose_assignment(cause, members);
-                return Some(Event::Stopped);
+                return Some(Input::Stopped);
             }
             Action::TimeOut => {
                 self.time_out(members);
-                return Some(Event::Stopped);
+                return Some(Input::Stopped);
             }
             Action::Confirmed => {
                 self.cx.health.recovered(&Operation::Membership(self.identity.group.clone()));
@@ -138,7 +138,7 @@ impl MultiTopic {
             }
             Action::Refresh => {
                 for member in members {
-                    member.emit(MemberEvent::Resumed);
+                    member.emit(Event::Resumed);
                 }
             }
             Action::Done { left: false } => self.report_member(),
@@ -226,7 +226,7 @@ impl MultiTopic {
         }
     }
 
-    fn on_reply(&mut self, result: Result<Reply, JoinError>) -> Event {
+    fn on_reply(&mut self, result: Result<Reply, JoinError>) -> Input {
         let membership = |TopicAssignment { generation, member, resumed, .. }| Assignment {
             generation,
             member,
@@ -238,22 +238,22 @@ impl MultiTopic {
                 self.cx.set_registered(&registration.topics);
                 self.registration = Some(registration);
                 self.must_check_subscription = true;
-                Event::Joined(membership(assignment))
+                Input::Joined(membership(assignment))
             }
             Ok(Reply::Synced(mut assignment)) => {
                 self.target = Some(std::mem::take(&mut assignment.partitions));
-                Event::Synced(membership(assignment))
+                Input::Synced(membership(assignment))
             }
-            Ok(Reply::Left) => Event::Left,
-            Ok(Reply::RetryDue) => Event::Retry,
-            Err(JoinError::Fatal(error)) => Event::Failed(MembershipFailure::Fatal(error)),
+            Ok(Reply::Left) => Input::Left,
+            Ok(Reply::RetryDue) => Input::Retry,
+            Err(JoinError::Fatal(error)) => Input::Failed(MembershipFailure::Fatal(error)),
             Err(JoinError::Request(error)) => {
                 let reason = error.to_string();
                 let failure = self.classify(error);
                 if matches!(failure, MembershipFailure::Retryable | MembershipFailure::InTransition) {
                     self.cx.health.failed(Operation::Membership(self.identity.group.clone()), &reason);
                 }
-                Event::Failed(failure)
+                Input::Failed(failure)
             }
         }
     }
@@ -263,7 +263,7 @@ impl MultiTopic {
     fn resync(&mut self, members: &mut Members) {
         if let Some((id, generation)) = self.identity.machine.identity() {
             let failure = MembershipFailure::GenerationMismatch { current: generation };
-            self.handle(Event::RequestFailed { member: id.clone(), generation, failure }, members);
+            self.handle(Input::RequestFailed { member: id.clone(), generation, failure }, members);
         }
     }
 
@@ -311,25 +311,25 @@ impl GroupProtocol for MultiTopic {
 
     fn heartbeat(&mut self, is_tick: bool, members: &mut Members) {
         if is_tick {
-            self.handle(Event::HeartbeatDue, members);
+            self.handle(Input::HeartbeatDue, members);
         }
     }
 
     fn on_response(&mut self, response: Response, members: &mut Members) -> Result<Option<Change>> {
-        let event = match response {
+        let input = match response {
             Response::MultiTopic { ticket, result } if ticket == self.identity.machine.ticket() => {
                 self.on_reply(result)
             }
             Response::Heartbeat { member, generation, result } => {
                 self.identity.machine.end_heartbeat();
                 match result {
-                    Ok(()) => Event::Alive { member, generation },
-                    Err(error) => Event::RequestFailed { member, generation, failure: self.classify(error) },
+                    Ok(()) => Input::Alive { member, generation },
+                    Err(error) => Input::RequestFailed { member, generation, failure: self.classify(error) },
                 }
             }
             _ => return Ok(None),
         };
-        self.handle(event, members);
+        self.handle(input, members);
         if let Some(error) = self.identity.machine.error() {
             return Err(error.clone());
         }
@@ -380,11 +380,11 @@ impl GroupProtocol for MultiTopic {
     }
 
     fn on_poll_timeout(&mut self, members: &mut Members) {
-        self.handle(Event::PollTimeout, members);
+        self.handle(Input::PollTimeout, members);
     }
 
     fn rejoin(&mut self, members: &mut Members) {
-        self.handle(Event::Rejoin, members);
+        self.handle(Input::Rejoin, members);
     }
 
     fn on_cluster_replaced(&mut self, _: &mut Members) -> Result<()> {
@@ -392,7 +392,7 @@ impl GroupProtocol for MultiTopic {
     }
 
     fn leave(&mut self, members: &mut Members) {
-        self.handle(Event::Close, members);
+        self.handle(Input::Close, members);
     }
 
     fn has_left(&self) -> bool {

@@ -6,7 +6,7 @@ use cursus_wire::reply::Assignment;
 use super::coordinator::{ErrorCode, Granted, Id, Partitions, Reply, Request};
 use super::properties::{Ledger, Property};
 use crate::error::{Error, ErrorKind};
-use crate::group::membership::{Action, Event, Membership, MembershipFailure, Phase};
+use crate::group::membership::{Action, Input, Membership, MembershipFailure, Phase};
 
 /// A request of a phase, its ticket, and its answer once there is one.
 #[derive(Clone, Debug)]
@@ -109,14 +109,14 @@ impl ModelMember {
         self.installed.is_some() && self.installed == self.target
     }
 
-    pub(super) fn feed(&mut self, event: Event, ledger: &mut Ledger) {
-        let actions = self.machine.on(event);
+    pub(super) fn feed(&mut self, input: Input, ledger: &mut Ledger) {
+        let actions = self.machine.on(input);
         self.perform(actions, ledger);
     }
 
     pub(super) fn assign(&mut self, partitions: Partitions, ledger: &mut Ledger) {
         self.target = Some(Granted { id: 0, incarnation: 0, generation: 0, partitions });
-        self.feed(Event::Assigned(assignment(self.target.expect("set above"), false).partitions), ledger);
+        self.feed(Input::Assigned(assignment(self.target.expect("set above"), false).partitions), ledger);
     }
 
     /// The engine stops the fetchers before it closes the membership.
@@ -124,7 +124,7 @@ impl ModelMember {
         self.closed = true;
         self.installed = None;
         self.commit = None;
-        self.feed(Event::Close, ledger);
+        self.feed(Input::Close, ledger);
     }
 
     /// Delivers the response to a phase's request.
@@ -140,32 +140,32 @@ impl ModelMember {
         if call.request == Request::Join {
             ledger.check(Property::JoinIsAwaited, counts);
         }
-        let event = match reply {
-            Reply::Joined { granted, resumed } => Event::Joined(assignment(granted, resumed)),
+        let input = match reply {
+            Reply::Joined { granted, resumed } => Input::Joined(assignment(granted, resumed)),
             Reply::Synced(granted) => {
                 if counts {
                     self.target = Some(granted);
                 }
-                Event::Synced(assignment(granted, false))
+                Input::Synced(assignment(granted, false))
             }
-            Reply::Failed(error) => Event::Failed(failure(error)),
+            Reply::Failed(error) => Input::Failed(failure(error)),
             Reply::Done => match call.request {
-                Request::Locate => Event::Located,
+                Request::Locate => Input::Located,
                 Request::Prepare(partitions) => {
                     if counts {
                         self.prepared = partitions;
                     }
-                    Event::Prepared
+                    Input::Prepared
                 }
-                Request::BackOff => Event::Retry,
-                _ => Event::Left,
+                Request::BackOff => Input::Retry,
+                _ => Input::Left,
             },
         };
         if counts && reply == Reply::Failed(ErrorCode::Unknown) {
             self.unknown = call.request.named().map(|(id, _)| id);
         }
         let (before, installed) = ((self.identity(), self.machine.phase()), self.installed);
-        let actions = self.machine.on_response(call.ticket, event);
+        let actions = self.machine.on_response(call.ticket, input);
         if counts {
             self.perform(actions, ledger);
             self.check_response(installed, reply, ledger);
@@ -179,16 +179,16 @@ impl ModelMember {
     /// Delivers the response to a heartbeat or commit.
     pub(super) fn signalled(&mut self, signal: Signal, reply: Result<(), ErrorCode>, ledger: &mut Ledger) {
         let generation = signal.generation;
-        let event = match reply {
-            Ok(()) => Event::Alive { member: name(signal.id), generation },
-            Err(error) => Event::RequestFailed { member: name(signal.id), generation, failure: failure(error) },
+        let input = match reply {
+            Ok(()) => Input::Alive { member: name(signal.id), generation },
+            Err(error) => Input::RequestFailed { member: name(signal.id), generation, failure: failure(error) },
         };
         let (before, installed) = ((self.identity(), self.machine.phase()), self.installed);
         let counts = before.0 == Some((signal.id, generation));
         if counts && reply == Err(ErrorCode::Unknown) {
             self.unknown = Some(signal.id);
         }
-        let actions = self.machine.on(event);
+        let actions = self.machine.on(input);
         if counts {
             self.perform(actions, ledger);
             if let Err(error) = reply {

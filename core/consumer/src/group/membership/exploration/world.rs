@@ -6,7 +6,7 @@ use super::coordinator::{Coordinator, ErrorCode, Reply, Request};
 use super::member::{Call, ModelMember, Signal, name};
 use super::properties::{Ledger, Property};
 use super::steps::{Kind, Limits, Step};
-use crate::group::membership::{Event, Membership};
+use crate::group::membership::{Input, Membership};
 
 #[derive(Clone, Debug)]
 pub(super) struct World {
@@ -23,7 +23,7 @@ impl World {
         let mut ledger = Ledger::new();
         let member = || {
             let mut member = ModelMember::new(Membership::new());
-            member.feed(Event::Start, &mut ledger);
+            member.feed(Input::Start, &mut ledger);
             if !limits.slow
                 && let Some(locate) = member.calls.pop()
             {
@@ -96,7 +96,7 @@ impl World {
                 self.members[at].answered(&call, Reply::Failed(error), ledger);
             }
             Step::HeartbeatDue(at) => {
-                self.members[at].feed(Event::HeartbeatDue, ledger);
+                self.members[at].feed(Input::HeartbeatDue, ledger);
                 self.complete_now(at, Kind::Heartbeat, ledger);
             }
             Step::Commit(at) => {
@@ -121,20 +121,20 @@ impl World {
             }
             Step::HeartbeatFails(at, error) => {
                 self.limits.faults -= 1;
-                self.members[at].feed(Event::HeartbeatDue, ledger);
+                self.members[at].feed(Input::HeartbeatDue, ledger);
                 self.signalled(at, Kind::Heartbeat, Err(error), ledger);
             }
             Step::Stopped(at) => {
                 self.members[at].stopping = false;
-                self.members[at].feed(Event::Stopped, ledger);
+                self.members[at].feed(Input::Stopped, ledger);
             }
             Step::PollTimeout(at) => {
                 self.limits.faults -= 1;
-                self.members[at].feed(Event::PollTimeout, ledger);
+                self.members[at].feed(Input::PollTimeout, ledger);
             }
             Step::Rejoin(at) => {
                 self.members[at].timed_out = false;
-                self.members[at].feed(Event::Rejoin, ledger);
+                self.members[at].feed(Input::Rejoin, ledger);
             }
             Step::Assign(at, partitions) => {
                 self.limits.assignments -= 1;
