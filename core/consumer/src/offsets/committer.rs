@@ -1,4 +1,34 @@
 //! Commits the offsets of one topic. One request per assignment is in flight at a time, and it merges all queued commits.
+//!
+//! # The bounds of an offset
+//!
+//! Brokers cannot lower a committed offset. A commit must therefore not go backwards, and must not cover records that a
+//! truncated log has lost, because the group would skip the records that replace them. Each partition has these bounds:
+//!
+//! - The *floor* is the lowest offset that the application may commit. It starts at the group's committed offset, and
+//!   rises with this consumer's commits, including those that are waiting or in flight. Other members' commits raise it
+//!   only after a seek. An offset below the floor fails its whole commit with the regression error. If the floor is
+//!   that high only because it covers lost records, the offset is left out of the commit instead.
+//! - [`MayLag`] names the partitions in which a low offset is not the application's mistake: all of them if the commit
+//!   named no offsets or records, and otherwise those whose named records were replayed. There, an offset below the
+//!   floor is raised to it.
+//! - The *limit* exists only while the log may be truncated, and is the end of its verified part. Automatic commits
+//!   stop at the limit.
+//! - The *ceiling* is the highest offset that covers no record that is lost or may be lost. It is the limit, if there
+//!   is one. After a truncation it is also no higher than the application has read since, until the application has
+//!   read as far as before. An offset above the ceiling is left out of its commit, which does not fail for that.
+//!
+//! # Offsets that are not committed as requested
+//!
+//! - An offset is *withheld* if it is left out while its partition has a limit. The partition remembers it, and a later
+//!   automatic commit makes up for it, as far as the log turns out to be unchanged.
+//! - Queued work is *withdrawn* if it is taken back before it is written. When a ceiling appears or falls, the offsets
+//!   above it are withdrawn from the pending commits. A request that still waits for a connection is then withdrawn
+//!   too, as it is when its assignment ends. Its commits are queued again, and those of an ended assignment fail. A
+//!   waiting commit is also withdrawn at its deadline or, if it is automatic, when the next automatic one is due.
+//! - An offset is *superseded* if the coordinator rejects its request because the group has committed a higher one.
+//!   The offset counts as committed, and the request's other offsets are sent again. After a seek, its commit fails
+//!   with the regression error instead, unless the offset may lag or the group's offset covers lost records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -129,8 +159,7 @@ impl Committer {
         delivery.lifecycle.state() == State::Closing || delivery.assignment.get(partition).is_some_and(|it| it.revoking)
     }
 
-    /// Rejects stale offsets and regressions, and drops offsets that are already committed. An offset that may lag
-    /// never fails as a regression: it is raised to the committed or pending one instead.
+    /// Applies each partition's ceiling and floor, rejects stale offsets, and drops those that are already committed.
     fn validate(&self, mut offsets: FencedOffsets, may_lag: &MayLag) -> Result<FencedOffsets> {
         let assignment = &self.cx.delivery.assignment;
         let lost = self.cx.delivery.offsets.withhold_truncated(&offsets);
@@ -156,7 +185,7 @@ impl Committer {
         Ok(offsets)
     }
 
-    /// Removes the offsets that may cover lost records from the commits that are waiting or being retried.
+    /// Withdraws the pending offsets that are above their ceilings.
     pub(crate) fn withdraw_truncated(&mut self) {
         let ceilings = self.cx.delivery.offsets.withhold_truncated(&self.queue.highest());
         if !ceilings.is_empty() {
@@ -373,9 +402,7 @@ impl Committer {
         }
     }
 
-    /// Handles a request that stored nothing because one of its offsets is below the group's committed offset. The
-    /// lower offset counts as committed, except that after a seek the commits that contain it fail unless it may lag.
-    /// The request's other offsets are retried.
+    /// Handles a request that stored nothing because one of its offsets is superseded.
     fn on_regression(&mut self, sent: &Sent, error: &BrokerError, handover: &mut Handover) -> Event {
         let cause = error.regression().and_then(|(number, current)| {
             let (partition, FencedOffset { epoch, offset }) =
