@@ -1,6 +1,6 @@
 //! Reading continues without loss when connections break, hang or cannot be opened.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -119,6 +119,14 @@ async fn lost_and_damaged_replies_skip_no_record() {
     }
 }
 
+/// For each NEGOTIATE, in order, whether another request followed on its connection. None follows one that failed.
+fn used_after_negotiate(cluster: &Cluster) -> Vec<bool> {
+    let requests = cluster.requests();
+    let (negotiations, others): (Vec<_>, Vec<_>) = requests.iter().partition(|request| request.command == "NEGOTIATE");
+    let used: BTreeSet<_> = others.iter().map(|request| request.connection).collect();
+    negotiations.iter().map(|request| used.contains(&request.connection)).collect()
+}
+
 #[tokio::test]
 async fn broker_without_negotiate_is_supported() {
     // NEGOTIATE is optional only on Wire v1.
@@ -127,6 +135,9 @@ async fn broker_without_negotiate_is_supported() {
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 10).await;
+    let used = used_after_negotiate(&cluster);
+    assert!(!used.is_empty(), "the consumer must try NEGOTIATE");
+    assert!(!used.contains(&true), "every NEGOTIATE must fail: {used:?}");
     closed(&consumer).await;
 }
 
@@ -146,6 +157,8 @@ async fn structured_errors_are_negotiated_on_every_connection() {
         first.entry(request.connection).or_insert(request.command.as_str());
     }
     assert!(first.values().all(|command| *command == "NEGOTIATE"), "{first:?}");
+    let used = used_after_negotiate(&cluster);
+    assert!(used.starts_with(&[false; 4]), "all four injected failures must happen: {used:?}");
     closed(&consumer).await;
 }
 
@@ -197,14 +210,27 @@ async fn restarted_fetchers_do_not_leak_connections() {
     let mut seen = Seen::default();
     for round in 1..=20 {
         cluster.fail_next(fetch_command(), 3, "broker_error reason=\"try again\"").unwrap();
+        cluster.clear_requests();
         cluster.fill("t", 80, 10).unwrap();
         read(&consumer, &mut seen, 80 * (round + 1)).await;
+        // An open stream sends no more requests, so streams are sure to meet only the first round's failures.
+        if !streams() || round == 1 {
+            let have_failed = cluster.wait_for("three fetches", |c| received(c, fetch_command()) >= 3);
+            within_timeout("the injected failures", have_failed).await;
+        }
     }
     // Two fetch connections, three others and one per stream. A partition whose stream keeps failing goes back to
     // fetching, so both kinds can be open. Replaced connections close once their fetchers have moved.
     let most = if streams() { 2 + 3 + 8 } else { 2 + 3 };
     within_timeout("connections to close", cluster.wait_for("few connections", |c| c.connections(0) <= most)).await;
     closed(&consumer).await;
+}
+
+/// The connections on which the logged CONSUME requests arrived.
+fn fetch_connections(cluster: &Cluster) -> BTreeSet<u64> {
+    let requests = cluster.requests();
+    let fetches = requests.iter().filter(|request| request.command == "CONSUME");
+    fetches.map(|request| request.connection).collect()
 }
 
 #[tokio::test]
@@ -218,6 +244,7 @@ async fn idle_disconnect_during_backpressure_is_not_a_failure() {
     started(&consumer).await;
     // A full buffer stops the fetches, so the broker closes the idle connection.
     wait_until("a full buffer", &consumer, |c| c.statistics().buffered_bytes > 50_000).await;
+    let idle = fetch_connections(&cluster);
     within_timeout("the idle timeout to pass", async {
         for _ in 0..15 {
             // Steps shorter than the session timeout keep the member in its group.
@@ -227,8 +254,15 @@ async fn idle_disconnect_during_backpressure_is_not_a_failure() {
         }
     })
     .await;
+    cluster.clear_requests();
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 2_000).await;
+    let resumed = fetch_connections(&cluster);
+    // A stream has no idle timeout, and stays open.
+    if mode() != "streaming" {
+        assert!(!idle.is_empty() && !resumed.is_empty(), "fetched on {idle:?}, then on {resumed:?}");
+        assert!(idle.is_disjoint(&resumed), "the broker must close {idle:?}, but the consumer fetched on {resumed:?}");
+    }
     seen.assert_exactly_in_order();
     let statistics = consumer.statistics();
     assert_eq!((statistics.failing_seconds, statistics.last_error), (None, None));
