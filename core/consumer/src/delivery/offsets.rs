@@ -55,7 +55,7 @@ impl Offsets {
                 );
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }
-            if let Some(offset) = capped(state, *offset, commit_limit(&inner, state)) {
+            if let Some(offset) = capped(state, *offset, commit_cap(&inner, state)) {
                 fenced.insert(partition.clone(), FencedOffset { epoch: state.epoch, offset });
             }
         }
@@ -71,7 +71,7 @@ impl Offsets {
         let mut fenced = FencedOffsets::new();
         for slice in slices {
             let state = &inner.buffer[&slice.partition];
-            let limit = commit_limit(&inner, state).min(state.progress.void_from(slice.seek_epoch));
+            let limit = commit_cap(&inner, state).min(state.progress.void_from(slice.seek_epoch));
             if let Some(offset) = capped(state, slice.next_offset(), limit) {
                 let own = FencedOffset { epoch: slice.epoch, offset };
                 let highest = fenced.entry(slice.partition.clone()).or_insert(own);
@@ -304,7 +304,7 @@ fn are_failed(inner: &Inner, slices: &[Slice]) -> bool {
 }
 
 /// The highest offset that may be committed.
-fn commit_limit(inner: &Inner, state: &PartitionState) -> u64 {
+fn commit_cap(inner: &Inner, state: &PartitionState) -> u64 {
     if inner.rule().caps_commits() { state.progress.first_unfinished() } else { u64::MAX }
 }
 
