@@ -24,7 +24,16 @@ CLASSIFIER = "Programming Language :: Python :: 3."
 # Some distributions package ensurepip separately, and venv needs it.
 PRINT_VERSION = "import ensurepip, sys; print('%d.%d' % sys.version_info[:2] + 't' * ('t' in sys.abiflags))"
 
-SAMPLE = ("asyncio", "handler_tasks", "handler_threads", "processes", "shutdown", "signals", "to_thread")
+SAMPLE = (
+    "asyncio",
+    "handler_tasks",
+    "handler_threads",
+    "idle_workers",
+    "processes",
+    "shutdown",
+    "signals",
+    "to_thread",
+)
 """The test files whose subjects change between Python versions."""
 SAMPLE_REQUIREMENTS = ("psutil", "pytest==", "pytest-timeout", "pytest-xdist", "uvloop")
 
