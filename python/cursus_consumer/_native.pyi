@@ -823,8 +823,8 @@ class Runner:
         Meanwhile this runs rebalance callbacks and signal handlers, and the other jobs go to `wait_as_worker`.
         """
 
-    def wait_as_worker(self) -> Job | None:
-        """Block an idle worker thread until it gets a job. Returns None after `abort`, and in a forked child."""
+    def wait_as_worker(self, last: Job) -> Job | None:
+        """Release a worker thread's last job, and block until it gets another. Returns None after `abort`, and in a forked child."""
 
     def watch_event_loop(self) -> None:
         """Leave the time in which the event loop is blocked out of the handler timeout."""

@@ -186,6 +186,35 @@ def on_signal(function):
 """
 
 
+@pytest.mark.skipif(not getattr(sys, "_is_gil_enabled", lambda: True)(), reason="a worker then has no atomic steps")
+def test_a_concurrency_of_one_uses_one_thread():
+    # A handler may keep an object that belongs to its thread, such as a connection of sqlite3.
+    program = """
+def lose_the_gil(frame, event, function):
+    # Only calls between jobs publish, or the first job would never end.
+    if event == "c_return" and frame.f_code.co_name == "run" and "_handlers" in frame.f_code.co_filename:
+        publish()
+        time.sleep(0.02)
+
+def handle(record):
+    threads.append(threading.current_thread())
+
+def publish_until_handled():
+    for count in range(1, 6):
+        publish()
+        while len(threads) < count:
+            time.sleep(0.005)
+    consumer.stop()
+
+threads = []
+threading.Thread(target=publish_until_handled).start()
+threading.setprofile(lose_the_gil)
+consumer.run(handle, concurrency=1)
+print(len(set(threads)))
+"""
+    assert run_python(PROGRAM + program) == "1"
+
+
 INTERRUPTS = ["os.kill(os.getpid(), signal.SIGINT)", "signal.raise_signal(signal.SIGINT)", "_thread.interrupt_main()"]
 
 

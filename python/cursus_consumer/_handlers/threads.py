@@ -105,5 +105,4 @@ class _Worker(Thread):
                 self.owner.interrupt(job, error)
             finally:
                 self.job = None
-                job.release()
-            self.job = self.owner.runner.wait_as_worker()
+            self.job = self.owner.runner.wait_as_worker(job)

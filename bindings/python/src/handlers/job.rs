@@ -359,7 +359,7 @@ impl Job {
     /// Free the job's records.
     ///
     /// If the job is not cancelled and its `action` is not yet `exit`, this ends the run with an error.
-    fn release(&self, py: Python<'_>) {
+    pub(super) fn release(&self, py: Python<'_>) {
         self.pool.clear(py);
         if let Ok(errors) = self.errors.get() {
             drop(errors.take_unused());

@@ -101,11 +101,13 @@ impl Runner {
         }
     }
 
-    /// Block an idle worker thread until it gets a job. Returns None after `abort`, and in a forked child.
-    fn wait_as_worker(&self, py: Python<'_>) -> Option<Job> {
-        let idle_workers = self.idle_workers.get().ok()?;
-        // Become idle before releasing the GIL, or `next_job` could take it first and ask for a needless thread.
-        let inbox = idle_workers.add_worker();
+    /// Release a worker thread's last job, and block until it gets another. Returns None after `abort`, and in a forked child.
+    fn wait_as_worker(&self, py: Python<'_>, last: &Job) -> Option<Job> {
+        // The last job's slot is free already. Become idle before anything can release the GIL, or `next_job` would ask
+        // for a thread beyond the concurrency.
+        let idle = self.idle_workers.get().map(|workers| (workers, workers.add_worker()));
+        last.release(py);
+        let (idle_workers, inbox) = idle.ok()?;
         let job = py.detach(|| idle_workers.wait_as_worker(inbox, &self.runner))?;
         Some(self.job(job, None))
     }
