@@ -45,7 +45,7 @@ instrumented() {
 }
 
 # A forked child leaks the memory of its parent's threads, and TSan does not support starting threads after a fork.
-forks="in_a_fork|in_the_middle|outlives_main|destructor_of_a_global"
+forks="(in|of)_a_fork|in_the_middle|outlives_main|destructor_of_a_global"
 
 for check in "${@:?name the checks to run}"; do
     case $check in
