@@ -824,7 +824,7 @@ class Runner:
         """
 
     def wait_as_worker(self, last: Job) -> Job | None:
-        """Release a worker thread's last job, and block until it gets another. Returns None after `abort`, and in a forked child."""
+        """Release a worker's last job, and block until the next. Returns None after `abort`, and in a forked child."""
 
     def watch_event_loop(self) -> None:
         """Leave the time in which the event loop is blocked out of the handler timeout."""

@@ -101,7 +101,7 @@ impl Runner {
         }
     }
 
-    /// Release a worker thread's last job, and block until it gets another. Returns None after `abort`, and in a forked child.
+    /// Release a worker's last job, and block until the next. Returns None after `abort`, and in a forked child.
     fn wait_as_worker(&self, py: Python<'_>, last: &Job) -> Option<Job> {
         // The last job's slot is free already. Become idle before anything can release the GIL, or `next_job` would ask
         // for a thread beyond the concurrency.
