@@ -1,4 +1,4 @@
-//! What a change of the delivery state requires once the lock is released.
+//! The log events and wake-ups that the guard carries out after it has unlocked the delivery state.
 
 use super::application::Callback;
 use crate::logging::DeferredLog;
