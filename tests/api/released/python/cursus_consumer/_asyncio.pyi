@@ -1,7 +1,7 @@
 ...
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from datetime import timedelta
@@ -12,7 +12,7 @@ from cursus_consumer._callbacks import finish
 from cursus_consumer._completion import await_result
 from cursus_consumer._group import GroupDescription
 from cursus_consumer._handlers.tasks import TaskRun
-from cursus_consumer._native import AsyncResult, BaseConsumer, Batch, Job, Poller, RebalanceEvent, Record, Runner, TopicPartition
+from cursus_consumer._native import AsyncResult, BaseConsumer, Batch, CancelJob, End, Job, Poller, RebalanceEvent, Record, Runner, TopicPartition, YieldToLoop
 from cursus_consumer._run_options import RunOptions
 from cursus_consumer._typing import ErrorTypes, K, Partitions, Timeout, V
 from cursus_consumer.errors import ForkedError
@@ -48,7 +48,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
         ...
     async def commit(self, what: Sequence[Record[K, V]] | Record[K, V] | Mapping[TopicPartition | int, int] | EllipsisType=..., timeout: Timeout=None) -> None:
         ...
-    async def commit(self, what: Mapping[TopicPartition, int] | Mapping[int, int], timeout: Timeout=None) -> None:
+    async def commit(self, what: Collection[Record[K, V]] | Mapping[TopicPartition, int] | Mapping[int, int], timeout: Timeout=None) -> None:
         ...
     async def commit(self, what: Any=..., timeout: Timeout=None) -> None:
         ...
@@ -84,7 +84,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
         ...
     async def _run(self, run: TaskRun) -> None:
         ...
-    async def _drive(self, poller: Poller[_T], step: _T | RebalanceEvent | AsyncResult[None] | EllipsisType | None, deadline: float | None=None, *, closing: bool=False) -> _T | None:
+    async def _drive(self, poller: Poller[_T], step: _T | RebalanceEvent | AsyncResult[None] | YieldToLoop | End, deadline: float | None=None, *, closing: bool=False) -> _T | None:
         ...
     def _start_callback(self, event: RebalanceEvent, context: _CallbackContext) -> 'asyncio.Task[None]':
         ...
@@ -101,7 +101,7 @@ class _RunEvents:
     ...
     def __init__(self, consumer: AsyncConsumer[Any, Any], runner: Runner) -> None:
         ...
-    async def next(self) -> Job | int | None:
+    async def next(self) -> Job | CancelJob | End:
         ...
     def abandon_callback(self) -> None:
         ...

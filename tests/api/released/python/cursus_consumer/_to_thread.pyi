@@ -10,7 +10,6 @@ from cursus_consumer._handlers.executors import Start, run_threads
 from cursus_consumer._native import Job
 _P = ParamSpec('_P')
 _T = TypeVar('_T')
-_NO_FREE_THREAD = "the event loop's default executor had none free within handler_timeout, or was shut down. Give its functions timeouts, or give it more threads"
 async def to_thread(function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
     ...
 def _submit_outside_run(start: Start, call: Callable[[], Any]) -> 'asyncio.Future[Any]':

@@ -52,7 +52,13 @@ export declare class Consumer<K = Buffer, V = Buffer> extends EventEmitter<Consu
     get reachedEnd(): boolean;
     start(options?: WaitOptions): Promise<void>;
     poll(options?: PollOptions): Promise<Batch<K, V>>;
+    commit(what: Records | Offsets, options?: TimeoutOptions): Promise<void>;
+    commit(what: Records | Offsets | undefined, options: TimeoutOptions | undefined): Promise<void>;
+    commit(what: Records | Offsets | undefined, options?: TimeoutOptions): Promise<void>;
     commit(what?: Records | Offsets, options?: TimeoutOptions): Promise<void>;
+    commitAsync(what: Records | Offsets, options?: TimeoutOptions): PendingCommit;
+    commitAsync(what: Records | Offsets | undefined, options: TimeoutOptions | undefined): PendingCommit;
+    commitAsync(what: Records | Offsets | undefined, options?: TimeoutOptions): PendingCommit;
     commitAsync(what?: Records | Offsets, options?: TimeoutOptions): PendingCommit;
     ack(records: Records): void;
     nack(records: Records): void;

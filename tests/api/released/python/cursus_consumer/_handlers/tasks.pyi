@@ -11,7 +11,7 @@ from cursus_consumer._handlers.executors import RunThreads, run_threads
 from cursus_consumer._handlers.failures import CallNotes
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._handlers.turns import Turns
-from cursus_consumer._native import Job
+from cursus_consumer._native import CancelJob, End, Job
 from cursus_consumer.errors import UnavailableError
 _all_tasks: set['asyncio.Task[None]'] = set()
 class TaskRun(BaseRun):
@@ -19,7 +19,7 @@ class TaskRun(BaseRun):
     @cached_property
     def _waiting_places(self) -> CallNotes[str]:
         ...
-    async def run(self, next_event: Callable[[], Awaitable[Job | int | None]]) -> None:
+    async def run(self, next_event: Callable[[], Awaitable[Job | CancelJob | End]]) -> None:
         ...
     @staticmethod
     async def call_in_scope(scope: CallScope, width: int, function: Callable[..., Any], item: Any, *cause: Exception) -> None:
