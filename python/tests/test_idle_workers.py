@@ -3,10 +3,13 @@
 import re
 import sys
 import threading
+import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
-from cursus_consumer import HandlerFailedError
+from cursus_consumer import HandlerFailedError, handler_context
+from cursus_consumer._handlers.thread_pool import ThreadPool
 from support import SHORT_TIMEOUT, SHORT_TIMEOUT_MS, TIMEOUT, Background, run_python, until
 
 WORKERS = 4
@@ -186,7 +189,6 @@ def on_signal(function):
 """
 
 
-@pytest.mark.skipif(not getattr(sys, "_is_gil_enabled", lambda: True)(), reason="a worker then has no atomic steps")
 def test_a_concurrency_of_one_uses_one_thread():
     # A handler may keep an object that belongs to its thread, such as a connection of sqlite3.
     program = """
@@ -213,6 +215,27 @@ consumer.run(handle, concurrency=1)
 print(len(set(threads)))
 """
     assert run_python(PROGRAM + program) == "1"
+
+
+@pytest.mark.parametrize("concurrency", [1, 3])
+def test_failed_calls_start_no_thread_beyond_the_concurrency(cluster, make_consumer, concurrency):
+    cluster.produce("orders", ["x"] * 6, partition=0)
+    consumer, threads = make_consumer(stop_at_end=True), set()
+
+    def delay_between_jobs(frame, event, _):
+        if event == "return" and frame.f_code.co_name == "work":
+            time.sleep(0.02)
+
+    def handle(_):
+        threads.add(threading.current_thread())
+        # The retry becomes due while this thread has no slot, and is not idle yet.
+        sys.setprofile(delay_between_jobs)
+        if handler_context().attempt < 3:
+            raise ValueError
+
+    consumer.run(handle, concurrency=concurrency, ordering="none", max_retries=2, retry_backoff=0.005)
+    assert consumer.reached_end
+    assert len(threads) <= concurrency
 
 
 INTERRUPTS = ["os.kill(os.getpid(), signal.SIGINT)", "signal.raise_signal(signal.SIGINT)", "_thread.interrupt_main()"]
@@ -316,3 +339,13 @@ when_idle(lambda: None).join()
 print("exiting")
 """
     assert run_python(PROGRAM + program) == "exiting"
+
+
+def test_a_thread_of_to_thread_is_idle_once_its_result_is_known():
+    def slow_to_return():
+        sys.setprofile(lambda *_: time.sleep(0.001))
+        return threading.current_thread()
+
+    with closing(ThreadPool("pool")) as pool:
+        threads = {pool.submit(slow_to_return).result(TIMEOUT) for _ in range(3)}
+    assert len(threads) == 1

@@ -7,12 +7,13 @@
 //! Workers step the runner only while the caller waits. A caller that hangs in a callback or a signal handler therefore
 //! starts no job, and the poll-interval timer notices it.
 
-use std::mem;
+use std::collections::BTreeMap;
 use std::pin::{Pin, pin};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
+use std::{fmt, mem};
 
 use cursus_consumer::Result;
 use cursus_consumer::driver::{Job, RunEvent};
@@ -28,6 +29,26 @@ pub struct IdleWorkers {
     sleepers: Arc<Sleepers>,
     /// A worker holds this lock while it steps the runner.
     caller: Mutex<CallerState>,
+    /// The other workers, by the id of their job. A worker holds this lock while it becomes idle.
+    busy: Mutex<BTreeMap<u64, BusyWorker>>,
+}
+
+/// A worker that has yet to ask for another job. The scheduler frees a job's slot some time before that.
+struct BusyWorker {
+    has_job_ended: Box<dyn Fn() -> bool + Send>,
+    next_job: Option<Box<Job>>,
+}
+
+impl BusyWorker {
+    fn is_about_to_be_idle(&self) -> bool {
+        self.next_job.is_none() && (self.has_job_ended)()
+    }
+}
+
+impl fmt::Debug for BusyWorker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BusyWorker").field("next_job", &self.next_job).finish_non_exhaustive()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -52,8 +73,20 @@ enum Message {
 }
 
 impl IdleWorkers {
-    /// Gives the job to the worker that became idle last. Returns the job if no worker is idle.
+    /// Gives the job to an idle worker, or else to one whose job has ended.
+    ///
+    /// Returns the job if it needs a new thread. Each worker then has a slot or an abandoned call, so only abandoned
+    /// calls can raise the number of threads above the concurrency.
     pub fn give(&self, job: Job) -> Option<Job> {
+        let mut busy = lock(&self.busy);
+        let job = self.give_to_idle(job)?;
+        let Some(worker) = busy.values_mut().find(|worker| worker.is_about_to_be_idle()) else { return Some(job) };
+        worker.next_job = Some(Box::new(job));
+        None
+    }
+
+    /// Gives the job to the worker that became idle last. Returns the job if no worker is idle.
+    fn give_to_idle(&self, job: Job) -> Option<Job> {
         let Some(worker) = self.sleepers.pop() else { return Some(job) };
         // A worker keeps its inbox until it gets a job.
         let _ = worker.send(Message::Start(Box::new(job)));
@@ -80,10 +113,23 @@ impl IdleWorkers {
         Ok(result?.map(|job| *job))
     }
 
-    /// Counts the current thread as idle, without blocking.
-    pub fn add_worker(&self) -> Inbox {
+    /// Registers a job before its worker begins it.
+    ///
+    /// `has_job_ended` must take the lock under which the worker reports the job's outcomes. It is then never false
+    /// for a job that has given up its slot.
+    pub fn add_job(&self, id: u64, has_job_ended: impl Fn() -> bool + Send + 'static) {
+        let worker = BusyWorker { has_job_ended: Box::new(has_job_ended), next_job: None };
+        lock(&self.busy).insert(id, worker);
+    }
+
+    /// Counts the worker of the job `last_id` as idle, unless it has its next job already. Does not block.
+    pub fn add_worker(&self, last_id: u64) -> Inbox {
         let (sender, receiver) = channel();
-        if let Some(workers) = &mut *lock(&self.sleepers.workers) {
+        let mut busy = lock(&self.busy);
+        let worker = busy.remove(&last_id);
+        if let Some(job) = worker.and_then(|worker| worker.next_job) {
+            let _ = sender.send(Message::Start(job));
+        } else if let Some(workers) = &mut *lock(&self.sleepers.workers) {
             workers.push(sender);
         }
         Inbox(receiver)
@@ -104,6 +150,8 @@ impl IdleWorkers {
     pub fn dismiss(&self) {
         let workers = lock(&self.sleepers.workers).take();
         drop(workers);
+        let busy = mem::take(&mut *lock(&self.busy));
+        drop(busy);
     }
 
     fn step_for_caller(&self, runner: &Runner) {
@@ -124,7 +172,7 @@ impl IdleWorkers {
         loop {
             match runner.step_unless_callback() {
                 Ok(Some(Step::Done(RunEvent::Start(job)))) => {
-                    if let Some(job) = self.give(job) {
+                    if let Some(job) = self.give_to_idle(job) {
                         return CallerState::Needed(Ok(Some(Box::new(job))));
                     }
                 }

@@ -23,9 +23,20 @@ class ThreadPool:
         """Start the function. Raises `RuntimeError` if that needs a thread and none can start."""
         with self._lock:
             executor = self._idle.pop() if self._idle else ThreadPoolExecutor(1, next(self._names))
-        future = executor.submit(function)
-        # This precedes the caller's callbacks, so its next function finds the thread idle.
-        future.add_done_callback(lambda _: self._release(executor))
+
+        def run() -> Any:
+            try:
+                return function()
+            finally:
+                # The thread must be idle before the caller can see the result and submit its next function.
+                self._release(executor)
+
+        def release_if_skipped(future: "Future[Any]") -> None:
+            if future.cancelled():
+                self._release(executor)
+
+        future = executor.submit(run)
+        future.add_done_callback(release_if_skipped)
         return future
 
     def close(self) -> None:

@@ -152,7 +152,7 @@ enum State {
 #[pyclass(frozen, module = "cursus_consumer._native")]
 pub(crate) struct Job {
     #[pyo3(get)]
-    id: u64,
+    pub(super) id: u64,
     state: ForkGuard<Mutex<State>>,
     shared: Arc<Shared>,
     is_batched: bool,
@@ -177,6 +177,15 @@ impl Job {
             is_batched,
             pool: RecordPool::default(),
             errors,
+        }
+    }
+
+    /// Whether the job has no further action, and so has given up its slot.
+    pub(super) fn has_ended(&self) -> bool {
+        let Ok(state) = self.state.get() else { return true };
+        match &*lock(state) {
+            State::Active(active) => active.job.action() == Action::Exit,
+            State::Released { .. } => true,
         }
     }
 

@@ -55,6 +55,15 @@ impl Runner {
         self.job(job, Some(Arc::clone(&self.budget)))
     }
 
+    /// Wraps a job for a worker thread.
+    fn thread_job(&self, py: Python<'_>, job: driver::Job) -> PyResult<Py<Job>> {
+        let id = job.id();
+        let job = Py::new(py, self.job(job, None))?;
+        let watched = job.clone_ref(py);
+        self.idle_workers.get().or_raise(py)?.add_job(id, move || watched.get().has_ended());
+        Ok(job)
+    }
+
     fn job(&self, job: driver::Job, budget: Option<Arc<LoopBudget>>) -> Job {
         Job::new(job, Arc::clone(&self.shared), self.is_batched, budget, Arc::clone(&self.errors))
     }
@@ -71,7 +80,7 @@ impl Runner {
     /// Block until there is a job for which no worker thread is idle. Returns None if the run ends.
     ///
     /// Meanwhile this runs rebalance callbacks and signal handlers, and the other jobs go to `wait_as_worker`.
-    fn next_job(&self, consumer: &Bound<'_, PyAny>) -> PyResult<Option<Job>> {
+    fn next_job(&self, consumer: &Bound<'_, PyAny>) -> PyResult<Option<Py<Job>>> {
         let py = consumer.py();
         loop {
             // Handle signals while no job is held here, because an exception would drop it.
@@ -96,20 +105,18 @@ impl Runner {
             // Offer a job from the wait again, because a worker may have become idle while this thread took the GIL.
             let Some(job) = job else { continue };
             if let Some(job) = idle_workers.give(job) {
-                return Ok(Some(self.job(job, None)));
+                return self.thread_job(py, job).map(Some);
             }
         }
     }
 
     /// Release a worker's last job, and block until the next. Returns None after `abort`, and in a forked child.
-    fn wait_as_worker(&self, py: Python<'_>, last: &Job) -> Option<Job> {
-        // The last job's slot is free already. Become idle before anything can release the GIL, or `next_job` would ask
-        // for a thread beyond the concurrency.
-        let idle = self.idle_workers.get().map(|workers| (workers, workers.add_worker()));
+    fn wait_as_worker(&self, py: Python<'_>, last: &Job) -> PyResult<Option<Py<Job>>> {
+        let idle = self.idle_workers.get().map(|workers| (workers, workers.add_worker(last.id)));
         last.release(py);
-        let (idle_workers, inbox) = idle.ok()?;
-        let job = py.detach(|| idle_workers.wait_as_worker(inbox, &self.runner))?;
-        Some(self.job(job, None))
+        let Ok((idle_workers, inbox)) = idle else { return Ok(None) };
+        let job = py.detach(|| idle_workers.wait_as_worker(inbox, &self.runner));
+        job.map(|job| self.thread_job(py, job)).transpose()
     }
 
     /// Leave the time in which the event loop is blocked out of the handler timeout.
