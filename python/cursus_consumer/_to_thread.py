@@ -24,9 +24,9 @@ async def to_thread(function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.
 
     Each handler call gets a thread. The loop's default executor is used instead if the program has set one, under other
     event loops such as uvloop, and for a call's concurrent functions beyond four. Time in which a call only waits for
-    a thread does not count towards `handler_timeout`. If that wait is longer, and no call finishes meanwhile, the
-    consumer is not ready. If the executor is shut down or no thread can start, this raises `UnavailableError`, and the
-    call fails with that error even if it catches it.
+    a thread does not count towards `handler_timeout`. If that wait is longer, and meanwhile no function starts and no
+    call finishes, the consumer is not ready. If the executor is shut down or no thread can start, this raises
+    `UnavailableError`, and the call fails with that error even if it catches it.
     """
     call = partial(copy_context().run, function, *args, **kwargs)
     threads = run_threads.get(None)

@@ -288,6 +288,27 @@ def test_a_long_queue_that_moves_fails_no_call(cluster):
     assert (job.reached_end, job.stats().handler_failures) == (True, 0)
 
 
+def test_a_queue_that_moves_keeps_the_run_ready_before_any_call_finishes(cluster):
+    job, reasons = job_of(cluster, 26), []
+
+    def query():
+        time.sleep(SHORT_TIMEOUT / 20)
+        reasons.append(job.health().reason)
+
+    async def handle(_):
+        await to_thread(query)
+        # This is queued behind the first function of every other call.
+        await to_thread(int)
+
+    async def main():
+        with ThreadPoolExecutor(1) as executor:
+            asyncio.get_running_loop().set_default_executor(executor)
+            await job.run(handle, ordering="none", concurrency=26, handler_timeout=SHORT_TIMEOUT)
+
+    asyncio.run(main())
+    assert reasons == [None] * 26
+
+
 @pytest.mark.parametrize("moment", ["before", "while queued"])
 def test_an_executor_that_is_shut_down_costs_no_record(cluster, run, moment):
     job, attempts = job_of(cluster, 1), []

@@ -23,7 +23,7 @@ pub(crate) struct Activity {
     pub(crate) backoff: Option<OldestWait>,
     /// Records keep waiting, and no call succeeds.
     pub(crate) is_failing: bool,
-    /// A call has waited for a thread for this handler timeout, in which no call has returned.
+    /// A call has waited for a thread for this handler timeout, in which no call has returned or got one.
     pub(crate) thread_wait: Option<Duration>,
     /// The handlers exceeded `max_poll_interval_ms`, and no call has finished since.
     pub(crate) have_handlers_stalled: bool,

@@ -19,13 +19,13 @@ pub(crate) struct Workers {
     pub(crate) gate: Gate,
     /// Only for calls that have a timeout and share an event loop.
     event_loop: Option<LoopWatch>,
-    /// When a call last returned.
-    last_return: Instant,
+    /// When a call last returned, or stopped waiting for a thread.
+    last_progress: Instant,
 }
 
 impl Workers {
     pub(crate) fn new(policy: Arc<Policy>, now: Instant) -> Self {
-        Self { slots: Slots::default(), gate: Gate::new(&policy, now), event_loop: None, last_return: now, policy }
+        Self { slots: Slots::default(), gate: Gate::new(&policy, now), event_loop: None, last_progress: now, policy }
     }
 
     #[inline]
@@ -89,7 +89,7 @@ impl Workers {
             }
         }
         if has_called {
-            self.last_return = now;
+            self.last_progress = now;
         }
         if let Some(watch) = &mut self.event_loop {
             watch.has_progress |= has_called;
@@ -130,17 +130,19 @@ impl Workers {
     /// Resumes a paused timeout, and returns its new deadline.
     pub(crate) fn resume_timeout(&mut self, key: SlotKey, now: Instant) -> Option<Instant> {
         let slot = self.slots.get_uncancelled(key)?;
-        slot.queued_since = None;
+        if slot.queued_since.take().is_some() {
+            self.last_progress = now;
+        }
         let time_left = slot.time_left.take()?;
         slot.deadline = Some(now + time_left);
         slot.deadline
     }
 
-    /// Since when a call has been waiting for a thread while no call has returned.
+    /// Since when a call has been waiting for a thread while no call has returned or got one.
     pub(crate) fn thread_wait_start(&self) -> Option<Instant> {
         let uncancelled = self.slots.iter().filter(|slot| !slot.is_cancelled());
         let oldest = uncancelled.filter_map(|slot| slot.queued_since).min()?;
-        Some(oldest.max(self.last_return))
+        Some(oldest.max(self.last_progress))
     }
 
     /// Cancels the selected workers, which then have `grace` to return.

@@ -390,10 +390,13 @@ impl Scheduler {
     pub(super) fn resume_timeout(&mut self, key: SlotKey, view: &mut HandlerView<'_>) {
         let deadline = self.workers.resume_timeout(key, self.now);
         self.timers.schedule(TimerKind::Calls, deadline, view);
+        if view.activity().thread_wait.is_some() {
+            self.review_thread_wait(view);
+        }
     }
 
     /// Makes the run not ready while a call has waited for a thread for a whole handler timeout, in which no call has
-    /// returned. The call keeps waiting, because a busy executor cannot be told from a hung one.
+    /// returned or got one. The call keeps waiting, because a busy executor cannot be told from a hung one.
     #[cold]
     fn review_thread_wait(&mut self, view: &mut HandlerView<'_>) {
         let was_reported = view.activity().thread_wait.take().is_some();
