@@ -5,6 +5,7 @@ import gc
 import json
 import logging
 import re
+import sysconfig
 import time
 import weakref
 
@@ -78,9 +79,15 @@ def test_waiting_errors_hold_no_variables_and_are_freed_with_their_letters(clust
         _connection = connections[record.offset] = set()
         raise errors.setdefault(record.offset, Rejected())
 
+    def are_errors_freed():
+        if sysconfig.get_config_var("Py_GIL_DISABLED"):
+            # This build frees an object only when the thread that created it runs again, or in a collection.
+            gc.collect()
+        return not errors
+
     options = {"ordering": "none", "dead_letter_topic": "dead", "max_consecutive_failures": 0}
     running = Background(lambda: consumer.run(handle, **options))
-    until(lambda: consumer.stats().dead_letters == 99 and not errors, "the errors are freed")
+    until(lambda: consumer.stats().dead_letters == 99 and are_errors_freed(), "the errors are freed")
     consumer.stop()
     running.result()
 
@@ -142,6 +149,41 @@ def test_location_is_in_the_application(cluster: EmbeddedCluster, make_consumer:
     [letter] = poll_records(make_consumer(topic="dead", group_id="audit"), 1)
     location = json.loads(letter.details().metadata)["location"]
     assert location == f"test_handler_reports.py:{parse.__code__.co_firstlineno + 1} in parse"
+
+
+def location_of(cluster, make_consumer, handler):
+    cluster.create_topic("dead", 1)
+    cluster.produce("orders", ["order"], partition=0)
+    make_consumer(stop_at_end=True).run(handler, dead_letter_topic="dead")
+    [letter] = poll_records(make_consumer(topic="dead", group_id="audit"), 1)
+    return json.loads(letter.details().metadata)["location"]
+
+
+@pytest.mark.second_tier
+def test_location_is_not_in_the_cython_code_of_asyncpg(cluster, make_consumer):
+    from asyncpg.pgproto.pgproto import UUID
+
+    def parse(record):
+        UUID(record.value)
+
+    location = location_of(cluster, make_consumer, parse)
+    assert location == f"test_handler_reports.py:{parse.__code__.co_firstlineno + 1} in parse"
+
+
+@pytest.mark.parametrize(
+    ("file", "module", "expected"),
+    [
+        ("driver/protocol.pyx", None, "test_handler_reports.py"),
+        ("lib/compiled.py", "pytest", "test_handler_reports.py"),
+        ("<string>", "pytest", "test_handler_reports.py"),
+        ("billing/prices.pyx", __name__, "prices.pyx"),
+        ("service.py", None, "service.py"),
+    ],
+)
+def test_the_module_decides_whose_a_relative_file_is(cluster, make_consumer, file, module, expected):
+    code = compile("raise ValueError", file, "exec")
+    location = location_of(cluster, make_consumer, lambda _: exec(code, {"__name__": module}))
+    assert location.partition(":")[0] == expected
 
 
 def test_error_that_quotes_a_large_batch_is_cut_and_redacted(cluster: EmbeddedCluster, consumer: Consumer) -> None:

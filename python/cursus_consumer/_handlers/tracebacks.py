@@ -1,18 +1,20 @@
 """Says where a handler raised an exception. This runs for every failure, so it reads no source files."""
 
 import os
+import sys
 from contextlib import suppress
 from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR
 from itertools import islice
 from pathlib import Path
 from traceback import walk_tb
-from types import CodeType
+from types import FrameType
 
-Frame = tuple[CodeType, int]
-"""A function and a line number."""
+Frame = tuple[FrameType, int]
+"""A call, and the line at which the exception passed through it."""
 
 _PACKAGE = f"{Path(__file__).parent.parent}{os.sep}"
 _STANDARD_LIBRARY = (f"{Path(walk_tb.__code__.co_filename).parent}{os.sep}", "<frozen ")
+_NATIVE_SOURCES = (".pyx", ".pxd", ".pxi", ".c")
 _MAX_BYTES = 4_000
 _MAX_CAUSES = 5
 # An exception's traceback grows each time that it is raised again, as a failed future's is.
@@ -22,7 +24,7 @@ _MAX_FRAMES = 2_000
 def frames_of(error: BaseException) -> list[Frame]:
     """Return the frames of a traceback that are outside this package, innermost last."""
     frames = islice(walk_tb(error.__traceback__), _MAX_FRAMES)
-    return [(frame.f_code, line) for frame, line in frames if not frame.f_code.co_filename.startswith(_PACKAGE)]
+    return [(frame, line) for frame, line in frames if not frame.f_code.co_filename.startswith(_PACKAGE)]
 
 
 def _causes_of(error: BaseException) -> list[BaseException]:
@@ -49,7 +51,8 @@ def format_location(frames: list[Frame]) -> str:
     """Describe the innermost frame, preferring the application's to those of libraries."""
     if not frames:
         return ""
-    code, line = next((frame for frame in reversed(frames) if not _is_library(frame[0].co_filename)), frames[-1])
+    frame, line = next((entry for entry in reversed(frames) if not _is_library(entry[0])), frames[-1])
+    code = frame.f_code
     return f"{code.co_filename.rpartition(os.sep)[2]}:{line} in {code.co_name}"
 
 
@@ -76,7 +79,8 @@ def _format_frames(frames: list[Frame], max_bytes: int) -> str:
     """Describe as many of the innermost frames as fit."""
     lines: list[str] = []
     size = 0
-    for code, line in reversed(frames):
+    for frame, line in reversed(frames):
+        code = frame.f_code
         text = f'File "{code.co_filename}", line {line}, in {code.co_name}\n'
         size += _size(text)
         if size > max_bytes:
@@ -85,5 +89,17 @@ def _format_frames(frames: list[Frame], max_bytes: int) -> str:
     return "".join(reversed(lines))
 
 
-def _is_library(file: str) -> bool:
+def _is_library(frame: FrameType) -> bool:
+    file = frame.f_code.co_filename
+    if _is_installed(file):
+        return True
+    if os.path.isabs(file):  # noqa: PTH117
+        return False
+    # Cython names a file relative to its build, and generated code has no file. Only the module shows whose it is.
+    module = sys.modules.get(str(frame.f_globals.get("__name__")))
+    module_file = getattr(module, "__file__", None)
+    return _is_installed(module_file) if isinstance(module_file, str) else file.endswith(_NATIVE_SOURCES)
+
+
+def _is_installed(file: str) -> bool:
     return file.startswith(_STANDARD_LIBRARY) or "site-packages" in file or "dist-packages" in file
