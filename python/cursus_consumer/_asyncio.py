@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, final, overload
 from cursus_consumer._callbacks import finish
 from cursus_consumer._completion import await_result
 from cursus_consumer._group import GroupDescription
+from cursus_consumer._handlers.enclosing import without_inherited_runs
 from cursus_consumer._handlers.tasks import TaskRun
 from cursus_consumer._native import (
     AsyncResult,
@@ -178,6 +179,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
         """Fetch the group's members, assignments and committed offsets: see `Consumer.describe_group`."""
         return await await_result(self._async_calls.describe_group(timeout))
 
+    @without_inherited_runs
     async def close(self, timeout: Timeout = 10.0) -> None:
         """Commit processed records, leave the group and stop all background work: see `Consumer.close`."""
         revocation = self._async_calls.revoke_before_close(timeout)

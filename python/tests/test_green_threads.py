@@ -20,6 +20,7 @@ REMEDIES = {
 PROGRAM = """
 import warnings
 warnings.filterwarnings("ignore", "(?s).*Eventlet is deprecated")
+warnings.filterwarnings("ignore", "The global interpreter lock .* to load module '(gevent|greenlet)")
 {imports}
 {patch}
 import asyncio, socket, threading

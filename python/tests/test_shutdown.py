@@ -5,11 +5,13 @@ import os
 import signal
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
 
 import pytest
 from blocking_adapter import BlockingAdapter
 from cursus_consumer import AsyncConsumer, Consumer, handler_context
-from support import TIMEOUT
+from support import TIMEOUT, Background
 
 MODES = ["auto", "manual", "ack"]
 NEVER = 3600.0
@@ -54,6 +56,31 @@ def test_close_does_not_wait_for_its_own_async_handler(cluster, group, run):
 
     run(consumer.run(handler))
     assert not cluster.committed(group, "orders").get(0)
+
+
+@pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
+def test_close_does_not_wait_for_a_handler_that_passed_its_context_to_a_pool(cluster, consumer, group):
+    def handler(_):
+        consumer.stop(NEVER)
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(copy_context().run, consumer.close, NEVER).result()
+
+    consumer.run(handler)
+    assert not cluster.committed(group, "orders").get(0)
+
+
+@pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
+def test_close_on_a_thread_that_a_handler_started_waits_for_that_handler(cluster, consumer, group):
+    closing = []
+
+    def handler(_):
+        consumer.stop(NEVER)
+        closing.append(Background(consumer.close))
+        handler_context().wait_cancelled(0.2)
+
+    consumer.run(handler)
+    closing[0].result()
+    assert cluster.committed(group, "orders")[0] == 1
 
 
 def test_close_in_a_signal_handler_does_not_wait_for_the_run_that_it_blocks(cluster, consumer, group):

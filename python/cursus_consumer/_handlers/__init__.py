@@ -20,13 +20,6 @@ class CallState(Protocol):
 
 
 current_job: ContextVar[CallState] = ContextVar("cursus_consumer_job")
-enclosing_runs: ContextVar[tuple[int, ...]] = ContextVar("cursus_consumer_runs", default=())
-"""The ids of the consumers whose handler call or `Consumer.run` this is. A signal handler can block the latter."""
-
-
-def is_inside_run(consumer_id: int) -> bool:
-    """Return whether the consumer's run may be waiting for the caller, whose `close` must then not wait for a stop."""
-    return consumer_id in enclosing_runs.get()
 
 
 @final

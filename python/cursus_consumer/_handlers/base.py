@@ -11,7 +11,8 @@ from inspect import isasyncgenfunction, isgeneratorfunction
 from typing import Any, Protocol
 from weakref import WeakKeyDictionary
 
-from cursus_consumer._handlers import current_job, enclosing_runs
+from cursus_consumer._handlers import current_job
+from cursus_consumer._handlers.enclosing import enclosing_runs, runs_with
 from cursus_consumer._handlers.failures import CallErrors, Classifier
 from cursus_consumer._handlers.results import DeferredWork, reject_deferred
 from cursus_consumer._handlers.tracebacks import release_locals
@@ -65,7 +66,7 @@ class BaseRun:
         self._failure: tuple[Any, int, Exception, Exception | None] | None = None
         self._interrupt: BaseException | None = None
         self.runner = consumer._start_run(dict(options), batching, on_failure is not None)
-        self.runs = (*enclosing_runs.get(), self.runner.consumer_id)
+        self.runs = runs_with(self.runner.consumer_id)
         self._variables.run(enclosing_runs.set, self.runs)
 
     def check_host(self) -> None:

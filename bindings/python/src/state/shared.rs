@@ -62,8 +62,10 @@ impl Shared {
 
     /// See [`Client::revoke_before_close`].
     pub(crate) fn revoke_before_close(&self, py: Python<'_>, timeout: Timeout) -> PyResult<bool> {
-        let is_inside_run =
-            || py.import("cursus_consumer._handlers")?.call_method1("is_inside_run", (self.id(),))?.is_truthy();
+        let is_inside_run = || {
+            let module = py.import("cursus_consumer._handlers.enclosing")?;
+            module.call_method1("is_inside_run", (self.id(),))?.is_truthy()
+        };
         // Import only if necessary, because imports fail while the interpreter exits.
         let is_run_stopping = self.client.driver().or_raise(py)?.is_run_stopping();
         let may_wait = if is_run_stopping { !call_python(is_inside_run)? } else { false };
