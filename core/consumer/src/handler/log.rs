@@ -18,6 +18,9 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(10);
 /// The most kinds of failure that are logged between two summaries. An error's text may make each failure a new kind.
 const MAX_NEW_KINDS: usize = 10;
 
+/// This many error types get one message even beyond that limit, so that one type's many kinds cannot hide the others.
+const MAX_TYPES: usize = 10;
+
 /// After this time, each kind of failure is logged in full again.
 const KIND_MEMORY: Duration = Duration::from_secs(3_600);
 
@@ -43,15 +46,24 @@ impl Period {
 #[derive(Default)]
 struct Summary {
     new_kinds: usize,
+    logged_types: BTreeSet<String>,
     unlogged: u64,
     last_unlogged: String,
     given_up: usize,
+}
+
+impl Summary {
+    fn has_room_for(&self, kind: &Kind) -> bool {
+        let is_new_type = !self.logged_types.contains(&kind.error_type);
+        self.new_kinds < MAX_NEW_KINDS || (is_new_type && self.logged_types.len() < MAX_TYPES)
+    }
 }
 
 /// Failures are of one kind if they have the same location, and the same words before the first colon, which usually
 /// name the error's type. Numbers do not count.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Kind {
+    error_type: String,
     words: String,
     location: Option<Arc<str>>,
 }
@@ -62,13 +74,13 @@ impl Kind {
         let location = item.failed.as_ref().and_then(|failed| failed.location.clone());
         let mut sections = cause.split(": ");
         let first = sections.next().unwrap_or_default();
-        let mut words = letters(first);
+        let mut words = String::new();
 
         // Without a location, as in C++, the type alone would hide all but the first of its unrelated errors.
         if location.is_none() && is_type_name(first) {
-            words += &letters(&without_ids(sections.next().unwrap_or_default()));
+            words = letters(&without_ids(sections.next().unwrap_or_default()));
         }
-        Self { words, location }
+        Self { error_type: letters(first), words, location }
     }
 }
 
@@ -133,9 +145,11 @@ impl FailureLog {
         }
 
         let is_brief = item.is_unavailable() && item.waited() < BRIEF;
-        if !is_brief && self.summary.new_kinds < MAX_NEW_KINDS {
-            let is_new = self.kinds.insert(Kind::of(item));
-            if is_new {
+        if !is_brief {
+            let kind = Kind::of(item);
+            if self.summary.has_room_for(&kind) && !self.kinds.contains(&kind) {
+                self.summary.logged_types.insert(kind.error_type.clone());
+                self.kinds.insert(kind);
                 self.summary.new_kinds += 1;
                 report.lines.push(Line { message, is_failed_call: true, item: Some(item.clone()) });
                 return;
@@ -357,6 +371,17 @@ mod tests {
             log.summary = Summary::default();
             log.failed(&failed(cause, ""), now);
             assert_eq!(lines(&mut log).len(), usize::from(is_new), "{cause}");
+        }
+    }
+
+    #[test]
+    fn the_many_kinds_of_one_type_do_not_hide_another_type() {
+        let (mut log, now) = (FailureLog::default(), Instant::now());
+        for (error_type, logged) in [("std::runtime_error", MAX_NEW_KINDS), ("std::out_of_range", 1)] {
+            for name in 'a'..='s' {
+                log.failed(&failed(&format!("{error_type}: unknown customer {name}"), ""), now);
+            }
+            assert_eq!(lines(&mut log).len(), logged, "{error_type}");
         }
     }
 
