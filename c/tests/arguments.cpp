@@ -1,5 +1,6 @@
 // Invalid arguments return a descriptive error and never crash.
 
+#include <atomic>
 #include <cmath>
 #include <type_traits>
 
@@ -132,6 +133,15 @@ TEST(a_call_after_its_deadline_does_not_wait) {
   other.start(time_limit);
   other.close(late);
   EQUAL(other.state(), CURSUS_STATE_CLOSED);
+}
+
+TEST(a_timeout_can_be_atomic) {
+  static_assert(sizeof(cursus::timeout) == 8);
+  std::atomic<cursus::timeout> limit{cursus::forever};
+  limit.store(5s);
+  EQUAL(limit.load().milliseconds(), 5000);
+  limit.store(-5s);
+  EQUAL(limit.load().milliseconds(), -2);
 }
 
 TEST(a_negative_run_option_is_still_rejected) {

@@ -124,30 +124,36 @@ constexpr std::int64_t wait_ms(timeout limit);
 class timeout {
 public:
   template <class Rep, class Period>
-  timeout(std::chrono::duration<Rep, Period> time) : milliseconds_(count(time)), is_negative_(time.count() < Rep()) {}
+  timeout(std::chrono::duration<Rep, Period> time) : milliseconds_(count(time)) {}
 
   static constexpr timeout never() { return timeout(); }
-  constexpr std::int64_t milliseconds() const { return milliseconds_; }
+  constexpr std::int64_t milliseconds() const { return milliseconds_ == negative_ ? invalid_ : milliseconds_; }
 
 private:
   friend constexpr std::int64_t detail::wait_ms(timeout limit);
+
+  // Reserved values keep the type at 8 bytes, so that `std::atomic<timeout>` needs no library. The C functions reject
+  // `invalid_`, whereas -1 would mean no limit.
+  static constexpr std::int64_t invalid_ = -2;
+  static constexpr std::int64_t negative_ = -3;
 
   constexpr timeout() : milliseconds_(CURSUS_WAIT_FOREVER) {}
 
   template <class Duration>
   static std::int64_t count(Duration time) {
-    // Map negative values and NaN to -2, which the library rejects. A result of -1 would mean no limit.
-    if (!(time.count() >= 0)) return -2;
+    if (time < Duration::zero()) return negative_;
+    if (!(time.count() >= 0)) return invalid_;  // NaN
     if (time >= std::chrono::hours(24 * 365 * 50)) return CURSUS_WAIT_FOREVER;
     return std::chrono::ceil<std::chrono::milliseconds>(time).count();
   }
 
   std::int64_t milliseconds_;
-  bool is_negative_ = false;
 };
 
 /** The C argument for a call that waits. An option or a retry's delay uses `milliseconds`, which stays negative. */
-constexpr std::int64_t detail::wait_ms(timeout limit) { return limit.is_negative_ ? 0 : limit.milliseconds(); }
+constexpr std::int64_t detail::wait_ms(timeout limit) {
+  return limit.milliseconds_ == timeout::negative_ ? 0 : limit.milliseconds_;
+}
 
 // Qt defines `forever` as a macro, so these headers use that name nowhere else.
 #pragma push_macro("forever")
