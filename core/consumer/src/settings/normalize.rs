@@ -24,6 +24,7 @@ impl Setting {
             (Kind::Number, Value::Integer(number)) => Value::Number(number as f64),
             // The bindings pass a number with a fraction as its description.
             (Kind::Number, Value::Other(shown)) => parse(Kind::Number, &shown).unwrap_or(Value::Other(shown)),
+            (Kind::Integer { .. }, Value::Other(shown)) => whole_float(&shown).unwrap_or(Value::Other(shown)),
             // Versions are often written without quotes: `wire_version = 2`, `tls_min_version = 1.3`.
             (Kind::Choice(choices), Value::Integer(number)) if choices.contains(&&*number.to_string()) => {
                 number.to_string().into()
@@ -43,7 +44,7 @@ fn parse(kind: Kind, text: &str) -> Option<Value> {
         _ if text.is_empty() => Some(Value::Unset),
         Kind::Text | Kind::Path => None,
         Kind::Integer { min, max } => {
-            let number: u64 = text.replace('_', "").parse().ok()?;
+            let number = whole_number(&text.replace('_', ""))?;
             (min..=max).contains(&number).then(|| number.into())
         }
         Kind::Number => {
@@ -66,6 +67,31 @@ fn parse(kind: Kind, text: &str) -> Option<Value> {
         }
         Kind::List => Some(list([text])),
     }
+}
+
+/// Parses digits, or a number with an exponent, such as Helm's `1.8e+06`. It avoids floats, which would round.
+fn whole_number(text: &str) -> Option<u64> {
+    let Some((mantissa, exponent)) = text.split_once(['e', 'E']) else { return text.parse().ok() };
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    if whole.is_empty() {
+        return None;
+    }
+    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
+    let exponent: i32 = exponent.parse().ok()?;
+    let shift = exponent.checked_sub(fraction.len().try_into().ok()?)?;
+    let scale = 10u128.checked_pow(shift.unsigned_abs())?;
+    if shift < 0 && !digits.is_multiple_of(scale) {
+        return None;
+    }
+    let number = if shift < 0 { digits / scale } else { digits.checked_mul(scale)? };
+    number.try_into().ok()
+}
+
+/// Converts a float such as `1800000.0`, which is what a parser of settings files makes of `1.8e+06`. One below 1,000
+/// stays ambiguous, because the file may have said `30.000`.
+fn whole_float(shown: &str) -> Option<Value> {
+    let number = whole_number(shown.strip_suffix(".0")?)?;
+    (number >= 1_000).then(|| number.into())
 }
 
 fn list<'a>(entries: impl IntoIterator<Item = &'a str>) -> Value {
@@ -100,7 +126,7 @@ pub(super) fn hint(row: &Setting, text: &str) -> &'static str {
         ". Give milliseconds, without a unit"
     } else if has_unit && row.name.ends_with("_bytes") {
         ". Give bytes, without a unit"
-    } else if is_number && text.contains([',', '.', ' ']) {
+    } else if is_number && text.contains([',', '.', ' ']) && !text.contains(['e', 'E']) {
         ". A decimal or thousands separator is ambiguous: use digits only"
     } else {
         ""

@@ -49,6 +49,21 @@ fn integer_ranges_are_inclusive_and_enforced() {
 }
 
 #[test]
+fn an_exponent_is_accepted_if_the_value_is_exactly_whole() {
+    let bytes = |value: Value| with(&[("max_buffered_bytes", value)]).unwrap().max_buffered_bytes();
+    assert_eq!(bytes("6.7108864e+07".into()), 67_108_864);
+    assert_eq!(bytes(Value::Other("1800000.0".to_owned())), 1_800_000);
+    for text in ["1.8e+06", "18E5", "1.80000000e6", "18000000e-1"] {
+        assert_eq!(bytes(text.into()), 1_800_000, "{text}");
+    }
+    for text in ["1.5e0", "1.00000000000000000001e2", "1e-1", "-1e2", "1e", "e2", "1e30", "1e999", ".+1e3", "1.0.0e2"] {
+        assert!(refused(&[("max_poll_records", text.into())]).contains("whole number"), "{text}");
+    }
+    assert!(refused(&[("max_poll_records", "1.000".into())]).contains("ambiguous"));
+    assert!(refused(&[("max_poll_records", Value::Other("1.0".to_owned()))]).contains("whole number"));
+}
+
+#[test]
 fn misspelled_name_gets_a_suggestion() {
     let message = refused(&[("grup_id", "x".into())]);
     assert!(message.contains("\"grup_id\"") && message.contains("did you mean group_id?"), "{message}");
