@@ -7,7 +7,7 @@ use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, InvalidDnsNameError, PrivateKeyDer, ServerName};
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{CertificateError, ClientConfig, RootCertStore};
 
 use super::Settings;
 use super::files::{self, Contents};
@@ -18,11 +18,35 @@ use crate::error::{Error, ErrorKind, Result};
 /// The size limit of a PEM file, which is enough for more than a thousand CA certificates.
 const MAX_PEM_FILE: u64 = 8 << 20;
 
+/// OpenSSL's own format may restrict what a certificate is trusted for. rustls cannot apply that, and skips the block.
+const SKIPPED_BLOCK: &str = "it has a TRUSTED CERTIFICATE block, which is OpenSSL's own format and is not read. Convert \
+                             each such block with `openssl x509 -in trusted.pem -out plain.pem`";
+
+const VERSION_1: &str = "its first certificate is X.509 version 1, and version 3 is required. Write the line \
+                         extendedKeyUsage=clientAuth to client.ext, and sign the request again with \
+                         `openssl x509 -req -extfile client.ext` and your other options";
+
 /// The contents of the configured TLS files. Without a CA file, the system's trust store is used.
 #[derive(Clone, PartialEq)]
 pub(crate) struct TlsFiles {
     ca: Option<Contents>,
     identity: Option<ClientIdentity>,
+}
+
+impl TlsFiles {
+    /// Explains why a certificate in the CA file was skipped, if one was.
+    pub(crate) fn skipped_authority(&self) -> Option<&'static str> {
+        has_skipped_block(self.ca.as_ref()?).then_some(SKIPPED_BLOCK)
+    }
+}
+
+fn has_skipped_block(pem: &[u8]) -> bool {
+    pem.split(|byte| *byte == b'\n').any(|line| line.starts_with(b"-----BEGIN TRUSTED CERTIFICATE-----"))
+}
+
+fn is_version_1(error: &CertificateError) -> bool {
+    let CertificateError::Other(other) = error else { return false };
+    matches!(other.0.downcast_ref(), Some(webpki::Error::UnsupportedCertVersion))
 }
 
 /// The client certificate and its private key, in PEM format.
@@ -86,14 +110,18 @@ impl TlsLoader<'_> {
             )
         })?;
         let unsupported = unsupported_type(&key);
-        builder.with_client_auth_cert(chain, key).map_err(|error| self.identity_error(&error, unsupported))
+        builder.with_client_auth_cert(chain, key).map_err(|error| self.identity_error(&error, cert, unsupported))
     }
 
     /// Explains why the client certificate or its key was rejected. `unsupported` names the key's type, if that is
     /// not supported.
-    fn identity_error(&self, error: &rustls::Error, unsupported: Option<String>) -> Error {
-        if matches!(error, rustls::Error::InvalidCertificate(_)) {
-            return self.file_error("tls_cert_file", "its first certificate is damaged, or is not X.509 version 3");
+    fn identity_error(&self, error: &rustls::Error, cert: &[u8], unsupported: Option<String>) -> Error {
+        if let rustls::Error::InvalidCertificate(error) = error {
+            let reason = if is_version_1(error) { VERSION_1 } else { "its first certificate is damaged" };
+            return self.file_error("tls_cert_file", reason);
+        }
+        if matches!(error, rustls::Error::InconsistentKeys(_)) && has_skipped_block(cert) {
+            return self.file_error("tls_cert_file", SKIPPED_BLOCK);
         }
         let reason = match (unsupported, error) {
             (Some(name), _) => format!("its key type ({name}) is not supported: use {SUPPORTED}"),
@@ -134,6 +162,7 @@ impl TlsLoader<'_> {
         let found: std::result::Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
         match found {
             Ok(found) if !found.is_empty() => Ok(found),
+            Ok(_) if has_skipped_block(pem) => Err(self.file_error(name, SKIPPED_BLOCK)),
             Ok(_) => {
                 Err(self.file_error(name, "it has no certificate in PEM format: no -----BEGIN CERTIFICATE----- line"))
             }

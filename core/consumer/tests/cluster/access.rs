@@ -88,6 +88,60 @@ async fn invalid_certificate_is_fatal_and_reports_its_defect() {
 }
 
 #[tokio::test]
+async fn a_skipped_trusted_certificate_block_is_named() {
+    let (cluster, folder) = (cluster_with(1, 1, 20).await, folder());
+    cluster.use_tls(folder.path(), Certificate::Valid, Clients::Known).unwrap();
+    let path = folder.path().join("ca.pem");
+    let authority = std::fs::read_to_string(&path).unwrap();
+    let skipped = authority.replace(" CERTIFICATE", " TRUSTED CERTIFICATE");
+    let unrelated = std::fs::read_to_string(folder.path().join("client.pem")).unwrap();
+    let tls = [
+        ("tls", true.into()),
+        ("tls_ca_file", file(&folder, "ca.pem")),
+        ("tls_cert_file", file(&folder, "client.pem")),
+        ("tls_key_file", file(&folder, "client.key")),
+    ];
+
+    std::fs::write(&path, &skipped).unwrap();
+    let settings = Settings::builder().brokers("localhost:1").topic("t").tls(true);
+    let alone = settings.tls_ca_file(path.to_str()).build().unwrap_err();
+    std::fs::write(&path, unrelated + &skipped).unwrap();
+    let in_a_bundle = refused(&consumer_with(&cluster, &tls)).await;
+    for message in [alone.message(), in_a_bundle.message()] {
+        assert!(message.contains("TRUSTED CERTIFICATE") && message.contains("openssl x509 -in"), "{message}");
+    }
+
+    std::fs::write(&path, skipped + &authority).unwrap();
+    consume(&cluster, &tls).await;
+    cluster.stop().await;
+}
+
+/// The output of a plain `openssl x509 -req` in OpenSSL 3.0.
+const VERSION_1: &str = "-----BEGIN CERTIFICATE-----
+MIHSMIGFAhRnMYZd3+cx4og8X0FlK8UScGP7CjAFBgMrZXAwDDEKMAgGA1UEAwwB
+YzAeFw0yNzAxMDIxNzUzMDFaFw0yNzAyMDExNzUzMDFaMAwxCjAIBgNVBAMMAWMw
+KjAFBgMrZXADIQCw1mdojkvwKOr+iZbv9X7shNjG3fOEfMyzSdaq8AGzKTAFBgMr
+ZXADQQAydF6B8uxddpk+1oiruBndl+kCxTYuXW4mVE/HLb5/VIQ9YI3fMVAGAtIZ
+PzKWDay2Uwl5LhFHT6tWeVtmQ8IE
+-----END CERTIFICATE-----
+";
+
+#[tokio::test]
+async fn a_version_1_client_certificate_is_distinguished_from_a_damaged_one() {
+    let (cluster, folder) = (cluster(1).await, folder());
+    cluster.use_tls(folder.path(), Certificate::Valid, Clients::Known).unwrap();
+    let [ca, certificate, key] = ["ca.pem", "client.pem", "client.key"].map(|name| folder.path().join(name));
+    let damaged = VERSION_1.replacen("\nMI", "\nAA", 1);
+    for (pem, expected) in [(VERSION_1, "openssl x509 -req -extfile"), (&damaged, "is damaged")] {
+        std::fs::write(&certificate, pem).unwrap();
+        let settings = Settings::builder().brokers("localhost:1").topic("t").tls(true).tls_ca_file(ca.to_str());
+        let error = settings.tls_cert_file(certificate.to_str()).tls_key_file(key.to_str()).build().unwrap_err();
+        assert!(error.message().contains(expected), "{error}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn tls_server_name_overrides_the_verified_host() {
     let (cluster, folder) = (cluster_with(1, 2, 20).await, folder());
     cluster.use_tls(folder.path(), Certificate::OtherHost, Clients::Anyone).unwrap();

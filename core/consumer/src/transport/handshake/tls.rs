@@ -9,7 +9,7 @@ use tokio_rustls::TlsConnector;
 
 use super::error::HandshakeError;
 use super::reloader::FileReloader;
-use super::tls_errors::{classify, is_about_certificates};
+use super::tls_errors::{classify, is_about_certificates, is_untrusted};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::{Settings, TlsFiles, TlsLoader, server_name};
 
@@ -69,6 +69,11 @@ impl Tls {
         {
             loaded.is_stale = true;
         }
+        if is_untrusted(error)
+            && let Some(error) = self.skipped_authority_error()
+        {
+            return HandshakeError::Settings(error);
+        }
         match classify(error, &self.settings) {
             Some(error) => error,
             None if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
@@ -79,6 +84,16 @@ impl Tls {
             }
             None => HandshakeError::Retryable(error.to_string()),
         }
+    }
+
+    fn skipped_authority_error(&self) -> Option<Error> {
+        let reason = self.loaded().as_ref()?.files.skipped_authority()?;
+        let setting = self.settings.spelled("tls_ca_file");
+        let file = self.settings.tls_ca_file()?;
+        let message = format!(
+            "the broker's certificate isn't signed by an authority that was read from {setting}={file:?}: {reason}"
+        );
+        Some(Error::new(ErrorKind::Tls, message))
     }
 
     fn loaded(&self) -> MutexGuard<'_, Option<Loaded>> {

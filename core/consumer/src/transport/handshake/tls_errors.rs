@@ -18,6 +18,16 @@ pub(super) fn is_about_certificates(error: &io::Error) -> bool {
     matches!(tls_error(error), Some(Error::InvalidCertificate(_) | Error::AlertReceived(_)))
 }
 
+/// Whether another certificate in the CA file could fix the error.
+pub(super) fn is_untrusted(error: &io::Error) -> bool {
+    let Some(Error::InvalidCertificate(error)) = tls_error(error) else { return false };
+    match error {
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => true,
+        CertificateError::Other(other) => matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)),
+        _ => false,
+    }
+}
+
 /// Classifies a TLS error as permanent or retryable. Returns `None` for other I/O errors.
 pub(super) fn classify(error: &io::Error, settings: &Settings) -> Option<HandshakeError> {
     let reason = explain(error, settings)?;
