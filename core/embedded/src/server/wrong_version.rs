@@ -29,10 +29,12 @@ pub(super) fn report(shared: &Shared, input: &[u8]) {
     });
 }
 
-/// A handshake does not count, because consumers detect the version by trying one.
+/// A handshake does not count, because consumers detect the version by trying one. Nor does the lookup with
+/// which a `TransactionalWriter` does the same.
 fn is_v1_request(input: &[u8]) -> bool {
     match Incoming::of(input.get(frame::HEADER..).unwrap_or_default()) {
         Incoming::Batch => true,
+        Incoming::Command("FIND_COORDINATOR", arguments) => !arguments.trim_ascii().starts_with(b"transactional_id="),
         Incoming::Command(name, _) => !matches!(name, "AUTH" | "NEGOTIATE"),
         _ => false,
     }

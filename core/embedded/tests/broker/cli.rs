@@ -174,3 +174,13 @@ async fn version_detection_and_other_protocols_are_not_logged() {
     assert_eq!(log_after("2", &[&negotiate, &authenticate, http]).await, "");
     assert_eq!(log_after("1", &[http]).await, "");
 }
+
+#[tokio::test]
+async fn a_writer_that_detects_wire_v2_is_not_logged() {
+    let mut child = embedded(&["--brokers", "1", "--wire-version", "2"]);
+    let mut writer = cursus_embedded::TransactionalWriter::new(ready(&mut child).await, "x").unwrap();
+    within_timeout(writer.begin()).await.unwrap();
+    child.start_kill().unwrap();
+    let log = within_timeout(child.wait_with_output()).await.unwrap().stderr;
+    assert_eq!(String::from_utf8_lossy(&log), "");
+}
