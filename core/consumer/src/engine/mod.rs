@@ -121,6 +121,8 @@ impl Engine {
 
     /// Runs until the consumer is closed or dropped. No task outlives it.
     pub(crate) async fn run(mut self) {
+        self.cx.settings.warn_of_slips();
+
         let mut has_handles = true;
         while !self.is_closed() {
             while let Ok(future) = self.scheduled.try_recv() {
@@ -158,15 +160,27 @@ impl Engine {
     fn report_unfinished_work(&mut self) {
         self.with_group(|group, members| group.protocol.report_failed_leave(members));
 
-        let abandoned = self.cx.health.status().warnings.abandoned.first().cloned();
-        let was_stopped = self.cx.delivery.stop.deadline().is_some();
-        if was_stopped && let Some(first) = abandoned {
+        if let Some(first) = self.unfinished_work() {
             logging::warn!(
                 target: "cursus_consumer::stalled",
                 "the shutdown was incomplete. The first operation left unfinished: {first}. Uncommitted records may be \
                  redelivered"
             );
         }
+    }
+
+    /// Returns the first abandoned operation that deserves a default warning. After a plain close, only a lost commit
+    /// does, and not if the application expects the loss, as a test does that has stopped its cluster.
+    fn unfinished_work(&self) -> Option<String> {
+        let warnings = self.cx.health.status().warnings.clone();
+        let was_stopped = self.cx.delivery.stop.deadline().is_some();
+        if was_stopped {
+            return warnings.abandoned.first().cloned();
+        }
+        let had_time = self.shutdown.as_ref().is_some_and(Shutdown::has_time_to_commit);
+        let has_failed = self.cx.delivery.lifecycle.fatal().is_some();
+        let lost = warnings.first_lost.filter(|_| had_time && !has_failed);
+        warnings.first_refused.or(lost)
     }
 
     fn drain_ready(&mut self) {

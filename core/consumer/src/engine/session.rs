@@ -14,7 +14,7 @@ use crate::group::{Input, MembershipFailure, TopicMember, member};
 use crate::health::Operation;
 use crate::metadata::{self, MetadataError, MetadataSnapshot, TopicMetadata, monitor, monitor::LogMonitor};
 use crate::offsets::{MemberGeneration, Peers, committer, committer::Committer, observe_commits};
-use crate::types::{OffsetMap, State};
+use crate::types::{OffsetMap, State, TopicPartition};
 
 pub(super) enum Response {
     Member(member::Response),
@@ -376,6 +376,10 @@ impl Session {
             let offset = refusal.fenced.offset.max(retried.unwrap_or(0));
             // A retry may have found the coordinator down since.
             let reason = retried.and(coordinator_failure.as_deref()).unwrap_or(&refusal.reason);
+            if reason == &*refusal.reason {
+                let note = commit_note(&partition, offset, reason);
+                self.cx.health.status().warnings.first_refused.get_or_insert(note);
+            }
             self.report_abandoned(OffsetMap::from([(partition, offset)]), reason);
         }
         self.report_abandoned(pending, coordinator_failure.as_deref().unwrap_or("timed out waiting for a response"));
@@ -386,10 +390,16 @@ impl Session {
     /// Reports offsets that could not be committed, but only during a close. At other times, redelivering their records
     /// is a normal result of a rebalance.
     fn report_abandoned(&self, offsets: OffsetMap, reason: &str) {
-        if self.cx.delivery.lifecycle.state() == State::Closing {
-            let offsets = offsets.into_iter().filter(|(partition, _)| !self.committer.is_pending(partition));
-            self.cx.health.abandon(offsets.map(|(name, offset)| format!("committing {name} at {offset}: {reason}")));
+        if self.cx.delivery.lifecycle.state() != State::Closing {
+            return;
         }
+        let offsets = offsets.into_iter().filter(|(partition, _)| !self.committer.is_pending(partition));
+        let notes: Vec<_> = offsets.map(|(name, offset)| commit_note(&name, offset, reason)).collect();
+        let is_reachable = self.member.coordinator().last_failure().is_none();
+        if is_reachable && let Some(first) = notes.first() {
+            self.cx.health.status().warnings.first_lost.get_or_insert_with(|| first.clone());
+        }
+        self.cx.health.abandon(notes);
     }
 
     /// Fails the commits and clears the health entries of an unsubscribed topic.
@@ -459,4 +469,8 @@ impl Session {
         let share = self.cx.delivery.assignment.of_topic(&self.member.topic).len().max(1);
         u32::try_from(self.metadata.leaders.count().div_ceil(share)).unwrap_or(u32::MAX)
     }
+}
+
+fn commit_note(partition: &TopicPartition, offset: u64, reason: &str) -> String {
+    format!("committing {partition} at {offset}: {reason}")
 }

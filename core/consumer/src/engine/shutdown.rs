@@ -7,7 +7,11 @@ use tokio::time::{Duration, Instant};
 /// the others.
 pub(super) const LINGER: Duration = Duration::from_millis(100);
 
+/// An application that gives a close less time than this accepts that the last commit may be lost.
+const TIME_TO_COMMIT: Duration = Duration::from_millis(750);
+
 pub(super) struct Shutdown {
+    start: Instant,
     deadline: Instant,
     /// When to stop waiting for commits. The last quarter of the close timeout is reserved for leaving the group.
     flush_until: Instant,
@@ -23,6 +27,7 @@ impl Shutdown {
         let now = Instant::now();
         let time_left = deadline.saturating_duration_since(Instant::now());
         Self {
+            start: now,
             deadline,
             flush_until: now + time_left.mul_f64(0.75),
             linger: max_linger.min(time_left / 10),
@@ -37,6 +42,10 @@ impl Shutdown {
         let second = Self::new(deadline, self.linger);
         self.deadline = self.deadline.min(second.deadline);
         self.flush_until = self.flush_until.min(second.flush_until);
+    }
+
+    pub(super) fn has_time_to_commit(&self) -> bool {
+        self.deadline >= self.start + TIME_TO_COMMIT
     }
 
     pub(super) fn next_deadline(&self) -> Instant {

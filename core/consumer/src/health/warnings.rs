@@ -36,6 +36,10 @@ pub(crate) struct Repeats {
 pub(crate) struct Warnings {
     /// The commits and group leave requests that `close` could not complete.
     pub(crate) abandoned: Vec<String>,
+    /// The first abandoned commit that the coordinator refused.
+    pub(crate) first_refused: Option<String>,
+    /// The first commit that was abandoned while the coordinator was reachable.
+    pub(crate) first_lost: Option<String>,
     /// The most recent work that a stop or revocation left to be repeated, oldest first.
     pub(crate) repeats: VecDeque<String>,
     pub(super) descriptors: LastWarning,

@@ -21,6 +21,7 @@ mod key_type;
 mod normalize;
 mod run_option;
 pub(crate) mod run_options;
+mod slips;
 mod spelling;
 mod tls;
 mod value;

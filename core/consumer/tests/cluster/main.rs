@@ -2,6 +2,7 @@
 //! only in the default mode, polling.
 
 mod common;
+mod log;
 
 mod access;
 mod addresses;
@@ -12,6 +13,7 @@ mod connections;
 mod control;
 mod coordinators;
 mod credential_files;
+mod default_warnings;
 mod executors;
 mod front_example;
 mod handler_errors;

@@ -1,0 +1,96 @@
+//! The warnings about a close that loses a commit and about a mistyped group, which need no logging configuration.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cursus_consumer::Consumer;
+use cursus_embedded::Cluster;
+
+use crate::common::*;
+use crate::log::Log;
+
+const INCOMPLETE: &str = "the shutdown was incomplete";
+const SECOND: Option<Duration> = Some(Duration::from_secs(1));
+
+/// Returns a consumer that has processed one record, and will commit it when it closes.
+async fn with_uncommitted_record() -> (Cluster, Arc<Consumer>) {
+    let cluster = cluster_with(1, 1, 1).await;
+    let auto = [("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 3_600_000u64.into())];
+    let consumer = consumer_with(&cluster, &auto);
+    read(&consumer, &mut Seen::default(), 1).await;
+    assert!(consumer.poll(Some(Duration::ZERO)).await.unwrap().is_empty());
+    (cluster, consumer)
+}
+
+#[tokio::test]
+async fn a_close_warns_if_its_last_commit_is_refused() {
+    for error in ["disk_full", "coordinator_not_available"] {
+        let log = Log::capture();
+        let (cluster, consumer) = with_uncommitted_record().await;
+        cluster.fail_next("BATCH_COMMIT", 100_000, error).unwrap();
+        consumer.close(SECOND).await;
+        let warning = format!("{INCOMPLETE}. The first operation left unfinished: committing t-0 at 1");
+        assert_eq!(log.count(&warning), 1, "{error}: {:?}", consumer.statistics().given_up);
+    }
+}
+
+#[tokio::test]
+async fn a_close_warns_if_its_last_commit_gets_no_answer() {
+    let log = Log::capture();
+    let (cluster, consumer) = with_uncommitted_record().await;
+    let _hold = cluster.hold("BATCH_COMMIT");
+    consumer.close(Some(SHORT_TIMEOUT)).await;
+    assert_eq!(log.count(INCOMPLETE), 1);
+}
+
+#[tokio::test]
+async fn a_close_whose_commit_succeeds_after_a_rebalance_is_silent() {
+    let log = Log::capture();
+    let (cluster, consumer) = with_uncommitted_record().await;
+    cluster.fail_next("BATCH_COMMIT", 100_000, "NOT_OWNER").unwrap();
+    closed(&consumer).await;
+    assert_eq!(cluster.committed("g", "t")[&0], 1);
+    assert_eq!(log.count(INCOMPLETE), 0);
+}
+
+#[tokio::test]
+async fn a_close_that_only_fails_to_leave_is_silent() {
+    let log = Log::capture();
+    let (cluster, consumer) = with_uncommitted_record().await;
+    cluster.fail_next("LEAVE_GROUP", 100_000, "disk_full").unwrap();
+    closed(&consumer).await;
+    assert_eq!(cluster.committed("g", "t")[&0], 1);
+    assert_eq!(log.count(INCOMPLETE), 0);
+}
+
+#[tokio::test]
+async fn a_close_without_time_to_commit_is_silent() {
+    let log = Log::capture();
+    let (cluster, consumer) = with_uncommitted_record().await;
+    let _hold = cluster.hold("BATCH_COMMIT");
+    consumer.close(Some(Duration::ZERO)).await;
+    assert_eq!((log.count("close abandoned committing"), log.count(INCOMPLETE)), (1, 0));
+}
+
+#[tokio::test]
+async fn a_close_after_the_cluster_has_stopped_is_silent() {
+    let log = Log::capture();
+    let (cluster, consumer) = with_uncommitted_record().await;
+    cluster.kill_broker(0).await.unwrap();
+    consumer.close(SECOND).await;
+    assert_eq!((log.count("close abandoned committing"), log.count(INCOMPLETE)), (1, 0));
+}
+
+#[tokio::test]
+async fn a_group_with_a_slip_gets_one_warning_and_keeps_its_name() {
+    let cluster = cluster_with(1, 1, 0).await;
+    for name in ["${GROUP}", "billing-$(STAGE)", "“billing”", "billing\u{200b}"] {
+        let log = Log::capture();
+        let consumer = consumer_with(&cluster, &[("group_id", name.into())]);
+        started(&consumer).await;
+        assert_eq!(cluster.group(name).unwrap().members.len(), 1);
+        closed(&consumer).await;
+        assert_eq!(log.count(&format!("group_id={name:?}")), 1);
+        assert_eq!(log.count("cursus_consumer::stalled"), 1);
+    }
+}
