@@ -9,7 +9,7 @@ use super::time_slice::{Stride, TimeSlice};
 use crate::batch::{Batch, Batching, Record};
 use crate::environment::Environment;
 use crate::error::Error;
-use crate::handler::{Action, AnyError, Classifier, Failure, Job, KeptErrors};
+use crate::handler::{Action, AnyError, Classifier, Failure, Job, KeptErrors, batch_position};
 
 /// A handler that never suspends yields to its executor after this many calls, or sooner if they are slow.
 const CALLS_PER_YIELD: u64 = 256;
@@ -340,9 +340,7 @@ impl<E: fmt::Display> fmt::Display for HandlerError<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Failed { records, attempts, cause } => {
-                let place =
-                    records.view(0).map(|first| format!(" at offset {} of {}", first.offset(), first.partition()));
-                write!(f, "the handler failed{}, on attempt {attempts}: {cause}", place.unwrap_or_default())
+                write!(f, "the handler failed {}, on attempt {attempts}: {cause}", batch_position(records))
             }
             Self::Consumer(error) => error.fmt(f),
         }

@@ -22,6 +22,7 @@ mod scheduler;
 
 pub use crate::settings::run_options::{Ordering, RunOptions};
 pub use call::Action;
+pub(crate) use call::messages::batch_position;
 pub(crate) use call::{Policy, messages::thread_wait_message};
 pub(crate) use errors::Classifier;
 pub use errors::{AnyError, Failure, is_network_error};

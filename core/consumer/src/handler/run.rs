@@ -325,10 +325,9 @@ impl Job {
     pub(crate) fn fail_with_panic(mut self, payload: &(dyn Any + Send)) {
         let text = payload.downcast_ref::<String>().map(String::as_str).or(payload.downcast_ref::<&str>().copied());
         let batch = self.batch();
-        let record = self.record();
         let text = redaction::cause(text.unwrap_or("no message"), batch.iter().map(|record| record.value()));
         let caller = if self.action() == Action::Report { "the failure callback" } else { "the handler" };
-        let message = format!("{caller} panicked at offset {} of {}: {text}", record.offset(), record.partition());
+        let message = format!("{caller} panicked {}: {text}", messages::batch_position(&batch));
         logging::error!(target: "cursus_consumer::handlers", "{message}");
         self.pass_outcome(Outcome::Dropped(Some(message)));
     }

@@ -9,10 +9,9 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use cursus_consumer::{Batching, Consumer, Failure, Handler, HandlerError, Record, RunOptions, is_network_error};
 use cursus_embedded::Cluster;
-use tempfile::NamedTempFile;
-use tracing::{Dispatch, subscriber::DefaultGuard};
 
 use crate::common::*;
+use crate::log::Log;
 
 #[derive(Debug, thiserror::Error)]
 enum OrderError {
@@ -20,26 +19,6 @@ enum OrderError {
     Classified(#[from] Failure),
     #[error("the order is malformed")]
     Malformed(#[from] serde_json::Error),
-}
-
-/// Captures what this thread logs.
-struct Log {
-    file: NamedTempFile,
-    _guards: (Dispatch, DefaultGuard),
-}
-
-impl Log {
-    fn capture() -> Self {
-        // With only one subscriber, `tracing` disables a message permanently if another test's thread reaches it first.
-        let second = Dispatch::new(tracing_subscriber::registry());
-        let file = NamedTempFile::new().unwrap();
-        let subscriber = tracing_subscriber::fmt().with_writer(Arc::new(file.reopen().unwrap())).finish();
-        Self { file, _guards: (second, tracing::subscriber::set_default(subscriber)) }
-    }
-
-    fn count(&self, text: &str) -> usize {
-        std::fs::read_to_string(&self.file).unwrap().matches(text).count()
-    }
 }
 
 /// Returns a cluster with three records, and a consumer that stops after them.
@@ -161,4 +140,16 @@ async fn health_and_the_log_name_a_panic_without_the_value() {
     let message = "the handler panicked at offset 0 of t-1: cannot parse <value>";
     assert_eq!(consumer.health().reason.unwrap(), format!("the last run failed: {message}"));
     assert_eq!((log.count(message), log.count("card 4111")), (1, 0));
+}
+
+#[tokio::test]
+async fn a_failed_batch_is_named_by_its_range() {
+    let log = Log::capture();
+    let (_cluster, consumer) = job().await;
+    let handler = Handler::each_batch(Batching::new(3, TIMEOUT).unwrap(), |_| async { Err(anyhow!("full")) });
+    let error = within_timeout("the run", consumer.run_with(RunOptions::default(), handler)).await.unwrap_err();
+    let message = "the handler failed on a batch of 3 records at offsets 0 to 2 of t-0, on attempt 1";
+    assert_eq!(error.to_string(), format!("{message}: full"));
+    assert!(consumer.health().reason.unwrap().contains(message));
+    assert_eq!(log.count("at offset 0"), 0);
 }

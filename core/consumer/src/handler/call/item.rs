@@ -209,6 +209,11 @@ impl Item {
         self.slices[0].first_offset()
     }
 
+    pub(super) fn last_offset(&self) -> u64 {
+        let slice = &self.slices[self.slices.len() - 1];
+        slice.frame.batch.record(slice.records.end - 1).offset
+    }
+
     pub(crate) fn partition(&self) -> &TopicPartition {
         &self.slices[0].partition
     }

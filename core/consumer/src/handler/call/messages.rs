@@ -5,8 +5,10 @@ use std::time::Duration;
 use super::item::{Action, Ending, Item};
 use super::policy::{Policy, timeout_name};
 use super::wait::{Wait, WaitReason};
+use crate::batch::Batch;
 use crate::error::{Error, ErrorKind};
 use crate::settings::Settings;
+use crate::types::TopicPartition;
 
 pub(crate) fn failure_message(item: &Item) -> String {
     let caller = if item.action == Action::Report { "the failure callback" } else { "the handler" };
@@ -57,8 +59,24 @@ pub(crate) fn failed_after_stop(item: &Item) -> &'static str {
      retries"
 }
 
+/// Names the records of a call. A batch is named by its range, because any of its records may have caused a failure.
+fn position(partition: &TopicPartition, first: u64, last: u64, count: usize) -> String {
+    match count {
+        1 => format!("at offset {first} of {partition}"),
+        _ => format!("on a batch of {count} records at offsets {first} to {last} of {partition}"),
+    }
+}
+
+/// Like [`position`], for the batch that the handler received.
+pub(crate) fn batch_position(batch: &Batch) -> String {
+    let (Some(first), Some(last)) = (batch.view(0), batch.view(batch.len().saturating_sub(1))) else {
+        return "on an empty batch".to_owned();
+    };
+    position(first.partition(), first.offset(), last.offset(), batch.len())
+}
+
 fn place(item: &Item) -> String {
-    let place = format!("at offset {} of {}", item.offset(), item.partition());
+    let place = position(item.partition(), item.offset(), item.last_offset(), item.len());
     if item.is_waiting && item.action != Action::Fail {
         return format!("{place}, after waiting {:.1} s", item.waited().as_secs_f64());
     }
@@ -68,10 +86,7 @@ fn place(item: &Item) -> String {
 /// The error of a run that ends because of this item.
 pub(crate) fn run_error(item: &Item, ending: &Ending, settings: &Settings) -> Error {
     let place = place(item);
-    let records = match item.len() {
-        1 => "The record".to_owned(),
-        count => format!("The batch of {count} records that starts there"),
-    };
+    let records = if item.len() == 1 { "The record" } else { "The batch" };
     let outcome = format!("{records} was not committed and will be redelivered");
     let message = match ending {
         Ending::NoRetryLeft => format!(
