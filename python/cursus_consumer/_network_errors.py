@@ -9,11 +9,13 @@ _NETWORK_CLASSES = {
     "botocore": {"ReadTimeoutError"},
     "builtins": {"ConnectionError", "TimeoutError"},
     "concurrent": {"TimeoutError"},
+    "elastic_transport": {"ConnectionError", "ConnectionTimeout"},
     "http": {"IncompleteRead"},
     "httpx": {"NetworkError", "RemoteProtocolError", "TimeoutException"},
     "pymongo": {"ConnectionFailure"},
     "redis": {"ConnectionError", "TimeoutError"},
     "requests": {"ChunkedEncodingError", "ConnectionError", "Timeout"},
+    "smtplib": {"SMTPServerDisconnected"},
     "socket": {"gaierror"},
     "sqlalchemy": {"DisconnectionError", "TimeoutError"},
     "ssl": {"SSLCertVerificationError", "SSLEOFError", "SSLZeroReturnError"},
@@ -36,6 +38,8 @@ _PROTOCOL_VIOLATION = "08P01"
 _CLOSED_MESSAGES = ("connection already closed", "connection is closed", "the underlying connection is closed")
 # ShutdownInProgress and InterruptedAtShutdown.
 _MONGO_SHUTDOWN_CODES = (91, 11600)
+# The reply with which a mail server closes a connection, because it is stopping or has too many.
+_SMTP_CLOSING = 421
 _MYSQL_CODES = (
     1040,  # ER_CON_COUNT_ERROR
     1053,  # ER_SERVER_SHUTDOWN
@@ -72,8 +76,8 @@ def is_network_error(error: BaseException) -> bool:
     """Return True if the error or one of its causes is a failed connection or a timeout. Pass it as `unavailable_on`.
 
     It knows the standard library, httpx, requests, urllib3, aiohttp, botocore, gRPC, redis, pymongo, psycopg, asyncpg,
-    mysqlclient, PyMySQL and SQLAlchemy, and looks inside exception groups and wrappers such as tenacity's. An HTTP
-    status, a malformed URL, a rejected SQL statement and a missing file are not network errors.
+    mysqlclient, PyMySQL, SQLAlchemy and Elasticsearch, and looks inside exception groups and wrappers such as
+    tenacity's. An HTTP status, a malformed URL, a rejected SQL statement and a missing file are not network errors.
     """
     pending, seen = [error], set()
     while pending:
@@ -117,6 +121,8 @@ def _is_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
         return True
     if ("pymongo", "OperationFailure") in classes:
         return _is_mongo_shutdown(error)
+    if ("smtplib", "SMTPException") in classes:
+        return _is_smtp_closing(error)
     if isinstance(error, OSError):
         return error.errno in _NETWORK_ERRNOS or _is_failure_of_every_address(error)
     if _is_mysql_outage(error, classes):
@@ -154,6 +160,12 @@ def _is_mongo_shutdown(error: BaseException) -> bool:
     details: dict[str, list[dict[str, object]]] = getattr(error, "details", None) or {}
     codes = [getattr(error, "code", None), *(part.get("code") for part in details.get("writeConcernErrors", ()))]
     return any(code in _MONGO_SHUTDOWN_CODES for code in codes)
+
+
+def _is_smtp_closing(error: BaseException) -> bool:
+    refusals: dict[str, tuple[int, bytes]] = getattr(error, "recipients", None) or {}
+    codes = [getattr(error, "smtp_code", None), *(code for code, _ in refusals.values())]
+    return _SMTP_CLOSING in codes
 
 
 def _sql_state(error: BaseException) -> str:

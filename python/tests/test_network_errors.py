@@ -4,6 +4,7 @@ import asyncio
 import builtins
 import errno
 import json
+import smtplib
 import socket
 from contextlib import closing
 from itertools import pairwise
@@ -386,6 +387,9 @@ def test_a_connection_that_closes_between_the_statements_of_a_transaction_is_an_
         ("pymongo.errors", "OperationFailure", {"code": 11600}, True),
         ("pymongo.errors", "OperationFailure", {"code": 65, "details": {"writeConcernErrors": [{"code": 91}]}}, True),
         ("pymongo.errors", "OperationFailure", {"code": 11000, "details": None}, False),
+        ("elastic_transport", "ConnectionError", {}, True),
+        ("elastic_transport", "ConnectionTimeout", {}, True),
+        ("elastic_transport", "SerializationError", {}, False),
         ("botocore.exceptions", "ReadTimeoutError", {}, True),
         ("psycopg.errors", "ProtocolViolation", {"sqlstate": "08P01", "diag": SimpleNamespace(severity="FATAL")}, True),
     ],
@@ -403,6 +407,14 @@ def test_an_exhausted_pool_is_an_outage_and_a_missing_table_is_not():
         assert is_network_error(error_of(engine.connect))
         assert not is_network_error(error_of(connection.exec_driver_sql, "SELECT * FROM missing"))
     engine.dispose()
+
+
+def test_a_mail_server_that_closes_the_connection_is_an_outage_and_a_rejected_message_is_not():
+    assert is_network_error(smtplib.SMTPServerDisconnected("Connection unexpectedly closed"))
+    assert is_network_error(smtplib.SMTPConnectError(421, b"too many connections"))
+    assert is_network_error(smtplib.SMTPRecipientsRefused({"a@example.com": (421, b"shutting down")}))
+    assert not is_network_error(smtplib.SMTPRecipientsRefused({"a@example.com": (550, b"no such user")}))
+    assert not is_network_error(smtplib.SMTPDataError(552, b"too large"))
 
 
 def test_system_errors(tmp_path):

@@ -68,6 +68,8 @@ const CODES = new Set<unknown>([
 ])
 
 const NAMES = new Set<unknown>([
+  // Elasticsearch.
+  'NoLivingConnectionsError',
   // ioredis.
   'MaxRetriesPerRequestError',
   // MongoDB.
@@ -75,6 +77,7 @@ const NAMES = new Set<unknown>([
   'MongoNetworkTimeoutError',
   'MongoPoolClearedError',
   'MongoServerSelectionError',
+  'MongooseServerSelectionError',
   // Sequelize's own timeouts, which wrap no error of the driver.
   'SequelizeConnectionAcquireTimeoutError',
   'SequelizeConnectionTimedOutError',
@@ -114,7 +117,27 @@ const MESSAGES = new Set<unknown>([
   'The client is offline',
   // mysql2.
   "Can't add new command when connection is in closed state",
+  // Prisma. The code P2028 also covers slow transactions.
+  'Transaction API error: Unable to start a transaction in the given time.',
 ])
+
+/** The server is unreachable or silent, TLS failed, the connection closed, or the pool or the server has none free. */
+const PRISMA_CODES = new Set<unknown>(['P1001', 'P1002', 'P1011', 'P1017', 'P2024', 'P2037'])
+
+/** The same failures as Prisma's driver adapters name them. A raw query has the code P2010 whatever its failure. */
+const PRISMA_ADAPTER_KINDS = new Set<unknown>([
+  'ConnectionClosed',
+  'DatabaseNotReachable',
+  'SocketTimeout',
+  'TlsConnectionError',
+  'TooManyConnections',
+])
+
+/** nodemailer replaces a socket's code with one of these. */
+const NODEMAILER_CODES = new Set<unknown>(['ECONNECTION', 'EDNS', 'ESOCKET', 'ETLS'])
+
+/** The reply with which a mail server closes a connection, because it is stopping or has too many. */
+const SMTP_CLOSING = 421
 
 /** The classes of a server's error reply in ioredis and node-redis. */
 const REDIS_REPLIES = new Set(['ErrorReply', 'ReplyError', 'SimpleError'])
@@ -146,7 +169,18 @@ const MYSQL_PACKET_TOO_LARGE = 1153
 /** ShutdownInProgress and InterruptedAtShutdown. */
 const MONGO_SHUTDOWN_CODES = new Set<unknown>([91, 11600])
 
-const RULES = [matches, isBrokenConnection, isDenoFetchFailure, isKilledConnection, isKnexQueryFailure, isRedisLoading]
+const RULES = [
+  matches,
+  isBrokenConnection,
+  isDenoFetchFailure,
+  isKilledConnection,
+  isKnexQueryFailure,
+  isRedisLoading,
+  isPrismaOutage,
+  isMongooseDisconnected,
+  isElasticsearchOutage,
+  isSmtpOutage,
+]
 
 /** Bounds the search, because a getter can make a chain of causes endless. */
 const MAX_ERRORS = 1_000
@@ -155,6 +189,10 @@ interface ErrorFields {
   readonly name?: unknown
   readonly message?: unknown
   readonly code?: unknown
+  readonly errorCode?: unknown
+  readonly responseCode?: unknown
+  readonly kind?: unknown
+  readonly command?: unknown
   readonly errno?: unknown
   readonly sqlState?: unknown
   readonly syscall?: unknown
@@ -166,6 +204,7 @@ interface ErrorFields {
   readonly errorResponse?: unknown
   readonly original?: unknown
   readonly previousErrors?: unknown
+  readonly meta?: { readonly driverAdapterError?: unknown; readonly meta?: { readonly attempts?: unknown } }
   readonly config?: { readonly signal?: AbortSignal }
 }
 
@@ -176,8 +215,9 @@ interface ErrorFields {
  *
  *     await consumer.run(handler, { unavailableOn: isNetworkError })
  *
- * It knows the errors of Node's sockets, `fetch`, axios, gRPC, pg, postgres.js, knex, mysql2, Sequelize, ioredis,
- * node-redis and MongoDB. It is false for an HTTP status, a malformed URL, an SQL error and a cancelled handler call.
+ * It knows the errors of Node's sockets, `fetch`, axios, gRPC, pg, postgres.js, knex, mysql2, Sequelize, Prisma,
+ * ioredis, node-redis, MongoDB, mongoose, Elasticsearch and nodemailer. It is false for an HTTP status, a malformed URL,
+ * an SQL error and a cancelled handler call.
  */
 export function isNetworkError(error: unknown): boolean {
   const errors = new Set([error])
@@ -243,12 +283,38 @@ function isRedisLoading(error: ErrorFields): boolean {
   return REDIS_REPLIES.has(error.constructor.name) || message.endsWith(' is loading the dataset in memory')
 }
 
+function isPrismaOutage({ name, code, errorCode, cause }: ErrorFields): boolean {
+  if (name === 'DriverAdapterError') return PRISMA_ADAPTER_KINDS.has((Object(cause) as ErrorFields).kind)
+  return String(name).startsWith('PrismaClient') && PRISMA_CODES.has(code ?? errorCode)
+}
+
+/** mongoose buffers operations while it has no connection. Their timeout has no class or code of its own. */
+function isMongooseDisconnected({ name, message }: ErrorFields): boolean {
+  const timeout = /^(Operation `.*`|Connection operation) buffering timed out after \d+ms$/
+  return name === 'MongooseError' && timeout.test(String(message))
+}
+
+/** The client drops the socket's error. Other libraries use the same names, so this also checks the request's details. */
+function isElasticsearchOutage({ name, message, meta }: ErrorFields): boolean {
+  if (typeof meta?.meta?.attempts !== 'number') return false
+  // The client also reports a malformed header, which may come from a record, as a connection error.
+  const isMalformed = String(message).startsWith('invalid ')
+  return name === 'TimeoutError' || (name === 'ConnectionError' && !isMalformed)
+}
+
+/** A server may reject a message and then close the connection, so its reply takes precedence over the code. */
+function isSmtpOutage({ code, command, responseCode }: ErrorFields): boolean {
+  if (responseCode === undefined) return NODEMAILER_CODES.has(code)
+  return responseCode === SMTP_CLOSING && typeof command === 'string'
+}
+
 function causesOf(error: ErrorFields): unknown[] {
   const { name, code, cause, errors, errorResponse, original, previousErrors, config } = error
   // axios does not pass on why its signal was aborted.
   if (code === 'ERR_CANCELED') return [cause, config?.signal?.reason]
   if (name === 'MongoBulkWriteError') return [cause, errorResponse]
   if (typeof name === 'string' && name.startsWith('Sequelize')) return [cause, original]
+  if (name === 'PrismaClientKnownRequestError') return [cause, error.meta?.driverAdapterError]
   // ioredis lists why a transaction was discarded in `previousErrors`.
   const members = errors ?? previousErrors
   return Array.isArray(members) ? [cause, ...(members as unknown[])] : [cause]

@@ -250,6 +250,67 @@ void test("MySQL's errors count only if they concern the connection or the user'
   )
 })
 
+// Recorded from Prisma 7.10 with adapter-pg.
+void test("Prisma's errors count only if they concern the connection, also in raw queries", () => {
+  const name = 'PrismaClientKnownRequestError'
+  const adapter = (cause: object) => ({ name: 'DriverAdapterError', cause })
+  const failed = (code: string, cause: object) => ({ name, code, meta: { driverAdapterError: adapter(cause) } })
+  const outages = [
+    failed('P1001', { kind: 'DatabaseNotReachable' }),
+    failed('P1017', { kind: 'ConnectionClosed' }),
+    failed('P2010', { kind: 'DatabaseNotReachable' }),
+    failed('P2010', { kind: 'ConnectionClosed' }),
+    failed('P2010', { kind: 'postgres', code: '57P01' }),
+    failed('P2039', { kind: 'postgres', code: '57P01' }),
+    { name, code: 'P2028', message: 'Transaction API error: Unable to start a transaction in the given time.' },
+  ]
+  const others = [
+    failed('P2002', { kind: 'UniqueConstraintViolation', originalCode: '23505' }),
+    failed('P2010', { kind: 'postgres', code: '22012' }),
+  ]
+  assert.deepEqual([...outages, ...others].filter(isNetworkError), outages)
+})
+
+void test("Prisma's codes count without an adapter, but not in the errors of others", () => {
+  const outages = [
+    { name: 'PrismaClientInitializationError', errorCode: 'P1001' },
+    { name: 'PrismaClientKnownRequestError', code: 'P2024' },
+  ]
+  const others = [
+    { name: 'UnknownProductError', code: 'P1001' },
+    { name: 'PrismaClientKnownRequestError', code: 'P2028' },
+  ]
+  assert.deepEqual([...outages, ...others].filter(isNetworkError), outages)
+})
+
+// The outages were recorded from mongoose 9.14, @elastic/elasticsearch 9.4 and nodemailer 11.4.
+void test('the errors of mongoose, Elasticsearch and nodemailer count by class or code, whatever they quote', () => {
+  const message = 'connect ECONNREFUSED 127.0.0.1:40331'
+  const buffered = 'Operation `orders.insertOne()` buffering timed out after 200ms'
+  const meta = { meta: { attempts: 0 } }
+  const outages = [
+    { name: 'MongooseServerSelectionError', message },
+    { name: 'MongooseError', message: buffered },
+    { name: 'ConnectionError', message, meta },
+    { name: 'TimeoutError', message: 'Request timed out', meta },
+    { code: 'ESOCKET', command: 'CONN', message },
+    { code: 'ECONNECTION', message: 'Reached maximum number of retries after connection was closed' },
+    { code: 'EENVELOPE', command: 'MAIL FROM', responseCode: 421 },
+  ]
+  const others = [
+    new Error(message),
+    { name: 'MongooseError', message },
+    { name: 'ValidationError', message: buffered },
+    { name: 'ConnectionError', message },
+    { name: 'ConnectionError', message: 'invalid x-opaque-id header', meta },
+    { name: 'ResponseError', message, meta },
+    { code: 'EENVELOPE', command: 'RCPT TO', responseCode: 550, message },
+    { code: 'ECONNECTION', command: 'CONN', responseCode: 550 },
+    { name: 'HttpError', responseCode: 421 },
+  ]
+  assert.deepEqual([...outages, ...others].filter(isNetworkError), outages)
+})
+
 void test('an oversized packet is not an outage, although the rollback then fails', () => {
   const tooLarge = { code: 'ER_NET_PACKET_TOO_LARGE', errno: 1153, sqlState: '08S01' }
   const lost = { code: 'PROTOCOL_CONNECTION_LOST' }
