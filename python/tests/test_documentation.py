@@ -275,12 +275,12 @@ def test_fault_example_commits_on_the_retry(cluster: EmbeddedCluster, consumer: 
 
 def test_failure_callback_example_saves_and_commits_the_failed_record(cluster, make_consumer):
     cluster.produce("orders", ["bad", "1"], partition=0)
-    consumer = make_consumer(group_id="billing", stop_at_end=True)
+    consumer = make_consumer(group_id="billing", stop_at_end=True, value_deserializer=int)
     saved = []
     run_example(
         example_with("save_failure"),
         consumer=consumer,
-        process=lambda record: int(record.value),
+        process=lambda record: record.value,
         save_failure=lambda value, cause: saved.append((value, type(cause))),
     )
     assert (saved, cluster.committed("billing", "orders")) == ([(b"bad", ValueError)], {0: 2})

@@ -82,10 +82,11 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
   [
     'saveFailure',
     `process.removeAllListeners('warning')
-    work = async ({ offset }) => { if (offset === 3n) throw new Error('failed') }
-    const saveFailure = (value, cause) => { print(value, cause.message); consumer.stop() }`,
-    '',
-    /^two apples failed\n$/,
+    work = async ({ value }) => value
+    { const consumer = new Consumer({ brokers, topic: 'orders', groupId: 'billing', valueDeserializer: JSON.parse })
+    const saveFailure = (value, cause) => { print(value, cause.name); consumer.stop() }`,
+    '}',
+    /^two apples SyntaxError\n$/,
   ],
   ['maxCallsPerSecond', '', '', /^0\n$/],
   ['consumer.batches(', '', '', /^0\n$/],
