@@ -65,7 +65,8 @@ void test('polling inside a listener is rejected', async (t) => {
   assert.equal((await consumer.poll()).length, 2)
 })
 
-void test('aborting a poll during a listener loses nothing', async (t) => {
+void test('aborting a poll during a listener loses neither a record nor its error', async (t) => {
+  const warn = t.mock.method(process, 'emitWarning')
   const cluster = await startCluster(t, { records: 3 })
   const consumer = consume(cluster)
   const abort = new AbortController()
@@ -73,12 +74,17 @@ void test('aborting a poll during a listener loses nothing', async (t) => {
   consumer.once('assigned', async () => {
     abort.abort(new Error('enough'))
     await new Promise<void>((resolve) => (proceed = resolve))
-    throw new Error('this error is dropped after the abort')
+    throw new Error('too late')
   })
   await assert.rejects(consumer.poll({ signal: abort.signal }), /^Error: enough$/)
   assert.equal((await consumer.poll({ timeoutMs: 0 })).length, 0, 'others wait until the listener has returned')
   proceed()
   assert.equal((await consumer.poll()).length, 3)
+  await cluster.waitFor(() => warn.mock.callCount() > 0)
+  assert.deepEqual(warn.mock.calls[0]!.arguments, [
+    'a listener failed after its poll was aborted: Error: too late',
+    { type: 'CursusWarning', code: 'CURSUS_LISTENER_FAILED' },
+  ])
 })
 
 void test('a listener error rejects the poll and loses no record', async (t) => {

@@ -266,7 +266,8 @@ export class Consumer<K = Buffer, V = Buffer>
    * with `enableAutoCommit`, and if there is neither a group nor a manual assignment.
    *
    * A rebalance listener that is still running at the timeout continues in the background. Later polls return no
-   * records until it has finished. If it fails, the next poll rejects with its error.
+   * records until it has finished. If it fails, the next poll rejects with its error. If `signal` aborted the
+   * listener's poll, the error becomes the process warning `CURSUS_LISTENER_FAILED` instead.
    *
    * Aborting with `signal` loses no records. Abandoning the promise in `Promise.race` can lose records, because the
    * poll keeps running and nothing receives its batch.

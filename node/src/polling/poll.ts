@@ -7,7 +7,7 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 
-import { partitions, type TopicPartition } from '../base/partition.js'
+import { partitions, type TopicPartition, typeName } from '../base/partition.js'
 import type { State } from '../base/state.js'
 import type { native } from '../engine/engine.js'
 import { type KeepAlive, noop, settlesBy, shouldYield, yieldToEventLoop } from '../engine/eventloop.js'
@@ -195,7 +195,7 @@ export class PollDriver {
 
   /**
    * Calls the rebalance listeners and returns whether they finished by the deadline. If `signal` aborts first, they
-   * continue in the background and their errors are discarded.
+   * continue in the background and their errors become warnings.
    */
   async #dispatchUntil(poller: native.Poller, signal: AbortSignal | undefined, deadline: number): Promise<boolean> {
     const listeners = this.#dispatch(poller)
@@ -212,14 +212,14 @@ export class PollDriver {
     try {
       await listeners
     } catch (error) {
-      if (!aborted) this.#lateErrors.push(error)
+      if (aborted) warnOfFailedListener('its poll was aborted', error)
+      else this.#lateErrors.push(error)
     }
     if (this.#remainingEvents === undefined) return
     try {
       await this.close(this.#remainingEvents(), Infinity, this.#remainingEvents)
     } catch (error) {
-      const message = `a listener failed after close had returned: ${String(error)}`
-      process.emitWarning(message, { type: 'CursusWarning', code: 'CURSUS_LISTENER_FAILED' })
+      warnOfFailedListener('close had returned', error)
     }
   }
 
@@ -253,5 +253,20 @@ export class PollDriver {
       // Async context tracking slows every promise in the process, so enable it only while listeners run.
       if (--activeListeners === 0) listenerContext.disable()
     }
+  }
+}
+
+/** Reports a listener's error that no call will throw. */
+function warnOfFailedListener(after: string, error: unknown): void {
+  const message = `a listener failed after ${after}: ${textOf(error)}`
+  process.emitWarning(message, { type: 'CursusWarning', code: 'CURSUS_LISTENER_FAILED' })
+}
+
+/** `String` throws for an object without a prototype, which in the background would end the process. */
+function textOf(error: unknown): string {
+  try {
+    return String(error)
+  } catch {
+    return typeName(error)
   }
 }
