@@ -304,7 +304,7 @@ void test('a blocked event loop is named, and only a call that hangs times out',
     },
   )
   assert.deepEqual([(await failureOf(run)).record?.offset, consumer.stats().handlerTimeouts], [16n, 1])
-  await cluster.waitFor(() => warnings.some((line) => line.includes('the event loop was blocked for')))
+  await cluster.waitFor(() => warnings.some((line) => /blocked for a total of .* lower the concurrency/.test(line)))
 })
 
 void test('a hung call times out while a backlog of synchronous work keeps the event loop busy', async (t) => {

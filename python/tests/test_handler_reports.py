@@ -223,7 +223,8 @@ def test_blocked_event_loop_is_named_and_not_charged(
             assert (sorted(handled), consumer.stats().handler_timeouts) == (list(range(16)), 1)
 
     run(main())
-    until(lambda: "the event loop was blocked for" in caplog.text, "the warning is logged")
+    until(lambda: "the event loop was blocked for a total of" in caplog.text, "the warning is logged")
+    assert "lower the concurrency" in caplog.text
 
 
 def test_a_backlog_of_synchronous_work_at_most_doubles_a_timeout(cluster, run):

@@ -213,8 +213,9 @@ impl FailureLog {
     pub(super) fn loop_blocked(&mut self, time: Duration, settings: &Settings, now: Instant) {
         if self.blocked_loop_period.restart_if_over(INTERVAL, now) {
             self.warn(format!(
-                "the event loop was blocked for {time:.1?}, which delays every handler call and does not count towards \
-                 {}: move blocking code to a thread",
+                "the event loop was blocked for a total of {time:.1?}, summed over one or more stalls in a row, which \
+                 delays every handler call and does not count towards {}: move blocking code to a thread, or lower \
+                 the concurrency",
                 timeout_name(settings)
             ));
         }
