@@ -385,9 +385,14 @@ function bytes(input: unknown): Buffer | undefined {
   return types.isUint8Array(input) ? Buffer.from(input.buffer, input.byteOffset, input.byteLength) : undefined
 }
 
+/** Strings and bytes are iterable too, but stand for one item. */
+function isList(input: unknown): boolean {
+  return typeof input === 'object' && input !== null && Symbol.iterator in input && !types.isUint8Array(input)
+}
+
 function recordArgs(records: Iterable<NewRecord>): { key: Buffer; value: Buffer }[] {
-  if (typeof records === 'string' || types.isUint8Array(records)) {
-    throw new TypeError('records must be a list of records: put a single record into a list')
+  if (!isList(records)) {
+    throw new TypeError(`records must be a list of records, not ${typeName(records)}: put a single record into a list`)
   }
   return Array.from(records, (record, i) => {
     const bareValue = bytes(record)
@@ -435,6 +440,7 @@ export class TransactionalWriter {
     if (typeof transactionalId !== 'string') {
       throw new TypeError(`transactionalId must be a string, not ${typeName(transactionalId)}`)
     }
+    if (!isList(brokers)) throw new TypeError(`brokers must be a list of addresses, not ${typeName(brokers)}`)
     this.#native = new native.Writer([...brokers], transactionalId, timeoutMs)
   }
 

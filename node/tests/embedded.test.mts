@@ -115,3 +115,14 @@ void test('addressMap replaces advertised addresses', async (t) => {
   assert.equal((await consume(cluster, { addressMap }).poll({ timeoutMs: TIMEOUT })).length, 1)
   assert.throws(() => consume(cluster, { addressMap: advertised as never }), /addressMap=.* advertised=reachable/)
 })
+
+void test('a call that needs a list rejects anything else', async (t) => {
+  const cluster = await startCluster(t)
+  const single = [{ key: 'k', value: 'v' }, 'v', Buffer.from('v'), 5, Promise.resolve(['v']), () => ['v'], undefined]
+  for (const given of single as never[]) {
+    await assert.rejects(cluster.produce('t', given), /^TypeError: records must be a list/)
+    await assert.rejects(cluster.appendAborted('t', given, 0), /^TypeError: records must be a list/)
+    assert.throws(() => new TransactionalWriter({ brokers: given, transactionalId: 'w' }), /brokers must be a list/)
+  }
+  assert.equal((await cluster.produce('t', new Set(['a', 'b']).values())).get(0), 2n)
+})

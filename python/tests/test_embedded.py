@@ -4,6 +4,7 @@ import subprocess
 import sys
 import threading
 import time
+from collections import UserDict
 from collections.abc import Callable
 
 import pytest
@@ -47,6 +48,7 @@ def test_produce_partitions_round_robin_by_key_or_explicitly(cluster: EmbeddedCl
     [
         ("abc", "put a single record into a list"),
         (b"abc", "put a single record into a list"),
+        (UserDict(key="k", value="v"), "must be a list of records"),
         (["a", 1], "record 1 must be bytes, str or a .key, value. pair of these, not int"),
         ([("k", None)], "record 0 must be bytes"),
         ([("a", "b", "c")], "record 0 must be bytes"),

@@ -15,7 +15,7 @@ use cursus_embedded::control_port::{Kind, TABLE};
 use cursus_embedded::{Cluster, ClusterConfig, NewRecord, Options, SubscriptionGroups};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyByteArray, PyBytes, PyDict, PyList, PyString, PyTuple};
+use pyo3::types::{PyBool, PyByteArray, PyBytes, PyDict, PyList, PyMapping, PyString, PyTuple};
 use serde_json::{Map, Value};
 
 use crate::convert::arguments::{Seconds, Unsigned};
@@ -315,8 +315,8 @@ fn new_records(records: &Bound<'_, PyAny>) -> PyResult<Vec<NewRecord>> {
         let message = "records must be a list of records: put a single record into a list";
         return Err(PyTypeError::new_err(message));
     }
-    if records.is_instance_of::<PyDict>() {
-        // Iterating over a dict would yield only its keys.
+    if call_python(|| records.cast::<PyMapping>().is_ok()) {
+        // Iterating over a mapping would yield only its keys.
         return Err(PyTypeError::new_err("records must be a list of records, not a dict: pass its items()"));
     }
     call_python(|| records.try_iter()?.enumerate().map(|(i, record)| new_record(i, &record?)).collect())
