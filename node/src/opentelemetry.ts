@@ -9,6 +9,7 @@ import { performance } from 'node:perf_hooks'
 import {
   type Attributes,
   context,
+  type Exception,
   type Histogram,
   type Meter,
   type MeterProvider,
@@ -25,7 +26,9 @@ import {
 import type { MetricFamily, Sample } from './base/monitoring.js'
 import { checkNames } from './base/options.js'
 import type { Consumer } from './consumer/consumer.js'
+import { native } from './engine/engine.js'
 import { ConsumerSet } from './exporters/exporting.js'
+import { orElse } from './handlers/causes.js'
 import type { HandlerContext } from './handlers/handlers.js'
 import { type Callbacks, type CallbackWrapper, callbackWrappers, type Item } from './handlers/runner.js'
 import { complete, mayHoldWork } from './polling/results.js'
@@ -89,9 +92,20 @@ function firstOf(item: Item): Exclude<Item, Batch<unknown, unknown>> {
   return item instanceof Batch ? item.at(0)! : item
 }
 
+/** Returns the fields of an error that a span exports, with the records' values masked as in the log. */
+function redacted(error: NodeJS.ErrnoException | string, item: Item): Exception {
+  const records = item instanceof Batch ? [...item] : [item]
+  const values = records.map((record) => record.valueBytes)
+  const redact = (text: unknown) => native.redactForSpan(String(text), values)
+  if (typeof error === 'string') return redact(error)
+  const { name, code, message, stack = '' } = error
+  return { name, code: code ? redact(code) : '', message: redact(message), stack: redact(stack) }
+}
+
 /** Makes a call, and waits for its work, with `span` as the active span. Then ends the span. */
 async function callInSpan(
   span: Span,
+  item: Item,
   { signal }: HandlerContext,
   call: () => unknown,
   onEnd?: (seconds: number, failure: string | undefined) => void,
@@ -105,7 +119,10 @@ async function callInSpan(
     })
   } catch (error) {
     failure = error instanceof Error ? error.name : '_OTHER'
-    if (error instanceof Error || typeof error === 'string') span.recordException(error)
+    if (error instanceof Error || typeof error === 'string') {
+      // A failure to read the error or the records must not replace the handler's error.
+      span.recordException(orElse(() => redacted(error, item), { name: failure }))
+    }
     throw error
   } finally {
     if (signal.aborted) failure = 'cancelled'
@@ -169,12 +186,12 @@ function withSpans(tracer: Tracer, durations: Histogram, labels: Sample['labels'
         const span = startSpan('process', item, call)
         // Note the span now, because `onFailure` can start before a call that timed out returns.
         latest?.put(item, span)
-        await callInSpan(span, call, () => handler(item, call), recordDuration.bind(undefined, item))
+        await callInSpan(span, item, call, () => handler(item, call), recordDuration.bind(undefined, item))
         if (!call.signal.aborted) latest?.take(item)
       },
       onFailure(item, cause, call) {
         const span = startSpan('on_failure', item, call, latest?.take(item))
-        return callInSpan(span, call, () => onFailure!(item, cause, call))
+        return callInSpan(span, item, call, () => onFailure!(item, cause, call))
       },
     }
   }

@@ -50,6 +50,7 @@ __all__ = [
     "_raise_error",
     "_read_setting",
     "_read_variable",
+    "_redact_for_span",
     "_setting_names",
     "_shutdown",
     "_statistic_names",
@@ -1182,6 +1183,9 @@ def _read_variable(variable: str, object: Any, /) -> str | None:
 
 def _read_setting(name: str, object: Any, /) -> Any:
     """Validate a setting and return its canonical value, or None if it is not set."""
+
+def _redact_for_span(text: str, values: list[bytes], /) -> str:
+    """Return an error's message or traceback with `<value>` in place of these record values."""
 
 def _setting_names() -> list[str]:
     """Return the names of all settings. For the package's tests."""

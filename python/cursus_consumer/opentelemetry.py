@@ -1,11 +1,13 @@
 """Exports metrics and handler spans through the OpenTelemetry API. Install the package's `opentelemetry` extra."""
 
+import re
 from collections import defaultdict
 from collections.abc import Generator, Mapping
 from contextlib import suppress
 from functools import partial
 from threading import Lock
 from time import perf_counter
+from traceback import format_exception
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -13,6 +15,7 @@ from cursus_consumer import BaseConsumer, Batch, MetricFamily, Record, Sample, _
 from cursus_consumer._exporting import ConsumerSet
 from cursus_consumer._handlers.base import call_scopes
 from cursus_consumer._handlers.failures import CallNotes
+from cursus_consumer._native import _redact_for_span
 
 try:
     from opentelemetry.metrics import CallbackOptions, Histogram, Meter, MeterProvider, Observation, get_meter_provider
@@ -168,20 +171,33 @@ class _Spans:
             error = yield
             if failure := "cancelled" if call.cancelled else _error_type(error):
                 series["error.type"] = failure
-                _mark_failed(span, failure, error)
+                _mark_failed(span, failure, error, item)
             if operation == "process":
                 self._durations.record(perf_counter() - started, series)
                 if not failure:
                     self._unsuccessful.pop(item, attempt)
 
 
-def _mark_failed(span: Span, error_type: str, error: BaseException | None) -> None:
+def _mark_failed(
+    span: Span, error_type: str, error: BaseException | None, item: Record[Any, Any] | Batch[Any, Any]
+) -> None:
     span.set_attribute("error.type", error_type)
     if isinstance(error, Exception) and span.is_recording():
-        span.record_exception(error)
-        span.set_status(StatusCode.ERROR, f"{type(error).__name__}: {error}")
+        values = [record.value_bytes for record in item] if isinstance(item, Batch) else [item.value_bytes]
+        message = _redact_for_span(str(error), values)
+        traceback = _redacted_traceback(error, values)
+        span.record_exception(error, {"exception.message": message, "exception.stacktrace": traceback})
+        span.set_status(StatusCode.ERROR, f"{type(error).__name__}: {message}")
     else:
         span.set_status(StatusCode.ERROR)
+
+
+def _redacted_traceback(error: Exception, values: list[bytes]) -> str:
+    text = "".join(format_exception(error))
+    # An exception group puts a margin before each line, also inside a quoted value.
+    margins: set[str] = set(re.findall(r"\n +\| ", text))
+    indented = [value.strip().replace(b"\n", margin.encode()) for margin in margins for value in values]
+    return _redact_for_span(text, values + indented)
 
 
 def instrument(

@@ -1,7 +1,9 @@
 """The Prometheus and OpenTelemetry exporters, read through those libraries."""
 
 import asyncio
+import builtins
 import gc
+import sys
 from types import SimpleNamespace
 
 import pytest
@@ -250,3 +252,24 @@ import cursus_consumer.{module}
     output, errors = start_python(program).communicate(timeout=TIMEOUT)
     assert output == "[]\n"
     assert f"pip install {module}-" in errors.splitlines()[-1]
+
+
+@pytest.mark.parametrize("method", ["run", "run_batches"])
+def test_spans_mask_the_values_that_errors_quote(cluster, make_consumer, method):
+    cluster.produce("orders", ["secret\ncard"], partition=0)
+    consumer = make_consumer(value_deserializer=int)
+    spans = trace(consumer)
+
+    def fail(item, *_):
+        value = (item if method == "run" else item[0]).value_bytes
+        cause = ValueError("long " * 1000 + value.decode())
+        if sys.version_info >= (3, 11):
+            cause = builtins.ExceptionGroup("tasks", [cause])
+        raise ValueError(f"bad {value!r}") from cause
+
+    with pytest.raises(HandlerFailedError):
+        getattr(consumer, method)(fail, on_failure=fail)
+    assert [span.status.description for span in spans()] == ["ValueError: bad b'<value>'"] * 2
+    for span in spans():
+        assert "secret" not in span.to_json()
+        assert span.events[0].attributes["exception.stacktrace"].endswith("bad b'<value>'\n")

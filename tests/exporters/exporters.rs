@@ -170,3 +170,20 @@ async fn the_duration_histogram_separates_calls_by_error_type() {
     ];
     assert_eq!(counts, expected.map(|name| (name.map(String::from), 1)));
 }
+
+#[tokio::test]
+async fn spans_mask_the_value_that_an_error_quotes() {
+    let (_cluster, [consumer, _]) = setup().await;
+    let exporter = InMemorySpanExporter::default();
+    let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build();
+    let reject = |value: &[u8]| std::future::ready(Err::<(), _>(format!("bad {value:?}")));
+    let batch = consumer.poll(Some(TIMEOUT)).await.unwrap();
+
+    let handler = traced(&consumer, provider.tracer("test"), |record| reject(record.value()));
+    handler(batch.get(0).unwrap()).await.unwrap_err();
+    let handler = traced_batches(&consumer, provider.tracer("test"), |batch| reject(batch.view(2).unwrap().value()));
+    handler(batch).await.unwrap_err();
+
+    let statuses = Vec::from_iter(exporter.get_finished_spans().unwrap().into_iter().map(|span| span.status));
+    assert_eq!(statuses, [Status::error("bad [<value>]"), Status::error("bad [<value>]")]);
+}

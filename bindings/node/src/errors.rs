@@ -3,7 +3,8 @@
 #[cfg(feature = "testing")]
 use cursus_bindings_common::testing::ClusterError;
 use cursus_consumer::error::ERRORS;
-use cursus_consumer::{BrokerError, Error, ErrorClass, ErrorKind};
+use cursus_consumer::{BrokerError, Error, ErrorClass, ErrorKind, driver};
+use napi::bindgen_prelude::BufferSlice;
 use napi_derive::napi;
 
 use crate::value::OwnedValue;
@@ -50,6 +51,12 @@ fn describe(error: &Error, broker: Option<&BrokerError>) -> OwnedValue {
         ("stale", has_stale.then(|| OwnedValue::list(error.stale())).into()),
         ("owned", (error.kind() == ErrorKind::Rebalancing).then(|| OwnedValue::list(error.still_owned())).into()),
     ])
+}
+
+/// Returns an error's message or stack trace with `<value>` in place of these record values.
+#[napi(ts_args_type = "text: string, values: Buffer[]")]
+pub fn redact_for_span(text: String, values: Vec<BufferSlice<'_>>) -> String {
+    driver::redact_for_span(&text, values.iter().map(|value| &**value))
 }
 
 /// Returns each error's number, code, class name, and whether it is retryable and fatal. For the npm package's tests.

@@ -198,6 +198,26 @@ for (const enabled of [true, false]) {
   })
 }
 
+for (const method of ['run', 'runBatches'] as const) {
+  void test(`the spans of ${method} mask the value that an error quotes`, async (t) => {
+    spans.reset()
+    const cluster = await startCluster(t)
+    await cluster.produce('t', ['secret\ncard', ''])
+    const consumer = consume(cluster, { valueDeserializer: () => assert.fail() })
+    instrument(consumer)
+    const error = new RangeError('bad secret\ncard')
+    const fail = () => Promise.reject(error)
+    await assert.rejects(consumer[method](fail, { onFailure: fail }), { cause: error })
+    const events = spans.getFinishedSpans().map((span) => span.events[0]!.attributes)
+    const expected = {
+      'exception.type': 'RangeError',
+      'exception.message': 'bad <value>',
+      'exception.stacktrace': error.stack!.replace('secret\ncard', '<value>'),
+    }
+    assert.deepEqual(events, [expected, expected])
+  })
+}
+
 void test('importing the package loads no exporter', async () => {
   const program = `import 'cursus-consumer'
     import { createRequire } from 'node:module'

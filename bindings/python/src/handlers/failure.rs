@@ -1,8 +1,9 @@
-//! Converts the package's description of a failed call for the engine.
+//! Converts the package's description of a failed call for the engine, and for spans.
 
 use cursus_consumer::Failure;
+use cursus_consumer::driver;
 use pyo3::prelude::*;
-use pyo3::types::PyString;
+use pyo3::types::{PyBytes, PyString};
 
 use crate::convert::arguments::Seconds;
 
@@ -30,4 +31,13 @@ impl From<FailureArg<'_>> for Failure {
         };
         failure.with_location(given.location.to_string_lossy()).with_traceback(&given.traceback.to_string_lossy())
     }
+}
+
+/// Return an error's message or traceback with `<value>` in place of these record values.
+#[pyfunction]
+#[pyo3(name = "_redact_for_span", signature = (text, values, /))]
+// PyO3 extracts a list only into an owned vector.
+#[allow(clippy::needless_pass_by_value)]
+pub(crate) fn redact_for_span(text: &Bound<'_, PyString>, values: Vec<Bound<'_, PyBytes>>) -> String {
+    driver::redact_for_span(&text.to_string_lossy(), values.iter().map(PyBytesMethods::as_bytes))
 }

@@ -5,5 +5,6 @@ mod job;
 mod run_options;
 mod runner;
 
+pub(crate) use failure::redact_for_span;
 pub(crate) use job::Job;
 pub(crate) use runner::Runner;

@@ -17,6 +17,8 @@ use crate::types::Iteration;
 
 pub use crate::batch::{FramePart, Origin, RecordId, RecordLayout};
 pub use crate::delivery::{Changed, IteratorState, Lease, PollTimer, PollTimerPause, RebalanceEvent, WakeUp};
+#[doc(hidden)]
+pub use crate::handler::redact_for_span;
 pub use crate::handler::{Action, Job, KeptErrors, Run, RunEvent};
 pub use cursus_wire::batch::SMALLEST_RECORD;
 pub use tokio_util::sync::CancellationToken;

@@ -25,6 +25,6 @@ pub use call::Action;
 pub(crate) use call::messages::batch_position;
 pub(crate) use call::{Policy, messages::thread_wait_message};
 pub(crate) use errors::Classifier;
-pub use errors::{AnyError, Failure, is_network_error};
+pub use errors::{AnyError, Failure, is_network_error, redaction::redact_for_span};
 pub use kept_errors::KeptErrors;
 pub use run::{Job, Run, RunEvent};

@@ -21,6 +21,7 @@ use opentelemetry::{Context, KeyValue};
 use tokio::time::Instant;
 
 use super::{Labels, METRICS, Metric, MetricKind, Sample, SampleValue};
+use crate::handler::redact_for_span;
 use crate::{AnyError, Failure};
 use crate::{Batch, Consumer, Histogram, Record, TopicPartition};
 
@@ -101,7 +102,7 @@ fn attributes(labels: Vec<(&'static str, String)>) -> Vec<KeyValue> {
 }
 
 /// Wraps a record handler, so that each call runs in a span named `process TOPIC`. A call that fails, panics or is cancelled
-/// gets the error status.
+/// gets the error status. As in the log, its description has `<value>` where the error quotes the record's value.
 pub fn traced<T, H, F, E>(
     consumer: &Consumer,
     tracer: T,
@@ -114,7 +115,12 @@ where
     E: Display,
 {
     let labels = Labels::new(consumer);
-    move |record| CallSpan::start(&tracer, &labels, record.partition(), record.offset()).run(|| handler(record))
+    move |record| {
+        let call = CallSpan::start(&tracer, &labels, record.partition(), record.offset());
+        let kept = record.clone();
+        let redact = move |text: &str| redact_for_span(text, std::iter::once(kept.value()));
+        call.run(|| handler(record), redact)
+    }
 }
 
 /// Like [`traced`], for a batch handler. The span has the batch's size and its first offset.
@@ -134,7 +140,9 @@ where
         let Some(first) = batch.view(0) else { return Box::pin(handler(batch)) };
         let call = CallSpan::start(&tracer, &labels, first.partition(), first.offset());
         call.context.span().set_attribute(KeyValue::new("messaging.batch.message_count", batch.len() as i64));
-        call.run(|| handler(batch))
+        let kept = batch.clone();
+        let redact = move |text: &str| redact_for_span(text, kept.iter().map(|record| record.value()));
+        call.run(|| handler(batch), redact)
     }
 }
 
@@ -162,7 +170,11 @@ impl CallSpan {
         Self { context: Context::current_with_span(span), has_returned: false }
     }
 
-    fn run<F, E>(mut self, call: impl FnOnce() -> F) -> BoxFuture<'static, Result<(), E>>
+    fn run<F, E>(
+        mut self,
+        call: impl FnOnce() -> F,
+        redact: impl FnOnce(&str) -> String + Send + 'static,
+    ) -> BoxFuture<'static, Result<(), E>>
     where
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Display,
@@ -173,7 +185,7 @@ impl CallSpan {
             let result = future.await;
             self.has_returned = true;
             if let Err(error) = &result {
-                self.fail(error_type::<E>(), error.to_string());
+                self.fail(error_type::<E>(), redact(&error.to_string()));
             }
             result
         })

@@ -12,6 +12,9 @@ const MAX_CAUSE: usize = 1_000;
 /// The most bytes of a text that are searched. It exceeds `MAX_CAUSE`, so that the words after a quoted value survive.
 const MAX_SEARCHED: usize = 4_000;
 
+/// The most bytes of a text that a span gets. It is generous, because Python's tracebacks end with the error.
+const MAX_SPAN_TEXT: usize = 32_000;
+
 /// Shorter values are not removed, because they would match parts of words.
 const MIN_HIDDEN: usize = 4;
 
@@ -91,8 +94,16 @@ pub(crate) fn traceback<'a>(text: &str, values: impl Iterator<Item = &'a [u8]>) 
     redact(text, values).lines().flat_map(|line| ["\n    ".to_owned(), one_line(line.trim())]).collect()
 }
 
+/// Returns an error's message or stack trace for a tracing span: of bounded length, and without the record values.
+pub fn redact_for_span<'a>(text: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
+    redact_with(Search::new(text, MAX_SPAN_TEXT), values)
+}
+
 fn redact<'a>(whole: &str, values: impl Iterator<Item = &'a [u8]>) -> String {
-    let mut search = Search::new(whole);
+    redact_with(Search::new(whole, MAX_SEARCHED), values)
+}
+
+fn redact_with<'a>(mut search: Search<'_>, values: impl Iterator<Item = &'a [u8]>) -> String {
     let max_len = search.text.len() + size_of::<char>();
     let values = values.filter(|value| value.len() >= MIN_HIDDEN).map(<[u8]>::trim_ascii);
     let mut values: Vec<_> = values.map(|value| &value[..value.len().min(max_len)]).collect();
@@ -124,8 +135,8 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    fn new(whole: &'a str) -> Self {
-        let text = &whole[..whole.floor_char_boundary(MAX_SEARCHED)];
+    fn new(whole: &'a str, max_len: usize) -> Self {
+        let text = &whole[..whole.floor_char_boundary(max_len)];
         let mut has_hash = vec![false; 1 << u16::BITS];
         for hash in window_hashes(text) {
             has_hash[hash] = true;
