@@ -35,7 +35,7 @@ docs-c: docs-pages
 	doxygen docs/site/Doxyfile
 
 docs-rust: docs-pages
-	cargo doc --no-deps --locked -p cursus-consumer -p cursus-embedded
+	cargo doc --no-deps --locked -p cursus-consumer -p cursus-embedded --features monitoring,signals
 	cp -R '$(CARGO_OUTPUT)/doc' $(SITE)/api/rust
 
 $(DOCS_VENV)/.ready: docs/site/requirements.txt

@@ -26,7 +26,7 @@ lint-rust: $(VENV)/pyvenv.cfg
 	@# --all-targets omits the second tier's test programs.
 	$(PYO3) cargo clippy $(WORKSPACE) --test '*' -- -D warnings
 	$(PYO3) cargo clippy $(WORKSPACE) --exclude cursus-embedded-c $(TEST_LIBRARIES:%=--exclude %) --lib --no-default-features -- -D warnings $(PLAIN_CODE)
-	RUSTDOCFLAGS='-D warnings' cargo doc --no-deps --locked -p cursus-consumer -p cursus-embedded
+	RUSTDOCFLAGS='-D warnings' cargo doc --no-deps --locked -p cursus-consumer -p cursus-embedded --features monitoring,signals
 	cargo test $(WORKSPACE) --quiet --bin cursus-generate
 
 lint-python: dev-python $(VENV)/.lint

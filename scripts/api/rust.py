@@ -33,7 +33,7 @@ def snapshot(checkout: Path, folder: Path) -> None:
         "RUSTDOCFLAGS": "-Zunstable-options --output-format json --document-hidden-items",
     }
     packages = [f"--package={crate.replace('_', '-')}" for crate in CRATES]
-    command = ["cargo", "doc", "--locked", "--no-deps", "--lib", *packages]
+    command = ["cargo", "doc", "--locked", "--no-deps", "--lib", "--features=monitoring,signals", *packages]
     subprocess.run(command, cwd=checkout, env=os.environ | rustdoc, check=True)
     documents = cargo_output(checkout) / "doc"
     for crate in CRATES:

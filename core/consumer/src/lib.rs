@@ -14,9 +14,7 @@
 //!     tracing_subscriber::fmt().init();
 //!     let settings = Settings::builder().brokers("127.0.0.1:9000").topic("orders").group_id("billing").build()?;
 //!     let consumer = Consumer::new(settings, Environment::current());
-//!
-//!     let stopper = consumer.clone();
-//!     tokio::spawn(async move { tokio::signal::ctrl_c().await.map(|()| stopper.stop(None)) });
+//!     consumer.stop_on_signals(None)?;
 //!
 //!     let mut records = consumer.records();
 //!     while let Some(record) = records.next().await? {
@@ -66,10 +64,10 @@
 //! # Setting up
 //!
 //! - [`SettingsBuilder`] lists the settings, and [`RunOptions`] the options of a run.
-//! - The examples use `anyhow`, `tracing-subscriber`, and `tokio` with the features `macros`, `rt-multi-thread` and
-//!   `signal`.
-//! - The consumer logs through `tracing`, so install a subscriber to see its warnings. [`Consumer::health`] and
-//!   [`metrics`] serve probes and dashboards.
+//! - The Cargo feature `signals` adds `Consumer::stop_on_signals`. The feature `monitoring` adds `serve_monitoring`, an
+//!   HTTP server for [`Consumer::health`], the [`metrics`] and a status page.
+//! - The examples use `anyhow`, `tracing-subscriber`, and `tokio` with the features `macros` and `rt-multi-thread`.
+//! - The consumer logs through `tracing`, so install a subscriber to see its warnings.
 //! - The crate enables rustls's `aws_lc_rs` feature, so an application that uses `ring` must install its provider with
 //!   `rustls::crypto::ring::default_provider().install_default()`.
 //! - The crate `cursus-embedded` has an in-process cluster for tests.
@@ -102,6 +100,8 @@ mod offsets;
 mod protocol;
 mod replay_command;
 mod series;
+#[cfg(any(feature = "monitoring", feature = "signals"))]
+mod service;
 pub mod settings;
 mod shared;
 mod sightings;
@@ -121,6 +121,8 @@ pub use environment::Environment;
 pub use error::{Error, ErrorKind, Result};
 pub use handler::{AnyError, Failure, Ordering, RunOptions, is_network_error};
 pub use histogram::Histogram;
+#[cfg(feature = "monitoring")]
+pub use service::monitoring::{MonitoringServer, serve_monitoring};
 pub use settings::{Settings, SettingsBuilder, Value};
 pub use statistics::{PartitionStatistics, Statistics};
 pub use types::{GroupDescription, GroupMember, Iteration, PartitionDescription, Rebalance, State, TopicPartition};

@@ -344,6 +344,7 @@ impl HandlerView<'_> {
         self.inner.dead_letter_topic = None;
         self.inner.polls.failed_run = failure;
         self.inner.activity.have_handlers_stalled = false;
+        self.inner.activity.waiting = 0;
         self.inner.activity.backoff = None;
         self.inner.activity.is_failing = false;
         self.inner.activity.thread_wait = None;

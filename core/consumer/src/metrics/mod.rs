@@ -160,9 +160,17 @@ impl Consumer {
         METRICS.iter().map(|metric| MetricFamily { metric, samples: metric.samples(self, &statistics) }).collect()
     }
 
+    /// Returns the metrics that stand for this consumer once it is dropped: it is neither live nor ready.
+    #[cfg(feature = "monitoring")]
+    pub(crate) fn metrics_when_dropped(&self) -> Vec<MetricFamily> {
+        let sample = Sample { labels: Labels::new(self).of_consumer(), value: SampleValue::Number(0.0) };
+        let health = METRICS.iter().filter(|metric| matches!(metric.source, Source::Health(_)));
+        health.map(|metric| MetricFamily { metric, samples: vec![sample.clone()] }).collect()
+    }
+
     /// Returns the statistics with `records` raised to its highest exported value. The statistic decreases when records
     /// are returned to the buffer, which Prometheus would mistake for a process restart.
-    fn monotonic_statistics(&self) -> Statistics {
+    pub(crate) fn monotonic_statistics(&self) -> Statistics {
         let mut statistics = self.statistics();
         statistics.records = self.shared().series.highest_records(statistics.records);
         statistics

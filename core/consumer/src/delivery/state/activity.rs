@@ -19,6 +19,8 @@ pub(crate) struct Activity {
     pub(crate) handler_timeouts: u64,
     pub(crate) dead_letters: u64,
     pub(crate) handlers_in_flight: u64,
+    /// The records or batches that wait for a dependency or the failure budget.
+    pub(crate) waiting: usize,
     /// `None` while no record has waited more than briefly.
     pub(crate) backoff: Option<OldestWait>,
     /// Records keep waiting, and no call succeeds.

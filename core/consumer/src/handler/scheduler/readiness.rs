@@ -30,6 +30,7 @@ pub(super) fn publish_waits(
     }
 
     let activity = view.activity();
+    activity.waiting = count;
     activity.is_failing = oldest.is_some() && !retries.outage().has_recent_success(now);
     activity.backoff = oldest.zip(message).map(|(wait, reason)| OldestWait { since: wait.since, reason });
 }

@@ -1,0 +1,71 @@
+//! Accepts connections, and bounds what they can cost. `docs/monitoring.md` states these limits.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::net::Shutdown;
+use std::sync::Arc;
+
+use hyper::body::Incoming;
+use hyper::{Request, server::conn::http1, service::service_fn};
+use hyper_util::rt::TokioIo;
+use socket2::SockRef;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::{self, JoinHandle};
+use tokio::time::{Duration, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::routes::Routes;
+
+const MAX_CONNECTIONS: usize = 128;
+/// A browser sends the cookies of every other application on the same host.
+const MAX_HEADER_BYTES: usize = 32 * 1024;
+/// The time for a connection's only request and its response.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(10);
+
+pub(super) async fn serve(listener: TcpListener, routes: Routes, closing: CancellationToken) {
+    closing.run_until_cancelled(accept(&listener, Arc::new(routes))).await;
+    // On Linux this frees the port even while a child process that is being started has a copy of the socket.
+    let _ = SockRef::from(&listener).shutdown(Shutdown::Both);
+}
+
+async fn accept(listener: &TcpListener, routes: Arc<Routes>) {
+    let mut connections: VecDeque<JoinHandle<()>> = VecDeque::new();
+    loop {
+        let accepted = listener.accept().await;
+        connections.retain(|connection| !connection.is_finished());
+
+        // The oldest connection makes room, so that idle ones cannot keep a probe out. An error usually means that the
+        // process has no descriptor left.
+        let needs_room = accepted.is_err() || connections.len() >= MAX_CONNECTIONS;
+        if needs_room && let Some(oldest) = connections.pop_front() {
+            oldest.abort();
+        }
+
+        match accepted {
+            Ok((stream, _)) => {
+                let connection = tokio::spawn(answer(stream, Arc::clone(&routes)));
+                connections.push_back(connection);
+                // In a burst, a request that has arrived is answered before later connections can displace it.
+                task::yield_now().await;
+            }
+            Err(_) => sleep(ACCEPT_RETRY_DELAY).await,
+        }
+    }
+}
+
+async fn answer(stream: TcpStream, routes: Arc<Routes>) {
+    let routes = &routes;
+    let service = service_fn(move |request: Request<Incoming>| async move {
+        let response = routes.respond(request.method(), request.uri().path()).await;
+        Ok::<_, Infallible>(response)
+    });
+    let connection = http1::Builder::new()
+        .keep_alive(false)
+        // Tools such as netcat close their sending side after the request.
+        .half_close(true)
+        .max_buf_size(MAX_HEADER_BYTES)
+        .serve_connection(TokioIo::new(stream), service);
+    // A client's failure is not the consumer's, so it is not logged.
+    let _ = timeout(CONNECTION_TIMEOUT, connection).await;
+}

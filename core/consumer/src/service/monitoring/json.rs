@@ -1,0 +1,56 @@
+//! The body of `/stats`.
+
+use serde_json::{Value, json};
+
+use super::monitored::MonitoredConsumer;
+use crate::statistics::Measure;
+use crate::{Consumer, HealthReport};
+
+/// This statistic can quote part of any failed record, also of one that `health` never mentions.
+const WITHHELD: &str = "last_error";
+
+pub(super) fn format(consumers: &[MonitoredConsumer]) -> String {
+    let consumers: Value = consumers.iter().map(describe).collect();
+    Value::from_iter([("consumers", consumers)]).to_string()
+}
+
+fn describe(monitored: &MonitoredConsumer) -> Value {
+    let consumer = monitored.get();
+    let HealthReport { live, ready, reason } = monitored.health();
+    let mut description = json!({
+        "consumer": monitored.number,
+        "group": monitored.group,
+        "topics": consumer.as_ref().map(Consumer::subscription).unwrap_or_default(),
+        "health": { "live": live, "ready": ready, "reason": reason },
+        "waiting": 0,
+        "statistics": null,
+    });
+    if let Some(consumer) = consumer {
+        description["waiting"] = consumer.shared().delivery.statistics.activity().waiting.into();
+        description["statistics"] = object(consumer.monotonic_statistics().values());
+    }
+    description
+}
+
+fn object<'a>(statistics: impl Iterator<Item = (&'static str, Measure<'a>)>) -> Value {
+    let shown = statistics.filter(|(name, _)| *name != WITHHELD);
+    shown.map(|(name, measure)| (name, value(measure))).collect()
+}
+
+fn value(measure: Measure<'_>) -> Value {
+    match measure {
+        Measure::Absent => Value::Null,
+        Measure::Text(text) => text.into(),
+        Measure::Integer(number) => number.into(),
+        Measure::Number(number) => number.into(),
+        Measure::State(state) => state.to_string().into(),
+        Measure::Texts(texts) => texts.into(),
+        Measure::Partitions(partitions) => {
+            partitions.iter().map(|(name, statistics)| (name.to_string(), object(statistics.values()))).collect()
+        }
+        Measure::Histogram(histogram) => {
+            let buckets: Vec<_> = histogram.buckets().collect();
+            json!({ "count": histogram.count(), "sum": histogram.sum(), "buckets": buckets })
+        }
+    }
+}

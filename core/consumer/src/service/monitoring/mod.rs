@@ -1,0 +1,139 @@
+//! The HTTP server for probes, metrics, statistics and the status page.
+//!
+//! One thread serves the connections and answers the probes. A second formats the metrics and statistics, which takes
+//! long with many partitions.
+
+mod connections;
+mod json;
+mod listener;
+mod monitored;
+mod page;
+mod routes;
+
+use std::net::SocketAddr;
+#[cfg(unix)]
+use std::os::fd::{AsRawFd, RawFd};
+use std::thread::JoinHandle;
+use std::{io, mem, process};
+
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+use super::own_thread;
+use crate::{Consumer, Error, ErrorKind, Result};
+use monitored::MonitoredConsumer;
+use routes::Routes;
+
+/// Serves the consumers' health and metrics over HTTP, until the returned server is closed or dropped. It needs the Cargo
+/// feature `monitoring`.
+///
+/// | Path | Response |
+/// | --- | --- |
+/// | `/livez`, `/readyz` | 200 if every consumer is [live or ready](Consumer::health), or else 503 with the reasons |
+/// | `/metrics` | The [metrics](crate::metrics) in Prometheus's text format |
+/// | `/stats` | The health and statistics as JSON |
+/// | `/` | A status page |
+///
+/// `address` is `host:port`, and port 0 selects a free port. The call blocks while it looks up a host name.
+/// The server has its own threads and no authentication. It does not keep a consumer alive, and reports a dropped one as
+/// closed.
+///
+/// # Errors
+///
+/// [`ErrorKind::InvalidArgument`] if there is no consumer, the address is invalid or its port is taken, and
+/// [`ErrorKind::Internal`] if the process has run out of threads or files.
+///
+/// # Examples
+///
+/// ```no_run
+/// # fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
+/// let server = cursus_consumer::serve_monitoring([&consumer], "127.0.0.1:8000")?;
+/// println!("listening on http://{}", server.address());
+/// # Ok(()) }
+/// ```
+pub fn serve_monitoring<'a>(
+    consumers: impl IntoIterator<Item = &'a Consumer>,
+    address: &str,
+) -> Result<MonitoringServer> {
+    let mut monitored: Vec<MonitoredConsumer> = Vec::new();
+    for consumer in consumers {
+        if !monitored.iter().any(|other| other.refers_to(consumer)) {
+            monitored.push(MonitoredConsumer::new(consumer));
+        }
+    }
+    if monitored.is_empty() {
+        return Err(Error::new(ErrorKind::InvalidArgument, "there is no consumer to monitor: pass at least one"));
+    }
+
+    let listener = listener::bind(address)?;
+    MonitoringServer::start(listener, Routes::new(monitored)).map_err(|error| {
+        let remedy = "Raise the process's limits on threads and files";
+        Error::new(ErrorKind::Internal, format!("cannot start the monitoring server: {error}. {remedy}"))
+    })
+}
+
+/// A server that [`serve_monitoring`] has started.
+#[derive(Debug)]
+#[must_use = "the server stops when it is dropped"]
+pub struct MonitoringServer {
+    address: SocketAddr,
+    closing: CancellationToken,
+    thread: Option<JoinHandle<()>>,
+    process: u32,
+    #[cfg(unix)]
+    descriptor: RawFd,
+}
+
+impl MonitoringServer {
+    fn start(listener: std::net::TcpListener, routes: Routes) -> io::Result<Self> {
+        listener.set_nonblocking(true)?;
+        let address = listener.local_addr()?;
+        #[cfg(unix)]
+        let descriptor = listener.as_raw_fd();
+        let closing = CancellationToken::new();
+        let thread = own_thread::spawn("cursus-monitor", || {
+            let listener = TcpListener::from_std(listener)?;
+            Ok(connections::serve(listener, routes, closing.clone()))
+        })?;
+        Ok(Self {
+            address,
+            closing,
+            thread: Some(thread),
+            process: process::id(),
+            #[cfg(unix)]
+            descriptor,
+        })
+    }
+
+    /// Returns the address that the server listens on, with the real port if port 0 was requested.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Ends the connections and frees the port, as dropping the server does. It waits for no client.
+    pub fn close(self) {
+        drop(self);
+    }
+}
+
+/// The listening socket. A program that forks without `exec` closes it in the child, so that the child does not keep the
+/// port.
+#[cfg(unix)]
+impl AsRawFd for MonitoringServer {
+    fn as_raw_fd(&self) -> RawFd {
+        self.descriptor
+    }
+}
+
+impl Drop for MonitoringServer {
+    fn drop(&mut self) {
+        let Some(thread) = self.thread.take() else { return };
+        if self.process != process::id() {
+            // The thread does not exist in a forked child.
+            mem::forget(thread);
+            return;
+        }
+        self.closing.cancel();
+        let _ = thread.join();
+    }
+}

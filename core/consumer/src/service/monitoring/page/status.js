@@ -1,0 +1,282 @@
+// Polls /stats and draws it. Names and reasons come from the application, so they are only ever set as text.
+
+const REFRESH_MS = 1000
+const REQUEST_TIMEOUT_MS = 4000
+const MAX_CHART_POINTS = 300
+const WORST_PARTITIONS = 20
+const LISTED_TOPICS = 5
+const TREND_SECONDS = 60
+const MIN_TREND_SECONDS = 20
+
+// A proxy may serve the page under a prefix, with or without a final slash.
+const base = location.origin + location.pathname.replace(/\/?$/, '/')
+const numbers = new Intl.NumberFormat('en', { maximumFractionDigits: 0 })
+
+/** @param {number | null} value */
+function formatNumber(value) {
+  return value === null ? '–' : numbers.format(value)
+}
+
+/** @param {number} seconds */
+function formatDuration(seconds) {
+  if (seconds < 120) return `${Math.round(seconds)} s`
+  if (seconds < 7200) return `${Math.round(seconds / 60)} min`
+  return `${Math.round(seconds / 3600)} h`
+}
+
+/**
+ * Leaves unchanged text alone, so that the reader can select it.
+ * @param {Element} element
+ * @param {string} text
+ */
+function setText(element, text) {
+  if (element.textContent !== text) element.textContent = text
+}
+
+/** @param {string} id */
+function fromTemplate(id) {
+  return document.getElementById(id).content.firstElementChild.cloneNode(true)
+}
+
+/** A figure's current value, and its history since the page opened. */
+class Chart {
+  points = []
+  /** The least time between two stored points. It grows, which bounds the points of a page that stays open. */
+  spacing = 0
+  peak = 0
+
+  /** @param {Element} figure */
+  constructor(figure) {
+    this.figure = figure
+  }
+
+  /**
+   * @param {number} time
+   * @param {number | null} value
+   */
+  add(time, value) {
+    setText(this.figure.querySelector('b'), formatNumber(value))
+    if (value === null) return
+    this.peak = Math.max(this.peak, value)
+    const last = this.points.at(-1)
+    if (!last || time - last.time >= this.spacing) this.points.push({ time, value })
+    if (this.points.length > MAX_CHART_POINTS) {
+      this.points = this.points.filter((_, index) => index % 2 === 0)
+      this.spacing = (time - this.points[0].time) / this.points.length
+    }
+    this.draw([...this.points, { time, value }])
+  }
+
+  /** @param {{ time: number, value: number }[]} points */
+  draw(points) {
+    const start = points[0].time
+    const span = points.at(-1).time - start
+    if (span === 0) return
+    const coordinates = points.map(({ time, value }) => {
+      const x = (100 * (time - start)) / span
+      const y = 100 - (100 * value) / (this.peak || 1)
+      return `${x},${y}`
+    })
+    const line = coordinates.join(' ')
+    this.figure.querySelector('polyline').setAttribute('points', line)
+    this.figure.querySelector('polygon').setAttribute('points', `0,100 ${line} 100,100`)
+    setText(this.figure.querySelector('small'), `last ${formatDuration(span)}, peak ${formatNumber(this.peak)}`)
+  }
+}
+
+/** @typedef {{ name: string, lag: number | null, committed_lag: number | null }} Partition */
+/** @typedef {{ time: number, records: number, lag: number | null }} Sample */
+/** @typedef {{ live: boolean, ready: boolean, reason: string | null }} Health */
+/** @typedef {{ group: string | null, topics: string[], health: Health, waiting: number, statistics: any }} Report */
+
+/** A consumer's partitions, worst first. */
+class PartitionTable {
+  partitions = []
+  showsAll = false
+
+  /** @param {Element} section */
+  constructor(section) {
+    this.body = section.querySelector('tbody')
+    this.button = section.querySelector('button')
+    this.button.addEventListener('click', () => {
+      this.showsAll = !this.showsAll
+      this.draw()
+    })
+  }
+
+  /** @param {Partition[]} partitions */
+  update(partitions) {
+    const byName = new Intl.Collator('en', { numeric: true }).compare
+    // An unknown lag comes first, because its leader may be down.
+    const lag = (partition) => partition.lag ?? Number.MAX_VALUE
+    this.partitions = partitions.toSorted(
+      (a, b) => lag(b) - lag(a) || b.committed_lag - a.committed_lag || byName(a.name, b.name),
+    )
+    this.draw()
+  }
+
+  draw() {
+    const shown = this.showsAll ? this.partitions : this.partitions.slice(0, WORST_PARTITIONS)
+    while (this.body.rows.length > shown.length) this.body.deleteRow(-1)
+    const rows = [...this.body.rows]
+    const worst = shown.find(({ lag }) => lag !== null)?.lag || 1
+    for (const [index, partition] of shown.entries()) {
+      const row = rows[index] ?? this.body.appendChild(fromTemplate('partition'))
+      const [name, bar, lag, committedLag] = row.cells
+      setText(name, partition.name)
+      bar.firstElementChild.style.width = `${(100 * partition.lag) / worst}%`
+      setText(lag, formatNumber(partition.lag))
+      setText(committedLag, formatNumber(partition.committed_lag))
+    }
+    const count = this.partitions.length
+    this.button.hidden = count <= WORST_PARTITIONS
+    setText(this.button, this.showsAll ? `Show the worst ${WORST_PARTITIONS}` : `Show all ${formatNumber(count)}`)
+  }
+}
+
+/** @param {Health} health */
+function verdict({ live, ready }) {
+  if (!live) return 'Not live'
+  return ready ? 'Ready' : 'Not ready'
+}
+
+/** @param {Partition[]} partitions */
+function totalLag(partitions) {
+  const known = partitions.filter(({ lag }) => lag !== null)
+  return known.length === 0 ? null : known.reduce((sum, { lag }) => sum + lag, 0)
+}
+
+/**
+ * @param {Sample[]} samples
+ * @param {Report} report
+ */
+function describeTrend(samples, { health, waiting }) {
+  const last = samples.at(-1)
+  if (last.lag === null) return ''
+  const first = samples.find(({ lag }) => lag !== null)
+  const seconds = last.time - first.time
+  const recordsPerSecond = (last.records - first.records) / (seconds || 1)
+  // A low lag proves nothing while the brokers cannot be asked, or while delivered records wait.
+  if (last.lag <= recordsPerSecond) return health.ready && waiting === 0 ? 'keeping up' : ''
+  if (seconds < MIN_TREND_SECONDS) return ''
+  if (last.lag === first.lag) return 'not falling'
+  return last.lag < first.lag ? 'catching up' : 'falling behind'
+}
+
+/** The section of one consumer. */
+class ConsumerView {
+  section = fromTemplate('consumer')
+  rate = new Chart(this.section.querySelector('.rate'))
+  lag = new Chart(this.section.querySelector('.lag'))
+  table = new PartitionTable(this.section)
+  samples = []
+
+  /**
+   * @param {string} selector
+   * @param {string} text
+   */
+  show(selector, text) {
+    setText(this.section.querySelector(selector), text)
+  }
+
+  /** @param {Report} report */
+  update(report) {
+    // A dropped consumer has no statistics.
+    const entries = Object.entries(report.statistics?.partitions ?? {})
+    const partitions = entries.map(([name, partition]) => ({ name, ...partition }))
+    this.showHeading(report, partitions.length)
+    this.showCharts(report, totalLag(partitions))
+    this.showCounts(report)
+    this.table.update(partitions)
+  }
+
+  /**
+   * @param {Report} report
+   * @param {number} partitions
+   */
+  showHeading({ group, topics, health, statistics }, partitions) {
+    const state = statistics?.state ?? 'closed'
+    const subscription = topics.length > LISTED_TOPICS ? `${topics.length} topics` : topics.join(', ')
+    const assignment = partitions === 1 ? '1 partition' : `${formatNumber(partitions)} partitions`
+    this.show('h1', group ?? 'No group')
+    this.show('.summary', [state, subscription, assignment].filter(Boolean).join(' · '))
+    this.show('.verdict', verdict(health))
+    this.show('.reason', health.reason ?? '')
+    this.section.querySelector('.reason').hidden = health.ready
+    this.section.dataset.verdict = verdict(health)
+  }
+
+  /**
+   * @param {Report} report
+   * @param {number | null} lag
+   */
+  showCharts(report, lag) {
+    const time = performance.now() / 1000
+    const records = report.statistics?.records ?? 0
+    // The counter of a restarted service begins again.
+    if (records < this.samples.at(-1)?.records) this.samples = []
+    const previous = this.samples.at(-1)
+    this.rate.add(time, previous ? (records - previous.records) / (time - previous.time) : null)
+    this.lag.add(time, lag)
+
+    this.samples = this.samples.filter((sample) => time - sample.time <= TREND_SECONDS)
+    this.samples.push({ time, records, lag })
+    this.show('.trend', describeTrend(this.samples, report))
+  }
+
+  /** @param {Report} report */
+  showCounts({ waiting, statistics }) {
+    const waited = statistics?.handler_backoff_seconds
+    const deadLetters = statistics?.dead_letters ?? null
+    this.show('.running b', formatNumber(statistics?.handlers_in_flight ?? null))
+    this.show('.waiting b', formatNumber(waiting))
+    this.show('.waiting small', waited ? `the oldest for ${formatDuration(waited)}` : 'for a dependency or the budget')
+    this.show('.dead b', formatNumber(deadLetters))
+    this.section.querySelector('.waiting').classList.toggle('attention', waiting > 0)
+    this.section.querySelector('.dead').classList.toggle('attention', deadLetters > 0)
+  }
+}
+
+const unreachable = document.getElementById('unreachable')
+let views = []
+let answeredAt = new Date()
+
+/** @param {Report[]} reports */
+function showReports(reports) {
+  if (views.length !== reports.length) {
+    views = reports.map(() => new ConsumerView())
+    document.querySelector('main').replaceChildren(...views.map((view) => view.section))
+  }
+  for (const [index, report] of reports.entries()) views[index].update(report)
+  const worst = reports.find(({ health }) => !health.ready) ?? reports[0]
+  document.title = `${verdict(worst.health)} · ${worst.group ?? 'consumer'}`
+  answeredAt = new Date()
+}
+
+function showUnreachable() {
+  const time = answeredAt.toLocaleTimeString()
+  setText(unreachable, `The service has not answered since ${time}, so these figures are out of date. Still trying.`)
+  document.title = 'Not answering'
+}
+
+/** @returns {Promise<Report[] | undefined>} */
+async function fetchReports() {
+  try {
+    const response = await fetch(`${base}stats`, { signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) })
+    const body = await response.json()
+    return body.consumers
+  } catch {
+    return undefined
+  }
+}
+
+async function refresh() {
+  const reports = await fetchReports()
+  setTimeout(refresh, REFRESH_MS)
+  unreachable.hidden = reports !== undefined
+  if (reports) showReports(reports)
+  else showUnreachable()
+}
+
+for (const link of document.querySelectorAll('footer a')) link.href = base + link.textContent
+await refresh()

@@ -1,0 +1,61 @@
+//! SIGINT and SIGTERM.
+
+use std::{fs, io, process};
+
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::low_level::emulate_default_handler;
+use tokio::signal::unix::{self, SignalKind};
+
+use super::Signal;
+
+pub(super) struct Signals {
+    interrupt: unix::Signal,
+    terminate: unix::Signal,
+    /// The signals that did not end the process before ours were installed. Bit 0 is signal 1.
+    survived: u64,
+}
+
+impl Signals {
+    pub(super) fn install() -> io::Result<Self> {
+        let survived = survived_signals();
+        let interrupt = unix::signal(SignalKind::interrupt())?;
+        let terminate = unix::signal(SignalKind::terminate())?;
+        Ok(Self { interrupt, terminate, survived })
+    }
+
+    pub(super) async fn next(&mut self) -> Signal {
+        tokio::select! {
+            _ = self.interrupt.recv() => Signal::Interrupt,
+            _ = self.terminate.recv() => Signal::Terminate,
+        }
+    }
+
+    /// Ends the process if the signal did so before. Tokio has already called any earlier handler.
+    pub(super) fn act_as_before(&self, signal: Signal) {
+        let number = match signal {
+            Signal::Interrupt => SIGINT,
+            Signal::Terminate => SIGTERM,
+        };
+        let bit = 1 << (number - 1);
+        if self.survived & bit == 0 {
+            // This fails only for an unknown signal.
+            let _ = emulate_default_handler(number);
+        }
+    }
+}
+
+/// Returns the mask of the signals that are handled or ignored. Only Linux tells that without `unsafe` code.
+fn survived_signals() -> u64 {
+    // The kernel takes no default action for the first process of a container.
+    if process::id() == 1 {
+        return u64::MAX;
+    }
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mut mask = 0;
+    for line in status.lines() {
+        if let Some(("SigIgn" | "SigCgt", digits)) = line.split_once(':') {
+            mask |= u64::from_str_radix(digits.trim(), 16).unwrap_or(0);
+        }
+    }
+    mask
+}

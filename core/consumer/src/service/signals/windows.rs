@@ -1,0 +1,41 @@
+//! The console's events.
+
+use std::{io, process};
+
+use tokio::signal::windows::{self, CtrlBreak, CtrlC, CtrlClose, CtrlShutdown};
+
+use super::Signal;
+
+/// The exit status that the console's default handler uses.
+const STATUS_CONTROL_C_EXIT: u32 = 0xC000_013A;
+
+pub(super) struct Signals {
+    ctrl_c: CtrlC,
+    ctrl_break: CtrlBreak,
+    close: CtrlClose,
+    shutdown: CtrlShutdown,
+}
+
+impl Signals {
+    pub(super) fn install() -> io::Result<Self> {
+        Ok(Self {
+            ctrl_c: windows::ctrl_c()?,
+            ctrl_break: windows::ctrl_break()?,
+            close: windows::ctrl_close()?,
+            shutdown: windows::ctrl_shutdown()?,
+        })
+    }
+
+    pub(super) async fn next(&mut self) -> Signal {
+        tokio::select! {
+            _ = self.ctrl_c.recv() => Signal::Interrupt,
+            _ = self.ctrl_break.recv() => Signal::Terminate,
+            _ = self.close.recv() => Signal::Terminate,
+            _ = self.shutdown.recv() => Signal::Terminate,
+        }
+    }
+
+    pub(super) fn act_as_before(&self, _signal: Signal) {
+        process::exit(STATUS_CONTROL_C_EXIT.cast_signed());
+    }
+}

@@ -1,0 +1,111 @@
+//! `stop_on_signals`. Each test runs again in a child process, which sends the signals to itself.
+#![cfg(unix)]
+
+use std::os::unix::process::ExitStatusExt;
+use std::process::Command;
+use std::time::Duration;
+
+use cursus_consumer::{Consumer, State};
+use cursus_embedded::Cluster;
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::low_level::raise;
+use tokio::time::sleep;
+
+use crate::common::*;
+
+const LAST_STEP: &str = "reached the last step";
+const AFTER_REPEAT_WINDOW: Duration = Duration::from_millis(1200);
+
+/// Runs `program` in a child. With a `fatal` signal, the child then raises it, blocks its runtime, and must die of it.
+fn in_child<T>(fatal: Option<i32>, program: impl AsyncFnOnce(&Cluster) -> T) {
+    if std::env::var_os("SIGNALS_CHILD").is_some() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let cluster = runtime.block_on(cluster_with(1, 1, 5));
+        let _consumers = runtime.block_on(program(&cluster));
+        println!("{LAST_STEP}");
+        if let Some(signal) = fatal {
+            raise(signal).unwrap();
+            let (_sender, receiver) = std::sync::mpsc::channel::<()>();
+            let _ = receiver.recv_timeout(TIMEOUT);
+        }
+        return;
+    }
+
+    // A shell starts background jobs with SIGINT ignored, which a child inherits. A handled signal is reset instead.
+    signal_hook::flag::register_conditional_default(SIGINT, std::sync::Arc::new(true.into())).unwrap();
+    let output = Command::new(std::env::current_exe().unwrap())
+        .args(["--exact", std::thread::current().name().unwrap(), "--nocapture"])
+        .env("SIGNALS_CHILD", "1")
+        .output()
+        .unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains(LAST_STEP), "{output:?}");
+    assert_eq!(output.status.signal(), fatal, "{output:?}");
+}
+
+async fn until_closed(consumer: &Consumer) {
+    wait_until("the stop", consumer, |consumer| consumer.state() == State::Closed).await;
+}
+
+#[test]
+fn each_signal_stops_the_consumers_that_made_the_call() {
+    in_child(None, async |cluster| {
+        let other = consumer(cluster);
+        for signal in [SIGINT, SIGTERM] {
+            let consumers = [consumer(cluster), consumer(cluster)];
+            for consumer in &consumers {
+                consumer.stop_on_signals(None).unwrap();
+            }
+            raise(signal).unwrap();
+            for consumer in &consumers {
+                until_closed(consumer).await;
+            }
+            sleep(AFTER_REPEAT_WINDOW).await;
+        }
+        assert_eq!(other.state(), State::New);
+    });
+}
+
+#[test]
+fn a_hung_stop_survives_a_repeated_signal_and_a_later_sigterm_but_not_a_later_sigint() {
+    in_child(Some(SIGINT), async |cluster| {
+        let consumer = consumer(cluster);
+        consumer.stop_on_signals(Some(Duration::ZERO)).unwrap();
+        consumer.stop_on_signals(Some(Duration::MAX)).unwrap();
+        read(&consumer, &mut Seen::default(), 5).await;
+        raise(SIGINT).unwrap();
+        wait_until("the stop to begin", &consumer, |consumer| !consumer.health().ready).await;
+        raise(SIGINT).unwrap();
+        sleep(AFTER_REPEAT_WINDOW).await;
+        raise(SIGTERM).unwrap();
+        sleep(Duration::from_millis(200)).await;
+        assert_eq!(consumer.state(), State::Running);
+        consumer
+    });
+}
+
+#[test]
+fn sigterm_ends_the_process_once_the_consumers_are_closed_or_dropped() {
+    in_child(Some(SIGTERM), async |cluster| {
+        consumer(cluster).stop_on_signals(None).unwrap();
+        let consumer = consumer(cluster);
+        consumer.stop_on_signals(None).unwrap();
+        closed(&consumer).await;
+        consumer
+    });
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn an_earlier_handler_keeps_the_process_alive_after_close() {
+    use tokio::signal::unix::{SignalKind, signal};
+
+    in_child(Some(SIGINT), async |cluster| {
+        let mut own = signal(SignalKind::terminate()).unwrap();
+        let consumer = consumer(cluster);
+        consumer.stop_on_signals(None).unwrap();
+        closed(&consumer).await;
+        raise(SIGTERM).unwrap();
+        within_timeout("the program's handler", own.recv()).await;
+        sleep(Duration::from_millis(200)).await;
+    });
+}
