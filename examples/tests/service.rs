@@ -39,20 +39,21 @@ async fn the_service_dead_letters_serves_its_probes_and_commits_on_sigterm() {
     cluster.create_topic("dead", 1).unwrap();
     cluster.produce("t", 0, [("a", "1"), ("b", ""), ("c", "3")]).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_service"));
-    command.args([&cluster.brokers().join(","), "t", "g", "dead", "0"]).stdout(Stdio::piped());
+    command.env("MONITORING_ADDRESS", "127.0.0.1:0").stdout(Stdio::piped());
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CURSUS_CONSUMER_")) {
         command.env_remove(name);
     }
-    command.envs([("CURSUS_CONSUMER_GROUP_TEMPLATE", "{group}.{topic}"), ("CURSUS_CONSUMER_TOPIC", "overridden")]);
+    command.env("CURSUS_CONSUMER_BROKERS", cluster.brokers().join(","));
+    command.envs([("CURSUS_CONSUMER_TOPIC", "t"), ("CURSUS_CONSUMER_DEAD_LETTER_TOPIC", "dead")]);
     let mut service = Service(command.spawn().unwrap());
     let mut lines = BufReader::new(service.0.stdout.take().unwrap()).lines().map(Result::unwrap);
     let address = lines.next().unwrap().replace("listening on http://", "");
 
-    await_response(&address, "/metrics", "dead_letters_total{consumer=\"0\",group=\"g\",topic=\"t\"} 1\n");
+    await_response(&address, "/metrics", "dead_letters_total{consumer=\"0\",group=\"billing\",topic=\"t\"} 1\n");
     await_response(&address, "/livez", "200 OK");
     await_response(&address, "/readyz", "200 OK");
     assert_eq!(lines.by_ref().take(2).count(), 2);
     assert!(Command::new("sh").args(["-c", &format!("kill -TERM {}", service.0.id())]).status().unwrap().success());
     assert!(service.0.wait().unwrap().success());
-    assert_eq!((cluster.committed("g.t", "t")[&0], cluster.end_offsets("dead")[&0]), (3, 1));
+    assert_eq!((cluster.committed("billing", "t")[&0], cluster.end_offsets("dead")[&0]), (3, 1));
 }

@@ -1,5 +1,4 @@
 use cursus_consumer::{Consumer, Environment, ErrorKind, Settings};
-use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -11,10 +10,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         ("commit_mode", "manual".into()),
     ])?;
     let consumer = Consumer::new(settings, Environment::current());
-    for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
-        let (mut signals, consumer) = (signal(kind)?, consumer.clone());
-        tokio::spawn(async move { signals.recv().await.map(|()| consumer.stop(None)) });
-    }
+    consumer.stop_on_signals(None)?;
     loop {
         let Err(error) = poll_and_commit(&consumer).await else { continue };
         match error.kind() {

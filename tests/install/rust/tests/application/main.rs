@@ -3,5 +3,4 @@
 mod errors;
 mod http;
 mod postgres;
-mod service;
 mod support;
