@@ -17,7 +17,7 @@ use crate::arguments::{
     BatchingArg, PartitionArg, offset, offsets, optional_partition_refs, partition_refs, starts, timeout,
 };
 use crate::commit_waits::CommitWaits;
-use crate::hooks::{close_with_environment, enter, promise};
+use crate::hooks::{cleanup, enter, promise};
 use crate::poller::Poller;
 use crate::records::{RecordRef, Span, position, positions};
 use crate::run_options::run_options;
@@ -35,6 +35,10 @@ pub struct Consumer {
 }
 
 impl Consumer {
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
     /// Starts an asynchronous call and returns the id of the JavaScript promise that receives its result.
     fn spawn<F, T>(&self, env: &Env, call: impl FnOnce(&Client) -> Result<F>) -> napi::Result<f64>
     where
@@ -71,7 +75,7 @@ impl Consumer {
     pub fn new(env: &Env, input: Object<'_>) -> napi::Result<Self> {
         let settings = settings(env, &input)?;
         let client = Arc::new(enter(env, || Client::new(settings))?);
-        close_with_environment(env, &client)?;
+        cleanup(env)?.add_client(&client);
         let poll_timer = enter(env, || Ok(client.driver()?.poll_timer()))?;
         Ok(Self { client, alive: None, commit_waits: CommitWaits::new(poll_timer) })
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use cursus_bindings_common::{Client, Timeout, guard, guard_async, runtime};
+use cursus_bindings_common::{Timeout, guard, guard_async, runtime};
 use cursus_consumer::{Error, Result};
 use futures_util::future::{BoxFuture, Either, select};
 use napi::bindgen_prelude::{BufferSlice, FnArgs, Function, FunctionRef, Unknown};
@@ -71,10 +71,9 @@ fn hooks(env: &Env) -> napi::Result<&'static mut Hooks> {
     env.get_instance_data::<Hooks>()?.ok_or_else(missing)
 }
 
-/// Arranges for the consumer to close when its thread's JavaScript environment ends.
-pub(crate) fn close_with_environment(env: &Env, client: &Arc<Client>) -> napi::Result<()> {
-    hooks(env)?.cleanup.add(client);
-    Ok(())
+/// Returns the list of what must close when this thread's JavaScript environment ends.
+pub(crate) fn cleanup(env: &Env) -> napi::Result<Cleanup> {
+    Ok(hooks(env)?.cleanup.clone())
 }
 
 /// Converts an engine error to the matching error class of the package.

@@ -22,6 +22,7 @@ mod errors;
 mod fast_call;
 mod hooks;
 mod logging;
+mod monitoring;
 mod poller;
 mod records;
 mod run_options;

@@ -60,6 +60,7 @@ import { type Deserializers, deserializersOf } from '../records/deserializers.js
 import { Batch, Record } from '../records/records.js'
 import { asBatch, spansOf, startPositions, withInherited } from './arguments.js'
 import { warnOfUnknownEvent } from './events.js'
+import { registerForSignals, updateSignalListeners } from './signals.js'
 
 /** The time limit of a call. */
 export interface TimeoutOptions {
@@ -232,6 +233,11 @@ export class Consumer<K = Buffer, V = Buffer>
   /** Returns the id of an addon promise that resolves to the next state that differs from `known`. @internal */
   _watch(known: State): number {
     return this.#native.watch(known)
+  }
+
+  /** @internal */
+  _native(): native.Consumer {
+    return this.#native
   }
 
   async #request(options: WaitOptions, start: (timeoutMs?: number) => number): Promise<unknown> {
@@ -668,9 +674,37 @@ export class Consumer<K = Buffer, V = Buffer>
     this.#stopping.abort()
   }
 
-  /** Stops the consumer when the signal aborts, until the returned function is called. */
+  /**
+   * Call {@link Consumer.stop} with this timeout on SIGINT or SIGTERM, or on Windows on the console's events.
+   *
+   * A signal stops every open consumer that made this call. Signals within a second of the first count as the same one.
+   * A later SIGINT does what it did before this call, so a second Ctrl-C ends a program that awaits forever. A later
+   * SIGTERM leaves the stop alone. Once the consumers are closed and that second is over, both do what they did before.
+   *
+   * Your own signal listeners still run. The call keeps neither the consumer nor the process alive, and repeating it
+   * replaces the timeout.
+   *
+   * Node delivers signals through the event loop. If synchronous code blocks the loop before the first signal or in the
+   * second after it, neither signal has an effect until that code returns.
+   *
+   * @throws {InvalidStateError} in a worker thread, which receives no signals.
+   */
+  stopOnSignals(options: TimeoutOptions = {}): void {
+    checkWait(options)
+    const { timeoutMs = native.closeTimeoutMs() } = options
+    native.checkTimeout(timeoutMs)
+    registerForSignals(this, timeoutMs)
+  }
+
+  /** Stops the consumer when the signal aborts, until the loop or run ends and calls the returned function. */
   #stopOnAbort({ signal, stopTimeoutMs }: StopOptions): () => void {
-    return signal === undefined ? noop : onAbort(signal, this.stop.bind(this, { timeoutMs: stopTimeoutMs }))
+    const stop = this.stop.bind(this, { timeoutMs: stopTimeoutMs })
+    const removeListener = signal === undefined ? noop : onAbort(signal, stop)
+    return () => {
+      removeListener()
+      // The code after the loop or run may block the event loop before `watch` sees the consumer close.
+      updateSignalListeners()
+    }
   }
 
   /**
@@ -699,6 +733,7 @@ export class Consumer<K = Buffer, V = Buffer>
     }
     await this.#keepAlive.wait(this.#native.close(timeoutMs))
     await this.#watched
+    updateSignalListeners()
     await this.#driver.close(closing, deadline, () => this.#native.closing(Infinity))
   }
 
@@ -869,6 +904,7 @@ async function watch(consumer: WeakRef<Consumer<unknown, unknown>>, keepAlive: K
     }
   }
   keepAlive.release()
+  updateSignalListeners()
 }
 
 /** Programs may rely on `commit(undefined)`, so it still commits. More often, a variable has not been set yet. */
