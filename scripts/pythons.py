@@ -32,6 +32,7 @@ SAMPLE = (
     "processes",
     "shutdown",
     "signals",
+    "stop_on_signals",
     "to_thread",
 )
 """The test files whose subjects change between Python versions."""

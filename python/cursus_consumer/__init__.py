@@ -21,7 +21,17 @@ from cursus_consumer._histogram import Histogram
 from cursus_consumer._loading import load_settings
 from cursus_consumer._logged_errors import logged_exception
 from cursus_consumer._monitoring import Health, MetricFamily, Sample
-from cursus_consumer._native import BaseConsumer, Batch, Consumer, PendingCommit, Record, TopicPartition, __version__
+from cursus_consumer._native import (
+    BaseConsumer,
+    Batch,
+    Consumer,
+    MonitoringServer,
+    PendingCommit,
+    Record,
+    TopicPartition,
+    __version__,
+    serve_monitoring,
+)
 from cursus_consumer._network_errors import is_network_error
 from cursus_consumer._run_options import RunOptions
 from cursus_consumer._settings import ConsumerSettings, OptionalSettings
@@ -60,7 +70,8 @@ from cursus_consumer.errors import (
 )
 
 if TYPE_CHECKING:
-    # Only the native module imports `testing` and `threads`. Bundlers such as PyInstaller find them here.
+    # Only the native module imports `_signals`, `testing` and `threads`. Bundlers such as PyInstaller find them here.
+    from cursus_consumer import _signals  # noqa: F401
     from cursus_consumer import testing as _testing  # noqa: F401
     from cursus_consumer._asyncio import AsyncConsumer
     from cursus_consumer._handlers import threads as _threads  # noqa: F401
@@ -95,6 +106,7 @@ __all__ = [
     "InvalidStateError",
     "MaxPollIntervalError",
     "MetricFamily",
+    "MonitoringServer",
     "OffsetGapError",
     "OffsetRegressionError",
     "OptionalSettings",
@@ -126,6 +138,7 @@ __all__ = [
     "is_network_error",
     "load_settings",
     "logged_exception",
+    "serve_monitoring",
     "to_thread",
 ]
 

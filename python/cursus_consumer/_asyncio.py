@@ -195,6 +195,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
         await await_result(closed)
         await self._drive(poller, poller.next(), deadline, closing=True)
         self._close_returned = True
+        self._restore_signals()
         if self._failures:
             raise self._failures.pop(0)
 

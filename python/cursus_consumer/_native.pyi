@@ -35,6 +35,7 @@ __all__ = [
     "End",
     "Hold",
     "Job",
+    "MonitoringServer",
     "PendingCommit",
     "Poller",
     "RebalanceEvent",
@@ -57,6 +58,7 @@ __all__ = [
     "_stop_logging",
     "_unpack_batch",
     "_unpack_record",
+    "serve_monitoring",
 ]
 
 _K = TypeVar("_K", default=bytes)
@@ -329,6 +331,23 @@ class BaseConsumer(Generic[_K, _V]):
 
         Handler calls can still start after `stop`, so close what they use only once `run` has returned.
         """
+
+    def stop_on_signals(self, timeout: Timeout = 10.0) -> None:
+        """Make SIGINT and SIGTERM call `stop(timeout)`. On Windows, Ctrl-C and Ctrl-Break do so.
+
+        A signal stops every open consumer that made this call, and signals within a second of it count as the same one.
+        A later SIGINT does what it did before the call, so a second Ctrl-C interrupts a hung program. A later SIGTERM
+        leaves the stop alone. Once those consumers are closed, and in a forked child, both do what they did before.
+
+        A repeated call replaces the timeout, and a call after close has no effect. A handler that you install later
+        takes over its signal. A callback of `loop.add_signal_handler` keeps running for every signal. Under a server
+        that handles signals itself, such as uvicorn, call `stop` from its shutdown hook instead.
+
+        Raises `InvalidStateError` outside the main thread.
+        """
+
+    def _restore_signals(self) -> None:
+        """Remove the handlers of `stop_on_signals`, if this consumer was the last to need them."""
 
     def ack(self, record: Record[_K, _V] | Collection[Record[_K, _V]]) -> None:
         """Mark a record, a batch or a list of records as processed, in any order. Does not block.
@@ -1165,6 +1184,34 @@ class Admin:
 
         `target` is the address, group or topic that the step checked.
         """
+
+@final
+class MonitoringServer:
+    """The HTTP server that `serve_monitoring` returns. Leaving `with` closes it, but garbage collection does not."""
+
+    @property
+    def address(self) -> str:
+        """The address as `host:port`, with the port that the system chose for port 0. Also available after close."""
+
+    def close(self) -> None:
+        """Stop serving and free the port. Does nothing if the server is closed already, or in a forked child."""
+
+    def __enter__(self) -> Self: ...
+    def __exit__(self, *exception: type[BaseException] | BaseException | TracebackType | None) -> None: ...
+
+def serve_monitoring(
+    consumers: BaseConsumer[Any, Any] | Iterable[BaseConsumer[Any, Any]], address: str
+) -> MonitoringServer:
+    """Serve the health checks and metrics of one consumer or several over HTTP, on an address such as `0.0.0.0:8000`.
+
+    `/livez` and `/readyz` return 200 if every consumer is live or ready, and otherwise 503 with the reasons. `/metrics`
+    has the Prometheus text, `/stats` the statistics and health as JSON, and `/` a status page.
+
+    The server needs neither the GIL nor an event loop, and keeps neither the process nor a consumer alive. It serves
+    until you close it, even if you discard the result. A forked child does not keep its port.
+
+    Raises `InvalidArgumentError` if the address is invalid, its port is taken, or there is no consumer.
+    """
 
 def _shutdown() -> None:
     """Prepare for interpreter shutdown: wait for other threads' calls into Python, and delay new ones."""

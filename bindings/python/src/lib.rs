@@ -10,6 +10,7 @@ mod consumer;
 mod convert;
 mod handlers;
 mod interop;
+mod monitoring;
 mod records;
 mod state;
 #[cfg(feature = "testing")]
@@ -43,6 +44,7 @@ mod _native {
         interop::errors::{error_table, raise_error},
         interop::interpreter::shutdown,
         interop::logging::stop_logging,
+        monitoring::{MonitoringServer, serve_monitoring},
         records::{Batch, BatchIterator, Columns, Record, unpack_batch, unpack_record},
     };
 

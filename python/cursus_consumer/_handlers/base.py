@@ -133,6 +133,7 @@ class BaseRun:
         A `HandlerFailedError` gets the details stored by `fail`. An error stored by `interrupt` is raised instead of
         any `CursusError`.
         """
+        self.consumer._restore_signals()
         if isinstance(error, HandlerFailedError) and self._failure is not None:
             item, error.attempts, error.__cause__, error.handler_error = self._failure
             error.record, error.batch = (None, item) if isinstance(item, Batch) else (item, None)

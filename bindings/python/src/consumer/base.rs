@@ -21,7 +21,7 @@ use crate::handlers::Runner;
 use crate::interop::errors::{OrRaise, exception};
 use crate::interop::interpreter::{call_python, type_name};
 use crate::interop::logging;
-use crate::interop::runtime::{enter, is_finalizing};
+use crate::interop::runtime::{enter, handles_signals, is_finalizing};
 use crate::records::{Batch, DeserializersRef};
 use crate::state::{Callback, Shared, TimeSlice};
 
@@ -30,6 +30,7 @@ use crate::state::{Callback, Shared, TimeSlice};
 pub(crate) struct BaseConsumer {
     pub(crate) shared: Arc<Shared>,
     entered: AtomicBool,
+    stops_on_signals: AtomicBool,
 }
 
 impl BaseConsumer {
@@ -119,7 +120,7 @@ impl BaseConsumer {
             deserializers,
             time_slice: TimeSlice::default(),
         });
-        Ok(Self { shared, entered: AtomicBool::new(false) })
+        Ok(Self { shared, entered: AtomicBool::new(false), stops_on_signals: AtomicBool::new(false) })
     }
 
     /// The lifecycle state. Also available after close.
@@ -165,6 +166,41 @@ impl BaseConsumer {
     #[pyo3(signature = (timeout=CLOSE), text_signature = "($self, timeout=10.0)")]
     fn stop(&self, py: Python<'_>, timeout: Seconds) -> PyResult<()> {
         enter(py, || self.client().stop(timeout.0))
+    }
+
+    /// Make SIGINT and SIGTERM call `stop(timeout)`. On Windows, Ctrl-C and Ctrl-Break do so.
+    ///
+    /// A signal stops every open consumer that made this call, and signals within a second of it count as the same one.
+    /// A later SIGINT does what it did before the call, so a second Ctrl-C interrupts a hung program. A later SIGTERM
+    /// leaves the stop alone. Once those consumers are closed, and in a forked child, both do what they did before.
+    ///
+    /// A repeated call replaces the timeout, and a call after close has no effect. A handler that you install later
+    /// takes over its signal. A callback of `loop.add_signal_handler` keeps running for every signal. Under a server
+    /// that handles signals itself, such as uvicorn, call `stop` from its shutdown hook instead.
+    ///
+    /// Raises `InvalidStateError` outside the main thread.
+    #[pyo3(signature = (timeout=CLOSE), text_signature = "($self, timeout=10.0)")]
+    fn stop_on_signals(slf: &Bound<'_, Self>, timeout: Seconds) -> PyResult<()> {
+        let py = slf.py();
+        if !handles_signals(py) {
+            let message = "stop_on_signals was called outside the main thread, where Python cannot handle signals: \
+                           call it on the main thread, or call stop() from the program's own shutdown code";
+            return Err(exception(py, &Error::new(ErrorKind::InvalidState, message)));
+        }
+        slf.get().stops_on_signals.store(true, Ordering::Relaxed);
+        let seconds = timeout.0.limit().map(|limit| limit.as_secs_f64());
+        call_python(|| py.import("cursus_consumer._signals")?.call_method1("stop_on_signals", (slf, seconds)))?;
+        Ok(())
+    }
+
+    /// Remove the handlers of `stop_on_signals`, if this consumer was the last to need them.
+    #[pyo3(name = "_restore_signals")]
+    pub(crate) fn restore_signals(&self, py: Python<'_>) -> PyResult<()> {
+        // Imports fail while the interpreter exits.
+        if self.stops_on_signals.load(Ordering::Relaxed) && !is_finalizing(py) {
+            call_python(|| py.import("cursus_consumer._signals")?.call_method0("restore_if_unused"))?;
+        }
+        Ok(())
     }
 
     /// Mark a record, a batch or a list of records as processed, in any order. Does not block.

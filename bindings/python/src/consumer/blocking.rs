@@ -276,7 +276,8 @@ impl Consumer {
 
         // The remaining callbacks run even if the revocation callback has raised, but its exception comes first.
         let drained = shared.drain_callbacks(slf, deadline);
-        revoked.and(drained)
+        let restored = slf.as_super().get().restore_signals(py);
+        revoked.and(drained).and(restored)
     }
 
     /// Call `handler(record)` for each record on a pool of threads, until the consumer is stopped or closed.

@@ -1,0 +1,148 @@
+"""The signal handlers of `stop_on_signals`.
+
+asyncio programs use them too. An event loop's own handlers do not run while it is blocked, or on Windows.
+Only the main thread can remove a handler, so one that outlives its consumers passes each signal on.
+"""
+
+import math
+import os
+import signal
+import sys
+import threading
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from types import FrameType
+from typing import Any
+from weakref import WeakKeyDictionary, finalize
+
+from cursus_consumer._native import BaseConsumer
+from cursus_consumer._state import State
+from cursus_consumer.errors import ForkedError
+
+REPEAT_WINDOW = 1.0
+"""For how many seconds further signals count as the first. A launcher may forward one that its child also got."""
+
+_SIGNALS = [signal.SIGINT, signal.SIGTERM]
+if sys.platform == "win32":
+    _SIGNALS.append(signal.SIGBREAK)
+
+
+@dataclass
+class _Registration:
+    timeout: float | None = None
+    is_signalled: bool = False
+
+
+class _Registry:
+    """The consumers that stop on signals. It has no lock, because a signal handler could interrupt the holder."""
+
+    def __init__(self) -> None:
+        self._consumers: WeakKeyDictionary[BaseConsumer[Any, Any], _Registration] = WeakKeyDictionary()
+        self._stopped_at = -math.inf
+
+    def add(self, consumer: BaseConsumer[Any, Any], timeout: float | None) -> None:
+        if consumer not in self._consumers:
+            self._consumers[consumer] = _Registration(timeout)
+            finalize(consumer, restore_if_unused).atexit = False
+        self._consumers[consumer].timeout = timeout
+
+    def clear(self) -> None:
+        self._consumers.clear()
+        self._stopped_at = -math.inf
+
+    def open_consumers(self) -> list[BaseConsumer[Any, Any]]:
+        consumers = [reference() for reference in self._consumers.keyrefs()]
+        return [consumer for consumer in consumers if consumer is not None and _is_open(consumer)]
+
+    def stop_consumers(self) -> bool:
+        """Stop the consumers that no signal has stopped yet. Return whether there were any."""
+        running = [consumer for consumer in self.open_consumers() if not self._consumers[consumer].is_signalled]
+        for consumer in running:
+            # Note the time first, because the handler of a repeated signal can interrupt this one.
+            self._stopped_at = time.monotonic()
+            registration = self._consumers[consumer]
+            registration.is_signalled = True
+            consumer.stop(registration.timeout)
+        return bool(running)
+
+    def expects_repeats(self) -> bool:
+        return time.monotonic() - self._stopped_at < REPEAT_WINDOW
+
+
+_registry = _Registry()
+_forking = threading.local()
+
+
+class _Handler:
+    """Keeps its own predecessor, because the program may replace it, call it, and install it again later."""
+
+    def __init__(self, number: int) -> None:
+        # Python cannot restore a handler that native code installed, and reports it as None.
+        self.previous = signal.getsignal(number) or signal.SIG_DFL
+
+    def __call__(self, number: int, frame: FrameType | None) -> None:
+        if _registry.stop_consumers() or _registry.expects_repeats():
+            return
+        if number == signal.SIGTERM and _registry.open_consumers():
+            return
+
+        is_installed = signal.getsignal(number) is self
+        restore_if_unused()
+        if callable(self.previous):
+            self.previous(number, frame)
+        elif self.previous == signal.SIG_DFL and is_installed:
+            signal.signal(number, signal.SIG_DFL)
+            signal.raise_signal(number)
+
+
+def stop_on_signals(consumer: BaseConsumer[Any, Any], timeout: float | None) -> None:
+    """Register the consumer, and install the handlers. Call this on the main thread."""
+    if consumer.state == State.CLOSED:
+        return
+    _registry.add(consumer, timeout)
+    for number in _SIGNALS:
+        if not isinstance(signal.getsignal(number), _Handler):
+            signal.signal(number, _Handler(number))
+
+
+def restore_if_unused() -> None:
+    """Put the previous handlers back if no consumer needs ours. Does nothing outside the main thread."""
+    # A consumer can close before its signal is repeated, which must not kill the program during its cleanup.
+    if _registry.open_consumers() or _registry.expects_repeats():
+        return
+    for number, handler in _installed_handlers().items():
+        with suppress(ValueError):
+            signal.signal(number, handler.previous)
+
+
+def _installed_handlers() -> dict[int, _Handler]:
+    handlers = {number: signal.getsignal(number) for number in _SIGNALS}
+    return {number: handler for number, handler in handlers.items() if isinstance(handler, _Handler)}
+
+
+def _is_open(consumer: BaseConsumer[Any, Any]) -> bool:
+    try:
+        return consumer.state != State.CLOSED
+    except ForkedError:
+        return False
+
+
+if sys.platform != "win32":
+
+    def _block_fatal_signals() -> None:
+        """Delay the signals that must kill a new child, because Python discards those that it catches during a fork."""
+        fatal = {number for number, handler in _installed_handlers().items() if handler.previous == signal.SIG_DFL}
+        if fatal:
+            _forking.blocked = fatal - signal.pthread_sigmask(signal.SIG_BLOCK, fatal)
+
+    def _unblock_signals() -> None:
+        if blocked := vars(_forking).pop("blocked", None):
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, blocked)
+
+    def _restore_in_child() -> None:
+        _registry.clear()
+        restore_if_unused()
+        _unblock_signals()
+
+    os.register_at_fork(before=_block_fatal_signals, after_in_parent=_unblock_signals, after_in_child=_restore_in_child)

@@ -1,0 +1,133 @@
+"""`serve_monitoring`: its routes, its arguments, and what it does not keep alive."""
+
+import gc
+import json
+import re
+import weakref
+from contextlib import closing
+from http.client import HTTPConnection
+
+import pytest
+from cursus_consumer import AsyncConsumer, Consumer, InvalidArgumentError, serve_monitoring
+from support import SETTINGS, TIMEOUT, line_of, poll_records, run_python, start_python, until
+
+ANY_PORT = "127.0.0.1:0"
+
+
+def get(address, path, method="GET"):
+    with closing(HTTPConnection(address, timeout=TIMEOUT)) as connection:
+        connection.request(method, path)
+        with connection.getresponse() as response:
+            return response.status, response.read().decode()
+
+
+def test_each_route(cluster, consumer, group):
+    cluster.produce("orders", ["x"] * 3, partition=0)
+    poll_records(consumer, 3)
+    with serve_monitoring(consumer, ANY_PORT) as server:
+        address = server.address
+        assert get(address, "/livez") == get(address, "/readyz?verbose") == (200, "ok")
+        assert re.search(r"cursus_consumer_messages_received_total\{.*\} 3\n", get(address, "/metrics")[1])
+        assert group in str(json.loads(get(address, "/stats")[1]))
+        assert "<title>" in get(address, "/")[1]
+        assert get(address, "/livez", "HEAD") == (200, "")
+        assert get(address, "/livez", "POST")[0] == 405
+        assert get(address, "/other")[0] == 404
+
+
+def test_the_probes_cover_every_consumer_while_the_event_loop_is_blocked(cluster, consumer, run):
+    consumer.start(TIMEOUT)
+    other = AsyncConsumer(brokers=cluster.brokers, **SETTINGS)
+
+    async def main():
+        with serve_monitoring([consumer, other], ANY_PORT) as server:
+            status, reasons = get(server.address, "/readyz")
+            assert status == 503 and other.health().reason in reasons
+            await other.start()
+            assert get(server.address, "/readyz") == (200, "ok")
+            await other.close()
+            assert get(server.address, "/livez")[0] == 503
+
+    run(main())
+
+
+def test_a_dropped_consumer_counts_as_closed(cluster):
+    consumer = Consumer(brokers=cluster.brokers, **SETTINGS)
+    consumer.start(TIMEOUT)
+    reference = weakref.ref(consumer)
+    with serve_monitoring(consumer, ANY_PORT) as server:
+        assert get(server.address, "/livez")[0] == 200
+        with pytest.warns(ResourceWarning):
+            del consumer
+            gc.collect()
+        assert reference() is None
+        until(lambda: get(server.address, "/livez")[0] == 503, "the consumer is not live")
+        until(lambda: not cluster.group("children").members, "the consumer has left its group")
+
+
+def test_a_port_is_taken_until_its_server_closes(consumer):
+    with serve_monitoring(consumer, ANY_PORT) as server, pytest.raises(InvalidArgumentError, match=server.address):
+        serve_monitoring(consumer, server.address)
+    with serve_monitoring(consumer, server.address) as second:
+        server.close()
+        assert get(second.address, "/livez") == (200, "ok")
+
+
+def test_bad_arguments_fail_at_the_call(consumer):
+    with pytest.raises(InvalidArgumentError, match="99999"):
+        serve_monitoring(consumer, "127.0.0.1:99999")
+    with pytest.raises(InvalidArgumentError, match="consumer"):
+        serve_monitoring([], ANY_PORT)
+    with pytest.raises(TypeError, match=r"address must be a str such as .*, not int"):
+        serve_monitoring(consumer, 0)
+    for consumers in (None, [consumer, None]):
+        with pytest.raises(TypeError, match="a list of consumers, not NoneType"):
+            serve_monitoring(consumers, ANY_PORT)
+
+
+def test_a_discarded_server_answers_without_the_gil_and_lets_the_process_exit(cluster):
+    program = """
+        import ctypes, gc
+        consumer = Consumer(brokers=sys.argv[1], **SETTINGS)
+        line = serve_monitoring(consumer, "127.0.0.1:0").address.encode() + b"\\n"
+        gc.collect()
+        holding_the_gil = ctypes.PyDLL(None)
+        holding_the_gil.write(1, line, len(line))
+        holding_the_gil.getchar()
+        """
+    with start_python(program, cluster.brokers[0]) as process:
+        try:
+            address = line_of(process)
+            assert [get(address, path)[0] for path in ("/livez", "/metrics", "/stats", "/")] == [200] * 4
+            assert (process.communicate(timeout=TIMEOUT), process.returncode) == (("", ""), 0)
+        finally:
+            process.kill()
+
+
+@pytest.mark.parametrize("in_child", ["pass", "server.close()"])
+def test_a_forked_child_neither_keeps_the_port_nor_stops_the_server(cluster, in_child):
+    program = f"""
+        import socket
+        from urllib.request import urlopen
+        consumer = Consumer(brokers=sys.argv[1], **SETTINGS)
+        server = serve_monitoring(consumer, "127.0.0.1:0")
+        parent, child = socket.socketpair()
+        if os.fork() == 0:
+            parent.close()
+            {in_child}
+            try:
+                serve_monitoring(consumer, "127.0.0.1:0")
+            except ForkedError:
+                child.send(b"x")
+                child.recv(1)
+            os._exit(0)
+
+        child.close()
+        assert parent.recv(1)
+        print(urlopen("http://" + server.address + "/livez").read().decode())
+        server.close()
+        serve_monitoring(consumer, server.address).close()
+        parent.close()
+        print(os.wait()[1])
+        """
+    assert run_python(program, cluster.brokers[0]).split() == ["ok", "0"]

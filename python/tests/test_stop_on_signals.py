@@ -1,0 +1,280 @@
+"""The rules of `stop_on_signals`, each in a process of its own."""
+
+import signal
+import textwrap
+
+import pytest
+from cursus_consumer import InvalidArgumentError, InvalidStateError
+from support import TIMEOUT, Background, line_of, run_python, start_python
+
+PRELUDE = """
+import asyncio, logging, threading, types, weakref
+from signal import SIGINT, SIGTERM, raise_signal
+from cursus_consumer import _signals
+
+logging.disable()
+# The tests decide when a second has passed.
+clock = [0.0]
+_signals.time = types.SimpleNamespace(monotonic=lambda: clock[0])
+
+def pass_time(seconds):
+    clock[0] += seconds
+
+def make(kind=Consumer, timeout=600):
+    consumer = kind(brokers=sys.argv[1], **SETTINGS)
+    consumer.stop_on_signals(timeout)
+    return consumer
+
+def busy(timeout=600):
+    # A stop waits for the next poll.
+    consumer = make(timeout=timeout)
+    consumer.poll()
+    return consumer
+
+def wait_until_closed(consumer):
+    while consumer.state != "closed":
+        time.sleep(0.005)
+
+def on_thread(function):
+    thread = threading.Thread(target=function)
+    thread.start()
+    thread.join()
+
+def handlers():
+    return signal.getsignal(SIGINT), signal.getsignal(SIGTERM)
+
+def own_handler(number, _):
+    print(signal.Signals(number).name)
+
+original = handlers()
+"""
+
+ASYNC = """
+async def main():
+    async with make(AsyncConsumer) as consumer:
+        {}
+asyncio.run(main())
+"""
+WAYS = {
+    "loop": "with make() as consumer:\n    for record in consumer: handle(record)",
+    "run": "with make() as consumer: consumer.run(handle)",
+    "async loop": ASYNC.format("async for record in consumer: handle(record)"),
+    "async run": ASYNC.format("await consumer.run(handle)"),
+}
+UVLOOP = "import uvloop" + WAYS["async run"].replace("asyncio.run", "uvloop.run")
+
+
+@pytest.fixture
+def broker(cluster):
+    cluster.produce("orders", ["x"] * 3, partition=0)
+    return cluster.brokers[0]
+
+
+def words_of(program, broker):
+    return run_python(PRELUDE + textwrap.dedent(program), broker).split()
+
+
+def ending_of(program, broker, number=None):
+    """Return a program's status and output. Send it the signal `number` after its first line."""
+    with start_python(PRELUDE + textwrap.dedent(program), broker) as process:
+        try:
+            if number is not None:
+                line_of(process)
+                process.send_signal(number)
+            output, errors = process.communicate(timeout=TIMEOUT)
+        finally:
+            process.kill()
+    return process.returncode, output + errors
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.parametrize(
+    "way", [*WAYS.values(), pytest.param(UVLOOP, marks=pytest.mark.second_tier)], ids=[*WAYS, "uvloop"]
+)
+def test_a_signal_commits_and_leaves_the_group(cluster, broker, way, number):
+    program = "def handle(record):\n    if record.offset == 2: print('last')\n" + way
+    assert ending_of(program, broker, number) == (0, "")
+    assert cluster.committed("children", "orders") == {0: 3}
+    assert not cluster.group("children").members
+
+
+def test_a_signal_stops_only_the_consumers_that_made_the_call(broker):
+    program = """
+        closed, first, second = make(), make(), make(AsyncConsumer)
+        other = Consumer(brokers=sys.argv[1], **SETTINGS)
+        closed.close()
+        raise_signal(SIGTERM)
+        wait_until_closed(first)
+        wait_until_closed(second)
+        print(len(other.poll()) > 0)
+        """
+    assert words_of(program, broker) == ["True"]
+
+
+def test_signals_within_a_second_are_one_even_after_close(broker):
+    program = """
+        with busy():
+            raise_signal(SIGINT)
+            pass_time(0.9)
+            raise_signal(SIGINT)
+        raise_signal(SIGINT)
+        raise_signal(SIGTERM)
+        print("alive")
+        pass_time(0.2)
+        raise_signal(SIGTERM)
+        """
+    assert ending_of(program, broker) == (-signal.SIGTERM, "alive\n")
+
+
+HUNG = {
+    "loop": WAYS["loop"],
+    "run": WAYS["run"],
+    "async run": ASYNC.format("await consumer.run(lambda _: (pressing.start(), asyncio.sleep(600))[1])"),
+}
+
+
+@pytest.mark.parametrize("way", HUNG)
+def test_a_second_ctrl_c_ends_a_hung_program(cluster, broker, way):
+    program = """
+def press_twice():
+    os.kill(os.getpid(), SIGINT)
+    while not _signals._registry.expects_repeats():
+        time.sleep(0.005)
+    pass_time(1.1)
+    os.kill(os.getpid(), SIGINT)
+
+def handle(_):
+    pressing.start()
+    while True:
+        time.sleep(0.01)
+
+pressing = threading.Thread(target=press_twice)
+"""
+    status, output = ending_of(program + HUNG[way], broker)
+    assert (status, output.split()[-1]) == (-signal.SIGINT, "KeyboardInterrupt")
+    assert not cluster.committed("children", "orders").get(0)
+
+
+PREVIOUS = {
+    "own_handler": (0, "stopping\nSIGINT\n"),
+    "signal.SIG_IGN": (0, "stopping\n"),
+    "signal.SIG_DFL": (-signal.SIGINT, "stopping\n"),
+}
+
+
+@pytest.mark.parametrize("previous", PREVIOUS)
+def test_during_a_stop_only_a_later_sigint_does_what_it_did_before(broker, previous):
+    program = f"""
+        signal.signal(SIGINT, {previous})
+        signal.signal(SIGTERM, {previous})
+        consumer = busy()
+        raise_signal(SIGINT)
+        pass_time(1.1)
+        raise_signal(SIGTERM)
+        assert consumer.state != "closed" and not consumer.health().ready
+        print("stopping")
+        raise_signal(SIGINT)
+        """
+    assert ending_of(program, broker) == PREVIOUS[previous]
+
+
+ENDINGS = {
+    "close": "consumer = make(); consumer.stop_on_signals(); consumer.close()",
+    "async close": ASYNC.format("pass"),
+    "run": "consumer = make(); consumer.run(lambda _: consumer.stop())",
+    "dropped": "assert weakref.ref(make())() is None",
+    "call after close": "consumer = make(); consumer.close(); consumer.stop_on_signals()",
+}
+
+
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_the_previous_handlers_return(broker, ending):
+    assert words_of(ENDINGS[ending] + "\nprint(handlers() == original)", broker) == ["True"]
+
+
+def test_sigterm_kills_after_a_close_on_another_thread(broker):
+    program = "consumer = make(); on_thread(consumer.close); raise_signal(SIGTERM)"
+    assert ending_of(program, broker) == (-signal.SIGTERM, "")
+
+
+def test_a_later_handler_stays_and_may_call_ours(broker):
+    program = """
+        consumer = make()
+        ours = signal.signal(SIGTERM, lambda *details: (ours(*details), own_handler(*details)))
+        raise_signal(SIGTERM)
+        wait_until_closed(consumer)
+        pass_time(1.1)
+        consumer.close()
+        raise_signal(SIGTERM)
+        make().close()
+        raise_signal(SIGTERM)
+        """
+    assert words_of(program, broker) == ["SIGTERM"] * 3
+
+
+def test_a_new_consumer_runs_until_the_next_signal(broker):
+    program = """
+        for seconds in (0, 0.1, 5):
+            pass_time(seconds)
+            with busy() as consumer:
+                raise_signal(SIGINT)
+                print(consumer.health().ready)
+        """
+    assert words_of(program, broker) == ["False"] * 3
+
+
+def test_the_last_timeout_also_limits_a_stop_that_has_begun(broker):
+    program = """
+        consumer = busy(timeout=None)
+        consumer.stop_on_signals(0.1)
+        consumer.stop(600)
+        raise_signal(SIGINT)
+        wait_until_closed(consumer)
+        """
+    assert ending_of(program, broker) == (0, "")
+
+
+@pytest.mark.parametrize("call", ["terminate_children()", "on_thread(terminate_children)"])
+def test_a_forked_child_dies_of_sigterm_however_soon_it_comes(broker, call):
+    program = f"""
+        import multiprocessing
+
+        def terminate_children():
+            for _ in range(5):
+                child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[5])
+                child.start()
+                child.terminate()
+                child.join()
+                print(child.exitcode)
+
+        consumer = busy()
+        {call}
+        print(consumer.health().ready)
+        raise_signal(SIGTERM)
+        print(consumer.health().ready)
+        """
+    assert words_of(program, broker) == [*["-15"] * 5, "True", "False"]
+
+
+def test_a_forked_child_has_the_previous_handlers_until_its_own_call(broker):
+    program = """
+        consumer = busy()
+        raise_signal(SIGTERM)
+        if os.fork() == 0:
+            print(handlers() == original)
+            own = make()
+            raise_signal(SIGTERM)
+            wait_until_closed(own)
+            os._exit(0)
+        print(os.wait()[1])
+        """
+    assert words_of(program, broker) == ["True", "0"]
+
+
+def test_a_refused_call_installs_nothing(consumer):
+    before = signal.getsignal(signal.SIGTERM)
+    with pytest.raises(InvalidStateError, match="call it on the main thread"):
+        Background(consumer.stop_on_signals).result()
+    with pytest.raises(InvalidArgumentError):
+        consumer.stop_on_signals(-1)
+    assert signal.getsignal(signal.SIGTERM) is before
