@@ -10,13 +10,12 @@
 - You can kill and restart the program at any time, and run several instances.
 """
 
-import signal
 import sqlite3
 import sys
 from contextlib import closing, suppress
 from typing import Any
 
-from cursus_consumer import Batch, Consumer, RebalancingError, RetryableError, TopicPartition
+from cursus_consumer import Batch, ClosedError, Consumer, RebalancingError, RetryableError, TopicPartition
 
 TABLES = [
     """create table if not exists orders
@@ -78,7 +77,7 @@ class Sink:
 
 
 def main(brokers: str, topic: str, group: str, database: str) -> None:
-    """Store until interrupted."""
+    """Store until SIGTERM or Ctrl-C."""
     sink = Sink(database)
     stored: dict[TopicPartition, int] = {}
     consumer = Consumer(brokers=brokers, topic=topic, group_id=group, commit_mode="manual")
@@ -93,6 +92,7 @@ def main(brokers: str, topic: str, group: str, database: str) -> None:
                 seek_to_stored(partition)
 
         consumer.on_assigned(begin)
+        consumer.stop_on_signals()
         while True:
             try:
                 for partition, part in consumer.poll().by_partition().items():
@@ -106,11 +106,11 @@ def main(brokers: str, topic: str, group: str, database: str) -> None:
                             seek_to_stored(partition)
             except RetryableError:
                 continue
+            except ClosedError:
+                break
 
 
 if __name__ == "__main__":
     if len(sys.argv) != 5:
         sys.exit("usage: database_sink.py BROKERS TOPIC GROUP DATABASE")
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with suppress(KeyboardInterrupt):
-        main(*sys.argv[1:])
+    main(*sys.argv[1:])

@@ -12,7 +12,6 @@
 
 import json
 import logging
-import signal
 import sys
 
 from cursus_consumer import Consumer, PermanentError, Record, UnavailableError, is_network_error
@@ -34,8 +33,7 @@ def process(record: Record) -> None:
 def main(brokers: str, topic: str, group: str, dead_letter_topic: str) -> None:
     """Process records until SIGTERM or Ctrl-C."""
     with Consumer(brokers=brokers, topic=topic, group_id=group) as consumer:
-        for number in (signal.SIGTERM, signal.SIGINT):
-            signal.signal(number, lambda _number, _frame: consumer.stop())
+        consumer.stop_on_signals()
         consumer.run(
             process,
             ordering="key",

@@ -45,8 +45,7 @@ def main(brokers: str, topic: str, group: str) -> None:
         print(f"{last.topic_partition}: {len(batch)} records up to {last.offset}, {result}\n", end="", flush=True)
 
     with pool, Consumer(brokers=brokers, topic=topic, group_id=group) as consumer:
-        for number in (signal.SIGTERM, signal.SIGINT):
-            signal.signal(number, lambda _number, _frame: consumer.stop())
+        consumer.stop_on_signals()
         consumer.run_batches(handle, handler_timeout=120)
 
 

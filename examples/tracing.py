@@ -10,11 +10,9 @@
 - Database queries and requests made by `process` become child spans.
 """
 
-import signal
 import sys
-from contextlib import suppress
 
-from cursus_consumer import Batch, Consumer, Record, RetryableError, TopicPartition
+from cursus_consumer import Batch, ClosedError, Consumer, Record, RetryableError, TopicPartition
 from opentelemetry import trace
 from opentelemetry.trace import SpanKind, StatusCode
 
@@ -52,8 +50,9 @@ def process_all(group: str, partition: TopicPartition, batch: Batch) -> None:
 
 
 def main(brokers: str, topic: str, group: str) -> None:
-    """Process until interrupted."""
+    """Process until SIGTERM or Ctrl-C."""
     with Consumer(brokers=brokers, topic=topic, group_id=group, commit_mode="manual") as consumer:
+        consumer.stop_on_signals()
         while True:
             try:
                 batch = consumer.poll()
@@ -63,11 +62,11 @@ def main(brokers: str, topic: str, group: str) -> None:
                 consumer.commit_async(batch.owned())
             except RetryableError:
                 continue
+            except ClosedError:
+                break
 
 
 if __name__ == "__main__":
     if len(sys.argv) != 4:
         sys.exit("usage: tracing.py BROKERS TOPIC GROUP")
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with suppress(KeyboardInterrupt):
-        main(*sys.argv[1:])
+    main(*sys.argv[1:])

@@ -286,8 +286,7 @@ def test_failure_callback_example_saves_and_commits_the_failed_record(cluster, m
     assert (saved, cluster.committed("billing", "orders")) == ([(b"bad", ValueError)], {0: 2})
 
 
-def test_the_readmes_handler_commits(cluster, capfd, monkeypatch):
-    monkeypatch.setattr("signal.signal", lambda *_: None)
+def test_the_readmes_handler_commits(cluster, capfd):
     cluster.create_topic("orders.failed", 1)
     cluster.produce("orders", ["hello"], partition=0)
     [example] = [block for block in python_blocks(REPOSITORY / "README.md") if "consumer.run" in block]
@@ -356,7 +355,7 @@ def test_redrive_example_applies_one_groups_letters_without_overwriting_newer_da
         failing.remove(b"paid")
         calls.clear()
         for _ in range(2):
-            run_example(example_with("def redrive"), signal=Mock(), process=process)
+            run_example(example_with("def redrive"), process=process)
         assert dict(database.execute("SELECT id, status FROM orders")) == {b"a": b"shipped", b"b": b"paid"}
     assert (calls, cluster.end_offsets("orders")[0]) == ([0, 2, 3], 4)
     [again] = [record.dead_letter() for record in make_consumer(topic="orders.failed-again", stop_at_end=True)]
@@ -392,7 +391,7 @@ def test_redrive_example_finishes_if_a_fifth_of_the_letters_are_still_bad(
     service.run(lambda _: 1 / 0, dead_letter_topic="orders.failed", max_consecutive_failures=0)
     monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", cluster.brokers[0])
     monkeypatch.setenv("CURSUS_CONSUMER_MAX_FAILURE_RATIO", "0.02")
-    run_example(example_with("def redrive"), signal=Mock(), process=lambda record: 1 / (record.offset % 5))
+    run_example(example_with("def redrive"), process=lambda record: 1 / (record.offset % 5))
     assert cluster.end_offsets("orders.failed-again")[0] == 40
     assert cluster.committed("billing-redrive", "orders.failed")[0] == 200
 
@@ -405,9 +404,9 @@ def test_redrive_example_fails_if_it_skips_every_letter(cluster, make_consumer, 
     monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", cluster.brokers[0])
     example, process = example_with("def redrive"), Mock()
     with pytest.raises(SystemExit, match="every letter was skipped: check that billing "):
-        run_example(example, signal=Mock(), process=process)
+        run_example(example, process=process)
     assert capsys.readouterr().out == "skipped: 3, failed again: 0\n"
-    run_example(example.replace("billing", "shipping", 1), signal=Mock(), process=process)
+    run_example(example.replace("billing", "shipping", 1), process=process)
     assert (process.call_count, cluster.committed("shipping-redrive", "orders.failed")) == (3, {0: 3})
 
 

@@ -1,7 +1,6 @@
 """Each example survives a rebalance in the middle of a batch, and commits no record that failed."""
 
 import asyncio
-import signal
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -40,7 +39,6 @@ def test_a_blocking_example(
     cluster: EmbeddedCluster,
     group: str,
     rebalance_once: Rebalance,
-    monkeypatch: pytest.MonkeyPatch,
     tmp_path: Path,
     name: str,
 ) -> None:
@@ -58,6 +56,9 @@ def test_a_blocking_example(
 
         def __exit__(self, *_: object) -> None:
             self.consumer.close()
+
+        def stop_on_signals(self) -> None:
+            """Do nothing, because the example does not run on the main thread."""
 
         def poll(self, timeout: float | None = None) -> Batch:
             if batch := self.consumer.poll(timeout):
@@ -78,7 +79,6 @@ def test_a_blocking_example(
     example, file = load(name), str(tmp_path / "orders.db")
     vars(example).update(Consumer=Interrupted, process=process, work=lambda batch: list(map(process, batch)))
     vars(example).update(ProcessPoolExecutor=lambda **_: ThreadPoolExecutor())
-    monkeypatch.setattr(signal, "signal", lambda *_: None)
     cluster.create_topic("out", 1)
     arguments = {"database_sink": [group, file], "exactly_once": ["out", group, "tx"]}.get(name, [group])
     with closing(load("database_sink").Sink(file).connection) as database:

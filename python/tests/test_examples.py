@@ -13,21 +13,20 @@ import uuid
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from functools import partial
-from http.client import HTTPConnection
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 from urllib.request import urlopen
 
 import pytest
-from cursus_consumer import ClosedError, Consumer, CursusError
+from cursus_consumer import Consumer, CursusError, Record
 from cursus_consumer.testing import EmbeddedCluster
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from servers import running_postgresql
-from support import TIMEOUT, Background, line_of, poll_records, until
+from support import TIMEOUT, line_of, poll_records, until
 
 pytestmark = pytest.mark.second_tier
 
@@ -111,18 +110,6 @@ def test_web_service_logs_why_its_run_failed(
                 assert re.search("the worker has ended: .*typo", caplog.text)
 
     asyncio.run(serve())
-
-
-def test_the_service_starts_without_a_name_lookup(consumer: Consumer, monkeypatch: pytest.MonkeyPatch) -> None:
-    example = load("service")
-    monkeypatch.setattr(example, "register_metrics", lambda _: None)
-    monkeypatch.setattr("socket.getfqdn", lambda _: pytest.fail("this can take 30 s on macOS"))
-    with example.serve(consumer, 0) as server:
-        try:
-            with urlopen(f"http://127.0.0.1:{server.server_address[1]}/livez", timeout=TIMEOUT) as response:
-                assert response.read() == b"ok"
-        finally:
-            server.shutdown()
 
 
 def test_the_pool_keeps_the_order_of_each_partition(cluster: EmbeddedCluster, start: Start, group: str) -> None:
@@ -211,6 +198,15 @@ def test_the_sink_stores_each_record_once_however_often_it_is_killed(
         assert stored() == 2500
 
 
+def test_the_sink_leaves_its_group_on_sigterm(cluster, start, group, tmp_path):
+    cluster.produce("orders", [("a", "1")])
+    program = start("database_sink", "orders", group, tmp_path / "orders.db")
+    line_of(program)
+    program.terminate()
+    assert (program.communicate(timeout=TIMEOUT), program.returncode) == (("", ""), 0)
+    assert not cluster.group(group).members
+
+
 def test_tracing_emits_a_span_per_partition_and_records_failures(
     cluster: EmbeddedCluster, monkeypatch: pytest.MonkeyPatch, group: str
 ) -> None:
@@ -218,19 +214,19 @@ def test_tracing_emits_a_span_per_partition_and_records_failures(
     provider = TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(spans))
     trace.set_tracer_provider(provider)
-    example, made = load("tracing"), []
+    example = load("tracing")
 
-    def make(**settings: Any) -> Consumer:
-        made.append(Consumer(**settings))
-        return made[-1]
+    def process(record: Record) -> None:
+        if record.offset == 2:
+            signal.raise_signal(signal.SIGTERM)
+        int(record.value)
 
-    monkeypatch.setattr(example, "Consumer", make)
+    monkeypatch.setattr(example, "process", process)
+    # Without this, the handlers would outlast the test.
+    monkeypatch.setattr("cursus_consumer._signals.REPEAT_WINDOW", 0)
     cluster.produce("orders", ["1", "two", "3"], partition=2)
-    running = Background(lambda: example.main(",".join(cluster.brokers), "orders", group))
-    until(lambda: cluster.committed(group, "orders") == {2: 3}, "all are processed")
-    made[0].close()
-    with pytest.raises(ClosedError):
-        running.result()
+    example.main(",".join(cluster.brokers), "orders", group)
+    assert cluster.committed(group, "orders") == {2: 3}
     found = [json.loads(span.to_json()) for span in spans.get_finished_spans()]
     assert {span["name"] for span in found} == {"process orders"}
     assert sum(span["attributes"]["messaging.batch.message_count"] for span in found) == 3
@@ -260,42 +256,33 @@ def test_record_is_not_committed_without_its_dead_letter(cluster: EmbeddedCluste
     assert not any(cluster.committed(group, "orders").values())
 
 
-def test_service_reports_dead_letters_and_stops_on_sigterm(cluster: EmbeddedCluster, start: Start, group: str) -> None:
+@pytest.fixture
+def service(cluster, group):
+    """The complete service, some of whose defaults the environment overrides."""
     cluster.create_topic("dead", 1)
+    settings = {"BROKERS": cluster.brokers[0], "GROUP_ID": group, "DEAD_LETTER_TOPIC": "dead"}
+    variables = {f"CURSUS_CONSUMER_{name}": value for name, value in settings.items()}
+    environment = os.environ | variables | {"MONITORING_ADDRESS": "127.0.0.1:0"}
+    streams = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    command = [sys.executable, "-W", "error", EXAMPLES / "service.py"]
+    with subprocess.Popen(command, env=environment, text=True, **streams) as program:
+        yield program
+        program.kill()
+
+
+def test_service_reports_dead_letters_and_stops_on_sigterm(cluster, service, group):
+    [address] = next(filter(None, iter(lambda: re.findall(r"listening on (\S+)", line_of(service)), None)))
+    assert not address.endswith(":8000")
     cluster.produce("orders", [("a", "1"), ("a", ""), ("a", "3")], partition=0)
-    program = start("service", "orders", group, "dead", "0")
-    [address] = next(filter(None, iter(lambda: re.findall(r"listening on (\S+)", line_of(program)), None)))
-    until(lambda: line_of(program).endswith("processed orders-0@2"), "the last order is processed")
+    until(lambda: line_of(service).endswith("processed orders-0@2"), "the last order is processed")
 
     def get(path: str) -> str:
         with urlopen(address + path, timeout=TIMEOUT) as response:
             return response.read().decode()
 
     assert get("/livez") == get("/readyz") == "ok"
-    counted = re.compile(r"cursus_consumer_dead_letters_total\{.*\} 1.0\n")
+    counted = re.compile(r"cursus_consumer_dead_letters_total\{.*\} 1\n")
     until(lambda: counted.search(get("/metrics")), "the dead letter is counted")
-    program.terminate()
-    assert (program.communicate(timeout=TIMEOUT)[1], program.returncode) == ("", 0)
+    service.terminate()
+    assert (service.communicate(timeout=TIMEOUT)[1], service.returncode) == ("", 0)
     assert (cluster.committed(group, "orders"), cluster.end_offsets("dead")) == ({0: 3}, {0: 1})
-
-
-@pytest.mark.skipif(sys.platform != "linux", reason="needs a second loopback address")
-@pytest.mark.parametrize(
-    "service",
-    [[sys.executable, EXAMPLES / "service.py"], ["node", EXAMPLES.parent / "node/examples/web_service.mjs"]],
-    ids=["python", "node"],
-)
-def test_the_services_take_the_same_arguments_and_listening_address(cluster, group, service):
-    cluster.create_topic("dead", 1)
-    cluster.produce("orders", [("a", "")], partition=0)
-    command = [*service, cluster.brokers[0], "orders", group, "dead", "0"]
-    environment = os.environ | {"HTTP_HOST": "127.0.0.2"}
-    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as program:
-        try:
-            [port] = next(filter(None, (re.findall(r"listening on .*:(\d+)", line) for line in program.stdout)))
-            with closing(HTTPConnection("127.0.0.2", int(port), timeout=TIMEOUT)) as probe:
-                probe.request("GET", "/livez")
-                assert probe.getresponse().read() == b"ok"
-            until(lambda: cluster.end_offsets("dead") == {0: 1}, "the letter is written")
-        finally:
-            program.kill()

@@ -22,7 +22,6 @@ PROGRAMS = {
 }
 SERVICES = {
     "examples/dead_letter.py": ["orders.failed"],
-    "examples/service.py": ["orders.failed", "0"],
     "node/examples/service.mjs": [],
     "node/examples/web_service.mjs": ["orders.failed", "0"],
 }
@@ -95,6 +94,14 @@ def test_an_example_loop_fails_on_a_full_disk(cluster, start, name):
 @pytest.mark.parametrize("path", SERVICES)
 def test_a_service_waits_for_a_full_disk(cluster, start, path):
     assert_waits(cluster, start(example(cluster, path) + SERVICES[path]))
+
+
+@pytest.mark.second_tier
+@pytest.mark.parametrize("service", [[sys.executable, ROOT / "examples/service.py"]], ids=["python"])
+def test_a_complete_service_waits_for_a_full_disk(cluster, start, monkeypatch, service):
+    monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", cluster.brokers[0])
+    monkeypatch.setenv("MONITORING_ADDRESS", "127.0.0.1:0")
+    assert_waits(cluster, start(service))
 
 
 def test_the_readmes_node_program_commits_nothing_into_a_stalled_pipe(cluster, start, tmp_path):

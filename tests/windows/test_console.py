@@ -28,7 +28,7 @@ if not kernel.GenerateConsoleCtrlEvent(int(sys.argv[2]), 0):
 """
 
 PRELUDE = """
-import asyncio, signal, sys
+import asyncio, sys
 from cursus_consumer import AsyncConsumer, Consumer
 settings = dict(brokers=[sys.argv[1]], topic=sys.argv[2], group_id=sys.argv[3])
 """
@@ -58,13 +58,22 @@ except KeyboardInterrupt:
 
 HANDLERS = """
 with Consumer(**settings) as consumer:
-    signal.signal(signal.SIGINT, lambda *_: consumer.stop())
+    consumer.stop_on_signals()
     consumer.run(lambda record: print(record.offset))
+"""
+
+ASYNC_HANDLERS = """
+async def main():
+    async with AsyncConsumer(**settings) as consumer:
+        consumer.stop_on_signals()
+        await consumer.run(lambda record: print(record.offset))
+asyncio.run(main())
 """
 
 PROGRAMS = {
     "blocking": [sys.executable, "-u", "-c", PRELUDE + BLOCKING],
     "asyncio": [sys.executable, "-u", "-c", PRELUDE + ASYNCIO],
+    "async handlers": [sys.executable, "-u", "-c", PRELUDE + ASYNC_HANDLERS],
     "handlers": [sys.executable, "-u", "-c", PRELUDE + HANDLERS],
     "node": [os.environ["CURSUS_NODE"], WORK / "node/worker.mjs"],
     "c": [WORK / "c/bin/poll.exe"],
