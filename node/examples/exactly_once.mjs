@@ -50,6 +50,7 @@ async function consume(consumer) {
   }
 }
 
+// A signal must also end the loop that replaces a failed consumer, which `stopOnSignals` would not do.
 let consumer
 let isStopping = false
 for (const signal of ['SIGINT', 'SIGTERM']) {

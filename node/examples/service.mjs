@@ -1,41 +1,46 @@
-// Handles partitions concurrently. On a signal the service finishes its current records and commits them, so nothing is
-// reprocessed. It has no dead-letter topic, so it retries a failed record until that succeeds.
-//
-//     node examples/service.mjs BROKERS TOPIC GROUP
+// A complete service: order per key, retries, dead letters, probes, metrics and a graceful shutdown.
+// Run it with `node service.mjs`. Variables such as CURSUS_CONSUMER_BROKERS override its defaults.
 
-import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 
-import { Consumer, isNetworkError, UnavailableError } from 'cursus-consumer'
+import {
+  Consumer,
+  isNetworkError,
+  loadSettings,
+  PermanentError,
+  serveMonitoring,
+  UnavailableError,
+} from 'cursus-consumer'
 
 // Unlike console.log, this waits for the write, and rejects if it fails.
 const write = promisify(process.stdout.write.bind(process.stdout))
 process.stdout.on('error', () => {})
 
-const [brokers, topic, groupId] = process.argv.slice(2)
-const stop = new AbortController()
-// Not `once`: under `npm start`, one Ctrl-C can arrive twice.
-for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => stop.abort())
-
-// This signal aborts if the call times out or its partition is lost.
-async function work(record, { signal }) {
-  await sleep(1, undefined, { signal })
+async function work({ partition, offset, value }) {
+  if (value.length === 0) throw new PermanentError('the order is empty')
   // Standard output stands in for a database. The run waits for it, and gives up on no record.
-  await write(`${record.partition}@${record.offset}\n`).catch((cause) => {
+  await write(`${partition}@${offset}\n`).catch((cause) => {
     throw new UnavailableError('cannot write to standard output', { cause })
   })
 }
 
-const consumer = new Consumer({ brokers, topic, groupId })
+const defaults = {
+  brokers: '127.0.0.1:9000',
+  topic: 'orders',
+  groupId: 'billing',
+  ordering: 'key',
+  maxRetries: 3,
+  handlerTimeoutMs: 30_000,
+  maxFailureRatio: 0.02,
+  deadLetterTopic: 'orders.failed',
+}
+const consumer = new Consumer({ ...defaults, ...loadSettings() })
+consumer.stopOnSignals()
+const server = serveMonitoring(consumer, process.env.MONITORING_ADDRESS || '127.0.0.1:8000')
+console.log(`listening on http://${server.address}`)
 try {
-  await consumer.run(work, {
-    handlerTimeoutMs: 30_000,
-    maxFailureRatio: 0.02,
-    unavailableOn: isNetworkError,
-    signal: stop.signal,
-  })
+  await consumer.run(work, { unavailableOn: isNetworkError })
 } finally {
-  // Commits the finished records, even if a record has failed.
+  // Only now is it safe to close what the handler uses, such as a database pool.
   await consumer.close()
 }
-console.log('stopped')

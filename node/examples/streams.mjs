@@ -20,7 +20,7 @@ consumer.on('assigned', (partitions) => console.error(`assigned: ${partitions.jo
 consumer.on('revoked', (partitions) => console.error(`revoked: ${partitions.join(', ')}`))
 
 // Stopping ends the stream, and the stages finish the records that they hold.
-for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => consumer.stop())
+consumer.stopOnSignals()
 
 const stream = consumer.stream()
 try {

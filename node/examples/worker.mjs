@@ -17,7 +17,7 @@ const [brokers, topic, groupId] = process.argv.slice(2)
 const consumer = new Consumer({ brokers, topic, groupId, commitMode: 'auto' })
 
 // Stopping lets the current record finish, commits it and ends the loop.
-for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => consumer.stop())
+consumer.stopOnSignals()
 
 try {
   for await (const record of consumer) {

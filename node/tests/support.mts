@@ -63,6 +63,18 @@ export function consume<K = Buffer, V = Buffer>(
   return consumer
 }
 
+/** The environment in which the example service reads `t` in the group `g`, with the dead-letter topic `dead`. */
+export function serviceEnvironment(cluster: EmbeddedCluster): NodeJS.ProcessEnv {
+  return {
+    ...process.env,
+    CURSUS_CONSUMER_BROKERS: String(cluster.brokers),
+    CURSUS_CONSUMER_TOPIC: 't',
+    CURSUS_CONSUMER_GROUP_ID: 'g',
+    CURSUS_CONSUMER_DEAD_LETTER_TOPIC: 'dead',
+    MONITORING_ADDRESS: '127.0.0.1:0',
+  }
+}
+
 /** The offset that the group `g` has committed in a partition of `t`. */
 export async function committed(cluster: EmbeddedCluster, partition = 0): Promise<number> {
   return Number((await cluster.committed('g', 't')).get(partition) ?? 0)

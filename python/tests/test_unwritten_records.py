@@ -20,11 +20,6 @@ PROGRAMS = {
     for number, (language, source) in enumerate(re.findall(r"```(\w+)\n(.*?)```", page.read_text("utf-8"), re.DOTALL))
     if language in ("python", "js", "c", "cpp") and ADDRESS in source
 }
-SERVICES = {
-    "examples/dead_letter.py": ["orders.failed"],
-    "node/examples/service.mjs": [],
-    "node/examples/web_service.mjs": ["orders.failed", "0"],
-}
 
 
 @pytest.fixture
@@ -91,13 +86,16 @@ def test_an_example_loop_fails_on_a_full_disk(cluster, start, name):
 
 
 @pytest.mark.second_tier
-@pytest.mark.parametrize("path", SERVICES)
-def test_a_service_waits_for_a_full_disk(cluster, start, path):
-    assert_waits(cluster, start(example(cluster, path) + SERVICES[path]))
+def test_the_dead_letter_example_waits_for_a_full_disk(cluster, start):
+    assert_waits(cluster, start([*example(cluster, "examples/dead_letter.py"), "orders.failed"]))
 
 
 @pytest.mark.second_tier
-@pytest.mark.parametrize("service", [[sys.executable, ROOT / "examples/service.py"]], ids=["python"])
+@pytest.mark.parametrize(
+    "service",
+    [[sys.executable, ROOT / "examples/service.py"], ["node", ROOT / "node/examples/service.mjs"]],
+    ids=["python", "node"],
+)
 def test_a_complete_service_waits_for_a_full_disk(cluster, start, monkeypatch, service):
     monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", cluster.brokers[0])
     monkeypatch.setenv("MONITORING_ADDRESS", "127.0.0.1:0")

@@ -23,6 +23,7 @@ ROOT = Path(__file__).resolve().parents[2]
 def cluster(tmp_path):
     with start_brokers(tmp_path) as cluster:
         cluster.create_topic("orders", 2)
+        cluster.create_topic("orders.failed", 1)
         cluster.produce("orders", ["v"] * 20, 0)
         cluster.produce("orders", ["v"] * 7, 1)
         yield cluster
@@ -34,9 +35,10 @@ def services(cluster, tmp_path):
     brokers = ",".join(cluster.brokers)
     settings = {"BROKERS": brokers, "TOPIC": "orders", "GROUP_ID": "python"}
     env = os.environ | {f"CURSUS_CONSUMER_{name}": value for name, value in settings.items()}
+    env["MONITORING_ADDRESS"] = "127.0.0.1:0"
     commands = {
         "python": [sys.executable, "-m", "uvicorn", "fastapi_worker:app", "--app-dir", "examples", "--port", "0"],
-        "node": ["node", "node/examples/web_service.mjs", brokers, "orders", "node", "0"],
+        "node": ["env", "CURSUS_CONSUMER_GROUP_ID=node", "node", "node/examples/service.mjs"],
         "c": [ROOT / "target/c/metrics", brokers, "orders", "c", "0"],
     }
     with ExitStack() as stack:

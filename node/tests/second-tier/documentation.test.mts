@@ -67,7 +67,7 @@ const EXIT_AT_LOG = `const writeOutput = process.stdout.write.bind(process.stdou
 const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][] = [
   ["ordering: 'key'", '', '', /^0\n$/],
   [
-    'shutdown.signal',
+    'afterAnHour',
     "work = async ({ offset }) => { print(offset); process.emit('SIGTERM') }",
     'print(consumer.state)',
     /^0\nclosed\n$/,

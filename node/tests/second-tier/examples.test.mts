@@ -10,7 +10,7 @@ import { test, type TestContext } from 'node:test'
 import { Consumer } from 'cursus-consumer'
 import type { EmbeddedCluster } from 'cursus-consumer/testing'
 
-import { committed, consume, PACKAGE, TIMEOUT, produce, startCluster } from '../support.mjs'
+import { committed, consume, PACKAGE, TIMEOUT, produce, serviceEnvironment, startCluster } from '../support.mjs'
 
 interface Program {
   process: ChildProcess
@@ -20,11 +20,13 @@ interface Program {
 }
 
 function start(t: TestContext, name: string, cluster: EmbeddedCluster, ...given: string[]): Program {
-  return launch(t, join(PACKAGE, 'examples', name), String(cluster.brokers), ...given)
+  return launch(t, name, cluster, [], given)
 }
 
-function launch(t: TestContext, ...nodeArguments: string[]): Program {
-  const program = spawn(process.execPath, nodeArguments)
+function launch(t: TestContext, name: string, cluster: EmbeddedCluster, flags: string[], given: string[]): Program {
+  const command = [...flags, join(PACKAGE, 'examples', name)]
+  if (name !== 'service.mjs') command.push(String(cluster.brokers), ...given)
+  const program = spawn(process.execPath, command, { env: serviceEnvironment(cluster) })
   t.after(() => program.kill('SIGKILL'))
   const text = (stream: NodeJS.ReadableStream) => {
     const lines: string[] = []
@@ -59,11 +61,12 @@ void test('the worker prints each record until Ctrl-C', async (t) => {
 
 void test('the service finishes its current record on SIGTERM and reprocesses nothing', async (t) => {
   const cluster = await startCluster(t, { partitions: 2, records: 2000 })
-  const service = start(t, 'service.mjs', cluster, 't', 'g')
+  await cluster.createTopic('dead', 1)
+  const service = start(t, 'service.mjs', cluster)
   await cluster.waitFor(() => service.lines.length > 50, { timeoutMs: TIMEOUT })
   service.process.kill('SIGTERM')
   assert.equal(await end(service), 0)
-  assert.equal(service.lines.pop(), 'stopped')
+  assert.match(service.lines.shift()!, /^listening on /)
   const rest: string[] = []
   const consumer = consume(cluster)
   for (;;) {
@@ -80,14 +83,14 @@ void test('the service finishes its current record on SIGTERM and reprocesses no
   assert.equal(worked.size + rest.length, 2000)
 })
 
-void test('the web service writes dead letters, serves metrics and probes, and commits on SIGTERM', async (t) => {
+void test('the service writes dead letters, serves metrics and probes, and commits on SIGTERM', async (t) => {
   const cluster = await startCluster(t)
   await cluster.createTopic('dead', 1)
   await cluster.produce(
     't',
     ['one', '', 'three'].map((value) => ({ key: 'k', value })),
   )
-  const service = start(t, 'web_service.mjs', cluster, 't', 'g', 'dead', '0')
+  const service = start(t, 'service.mjs', cluster)
   await cluster.waitFor(() => service.lines.includes('0@2'), { timeoutMs: TIMEOUT })
   const get = async (path: string) => (await fetch(service.lines[0]!.replace('listening on ', '') + path)).text()
   assert.deepEqual([await get('/livez'), await get('/readyz')], ['ok', 'ok'])
@@ -153,25 +156,20 @@ void test('the exactly-once example writes each result once, whenever it is kill
 })
 
 /** Starts an example that runs `code` instead of printing the result of its fourth record. */
-function startWithFault(
-  t: TestContext,
-  name: string,
-  cluster: EmbeddedCluster,
-  code: string,
-  ...given: string[]
-): Program {
+function startWithFault(t: TestContext, name: string, cluster: EmbeddedCluster, code: string): Program {
   const preload = `import { readSync } from 'node:fs'
     const write = process.stdout.write.bind(process.stdout)
     const log = (line) => write(line + '\\n')
     let count = 0
-    process.stdout.write = (text, done) => { if (++count === 4) { ${code}; done() } else write(text, done) }`
+    process.stdout.write = (text, done) => { if (!text.startsWith('listening') && ++count === 4) { ${code}; done() } else write(text, done) }`
   const flag = `--import=data:text/javascript,${encodeURIComponent(preload)}`
-  return launch(t, flag, join(PACKAGE, 'examples', name), String(cluster.brokers), 't', 'g', ...given)
+  return launch(t, name, cluster, [flag], ['t', 'g'])
 }
 
 for (const name of ['worker.mjs', 'service.mjs', 'streams.mjs']) {
   void test(`${name} survives a rebalance while it processes a record`, async (t) => {
     const cluster = await startCluster(t, { records: 20 })
+    await cluster.createTopic('dead', 1)
     const program = startWithFault(t, name, cluster, "log('blocked'); readSync(0, Buffer.alloc(1))")
     await cluster.waitFor(() => program.lines.includes('blocked'), { timeoutMs: TIMEOUT })
     const members = async () => Object.keys((await cluster.group('g'))!.members)
@@ -188,9 +186,8 @@ for (const name of ['worker.mjs', 'service.mjs', 'streams.mjs']) {
 
 const ARGUMENTS = {
   'exactly_once.mjs': ['out', 'g', 'transactions'],
-  'service.mjs': ['g'],
+  'service.mjs': [],
   'streams.mjs': ['g'],
-  'web_service.mjs': ['g', '0'],
   'worker.mjs': ['g'],
 }
 
@@ -198,6 +195,7 @@ for (const [name, given] of Object.entries(ARGUMENTS)) {
   void test(`${name} stops gracefully if Ctrl-C arrives twice`, async (t) => {
     const cluster = await startCluster(t, { records: 1 })
     await cluster.createTopic('out', 1)
+    await cluster.createTopic('dead', 1)
     const leaving = await cluster.hold('LEAVE_GROUP')
     const program = start(t, name, cluster, 't', ...given)
     await cluster.waitFor(() => program.lines.some((line) => !line.startsWith('listening')), { timeoutMs: TIMEOUT })
@@ -210,7 +208,7 @@ for (const [name, given] of Object.entries(ARGUMENTS)) {
   })
 }
 
-void test('the web service waits for a dependency whose outage outlasts its retries', async (t) => {
+void test('the service waits for a dependency whose outage outlasts its retries', async (t) => {
   const cluster = await startCluster(t)
   await cluster.createTopic('dead', 1)
   await cluster.produce(
@@ -220,7 +218,7 @@ void test('the web service waits for a dependency whose outage outlasts its retr
   const fault = `globalThis.failures ??= 0
     if (++failures < 4) count -= 1
     throw new TypeError('fetch failed', { cause: { code: 'UND_ERR_SOCKET' } })`
-  const { lines } = startWithFault(t, 'web_service.mjs', cluster, fault, '0', 'dead')
+  const { lines } = startWithFault(t, 'service.mjs', cluster, fault)
   await cluster.waitFor(() => lines.includes('0@4'), { timeoutMs: TIMEOUT })
   assert.deepEqual(lines.slice(1), ['0@0', '0@1', '0@2', '0@3', '0@4'])
 })

@@ -12,9 +12,9 @@ import { test, type TestContext } from 'node:test'
 import type { EmbeddedCluster } from 'cursus-consumer/testing'
 import { build, type BuildOptions, transform } from 'esbuild'
 
-import { committed, consume, PACKAGE, run, startCluster, TIMEOUT } from '../../support.mjs'
+import { committed, consume, PACKAGE, run, serviceEnvironment, startCluster, TIMEOUT } from '../../support.mjs'
 
-const SERVICE = 'examples/web_service.mts'
+const SERVICE = 'examples/service.mts'
 const read = (path: string) => readFile(join(PACKAGE, path), 'utf8')
 
 async function temporaryFolder(t: TestContext): Promise<string> {
@@ -44,7 +44,7 @@ void test('the TypeScript service compiles strictly, and has the code of the Jav
   assert.deepEqual(await run('node_modules/.bin/tsc', [...flags, SERVICE], PACKAGE), { code: 0, out: '' })
   const code = async (path: string) =>
     (await transform(await read(path), { loader: 'ts', minifyWhitespace: true })).code
-  assert.equal(await code(SERVICE), await code('examples/web_service.mjs'))
+  assert.equal(await code(SERVICE), await code('examples/service.mjs'))
 })
 
 void test("the service runs from the README's minified bundle", { timeout: 4 * TIMEOUT }, async (t) => {
@@ -54,8 +54,7 @@ void test("the service runs from the README's minified bundle", { timeout: 4 * T
   const built = await run('sh', ['-c', `node_modules/.bin/${command}`], PACKAGE)
   assert.equal(built.code, 0, built.out)
 
-  const given = [...start!.split(' '), String(cluster.brokers), 't', 'g', '0', 'dead']
-  const service = spawn(process.execPath, given, { cwd: folder })
+  const service = spawn(process.execPath, start!.split(' '), { cwd: folder, env: serviceEnvironment(cluster) })
   t.after(() => service.kill('SIGKILL'))
   const [closed, errorOutput] = [once(service, 'close'), service.stderr.toArray()]
   let address = ''
@@ -69,10 +68,10 @@ void test("the service runs from the README's minified bundle", { timeout: 4 * T
   }
   const log = (await errorOutput).join('')
   assert.deepEqual([await closed, await committed(cluster)], [[0, null], 3], log)
-  assert.match(log, /the order is empty.*\n +at work \(.*web_service\.mts:\d+:\d+\)\n(?! +at )/)
+  assert.match(log, /the order is empty.*\n +at work \(.*service\.mts:\d+:\d+\)\n(?! +at )/)
   const line = (await read(SERVICE)).split('\n').findIndex((text) => text.includes('throw new')) + 1
   const { cause, location } = await firstLetter(cluster)
-  assert.deepEqual([cause, location], ['PermanentError: the order is empty', `web_service.mts:${line} in work`])
+  assert.deepEqual([cause, location], ['PermanentError: the order is empty', `service.mts:${line} in work`])
 })
 
 const PROGRAM = `import { Consumer, PermanentError, RetryAfterError, UnavailableError } from 'cursus-consumer'

@@ -1,0 +1,51 @@
+// The TypeScript version of service.mjs, which describes the service.
+//
+//     npm install --save-dev typescript @types/node
+//     npx tsc --strict --module nodenext --types node --outDir out service.mts
+//     node out/service.mjs
+
+import { promisify } from 'node:util'
+
+import {
+  Consumer,
+  type ConsumerSettings,
+  isNetworkError,
+  loadSettings,
+  PermanentError,
+  type Record,
+  serveMonitoring,
+  UnavailableError,
+} from 'cursus-consumer'
+
+// Unlike console.log, this waits for the write, and rejects if it fails.
+const write = promisify(process.stdout.write.bind(process.stdout))
+process.stdout.on('error', () => {})
+
+async function work({ partition, offset, value }: Record): Promise<void> {
+  if (value.length === 0) throw new PermanentError('the order is empty')
+  // Standard output stands in for a database. The run waits for it, and gives up on no record.
+  await write(`${partition}@${offset}\n`).catch((cause: unknown) => {
+    throw new UnavailableError('cannot write to standard output', { cause })
+  })
+}
+
+const defaults: ConsumerSettings = {
+  brokers: '127.0.0.1:9000',
+  topic: 'orders',
+  groupId: 'billing',
+  ordering: 'key',
+  maxRetries: 3,
+  handlerTimeoutMs: 30_000,
+  maxFailureRatio: 0.02,
+  deadLetterTopic: 'orders.failed',
+}
+const consumer = new Consumer({ ...defaults, ...loadSettings() })
+consumer.stopOnSignals()
+const server = serveMonitoring(consumer, process.env.MONITORING_ADDRESS || '127.0.0.1:8000')
+console.log(`listening on http://${server.address}`)
+try {
+  await consumer.run(work, { unavailableOn: isNetworkError })
+} finally {
+  // Only now is it safe to close what the handler uses, such as a database pool.
+  await consumer.close()
+}
