@@ -208,6 +208,9 @@ typedef struct cursus_iteration_t cursus_iteration_t;
 /** A snapshot of the metrics of one or more consumers. The caller must free it. */
 typedef struct cursus_metrics_t cursus_metrics_t;
 
+/** An HTTP server for health checks and metrics. It serves until it is closed or freed. */
+typedef struct cursus_monitoring_server_t cursus_monitoring_server_t;
+
 /** The statistics of one partition. Valid until its `cursus_stats_t` is freed. */
 typedef struct cursus_partition_stats_t cursus_partition_stats_t;
 
@@ -911,6 +914,25 @@ cursus_error_t *cursus_consumer_poll_up_to(cursus_consumer_t *consumer,
  */
 bool cursus_consumer_stop(cursus_consumer_t *consumer,
                           int64_t timeout_ms);
+
+/**
+ * Make SIGINT and SIGTERM call `cursus_consumer_stop` with `timeout_ms`; 10,000 is a good value. A
+ * repeated call replaces the timeout. Closing or freeing the consumer needs no extra step.
+ *
+ * A signal stops every open consumer that made this call. Signals within a second of the first
+ * count as the same one, even if the consumers have closed by then. A later SIGINT does what it did
+ * before this call, so a second Ctrl-C ends a hung program. A later SIGTERM leaves a stop in
+ * progress alone. Once those consumers are closed or freed, and in a forked child, both signals do
+ * what they did before.
+ *
+ * The handler has `SA_RESTART`. A handler that the program installs later replaces it, and stays
+ * installed. On Windows, Ctrl-C and Ctrl-Break count as SIGINT, and closing the console or shutting
+ * down counts as SIGTERM.
+ *
+ * Fails with `CURSUS_ERR_INVALID_STATE` if the calling thread blocks both signals.
+ */
+cursus_error_t *cursus_consumer_stop_on_signals(cursus_consumer_t *consumer,
+                                                int64_t timeout_ms);
 
 /**
  * Flush pending commits, commit processed records, leave the group and stop all background work.
@@ -2554,6 +2576,37 @@ const char *cursus_metrics_text(const cursus_metrics_t *metrics);
 
 /** Free metrics. NULL is allowed. */
 void cursus_metrics_free(cursus_metrics_t *metrics);
+
+/**
+ * Serve /livez, /readyz, /metrics, /stats and a status page at / for `count` consumers, in the
+ * background. The caller must free the server.
+ *
+ * `address` is "host:port", such as "127.0.0.1:8000", or "0.0.0.0:8000" for every interface. Port 0
+ * selects a free port. A consumer may be freed before the server, and then counts as closed. A
+ * forked child does not keep the port.
+ *
+ * Fails with `CURSUS_ERR_INVALID_ARGUMENT` if the address is invalid or taken, or if `count` is 0.
+ * On failure, `*server` is NULL.
+ */
+cursus_error_t *cursus_serve_monitoring(cursus_consumer_t *const *consumers,
+                                        size_t count,
+                                        const char *address,
+                                        cursus_monitoring_server_t **server);
+
+/**
+ * Return the server's "host:port", with the real port after port 0. The string is valid until
+ * `server` is freed.
+ */
+const char *cursus_monitoring_server_address(const cursus_monitoring_server_t *server);
+
+/**
+ * Stop serving, and block briefly until the port is free. This is idempotent and thread-safe. It
+ * does nothing for NULL and in a forked child.
+ */
+void cursus_monitoring_server_close(const cursus_monitoring_server_t *server);
+
+/** Close and free a server. NULL is allowed. */
+void cursus_monitoring_server_free(cursus_monitoring_server_t *server);
 
 #ifdef __cplusplus
 }  // extern "C"

@@ -325,6 +325,10 @@ public:
   bool stop(timeout limit = std::chrono::seconds(10)) noexcept {
     return cursus_consumer_stop(get(), detail::wait_ms(limit));
   }
+  /** Makes SIGINT and SIGTERM call `stop(limit)` until the consumer closes: see `cursus_consumer_stop_on_signals`. */
+  void stop_on_signals(timeout limit = std::chrono::seconds(10)) {
+    cursus::check(cursus_consumer_stop_on_signals(get(), detail::wait_ms(limit)));
+  }
   void close(timeout limit = std::chrono::seconds(10)) {
     check_with_callbacks(cursus_consumer_close(get(), detail::wait_ms(limit)));
   }
@@ -595,6 +599,41 @@ inline std::string metrics_text(const std::vector<std::reference_wrapper<const c
   const auto metrics = detail::take_output<unique<cursus_metrics_t, cursus_metrics_free>>(
       [&](auto out) { return cursus_metrics_collect(handles.data(), handles.size(), out); });
   return cursus_metrics_text(metrics.get());
+}
+
+/** The server that `serve_monitoring` returns. The destructor closes it. It may outlive its consumers. */
+class monitoring_server {
+public:
+  /** Takes ownership of `server`. */
+  explicit monitoring_server(cursus_monitoring_server_t *server) : server_(server) {}
+
+  /** The server's "host:port", with the real port after port 0. It is empty after a move. */
+  std::string address() const { return server_ ? cursus_monitoring_server_address(get()) : ""; }
+  /** Stops serving, and frees the port. This is idempotent. */
+  void close() noexcept { cursus_monitoring_server_close(get()); }
+
+  cursus_monitoring_server_t *get() const { return server_.get(); }
+
+private:
+  unique<cursus_monitoring_server_t, cursus_monitoring_server_free> server_;
+};
+
+/**
+ * Serves health checks, metrics and a status page for as long as the result exists:
+ * `auto server = cursus::serve_monitoring({orders, refunds}, "0.0.0.0:8000")`. See `cursus_serve_monitoring`.
+ */
+[[nodiscard]] inline monitoring_server serve_monitoring(
+    const std::vector<std::reference_wrapper<const consumer>> &consumers, const std::string &address) {
+  std::vector<cursus_consumer_t *> handles;
+  for (const consumer &each : consumers) handles.push_back(each.get());
+  cursus_monitoring_server_t *server;
+  cursus::check(cursus_serve_monitoring(handles.data(), handles.size(), address.c_str(), &server));
+  return monitoring_server(server);
+}
+
+/** Serves the health checks, metrics and status page of one consumer, for as long as the result exists. */
+[[nodiscard]] inline monitoring_server serve_monitoring(const consumer &source, const std::string &address) {
+  return cursus::serve_monitoring(std::vector{std::cref(source)}, address);
 }
 
 inline iteration<record> consumer::records() & { return iteration<record>(get()); }

@@ -49,7 +49,7 @@ release-check: ## Run a sample of each long suite on Wire v2, and print a summar
 check-fresh-clone: target/node/24.24.0/node_modules/node/bin/node target/npm/.ready ## Time `make demo` and `make test` on the last commit, with a new user's home, terminal and limits; GOALS='test test' selects others
 	scripts/check_fresh_clone.sh $< $(or $(GOALS),demo test)
 
-target/c/metrics: c/examples/metrics.c c/examples/probes.h dev-c
+target/c/metrics: c/examples/metrics.c dev-c
 	@$(call CC_WITH_CURSUS,-pthread $<,$@)
 
 check-monitoring: dev target/c/metrics $(VENV)/.test $(VENV)/.libraries $(PROMETHEUS) ## Scrape the metrics examples with Prometheus and test the alert rules; CURSUS_BROKER_BIN=path names a real broker's executable

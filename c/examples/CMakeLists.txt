@@ -9,6 +9,9 @@ find_package(cursus_consumer REQUIRED)
 add_executable(poll poll.c)
 target_link_libraries(poll cursus::consumer)
 
+add_executable(metrics metrics.c)
+target_link_libraries(metrics cursus::consumer)
+
 add_executable(redrive_c redrive.c)
 target_link_libraries(redrive_c cursus::consumer)
 
@@ -16,7 +19,7 @@ target_link_libraries(redrive_c cursus::consumer)
 if(MSVC)
   return()
 elseif(WIN32)
-  link_libraries(ws2_32 pthread)
+  link_libraries(pthread)
 endif()
 
 find_package(Threads REQUIRED)
@@ -27,9 +30,6 @@ target_link_libraries(service cursus::consumer Threads::Threads)
 add_executable(redrive_cpp redrive.cpp)
 target_compile_features(redrive_cpp PRIVATE cxx_std_17)
 target_link_libraries(redrive_cpp cursus::consumer Threads::Threads)
-
-add_executable(metrics metrics.c)
-target_link_libraries(metrics cursus::consumer Threads::Threads)
 
 add_executable(worker worker.c)
 target_link_libraries(worker cursus::consumer Threads::Threads)

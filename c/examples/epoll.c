@@ -11,11 +11,9 @@
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
-#include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -53,16 +51,6 @@ static int serve(void) {
   return server;
 }
 
-/* Creates a descriptor for SIGINT and SIGTERM. */
-static int signals(void) {
-  sigset_t set;
-  sigemptyset(&set);
-  sigaddset(&set, SIGINT);
-  sigaddset(&set, SIGTERM);
-  sigprocmask(SIG_BLOCK, &set, NULL);
-  return signalfd(-1, &set, SFD_CLOEXEC);
-}
-
 /* Polls without blocking and counts the records. Returns false after a stop or a non-retryable error. */
 static bool consume(cursus_consumer_t *consumer, size_t *seen) {
   cursus_batch_t *batch;
@@ -84,7 +72,7 @@ int main(int count, char **arguments) {
     fprintf(stderr, "usage: %s HOST:PORT[,HOST:PORT] TOPIC GROUP\n", arguments[0]);
     return 2;
   }
-  int stop = signals(), server = serve(), epoll = epoll_create1(EPOLL_CLOEXEC);
+  int server = serve(), epoll = epoll_create1(EPOLL_CLOEXEC);
   cursus_settings_t *settings = cursus_settings_new();
   cursus_settings_set_brokers(settings, arguments[1]);
   cursus_settings_set_topic(settings, arguments[2]);
@@ -95,7 +83,7 @@ int main(int count, char **arguments) {
   cursus_settings_free(settings);
   int records;
   if (failed(error) || failed(cursus_consumer_event_fd(consumer, &records))) return 1;
-  watch(epoll, stop);
+  if (failed(cursus_consumer_stop_on_signals(consumer, 10000))) return 1;
   watch(epoll, server);
   watch(epoll, records);
 
@@ -104,11 +92,7 @@ int main(int count, char **arguments) {
   while (running) {
     struct epoll_event event;
     if (epoll_wait(epoll, &event, 1, -1) != 1) continue;
-    if (event.data.fd == stop) {
-      /* Keep polling: the consumer commits the last batch and closes, and the poll then reports that. */
-      cursus_consumer_stop(consumer, 10000);
-      epoll_ctl(epoll, EPOLL_CTL_DEL, stop, NULL);
-    } else if (event.data.fd == records) {
+    if (event.data.fd == records) {
       running = consume(consumer, &seen);
     } else {
       int client = accept(server, NULL, NULL);

@@ -1,27 +1,24 @@
 /*
- * Consumes a topic, and serves /metrics, /livez and /readyz on a loopback port, until SIGINT or SIGTERM. Port 0 selects
- * a free port.
+ * Polls a topic, and serves its health checks and metrics, until SIGINT or SIGTERM.
  *
- *     cc metrics.c -pthread $(pkg-config --cflags --libs cursus-consumer) -o metrics
- *     ./metrics 127.0.0.1:9000 orders billing 9464
+ *     cc metrics.c $(pkg-config --cflags --libs cursus-consumer) -o metrics
+ *     ./metrics 127.0.0.1:9000 orders billing 127.0.0.1:8000
  */
 
-#include <signal.h>
 #include <stdio.h>
 
 #include <cursus_consumer.h>
 
-#include "probes.h"
-
-static cursus_consumer_t *consumer;
-
-static void stop(int number) {
-  signal(number, stop); /* Some systems reset the handler. */
-  cursus_consumer_stop(consumer, 10000);
+/* Prints and frees an error. Returns true if there was one. */
+static bool failed(cursus_error_t *error) {
+  if (!error) return false;
+  fprintf(stderr, "%s: %s\n", cursus_error_name(error), cursus_error_message(error));
+  cursus_error_free(error);
+  return true;
 }
 
 /* Polls until the consumer has stopped. Returns false after a failure. */
-static bool consume(void) {
+static bool consume(cursus_consumer_t *consumer) {
   for (;;) {
     cursus_batch_t *batch;
     cursus_error_t *error = cursus_consumer_poll(consumer, CURSUS_WAIT_FOREVER, &batch);
@@ -38,26 +35,26 @@ static bool consume(void) {
 
 int main(int count, char **arguments) {
   if (count != 5) {
-    fprintf(stderr, "usage: %s HOST:PORT[,HOST:PORT] TOPIC GROUP HTTP_PORT\n", arguments[0]);
+    fprintf(stderr, "usage: %s HOST:PORT[,HOST:PORT] TOPIC GROUP MONITORING_ADDRESS\n", arguments[0]);
     return 2;
   }
   cursus_settings_t *settings = cursus_settings_new();
   cursus_settings_set_brokers(settings, arguments[1]);
   cursus_settings_set_topic(settings, arguments[2]);
   cursus_settings_set_group_id(settings, arguments[3]);
+  cursus_consumer_t *consumer;
   cursus_error_t *error = cursus_consumer_new(settings, &consumer);
   cursus_settings_free(settings);
   if (failed(error)) return 1;
 
-  signal(SIGINT, stop);
-  signal(SIGTERM, stop);
-  struct probes server;
-  const bool is_serving = probes_start(&server, consumer, arguments[4]);
-  bool ok = is_serving && consume();
-  signal(SIGINT, SIG_IGN);
-  signal(SIGTERM, SIG_IGN);
+  cursus_monitoring_server_t *server = NULL;
+  bool ok = !failed(cursus_consumer_stop_on_signals(consumer, 10000));
+  ok = ok && !failed(cursus_serve_monitoring(&consumer, 1, arguments[4], &server));
+  if (ok) printf("listening on http://%s\n", cursus_monitoring_server_address(server));
+  fflush(stdout);
+  ok = ok && consume(consumer);
   ok = !failed(cursus_consumer_close(consumer, 10000)) && ok;
-  if (is_serving) probes_join(&server);
+  cursus_monitoring_server_free(server);
   cursus_consumer_free(consumer);
   return ok ? 0 : 1;
 }

@@ -5,17 +5,9 @@
  */
 
 #include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
 
 #include <cursus_consumer.h>
-
-static cursus_consumer_t *consumer;
-
-static void stop(int number) {
-  signal(number, stop); /* Some systems reset the handler. */
-  cursus_consumer_stop(consumer, 10000);
-}
 
 /* Prints and frees an error. Returns true if there was one. */
 static bool failed(cursus_error_t *error) {
@@ -31,7 +23,7 @@ static void process(const cursus_record_t *record) {
 }
 
 /* Polls until the consumer has stopped. Returns false after a failure. */
-static bool run(void) {
+static bool run(cursus_consumer_t *consumer) {
   for (;;) {
     cursus_batch_t *batch;
     cursus_error_t *error = cursus_consumer_poll(consumer, CURSUS_WAIT_FOREVER, &batch);
@@ -72,15 +64,12 @@ int main(int count, char **arguments) {
   cursus_settings_set_topic(settings, arguments[2]);
   cursus_settings_set_group_id(settings, arguments[3]);
   cursus_settings_set_commit_mode(settings, "manual");
+  cursus_consumer_t *consumer;
   cursus_error_t *error = cursus_consumer_new(settings, &consumer);
   cursus_settings_free(settings);
   if (failed(error)) return 1;
 
-  signal(SIGINT, stop);
-  signal(SIGTERM, stop);
-  bool ok = run();
-  signal(SIGINT, SIG_IGN);
-  signal(SIGTERM, SIG_IGN);
+  bool ok = !failed(cursus_consumer_stop_on_signals(consumer, 10000)) && run(consumer);
   ok = !failed(cursus_consumer_close(consumer, 10000)) && ok;
   cursus_consumer_free(consumer);
   return ok ? 0 : 1;

@@ -7,7 +7,6 @@
  */
 
 #include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -16,11 +15,6 @@
 static cursus_consumer_t *letters;
 /* Only the main thread runs the handler. */
 static uint64_t matched, skipped;
-
-static void stop(int number) {
-  signal(number, stop); /* Some systems reset the handler. */
-  cursus_consumer_stop(letters, 10000);
-}
 
 /* Prints and frees an error. Returns false if there is none. */
 static bool failed(cursus_error_t *error) {
@@ -96,14 +90,11 @@ int main(int count, char **arguments) {
     return 2;
   }
   if (failed(open_letters(arguments[1], arguments[2], arguments[3]))) return 1;
-  signal(SIGINT, stop);
-  signal(SIGTERM, stop);
-  cursus_run_t *run;
-  bool ok = !failed(cursus_run_new(letters, NULL, redrive, NULL, arguments[2], &run)) && !failed(cursus_run_work(run));
+  bool ok = !failed(cursus_consumer_stop_on_signals(letters, 10000));
+  cursus_run_t *run = NULL;
+  ok = ok && !failed(cursus_run_new(letters, NULL, redrive, NULL, arguments[2], &run)) && !failed(cursus_run_work(run));
   cursus_run_free(run);
   ok = !failed(cursus_consumer_close(letters, 10000)) && ok;
-  signal(SIGINT, SIG_IGN);
-  signal(SIGTERM, SIG_IGN);
 
   cursus_stats_t *stats;
   if (!failed(cursus_consumer_stats(letters, &stats))) {

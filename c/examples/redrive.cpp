@@ -13,8 +13,6 @@
 
 #include <cursus_consumer.hpp>
 
-#include "signals.hpp"
-
 /** The service's own handler. */
 static void process(const cursus::record &record, const cursus::call &call) {
   if (record.value().empty()) throw cursus::permanent_error("the order is empty");
@@ -41,7 +39,7 @@ int main(int count, char **arguments) try {
   settings.set("max_failures_per_minute", 1'000'000).set("max_consecutive_failures", 0);
 
   cursus::consumer letters(settings);
-  const stop_on_signals signals(letters);
+  letters.stop_on_signals();
   std::atomic<std::uint64_t> matched{0}, skipped{0};
   letters.run([&](const cursus::record &, const cursus::call &call) {
     const auto letter = call.batch().dead_letter(0);

@@ -1,26 +1,23 @@
 /*
- * A service that handles records concurrently, in order per key, with retries and a dead-letter topic. It serves /metrics,
- * /livez and /readyz. On SIGINT or SIGTERM it finishes the running handlers and commits its progress.
+ * A complete service: order per key, retries, dead letters, a graceful stop, health checks and metrics.
+ * CURSUS_CONSUMER_* variables override its settings, and MONITORING_ADDRESS its address.
  *
- *     cc worker.c -pthread $(pkg-config --cflags --libs cursus-consumer) -o worker
- *     ./worker 127.0.0.1:9000 orders billing orders.failed 9464
+ *     cc worker.c -pthread $(pkg-config --cflags --libs cursus-consumer) -o worker && ./worker
  */
 
 #include <inttypes.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include <cursus_consumer.h>
 
-#include "probes.h"
-
-static cursus_consumer_t *consumer;
-
-static void stop(int number) {
-  signal(number, stop); /* Some systems reset the handler. */
-  cursus_consumer_stop(consumer, 10000);
+/* Prints and frees an error. Returns true if there was one. */
+static bool failed(cursus_error_t *error) {
+  if (!error) return false;
+  fprintf(stderr, "%s: %s\n", cursus_error_name(error), cursus_error_message(error));
+  cursus_error_free(error);
+  return true;
 }
 
 static bool process(const cursus_record_t *record, cursus_call_t *call, void *user_data) {
@@ -44,23 +41,14 @@ static void *work(void *run) {
 }
 
 /* Runs handlers until the consumer has stopped. Returns false after a failure. */
-static bool consume(const char *dead_letter_topic) {
-  cursus_run_options_t *options = cursus_run_options_new();
-  cursus_run_options_set_ordering(options, "key");
-  cursus_run_options_set_max_retries(options, 3);
-  cursus_run_options_set_handler_timeout_ms(options, 30000);
-  cursus_run_options_set_max_failure_ratio(options, 0.02);
-  cursus_run_options_set_dead_letter_topic(options, dead_letter_topic);
+static bool consume(cursus_consumer_t *consumer) {
   cursus_run_t *run;
-  cursus_error_t *error = cursus_run_new(consumer, options, process, NULL, NULL, &run);
-  cursus_run_options_free(options);
-  if (failed(error)) return false;
-
+  if (failed(cursus_run_new(consumer, NULL, process, NULL, NULL, &run))) return false;
   const size_t concurrency = cursus_run_concurrency(run);
   pthread_t *threads = calloc(concurrency, sizeof *threads);
   size_t started = 0;
   while (threads && started < concurrency && pthread_create(&threads[started], NULL, work, run) == 0) started++;
-  error = cursus_run_work(run);
+  cursus_error_t *error = cursus_run_work(run);
   while (started > 0) pthread_join(threads[--started], NULL);
   free(threads);
   cursus_run_free(run);
@@ -68,29 +56,32 @@ static bool consume(const char *dead_letter_topic) {
   return !failed(error);
 }
 
-int main(int count, char **arguments) {
-  if (count != 6) {
-    fprintf(stderr, "usage: %s HOST:PORT[,HOST:PORT] TOPIC GROUP DEAD_LETTER_TOPIC HTTP_PORT\n", arguments[0]);
-    return 2;
-  }
+int main(void) {
+  const char *const defaults[][2] = {{"brokers", "127.0.0.1:9000"}, {"topic", "orders"},
+                                     {"group_id", "billing"},       {"ordering", "key"},
+                                     {"max_retries", "3"},          {"handler_timeout_ms", "30000"},
+                                     {"max_failure_ratio", "0.02"}, {"dead_letter_topic", "orders.failed"}};
   cursus_settings_t *settings = cursus_settings_new();
-  cursus_error_t *error = cursus_settings_load_environment(settings);
-  cursus_settings_set_brokers(settings, arguments[1]);
-  cursus_settings_set_topic(settings, arguments[2]);
-  cursus_settings_set_group_id(settings, arguments[3]);
+  cursus_error_t *error = NULL;
+  for (size_t i = 0; !error && i < sizeof defaults / sizeof *defaults; i++) {
+    error = cursus_settings_set(settings, defaults[i][0], defaults[i][1]);
+  }
+  if (!error) error = cursus_settings_load_environment(settings);
+  cursus_consumer_t *consumer = NULL;
   if (!error) error = cursus_consumer_new(settings, &consumer);
   cursus_settings_free(settings);
   if (failed(error)) return 1;
 
-  signal(SIGINT, stop);
-  signal(SIGTERM, stop);
-  struct probes server;
-  const bool is_serving = probes_start(&server, consumer, arguments[5]);
-  bool ok = is_serving && consume(arguments[4]);
-  signal(SIGINT, SIG_IGN);
-  signal(SIGTERM, SIG_IGN);
+  const char *address = getenv("MONITORING_ADDRESS");
+  if (!address || !*address) address = "127.0.0.1:8000";
+  cursus_monitoring_server_t *server = NULL;
+  bool ok = !failed(cursus_consumer_stop_on_signals(consumer, 10000));
+  ok = ok && !failed(cursus_serve_monitoring(&consumer, 1, address, &server));
+  if (ok) printf("listening on http://%s\n", cursus_monitoring_server_address(server));
+  fflush(stdout);
+  ok = ok && consume(consumer);
   ok = !failed(cursus_consumer_close(consumer, 10000)) && ok;
-  if (is_serving) probes_join(&server);
+  cursus_monitoring_server_free(server);
   cursus_consumer_free(consumer);
   return ok ? 0 : 1;
 }

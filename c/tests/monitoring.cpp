@@ -1,6 +1,7 @@
-// Histograms and the metrics text. The shared cases cover health and the metrics' values.
+// Histograms, the metrics text and the monitoring server. The shared cases cover health and the metrics' values.
 
-#include "test.hpp"
+#include "fork.hpp"
+#include "http.hpp"
 
 static std::size_t occurrences(const std::string &text, const std::string &part) {
   std::size_t count = 0;
@@ -36,4 +37,91 @@ TEST(histogram_accessors_report_a_commit) {
     EQUAL(count, cursus_histogram_sum(histogram) <= bound ? 1u : 0u);
   }
   EQUAL(bound, 300.0);
+}
+
+static std::string page(const cursus::monitoring_server &server, const char *path) {
+  const std::string address = server.address();
+  return http_get(std::stoi(address.substr(address.rfind(':') + 1)), path);
+}
+
+TEST(monitoring_server_answers_each_route) {
+  cluster cluster;
+  cluster.fill(2);
+  cursus::consumer consumer(cluster.settings());
+  const auto server = cursus::serve_monitoring(consumer, "127.0.0.1:0");
+  CONTAINS(page(server, "/readyz"), " 503 ");
+  CONTAINS(page(server, "/readyz"), consumer.health().reason.c_str());
+  polled(consumer);
+  CONTAINS(page(server, "/livez"), " 200 OK");
+  CONTAINS(page(server, "/readyz?verbose"), " 200 OK");
+  CONTAINS(page(server, "/metrics"), "# TYPE cursus_consumer_live gauge\n");
+  CONTAINS(page(server, "/stats"), "\"state\":\"running\"");
+  CONTAINS(page(server, "/"), "text/html");
+  CONTAINS(page(server, "/other"), " 404 ");
+}
+
+TEST(monitoring_server_counts_a_freed_consumer_as_closed) {
+  cluster cluster;
+  cursus::consumer first(cluster.settings("other"));
+  first.start(time_limit);
+  cursus_consumer_t *consumers[] = {first.get(), nullptr};
+  cursus::check(cursus_consumer_new(cluster.settings().get(), &consumers[1]));
+  cursus::check(cursus_consumer_start(consumers[1], 20'000));
+  cursus_monitoring_server_t *handle;
+  cursus::check(cursus_serve_monitoring(consumers, 2, "127.0.0.1:0", &handle));
+  const cursus::monitoring_server server(handle);
+  CONTAINS(page(server, "/readyz"), " 200 OK");
+  cursus_consumer_free(consumers[1]);
+  cursus::check(cursus_embedded_wait_for_members(cluster, "g", 0, 20'000));
+  CONTAINS(page(server, "/readyz"), " 503 ");
+}
+
+TEST(monitoring_server_holds_its_port_until_it_is_closed_or_destroyed) {
+  cluster cluster;
+  cursus::consumer first(cluster.settings()), second(cluster.settings());
+  auto server = cursus::serve_monitoring({first}, "127.0.0.1:0");
+  const std::string address = server.address();
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, address.c_str(), (void)cursus::serve_monitoring(first, address));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "port", (void)cursus::serve_monitoring(first, "127.0.0.1"));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "consumer", (void)cursus::serve_monitoring({}, "127.0.0.1:0"));
+  server.close();
+  server.close();
+  EQUAL(cursus::serve_monitoring(first, address).address(), address);
+  server = cursus::serve_monitoring({first, second}, address);
+  EQUAL(occurrences(page(server, "/metrics"), "\ncursus_consumer_live{"), 2u);
+}
+
+TEST(monitoring_server_keeps_no_port_in_a_fork) {
+  cluster cluster;
+  cursus::consumer consumer(cluster.settings());
+  auto server = cursus::serve_monitoring(consumer, "127.0.0.1:0");
+  EQUAL(forked([&] { server.close(); }), 0);
+  CONTAINS(page(server, "/metrics"), " 200 OK");
+
+  // The child says that it is running, and lives until the parent closes its end.
+  int ends[2];
+  CHECK(socketpair(AF_UNIX, SOCK_STREAM, 0, ends) == 0);
+  char byte = 0;
+  const pid_t child = fork();
+  if (child == 0) {
+    close(ends[0]);
+    CHECK(write(ends[1], &byte, 1) == 1);
+    _exit(read(ends[1], &byte, 1) != 0);
+  }
+  CHECK(read(ends[0], &byte, 1) == 1);
+  server.close();
+  CONTAINS(page(cursus::serve_monitoring(consumer, server.address()), "/metrics"), " 200 OK");
+  close(ends[0]);
+  CHECK(waitpid(child, nullptr, 0) == child);
+}
+
+TEST(monitoring_server_that_outlives_main_lets_the_process_exit) {
+  const int code = forked([] {
+    cluster cluster;
+    cursus::consumer consumer(cluster.settings());
+    const auto server = cursus::serve_monitoring(consumer, "127.0.0.1:0");
+    CONTAINS(page(server, "/metrics"), " 200 OK");
+    std::exit(7);
+  });
+  EQUAL(code, 7);
 }

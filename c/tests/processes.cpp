@@ -5,21 +5,7 @@
 
 #include <thread>
 
-#include "test.hpp"
-
-/** Runs a function in a forked child. Returns its exit status, or -1 if a signal killed it. */
-template <class Run>
-static int forked(Run run) {
-  const pid_t child = fork();
-  if (child == 0) {
-    alarm(20);
-    run();
-    std::exit(0);
-  }
-  int status = 0;
-  CHECK(waitpid(child, &status, 0) == child);
-  return WIFEXITED(status) ? WEXITSTATUS(status) : -1;
-}
+#include "fork.hpp"
 
 TEST(in_a_fork_inherited_consumers_fail_and_new_ones_work) {
   cluster cluster(1);

@@ -5,6 +5,7 @@
 
 #define _POSIX_C_SOURCE 200809L
 
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -16,8 +17,10 @@
 #define dlerror() "cannot load the library"
 #define dlclose FreeLibrary
 #define nanosleep(time, rest) Sleep((time)->tv_nsec / 1000000)
+#define SEND_SIGTERM() (void)0
 #else
 #include <dlfcn.h>
+#define SEND_SIGTERM() raise(SIGTERM)
 #endif
 
 #include "../../include/cursus_consumer.h"
@@ -41,6 +44,7 @@ int main(int count, char **arguments) {
   FIND(cursus_settings_free);
   FIND(cursus_consumer_new);
   FIND(cursus_consumer_start);
+  FIND(cursus_consumer_stop_on_signals);
   FIND(cursus_consumer_free);
   FIND(cursus_error_free);
 
@@ -52,8 +56,12 @@ int main(int count, char **arguments) {
   cursus_error_free_(cursus_consumer_new_(settings, &consumer));
   cursus_settings_free_(settings);
   cursus_error_free_(cursus_consumer_start_(consumer, 10));
+  if (cursus_consumer_stop_on_signals_(consumer, 10)) return puts("cannot stop on signals"), 1;
+  SEND_SIGTERM();
   cursus_consumer_free_(consumer);
   dlclose(library);
+  /* The library's handler still receives a repeat of the signal. */
+  SEND_SIGTERM();
   /* Give the library's threads time to wake up. */
   const struct timespec moment = {0, 200 * 1000 * 1000};
   nanosleep(&moment, NULL);

@@ -39,7 +39,7 @@ def services(cluster, tmp_path):
     commands = {
         "python": [sys.executable, "-m", "uvicorn", "fastapi_worker:app", "--app-dir", "examples", "--port", "0"],
         "node": ["env", "CURSUS_CONSUMER_GROUP_ID=node", "node", "node/examples/service.mjs"],
-        "c": [ROOT / "target/c/metrics", brokers, "orders", "c", "0"],
+        "c": [ROOT / "target/c/metrics", brokers, "orders", "c", "127.0.0.1:0"],
     }
     with ExitStack() as stack:
         addresses = {

@@ -77,7 +77,6 @@ PROGRAMS = {
     "handlers": [sys.executable, "-u", "-c", PRELUDE + HANDLERS],
     "node": [os.environ["CURSUS_NODE"], WORK / "node/worker.mjs"],
     "c": [WORK / "c/bin/poll.exe"],
-    "c++": [WORK / "c/bin/service.exe"],
 }
 
 
@@ -140,11 +139,14 @@ def test_the_command_ends_quietly_when_its_reader_exits(cluster):
         assert (process.wait(TIMEOUT), process.stderr.read()) == (0, b"")
 
 
-def test_the_c_service_serves_its_probes(cluster):
-    cluster.create_topic("failed", 1)
-    with started(WORK / "c/bin/worker.exe", cluster.brokers[0], "orders", "billing", "failed", "0") as process:
+@pytest.mark.parametrize("program", ["worker.exe", "service.exe"])
+def test_the_c_services_serve_their_probes_and_stop_on_ctrl_c(cluster, program, monkeypatch):
+    cluster.create_topic("orders.failed", 1)
+    monkeypatch.setenv("CURSUS_CONSUMER_BROKERS", cluster.brokers[0])
+    monkeypatch.setenv("MONITORING_ADDRESS", "127.0.0.1:0")
+    with started(WORK / "c/bin" / program) as process:
         url = process.stdout.readline().split()[-1].decode()
         read_records(process)
         with build_opener(ProxyHandler({})).open(f"{url}/livez", timeout=TIMEOUT) as response:
-            assert response.read() == b"ok"
+            assert response.status == 200
         assert_stops(process, cluster)

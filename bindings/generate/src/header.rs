@@ -41,6 +41,7 @@ pub(crate) fn consumer(root: &Path) -> String {
         "monitoring/histogram",
         "monitoring/health",
         "monitoring/metrics",
+        "monitoring/server",
     ];
     header(root, "consumer", &files, about)
 }

@@ -58,11 +58,11 @@ foreach(kind cmake shared static)
   endforeach()
 endforeach()
 
-add_test(NAME examples.cmake.metrics COMMAND run_example ${built}/cmake/metrics 0)
+add_test(NAME examples.cmake.metrics COMMAND run_example ${built}/cmake/metrics 127.0.0.1:0)
 set_tests_properties(examples.cmake.metrics PROPERTIES FIXTURES_REQUIRED cmake TIMEOUT 120 ENVIRONMENT LD_LIBRARY_PATH=${folder})
 
 foreach(example worker service)
-  add_test(NAME examples.${example}.dead_letters COMMAND run_example ${built}/cmake/${example} dead 0)
+  add_test(NAME examples.${example}.dead_letters COMMAND run_example ${built}/cmake/${example} dead)
   set_tests_properties(examples.${example}.dead_letters PROPERTIES FIXTURES_REQUIRED cmake TIMEOUT 120
     ENVIRONMENT LD_LIBRARY_PATH=${folder})
 endforeach()

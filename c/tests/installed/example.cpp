@@ -1,34 +1,16 @@
 // Runs an example against a cluster with 100 records. It must read them all, exit cleanly on SIGTERM, and commit the
-// records that it finished. An example that is given the dead-letter topic "dead" must send the empty record there.
+// records that it finished. With the argument "dead", one record is empty, and must go to the topic of that name.
 
-#include <arpa/inet.h>
-#include <netinet/in.h>
 #include <signal.h>
-#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "../test.hpp"
-
-/** Connects to a loopback port and returns the server's response. */
-static std::string request_status(std::uint16_t port, const std::string &request = "") {
-  sockaddr_in address{};
-  address.sin_family = AF_INET;
-  address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  address.sin_port = htons(port);
-  const int socket = ::socket(AF_INET, SOCK_STREAM, 0);
-  CHECK(connect(socket, reinterpret_cast<sockaddr *>(&address), sizeof address) == 0);
-  CHECK(request.empty() || write(socket, request.data(), request.size()) > 0);
-  std::string response;
-  char part[4096];
-  for (ssize_t length; (length = read(socket, part, sizeof part)) > 0;) response.append(part, length);
-  close(socket);
-  return response;
-}
+#include "../http.hpp"
+#include "launch.hpp"
 
 /** Waits until the response to an HTTP request contains the text. */
 static void await_response(std::uint16_t port, const std::string &path, const char *text) {
-  while (request_status(port, "GET " + path + " HTTP/1.0\r\n\r\n").find(text) == std::string::npos) usleep(10000);
+  while (http_get(port, path).find(text) == std::string::npos) usleep(10000);
 }
 
 static void produce_empty_record(const cluster &cluster) {
@@ -40,11 +22,9 @@ static void produce_empty_record(const cluster &cluster) {
 
 int main(int count, char **arguments) {
   cluster cluster(2);
-  const bool has_dead_letters = count == 4;
-  if (has_dead_letters) {
-    cursus::check(cursus_embedded_create_topic(cluster, "dead", 1));
-    produce_empty_record(cluster);
-  }
+  cursus::check(cursus_embedded_create_topic(cluster, "dead", 1));
+  const bool has_dead_letters = count == 3 && arguments[2] == std::string("dead");
+  if (has_dead_letters) produce_empty_record(cluster);
   cluster.fill(has_dead_letters ? 99 : 100);
   int output[2];
   CHECK(pipe(output) == 0);
@@ -52,9 +32,7 @@ int main(int count, char **arguments) {
   const pid_t example = fork();
   if (example == 0) {
     dup2(output[1], STDOUT_FILENO);
-    execl(arguments[1], arguments[1], brokers.c_str(), "t", "g", arguments[2],
-          has_dead_letters ? arguments[3] : nullptr, nullptr);
-    _exit(127);
+    exec_example(arguments[1], brokers, arguments[2]);
   }
   close(output[1]);
   FILE *response = fdopen(output[0], "r");
@@ -70,7 +48,9 @@ int main(int count, char **arguments) {
       }
       await_response(port, "/livez", "200 OK");
       await_response(port, "/readyz", "200 OK");
-      await_response(port, "/", "404 Not Found");
+      await_response(port, "/", "text/html");
+      // Without a further argument, the example prints every record.
+      if (count == 2) continue;
       seen = 100;
       break;
     }
@@ -78,7 +58,7 @@ int main(int count, char **arguments) {
       seen++;
       continue;
     }
-    while (request_status(port) != "100 records\n") usleep(1000);
+    while (response_to(port) != "100 records\n") usleep(1000);
     seen = 100;
   }
   EQUAL(seen, 100u);

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "../test.hpp"
+#include "launch.hpp"
 
 static void await_line(int descriptor, const char *text) {
   FILE *lines = fdopen(descriptor, "r");
@@ -21,14 +22,14 @@ int main(int, char **arguments) {
   int warnings[2];
   CHECK(pipe(warnings) == 0);
   cluster cluster(1);
+  cursus::check(cursus_embedded_create_topic(cluster, "dead", 1));
   const std::string brokers = cluster.brokers();
   const pid_t example = fork();
   if (example == 0) {
     alarm(100);
     dup2(open("/dev/null", failure || outage ? O_RDONLY : O_WRONLY), STDOUT_FILENO);
     if (outage) dup2(warnings[1], STDERR_FILENO);
-    execl(arguments[1], arguments[1], brokers.c_str(), "t", "g", nullptr);
-    _exit(127);
+    exec_example(arguments[1], brokers);
   }
   close(warnings[1]);
   cursus::check(cursus_embedded_wait_for_members(cluster, "g", 1, 20'000));

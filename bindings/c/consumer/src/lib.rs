@@ -1,7 +1,8 @@
 //! The C library. `make generate` writes `cursus_consumer.h` from these sources.
 //!
-//! Pointer arguments use the types of `cursus-c-pointers`, which contains all the unsafe code. The doc comments of
-//! exported items become the header's, so they state the ownership and lifetime of each pointer.
+//! Pointer arguments use the types of `cursus-c-pointers`, which contains all the unsafe code apart from
+//! `dispatch::signals`. The doc comments of exported items become the header's, so they state the ownership and
+//! lifetime of each pointer.
 //!
 //! Types use their C names, so that a search for a name in the header finds them.
 //!

@@ -231,6 +231,30 @@ pub extern "C" fn cursus_consumer_stop(consumer: Option<&cursus_consumer_t>, tim
     consumer.0.stop.request(timeout_ms.cast_unsigned())
 }
 
+/// Make SIGINT and SIGTERM call `cursus_consumer_stop` with `timeout_ms`; 10,000 is a good value. A repeated call
+/// replaces the timeout. Closing or freeing the consumer needs no extra step.
+///
+/// A signal stops every open consumer that made this call. Signals within a second of the first count as the same one,
+/// even if the consumers have closed by then. A later SIGINT does what it did before this call, so a second Ctrl-C ends
+/// a hung program. A later SIGTERM leaves a stop in progress alone. Once those consumers are closed or freed, and in a
+/// forked child, both signals do what they did before.
+///
+/// The handler has `SA_RESTART`. A handler that the program installs later replaces it, and stays installed. On
+/// Windows, Ctrl-C and Ctrl-Break count as SIGINT, and closing the console or shutting down counts as SIGTERM.
+///
+/// Fails with `CURSUS_ERR_INVALID_STATE` if the calling thread blocks both signals.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_stop_on_signals(
+    consumer: Option<&cursus_consumer_t>,
+    timeout_ms: i64,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let shared = consumer.required("consumer")?.shared();
+        timeout(timeout_ms)?;
+        shared.signals.begin(&shared.client, timeout_ms.cast_unsigned())
+    })
+}
+
 /// Flush pending commits, commit processed records, leave the group and stop all background work. Blocks for at most
 /// `timeout_ms`; 10,000 is a good value.
 ///
@@ -263,6 +287,7 @@ pub extern "C" fn cursus_consumer_close(
         let remaining = deadline.remaining().map_or(Timeout::NEVER, Timeout::from_duration);
         let closed = shared.client.close(remaining)?;
         wait(closed, Timeout::NEVER.deadline());
+        shared.signals.end();
 
         shared.commit_callbacks.wait_for_all(Timeout::CLOSE.deadline());
         let result = shared.run_callbacks(deadline);

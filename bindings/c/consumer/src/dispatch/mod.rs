@@ -9,6 +9,7 @@ mod event_fd;
 pub(crate) mod logging;
 mod rebalance_callbacks;
 mod shared;
+mod signals;
 mod stderr_log;
 mod stop;
 mod stop_channel;

@@ -18,13 +18,15 @@ use super::commit_callbacks::CommitCallbacks;
 use super::event_fd::EventFd;
 use super::logging;
 use super::rebalance_callbacks::RebalanceCallbacks;
+use super::signals::SignalRegistration;
 use super::stop::StopSignal;
 
 /// The state that a consumer shares with its iterators and runs: the `Client`, the application's callbacks and the
 /// event descriptor.
 pub(crate) struct Shared {
     pub(crate) client: Arc<Client>,
-    pub(crate) stop: StopSignal,
+    pub(crate) stop: Arc<StopSignal>,
+    pub(crate) signals: SignalRegistration,
     pub(crate) callbacks: RebalanceCallbacks,
     pub(crate) commit_callbacks: Arc<CommitCallbacks>,
     /// The descriptor that `cursus_consumer_event_fd` returns, created on the first call of that function.
@@ -74,11 +76,12 @@ impl Shared {
 
     pub(crate) fn new(client: Client) -> Result<Self> {
         let client = Arc::new(client);
-        let stop = StopSignal::new(&client)?;
+        let stop = Arc::new(StopSignal::new(&client)?);
         let event = Arc::new(OnceLock::new());
         let commit_callbacks = Arc::new(CommitCallbacks::new(Arc::clone(&event)));
         Ok(Self {
             client,
+            signals: SignalRegistration::new(Arc::clone(&stop)),
             stop,
             callbacks: RebalanceCallbacks::default(),
             commit_callbacks,

@@ -1,8 +1,9 @@
-//! Snapshots of a consumer's statistics, health and metrics.
+//! Snapshots of a consumer's statistics, health and metrics, and the server that shows them.
 
 mod health;
 mod histogram;
 mod metrics;
+mod server;
 mod statistics;
 
 pub(crate) use histogram::cursus_histogram_t;

@@ -1,0 +1,75 @@
+//! Stops consumers on SIGINT and SIGTERM, or on the console's events on Windows.
+//!
+//! `registry` decides what a signal means, and `platform` installs the handler. This file ends a consumer's
+//! registration when the consumer closes or is freed.
+
+#[cfg_attr(unix, path = "unix.rs")]
+#[cfg_attr(windows, path = "windows.rs")]
+mod platform;
+mod registry;
+mod signal_cell;
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use cursus_bindings_common::{Client, ForkGuard, runtime};
+use cursus_consumer::{Result, State};
+use tokio::task::JoinHandle;
+
+use super::stop::StopSignal;
+
+/// One consumer's use of the signals. It does nothing until `begin`.
+pub(crate) struct SignalRegistration {
+    stop: Arc<StopSignal>,
+    /// Ends the registration if the consumer closes by itself, as after a stop or a fatal error.
+    watcher: OnceLock<ForkGuard<JoinHandle<()>>>,
+}
+
+impl SignalRegistration {
+    pub(super) fn new(stop: Arc<StopSignal>) -> Self {
+        Self { stop, watcher: OnceLock::new() }
+    }
+
+    pub(crate) fn begin(&self, client: &Arc<Client>, timeout_ms: u64) -> Result<()> {
+        let consumer = client.open()?;
+        let stopping = client.driver()?.stopping();
+        let runtime = runtime::handle()?;
+        registry::add(&self.stop, timeout_ms)?;
+
+        let client = Arc::downgrade(client);
+        let stop = Arc::clone(&self.stop);
+        let watch = async move {
+            stopping.await;
+            while let Some(change) = next_change(&client) {
+                change.await;
+            }
+            registry::remove(&stop);
+        };
+        self.watcher.get_or_init(|| ForkGuard::new(runtime.spawn(watch)));
+
+        // Another thread may have closed the consumer meanwhile, and an earlier call's watcher has then finished.
+        if consumer.state() == State::Closed {
+            self.end();
+        }
+        Ok(())
+    }
+
+    pub(crate) fn end(&self) {
+        let Some(Ok(watcher)) = self.watcher.get().map(ForkGuard::get) else { return };
+        watcher.abort();
+        registry::remove(&self.stop);
+    }
+}
+
+impl Drop for SignalRegistration {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+/// Returns a wait that does not keep the consumer alive, or `None` once the consumer is closed or freed.
+fn next_change(client: &Weak<Client>) -> Option<impl Future<Output = ()> + use<>> {
+    let client = client.upgrade()?;
+    let driver = client.driver().ok()?;
+    let change = driver.changed();
+    (driver.consumer().state() != State::Closed).then_some(change)
+}

@@ -1,0 +1,149 @@
+//! The open consumers that stop on signals, and the rules for a first, a repeated and a later signal.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use cursus_bindings_common::runtime;
+use cursus_consumer::Result;
+
+use super::platform;
+use super::signal_cell::SignalCell;
+use crate::dispatch::stop::StopSignal;
+
+/// Signals within this time of the first count as the same one, because wrappers forward a signal that the whole
+/// process group has already received.
+const REPEAT_WINDOW_MS: u64 = 1_000;
+
+static CONSUMERS: SignalCell<Vec<Arc<Entry>>> = SignalCell::empty();
+static CLOCK_START: OnceLock<Instant> = OnceLock::new();
+static WINDOW_END_MS: AtomicU64 = AtomicU64::new(0);
+static IS_LOCKED: AtomicBool = AtomicBool::new(false);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Signal {
+    Interrupt,
+    Terminate,
+}
+
+struct Entry {
+    stop: Arc<StopSignal>,
+    timeout_ms: AtomicU64,
+    is_signalled: AtomicBool,
+}
+
+/// Serialises changes of the consumers and of the installed handlers. Unlike a `Mutex`, it can be reset after a fork.
+struct ChangeLock;
+
+impl ChangeLock {
+    fn acquire() -> Self {
+        while IS_LOCKED.swap(true, SeqCst) {
+            std::thread::yield_now();
+        }
+        Self
+    }
+}
+
+impl Drop for ChangeLock {
+    fn drop(&mut self) {
+        IS_LOCKED.store(false, SeqCst);
+    }
+}
+
+/// Registers a consumer, or replaces its timeout.
+pub(super) fn add(stop: &Arc<StopSignal>, timeout_ms: u64) -> Result<()> {
+    platform::prepare()?;
+    CLOCK_START.get_or_init(Instant::now);
+
+    let _lock = ChangeLock::acquire();
+    platform::install()?;
+    let mut entries = CONSUMERS.read(Vec::clone).unwrap_or_default();
+    if let Some(known) = entries.iter().find(|entry| Arc::ptr_eq(&entry.stop, stop)) {
+        known.timeout_ms.store(timeout_ms, SeqCst);
+        return Ok(());
+    }
+    let entry = Entry { stop: Arc::clone(stop), timeout_ms: timeout_ms.into(), is_signalled: false.into() };
+    entries.push(Arc::new(entry));
+    CONSUMERS.replace(entries);
+    Ok(())
+}
+
+pub(super) fn remove(stop: &Arc<StopSignal>) {
+    let lock = ChangeLock::acquire();
+    let mut entries = CONSUMERS.read(Vec::clone).unwrap_or_default();
+    entries.retain(|entry| !Arc::ptr_eq(&entry.stop, stop));
+    CONSUMERS.replace(entries);
+    drop(lock);
+    restore_if_unused();
+}
+
+fn restore_if_unused() {
+    let lock = ChangeLock::acquire();
+    if has_consumers() {
+        return;
+    }
+    let delay = rest_of_window();
+    if delay.is_zero() {
+        platform::restore();
+        return;
+    }
+    drop(lock);
+
+    // A quick stop can end before its signal is repeated, and the repeat must not kill the program as it cleans up.
+    let Ok(runtime) = runtime::handle() else { return };
+    runtime.spawn(async move {
+        tokio::time::sleep(delay).await;
+        restore_if_unused();
+    });
+}
+
+/// Stops the consumers that no signal has stopped yet. Returns false if the signal should instead do what it did
+/// before. This must stay async-signal-safe.
+pub(super) fn handle(signal: Signal) -> bool {
+    let has_stopped = CONSUMERS.read(|entries| stop_unsignalled(entries)).unwrap_or(false);
+    let is_repeat = !rest_of_window().is_zero();
+    has_stopped || is_repeat || (signal == Signal::Terminate && has_consumers())
+}
+
+/// Returns true if there was such a consumer.
+fn stop_unsignalled(entries: &[Arc<Entry>]) -> bool {
+    if entries.iter().all(|entry| entry.is_signalled.load(SeqCst)) {
+        return false;
+    }
+    // Open the window first, because another thread may be handling the repeat already.
+    WINDOW_END_MS.store(now_ms() + REPEAT_WINDOW_MS, SeqCst);
+    for entry in entries {
+        let was_signalled = entry.is_signalled.swap(true, SeqCst);
+        if !was_signalled {
+            entry.stop.request(entry.timeout_ms.load(SeqCst));
+        }
+    }
+    true
+}
+
+pub(super) fn has_consumers() -> bool {
+    CONSUMERS.read(|entries| !entries.is_empty()).unwrap_or(false)
+}
+
+fn rest_of_window() -> Duration {
+    Duration::from_millis(WINDOW_END_MS.load(SeqCst).saturating_sub(now_ms()))
+}
+
+/// This only calls `clock_gettime`, which is async-signal-safe.
+fn now_ms() -> u64 {
+    CLOCK_START.get().map_or(0, |start| start.elapsed().as_millis() as u64)
+}
+
+/// Forgets the parent's consumers and signals.
+///
+/// # Safety
+///
+/// The caller must be the only thread of a forked child.
+#[cfg(unix)]
+pub(super) unsafe fn reset_after_fork() {
+    // SAFETY: there is no other thread, and no reader forks.
+    unsafe { CONSUMERS.forget_readers() };
+    CONSUMERS.leak();
+    WINDOW_END_MS.store(0, SeqCst);
+    IS_LOCKED.store(false, SeqCst);
+}
