@@ -428,6 +428,18 @@ cursus_error_t *cursus_settings_set(cursus_settings_t *settings,
  */
 cursus_error_t *cursus_settings_load_environment(cursus_settings_t *settings);
 
+/**
+ * Apply a table of a TOML file, including its run options. `table` is a name such as
+ * "tool.billing.consumer", or NULL for "cursus_consumer". The file overrides earlier values, so
+ * load it before the environment. An empty value counts as unset.
+ *
+ * Fails with `CURSUS_ERR_INVALID_SETTING` if the file cannot be read or is invalid, and then
+ * changes nothing. The message names the file, and the setting or the line.
+ */
+cursus_error_t *cursus_settings_load_file(cursus_settings_t *settings,
+                                          const char *path,
+                                          const char *table);
+
 /** Free settings. Consumers created from them are not affected. NULL is allowed. */
 void cursus_settings_free(cursus_settings_t *settings);
 

@@ -71,6 +71,11 @@ public:
     cursus::check(cursus_settings_set(get(), name.c_str(), to.text()));
     return *this;
   }
+  /** Applies a table of a TOML file. It overrides earlier values, so call this before `load_environment`. */
+  settings &load_file(const std::string &path, const std::string &table = "cursus_consumer") {
+    cursus::check(cursus_settings_load_file(get(), path.c_str(), table.c_str()));
+    return *this;
+  }
   /** Applies the `CURSUS_CONSUMER_*` variables. They override earlier values, and a later `set` overrides them. */
   settings &load_environment() {
     cursus::check(cursus_settings_load_environment(get()));

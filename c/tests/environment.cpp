@@ -1,4 +1,4 @@
-// Settings and run options from the environment, and by name.
+// Settings and run options from files, from the environment, and by name.
 
 #include <atomic>
 #include <thread>
@@ -48,4 +48,30 @@ TEST(an_invalid_variable_is_named_and_changes_nothing) {
   FAILS(CURSUS_ERR_INVALID_SETTING, "missing: brokers", cursus::consumer{settings});
   FAILS(CURSUS_ERR_INVALID_SETTING, "did you mean handler_timeout_ms", settings.set("handler_timeout", 1));
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "settings", cursus::check(cursus_settings_load_environment(nullptr)));
+}
+
+static std::string shared_settings(const std::string &name) { return SETTINGS_FOLDER "/" + name + ".toml"; }
+
+TEST(the_shared_settings_files_load_below_the_environment) {
+  cluster cluster(1);
+  setenv("CURSUS_CONSUMER_TOPIC", "t", 1);
+  for (const char *name : {"service", "service-utf-8-bom", "service-utf-16-le", "service-utf-16-be"}) {
+    cursus::settings settings{{"concurrency", 3}, {"dead_letter_topic", "dead"}};
+    cursus::check(cursus_settings_load_file(settings.get(), shared_settings(name).c_str(), nullptr));
+    EQUAL(cursus::consumer(settings).subscription().at(0), "orders");
+    cursus::consumer consumer(settings.load_environment().set("brokers", cluster.brokers()));
+    CHECK(cursus::metrics_text({consumer}).find("group=\"caf\xc3\xa9\",topic=\"t\"") != std::string::npos);
+    cursus::runner<cursus::record> runner(consumer, [](const cursus::record &) {}, cursus::run_options());
+    EQUAL(runner.concurrency(), 24u);
+  }
+  cursus::consumer nested(cluster.settings().load_file(shared_settings("service"), "tool.billing"));
+  EQUAL(nested.subscription().at(0), "bills");
+}
+
+TEST(an_invalid_settings_file_is_named) {
+  cursus::settings settings;
+  FAILS(CURSUS_ERR_INVALID_SETTING, "(at line 3)", settings.load_file(shared_settings("unquoted-token")));
+  FAILS(CURSUS_ERR_INVALID_SETTING, "missing.toml", settings.load_file(shared_settings("missing")));
+  FAILS(CURSUS_ERR_INVALID_ARGUMENT, "path",
+        cursus::check(cursus_settings_load_file(settings.get(), nullptr, nullptr)));
 }

@@ -103,3 +103,32 @@ void test('a wrong run option names its variable and the remedy', () => {
   assert.throws(() => load({ HANDLER_TIMEOUT: '30' }), /did you mean CURSUS_CONSUMER_HANDLER_TIMEOUT_MS\?/)
   assert.throws(() => load({ CONCURRENCY: '0' }), /CURSUS_CONSUMER_CONCURRENCY: concurrency="0" .* from 1/)
 })
+
+const sharedFile = (name: string) => new URL(`../../tests/settings/${name}.toml`, import.meta.url)
+
+void test('the shared settings files load below the environment and the options', () => {
+  const brokers = ['127.0.0.1:1', '127.0.0.1:2']
+  const expected = {
+    brokers,
+    topic: 'orders',
+    groupId: 'café',
+    stopAtEnd: true,
+    concurrency: 24,
+    maxFailureRatio: 0.02,
+  }
+  for (const name of ['service', 'service-utf-8-bom', 'service-utf-16-le', 'service-utf-16-be']) {
+    assert.deepEqual(loadSettings({ file: sharedFile(name) }), expected)
+  }
+  const file = sharedFile('service')
+  const environment = { CURSUS_CONSUMER_TOPIC: 't', CURSUS_CONSUMER_CONCURRENCY: '2' }
+  assert.deepEqual(loadSettings({ file, environment, concurrency: 1 }), { ...expected, topic: 't', concurrency: 1 })
+  assert.deepEqual(loadSettings({ file, table: 'tool.billing' }), { topic: 'bills' })
+})
+
+void test('an invalid settings file is named', () => {
+  const name = 'InvalidSettingError'
+  const message = /^(?!.*hunter2).*unquoted-token.toml .*line 3/
+  assert.throws(() => loadSettings({ file: sharedFile('unquoted-token') }), { name, message })
+  assert.throws(() => loadSettings({ file: 'missing.toml' }), { name, message: /missing.toml/ })
+  assert.throws(() => loadSettings({ file: 7 as never }), TypeError)
+})

@@ -1,14 +1,11 @@
 """Settings from files and from the environment."""
 
-import codecs
 import os
-import sys
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
-from cursus_consumer._native import _read_setting, _read_variable
+from cursus_consumer._native import _read_file, _read_setting, _read_variable
 from cursus_consumer._settings import ConsumerSettings, OptionalSettings
-from cursus_consumer.errors import InvalidSettingError
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -36,7 +33,7 @@ def load_settings(
     detected only when the consumer is created. Relative paths, including those in the file, are relative to the working
     directory.
     """
-    settings = [] if file is None else list(_read_file(os.fspath(file), table).items())
+    settings = [] if file is None else _load_file(os.fsdecode(file), table)
     for variable, text in (os.environ if environment is None else environment).items():
         if name := _read_variable(variable, text):
             settings.append((name, _read_setting(name, text)))
@@ -44,32 +41,8 @@ def load_settings(
     return cast("ConsumerSettings", {name: value for name, value in settings if value is not None})
 
 
-def _read_file(file: str, table: str) -> dict[str, Any]:
-    if sys.version_info >= (3, 11):
-        import tomllib
-    else:
-        import tomli as tomllib
-
+def _load_file(file: str, table: str) -> list[tuple[str, Any]]:
+    # Python opens the file, so that a failure is the usual subclass of OSError.
     with open(file, "rb") as opened:  # noqa: PTH123, since pathlib takes a while to load
-        content = opened.read()
-    # Windows editors write a byte order mark, and PowerShell writes UTF-16.
-    encoding = "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
-    try:
-        found: Any = tomllib.loads(content.decode(encoding))
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
-        is_misencoded = isinstance(error, UnicodeDecodeError) or (encoding != "utf-16" and 0 in content)
-        remedy = ". Save the file as UTF-8" if is_misencoded else ""
-        raise InvalidSettingError(f"{file} is not valid TOML: {error}{remedy}") from None
-    for name in table.split("."):
-        if not isinstance(found, dict) or not isinstance(found.get(name), dict):
-            keys = ", ".join(found) if isinstance(found, dict) and found else "nothing"
-            raise InvalidSettingError(f"{file} has no table [{table}]: expected {name!r}, found {keys}")
-        found = found[name]
-    return {name: _validate(f"{name} in {file}", name, value) for name, value in found.items()}
-
-
-def _validate(source: str, name: str, value: Any) -> Any:
-    try:
-        return _read_setting(name, value)
-    except InvalidSettingError as error:
-        raise InvalidSettingError(f"{source}: {error}") from None
+        found = _read_file(file, opened, table)
+    return [(name, _read_setting(name, value)) for name, value in found.items()]

@@ -3,7 +3,7 @@
 import sys
 from collections.abc import Awaitable, Callable, Collection, Generator, Iterable, Iterator, Mapping, Sequence
 from types import EllipsisType, TracebackType
-from typing import Any, Generic, Literal, SupportsIndex, final, overload
+from typing import Any, BinaryIO, Generic, Literal, SupportsIndex, final, overload
 
 from typing_extensions import CapsuleType, Self, TypeVar, Unpack, disjoint_base
 
@@ -49,6 +49,7 @@ __all__ = [
     "__version__",
     "_error_table",
     "_raise_error",
+    "_read_file",
     "_read_setting",
     "_read_variable",
     "_redact_for_span",
@@ -1224,6 +1225,9 @@ def _error_table() -> list[tuple[int, str, str, bool, bool]]:
 
 def _raise_error(number: int, message: str) -> None:
     """Raise the error with the given number, or panic if there is none. For the package's tests."""
+
+def _read_file(name: str, stream: BinaryIO, table: str, /) -> dict[str, Any]:
+    """"""
 
 def _read_variable(variable: str, object: Any, /) -> str | None:
     """Validate an environment variable. Return the name of its setting, or None if it sets nothing."""

@@ -122,11 +122,30 @@ def test_file_errors_name_their_location(file: Path, text: str, expected: str) -
         load_settings(file.with_name("other.toml"))
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_file_saved_on_windows_gives_the_same_settings(file: Path, encoding: str) -> None:
-    clean = load_settings(file, environment={})
-    file.write_text(SERVICE, encoding, newline="\r\n")
-    assert load_settings(file, environment={}) == clean
+SHARED_FILES = Path(__file__).parents[2] / "tests/settings"
+
+
+@pytest.mark.parametrize("name", ["service", "service-utf-8-bom", "service-utf-16-le", "service-utf-16-be"])
+def test_the_shared_files_load_in_each_encoding(name: str) -> None:
+    assert load_settings(SHARED_FILES / f"{name}.toml", environment={}) == {
+        "brokers": ["127.0.0.1:1", "127.0.0.1:2"],
+        "topic": "orders",
+        "group_id": "café",
+        "stop_at_end": True,
+        "concurrency": 24,
+        "max_failure_ratio": 0.02,
+    }
+
+
+def test_a_syntax_error_names_its_line_without_quoting_it() -> None:
+    with pytest.raises(InvalidSettingError, match=r"^(?!.*hunter2).*unquoted-token.toml .*line 3"):
+        load_settings(SHARED_FILES / "unquoted-token.toml")
+
+
+def test_a_file_that_is_too_large_is_refused(file: Path) -> None:
+    file.write_text(SERVICE + "#" * (8 << 20))
+    with pytest.raises(InvalidSettingError, match="larger than 8 MiB"):
+        load_settings(file)
 
 
 @pytest.mark.parametrize("encoding", ["cp1252", "utf-16-le"])

@@ -1,6 +1,6 @@
 //! Converts an options object to settings. The core's settings table validates names and values.
 
-use cursus_consumer::settings::Spelling;
+use cursus_consumer::settings::{Spelling, toml_file};
 use cursus_consumer::{Settings, SettingsBuilder, Value};
 use napi::bindgen_prelude::{Array, BigInt, FromNapiValue, JsObjectValue, JsValue, Object, Unknown};
 use napi::{Env, Result, ValueType};
@@ -74,15 +74,32 @@ pub fn setting_names() -> Vec<String> {
 pub fn read_setting(env: &Env, name: String, input: Unknown<'_>) -> Result<OwnedValue> {
     let value = setting(input)?;
     enter(env, || builder().set(&name, value.clone()).map(drop))?;
+    Ok(canonical(&name, value))
+}
+
+/// Returns the canonical settings of a TOML file's table.
+#[napi(ts_return_type = "object")]
+pub fn read_settings_file(env: &Env, path: String, table: Option<String>) -> Result<OwnedValue> {
+    let table = table.as_deref().unwrap_or(toml_file::DEFAULT_TABLE);
+    let mut settings = Vec::new();
+    for (name, value) in enter(env, || toml_file::read(path.as_ref(), table))? {
+        let name = Spelling::Camel.spell(name).into_owned();
+        let value = canonical(&name, value);
+        settings.push((name, value));
+    }
+    Ok(OwnedValue::Object(settings))
+}
+
+fn canonical(name: &str, value: Value) -> OwnedValue {
     let row = builder().rows().find(|row| Spelling::Camel.spell(row.name) == name);
-    Ok(match row.map(|row| row.normalize(value)) {
+    match row.map(|row| row.normalize(value)) {
         Some(Value::Integer(number)) => OwnedValue::Number(number as f64),
         Some(Value::Number(number)) => OwnedValue::Number(number),
         Some(Value::Boolean(flag)) => flag.into(),
         Some(Value::List(entries)) => OwnedValue::list(&entries),
         Some(Value::Text(text)) => OwnedValue::Text(text),
         _ => OwnedValue::Undefined,
-    })
+    }
 }
 
 /// Validates an environment variable. Returns the name of its setting, or `null` if it sets nothing.

@@ -37,7 +37,7 @@ mod _native {
         consumer::{AsyncCalls, BaseConsumer, Batches, Consumer, PendingCommit, Records},
         consumer::{CancelJob, End, Poller, RebalanceEvent, YieldToLoop},
         convert::partition::TopicPartition,
-        convert::settings::{read_setting, read_variable, setting_names},
+        convert::settings::{read_file, read_setting, read_variable, setting_names},
         convert::statistics::statistic_names,
         handlers::{Job, Runner, redact_for_span},
         interop::async_result::AsyncResult,

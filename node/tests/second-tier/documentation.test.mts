@@ -106,7 +106,13 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
     '} catch (error) { await consumer.commit(); print(error.message, await consumer.committed(0)) }',
     /^failed 3\n$/,
   ],
-  ['await service.run(work)', 'process.env.CURSUS_CONSUMER_BROKERS = brokers', '', /^0\n$/],
+  [
+    'await service.run(work)',
+    `Object.assign(process.env, { CURSUS_CONSUMER_BROKERS: brokers, CURSUS_CONSUMER_DEAD_LETTER_TOPIC: 'orders.failed' })
+    process.chdir('../tests/settings')`,
+    '',
+    /^0\n$/,
+  ],
   ["on('assigned'", '', 'await printNext(consumer)', /^7\n$/],
   [
     'setLogger',
@@ -128,7 +134,9 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
 
 for (const [text, before, after, output] of FRAGMENTS) {
   void test(`the example with ${text} runs`, async (t) => {
-    const { code, out } = await runFragment(await startOrders(t), [before, exampleWith(text), after].join('\n'))
+    const cluster = await startOrders(t)
+    await cluster.createTopic('orders.failed', 1)
+    const { code, out } = await runFragment(cluster, [before, exampleWith(text), after].join('\n'))
     assert.equal(code, 0, out)
     assert.match(out, output)
   })

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::path::PathBuf;
 
+use cursus_consumer::settings::toml_file;
 use cursus_consumer::{Settings, SettingsBuilder, Value};
 use pyo3::IntoPyObjectExt as _;
 use pyo3::prelude::*;
@@ -10,7 +11,7 @@ use pyo3::types::{PyBool, PyDict, PyFloat, PyList, PyString, PyTuple};
 
 use super::arguments::integer;
 use crate::interop::errors::invalid_argument;
-use crate::interop::interpreter::type_name;
+use crate::interop::interpreter::{call_python, type_name};
 use crate::interop::runtime::enter;
 
 fn builder() -> SettingsBuilder {
@@ -117,6 +118,33 @@ pub(crate) fn read_variable(
     let name = variable.to_string_lossy();
     let value = convert(object)?;
     enter(variable.py(), || builder().set_variable(&name, value))
+}
+
+/// Read a settings file from a binary stream. Return the table's names and values, which are valid but not canonical.
+#[pyfunction]
+#[pyo3(name = "_read_file", signature = (name, stream, table, /))]
+pub(crate) fn read_file<'py>(
+    name: &Bound<'py, PyString>,
+    stream: &Bound<'py, PyAny>,
+    table: &Bound<'py, PyString>,
+) -> PyResult<Bound<'py, PyDict>> {
+    let py = name.py();
+    let content = call_python(|| stream.call_method1("read", (toml_file::MAX_BYTES + 1,)))?;
+    let content: &[u8] = content.extract()?;
+    let entries = enter(py, || toml_file::parse(&name.to_string_lossy(), content, &table.to_string_lossy()))?;
+
+    let settings = PyDict::new(py);
+    for (setting, value) in entries {
+        match value {
+            Value::Text(text) => settings.set_item(setting, text)?,
+            Value::List(texts) => settings.set_item(setting, texts)?,
+            Value::Integer(number) => settings.set_item(setting, number)?,
+            Value::Boolean(flag) => settings.set_item(setting, flag)?,
+            Value::Other(number) => settings.set_item(setting, number.parse::<f64>()?)?,
+            _ => {}
+        }
+    }
+    Ok(settings)
 }
 
 /// Converts an authentication token to UTF-8 without raising `UnicodeEncodeError`, which would contain the secret.

@@ -24,6 +24,8 @@ pub(crate) mod run_options;
 mod slips;
 mod spelling;
 mod tls;
+#[doc(hidden)]
+pub mod toml_file;
 mod value;
 mod variables;
 mod verifier;

@@ -3,6 +3,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cursus_c_pointers::{Required as _, Text};
+use cursus_consumer::settings::toml_file::DEFAULT_TABLE;
 use cursus_consumer::{Error, Result, Settings, SettingsBuilder, Value};
 
 use super::errors::{cursus_error_t, ffi_result};
@@ -126,6 +127,26 @@ pub extern "C" fn cursus_settings_load_environment(
     ffi_result(|| {
         let mut builder = settings.required("settings")?.lock();
         builder.settings = builder.settings.clone().load_environment()?;
+        Ok(())
+    })
+}
+
+/// Apply a table of a TOML file, including its run options. `table` is a name such as "tool.billing.consumer", or NULL for
+/// "cursus_consumer". The file overrides earlier values, so load it before the environment. An empty value counts as unset.
+///
+/// Fails with `CURSUS_ERR_INVALID_SETTING` if the file cannot be read or is invalid, and then changes nothing. The message
+/// names the file, and the setting or the line.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_settings_load_file(
+    settings: Option<&cursus_settings_t>,
+    path: Text<'_>,
+    table: Text<'_>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let mut builder = settings.required("settings")?.lock();
+        let path = path.required("path")?;
+        let table = table.optional("table")?.unwrap_or(DEFAULT_TABLE);
+        builder.settings = builder.settings.clone().load_file_table(path, table)?;
         Ok(())
     })
 }
