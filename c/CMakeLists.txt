@@ -1,4 +1,4 @@
-# Installs the C libraries that cargo has built, with their headers, CMake packages and pkg-config files. `make install` runs it.
+# Installs the C libraries and the command that cargo has built, with the headers, CMake packages and pkg-config files. `make install` runs it.
 cmake_minimum_required(VERSION 3.19)
 project(cursus_consumer LANGUAGES NONE)
 option(CURSUS_MSVC "The libraries are built for an MSVC target of Rust" ${CMAKE_HOST_WIN32})
@@ -41,6 +41,19 @@ foreach(library cursus_consumer cursus_embedded)
     install(FILES ${CMAKE_CURRENT_BINARY_DIR}/${name} DESTINATION ${CMAKE_INSTALL_LIBDIR})
   endforeach()
 endforeach()
+
+set(command cursus-consumer)
+if(CURSUS_WINDOWS)
+  string(APPEND command .exe)
+endif()
+# A packager may have built only the libraries.
+if(EXISTS ${CURSUS_BUILT}/${command})
+  install(PROGRAMS ${CURSUS_BUILT}/${command} DESTINATION ${CMAKE_INSTALL_BINDIR})
+  if(STRIP AND NOT CURSUS_MACH_O)
+    set(installed "\$ENV{DESTDIR}${CMAKE_INSTALL_FULL_BINDIR}/${command}")
+    install(CODE "execute_process(COMMAND [[${STRIP}]] \"${installed}\" COMMAND_ERROR_IS_FATAL ANY)")
+  endif()
+endif()
 
 if(CURSUS_STATIC)
   set(static ${CMAKE_CURRENT_BINARY_DIR}/libcursus_consumer.a)

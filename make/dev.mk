@@ -30,7 +30,7 @@ dev-c: c
 else
 dev-libraries: $(VENV)/pyvenv.cfg
 	@mkdir -p '$(BUILT)/napi-types'
-	$(PYO3) NAPI_TYPE_DEF_TMP_FOLDER='$(BUILT)/napi-types' cargo build $(BUILD_FLAGS) --lib
+	$(PYO3) NAPI_TYPE_DEF_TMP_FOLDER='$(BUILT)/napi-types' cargo build $(BUILD_FLAGS) --lib --bin cursus-consumer
 
 dev-python: dev-libraries $(VENV)/.build
 	@echo "Installing the Python package into $(VENV)"

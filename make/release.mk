@@ -16,9 +16,9 @@ node: $(NODE_TOOLS) ## Build the optimised Node package in node/
 	cd node && npm run --silent addon && npm run --silent build
 
 # The copies in target/release let `make install` work without cargo and its configuration.
-BUILD_C = cargo build --release --locked --target $(HOST) -p cursus-consumer-c -p cursus-embedded-c && \
-	mkdir -p target/release && rm -f target/release/libcursus_*_c.* && \
-	cp '$(CARGO_OUTPUT)/$(HOST)'/release/libcursus_*_c.* target/release
+BUILD_C = cargo build --release --locked --target $(HOST) -p cursus-consumer-c -p cursus-embedded-c -p cursus-command && \
+	mkdir -p target/release && rm -f target/release/libcursus_*_c.* target/release/cursus-consumer && \
+	cp '$(CARGO_OUTPUT)/$(HOST)'/release/libcursus_*_c.* '$(CARGO_OUTPUT)/$(HOST)'/release/cursus-consumer target/release
 
 STATIC_LIBRARY := ON
 
@@ -28,16 +28,16 @@ INSTALL_C = folder=$$(mktemp -d) && trap 'rm -rf "$$folder"' EXIT && \
 		DESTDIR='$(4)' cmake --install "$$folder"; } >"$$folder/log" || { cat "$$folder/log"; exit 1; }
 INSTALL_C_LOCALLY = $(call INSTALL_C,$(1),$(CURDIR)/target/c,,)
 
-c: ## Build the optimised C libraries and install them into target/c
+c: ## Build the optimised C libraries and the command, and install them into target/c
 	@scripts/check_prerequisites.sh rust c cmake
 	$(BUILD_C)
 	@$(call INSTALL_C_LOCALLY,$(CURDIR)/target/release)
 
 # Builds only if the libraries are missing, because under sudo there may be no Rust.
-install: target/release/libcursus_consumer_c.a ## Install the C libraries and headers that `make c` builds; PREFIX=/usr/local LIBDIR=lib DESTDIR=
+install: target/release/libcursus_consumer_c.a target/release/cursus-consumer ## Install the C libraries, headers and command that `make c` builds; PREFIX=/usr/local LIBDIR=lib DESTDIR=
 	@$(call INSTALL_C,$(CURDIR)/target/release,$(or $(PREFIX),/usr/local),$(LIBDIR),$(DESTDIR))
 
-target/release/libcursus_consumer_c.a:
+target/release/libcursus_consumer_c.a target/release/cursus-consumer:
 	$(BUILD_C)
 
 ##@ Releasing

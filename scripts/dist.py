@@ -62,7 +62,7 @@ def build_addon(target: str, tools: Toolchain, folder: Path) -> None:
 
 def build_c_archive(target: str, tools: Toolchain, output: Path) -> None:
     """Archive the files that `make install` installs."""
-    packages = ["-p", "cursus-consumer-c", "-p", "cursus-embedded-c"]
+    packages = ["-p", "cursus-consumer-c", "-p", "cursus-embedded-c", "-p", "cursus-command"]
     run("cargo", "build", *cargo_options(target), *packages, env=tools.environment)
     with tempfile.TemporaryDirectory() as folder:
         prefix = Path(folder, f"cursus-consumer-c-{MANIFEST['version']}-{target}")

@@ -21,7 +21,6 @@ from cursus_consumer.errors import CursusError
 
 __version__: str
 __all__ = [
-    "Admin",
     "AsyncCalls",
     "AsyncResult",
     "BaseConsumer",
@@ -53,6 +52,7 @@ __all__ = [
     "_read_setting",
     "_read_variable",
     "_redact_for_span",
+    "_run_command",
     "_setting_names",
     "_shutdown",
     "_statistic_names",
@@ -1143,50 +1143,6 @@ class Transaction:
     def __exit__(self, *exception: type[BaseException] | BaseException | TracebackType | None) -> None: ...
 
 @final
-class Admin:
-    """Administrative requests, for the command line. Only `create_group` changes the cluster."""
-
-    def __new__(cls, settings: dict[str, Any], timeout_ms: int) -> Self: ...
-    def configured_group(self) -> str:
-        """Return the configured group's name after applying `group_template`, or an empty string without a group."""
-
-    def topics(self) -> dict[str, int | None]:
-        """Return each topic's partition count."""
-
-    def partitions(self, topic: str) -> tuple[list[tuple[str | None, int | None, int | None]], str | None]:
-        """Return `(rows, problem)`, with a row `(leader, first offset, end offset)` per partition.
-
-        Unknown values are None. `problem` says why offsets are missing, if any are.
-        """
-
-    def groups(self) -> tuple[list[tuple[str, list[str], int | None]], set[str]]:
-        """Return `(rows, problems)`, with a row `(name, topics, member count)` per group.
-
-        `problems` has the messages of the failed requests that may have left the rows incomplete.
-        """
-
-    def group_topics(self, group: str) -> list[str] | None:
-        """Return a group's topics, or None if it does not exist."""
-
-    def describe_group(self, group: str, topic: str) -> GroupDescription:
-        """Return an existing group's members, and its lag in one topic."""
-
-    def committed(self, group: str, topic: str) -> list[int | None]:
-        """Return an existing group's committed offsets in partition order."""
-
-    def check_new_group(self, group: str) -> None:
-        """Raise an error if the group exists."""
-
-    def create_group(self, group: str, topic: str, offsets: dict[int, int]) -> None:
-        """Create a group with these committed offsets. Raise an error if the group already exists."""
-
-    def check(self, topic: str | None) -> list[tuple[bool, str, str, str]]:
-        """Test each step of connecting, and return a row `(succeeded, step, target, description)` for each.
-
-        `target` is the address, group or topic that the step checked.
-        """
-
-@final
 class MonitoringServer:
     """The HTTP server that `serve_monitoring` returns. Leaving `with` closes it, but garbage collection does not."""
 
@@ -1227,7 +1183,7 @@ def _raise_error(number: int, message: str) -> None:
     """Raise the error with the given number, or panic if there is none. For the package's tests."""
 
 def _read_file(name: str, stream: BinaryIO, table: str, /) -> dict[str, Any]:
-    """"""
+    """Read a settings file from a binary stream. Return the table's names and values, which are valid but not canonical."""
 
 def _read_variable(variable: str, object: Any, /) -> str | None:
     """Validate an environment variable. Return the name of its setting, or None if it sets nothing."""
@@ -1237,6 +1193,9 @@ def _read_setting(name: str, object: Any, /) -> Any:
 
 def _redact_for_span(text: str, values: list[bytes], /) -> str:
     """Return an error's message or traceback with `<value>` in place of these record values."""
+
+def _run_command(words: list[str], *, is_stdout_closed: bool, ignores_interrupts: bool) -> int:
+    """Run the command with the arguments after the program's name, and return its exit status."""
 
 def _setting_names() -> list[str]:
     """Return the names of all settings. For the package's tests."""

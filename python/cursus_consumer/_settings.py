@@ -296,21 +296,3 @@ class ConsumerSettings(OptionalSettings):
 
     brokers: Sequence[str] | str
     """The bootstrap brokers, as one or more `host:port` addresses. The consumer discovers the rest of the cluster."""
-
-
-RUN_SETTINGS = (
-    "concurrency",
-    "ordering",
-    "max_retries",
-    "handler_retry_backoff_ms",
-    "handler_max_retry_backoff_ms",
-    "handler_timeout_ms",
-    "max_pending",
-    "dead_letter_topic",
-    "max_consecutive_failures",
-    "split_on_failure",
-    "max_failures_per_minute",
-    "max_calls_per_second",
-    "max_failure_ratio",
-)
-"""The settings that supply run options."""

@@ -10,26 +10,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from cursus_consumer import BrokerResponseError, ClosedError, __version__
-from cursus_consumer._cli import consume
-from cursus_consumer._cli.arguments import parse
-from cursus_consumer._cli.clients import open_consumer, settings
-from cursus_consumer._cli.output import CommandError
+from cursus_consumer import __version__
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, line_of
 
 Run = Callable[..., "subprocess.CompletedProcess[str]"]
 DISK_FULL = 'disk_full class=internal reason="no space"'
-
-
-class Proxy:
-    """Stands in for a consumer, so that a subclass can fix the order of events."""
-
-    def __init__(self, consumer):
-        self.consumer = consumer
-
-    def __getattr__(self, name):
-        return getattr(self.consumer, name)
 
 
 @pytest.fixture
@@ -153,48 +139,6 @@ def test_a_commit_that_is_rejected_is_an_error(cluster: EmbeddedCluster, run: Ru
     cluster.fail_next("BATCH_COMMIT", 1000, DISK_FULL)
     found = run("--group=billing")
     assert found.returncode == 1 and "disk_full" in found.stderr
-
-
-def test_a_rejected_commit_is_reported_even_if_the_job_has_already_closed(cluster: EmbeddedCluster) -> None:
-    cluster.produce("orders", ["a"], partition=0)
-    cluster.fail_next("BATCH_COMMIT", 1000, DISK_FULL)
-    args = parse(["orders", "--group=billing", "--brokers", ",".join(cluster.brokers)])
-
-    class Stalled(Proxy):
-        def poll(self, timeout, max_records):
-            try:
-                return self.consumer.poll(TIMEOUT)
-            except ClosedError:
-                self.consumer.close()
-                raise
-
-    with open_consumer(settings(args, args.group) | {"stop_at_end": True}) as consumer:
-        with pytest.raises(BrokerResponseError, match="disk_full"):
-            consume.read(Stalled(consumer), args, "earliest")
-        assert not consumer.reached_end
-
-
-def test_a_rejected_commit_is_an_error_even_if_a_later_one_succeeds(cluster: EmbeddedCluster) -> None:
-    cluster.produce("orders", ["a"], partition=0)
-    cluster.produce("orders", ["b"], partition=1)
-    cluster.fail_next("BATCH_COMMIT", 1, DISK_FULL)
-    args = parse(["orders", "--group=billing", "--brokers", ",".join(cluster.brokers)])
-
-    class OneCommitPerRecord(Proxy):
-        def poll(self, timeout, max_records):
-            return self.consumer.poll(TIMEOUT, max_records=1)
-
-        def commit_async(self, batch):
-            pending = self.consumer.commit_async(batch)
-            cluster.wait_for(pending.done, TIMEOUT)
-            return pending
-
-    with (
-        open_consumer(settings(args, args.group) | {"stop_at_end": True}) as consumer,
-        pytest.raises(CommandError, match="stopped before the end"),
-    ):
-        consume.read(OneCommitPerRecord(consumer), args, "earliest")
-    assert len(cluster.committed("billing", "orders")) == 1
 
 
 def test_a_topic_that_does_not_exist_is_an_error(run: Run) -> None:
@@ -334,16 +278,6 @@ def test_the_command_is_installed() -> None:
     assert subprocess.check_output([script, "-V"], text=True, timeout=TIMEOUT).strip() == __version__
 
 
-def test_released_abbreviations_keep_their_meaning() -> None:
-    values = {"brokers": "h:1", "from": "end", "group": "other", "format": "hex", "count": "2", "settings": "f"}
-    released = [*values, "follow", "lag", "set", "help", "version"]
-    for name in [*values, "follow", "lag"]:
-        rest = [values[name], "orders"] if name in values else ["orders"]
-        for prefix in (name[:length] for length in range(1, len(name))):
-            if sum(other.startswith(prefix) for other in released) == 1:
-                assert parse(["--group=g", f"--{prefix}", *rest]) == parse(["--group=g", f"--{name}", *rest])
-
-
 @pytest.mark.parametrize(
     ("options", "offsets"),
     [
@@ -365,38 +299,6 @@ def test_from_explains_that_a_group_cannot_be_rewound(cluster: EmbeddedCluster, 
     found = run("--group=billing", "--from=beginning")
     assert (found.returncode, found.stdout) == (0, "new\n")
     assert "cannot rewind" in found.stderr and "orders --replay NEW_GROUP --from earliest" in found.stderr
-
-
-@pytest.mark.parametrize(
-    ("options", "expected"),
-    [
-        ("-X auth_token SECRET", "use NAME=VALUE"),
-        ("orders -X auth_token SECRET", "use NAME=VALUE"),
-        ("orders --set auth_token = SECRET", "use NAME=VALUE"),
-        ("orders -X SECRET", "use NAME=VALUE"),
-        ("orders -X tls", "use NAME=VALUE"),
-        ("-X auth_token= SECRET", "remove the space"),
-        ("-X principal=me auth_token=SECRET", "its own --set"),
-        ("-t orders -X principal=me auth_token=SECRET", "its own --set"),
-        ("-X principal=me password=SECRET", "its own --set"),
-        ("auth-token=SECRET", "its own --set"),
-        ("principal=SECRET", "its own --set"),
-        ("orders -X principal=me auth_token=SECRET", "1 unrecognized argument"),
-        ("orders --auth-token SECRET", "(--auth-token)"),
-        ("orders --auth-token=SECRET", "(--auth-token)"),
-    ],
-)
-def test_a_malformed_setting_is_rejected_without_its_value(
-    capsys: pytest.CaptureFixture[str], options: str, expected: str
-) -> None:
-    with pytest.raises(SystemExit, match="2"):
-        parse(options.split())
-    errors = capsys.readouterr().err
-    assert expected in errors and "SECRET" not in errors
-
-
-def test_an_empty_value_unsets_a_setting() -> None:
-    assert parse(["orders", "-Xauth_token=", "-X", "tls="]).overrides == {"auth_token": "", "tls": ""}
 
 
 @pytest.mark.parametrize("option", ["--from=beginning", "--from=end", "--count=2", "--follow", "--format=hex"])

@@ -5,7 +5,6 @@ from itertools import islice, permutations
 
 import pytest
 from command_line import cli, group_changes
-from cursus_consumer._cli.arguments import parse
 from cursus_consumer.testing import EmbeddedCluster
 
 
@@ -56,16 +55,6 @@ def test_one_bug_is_one_row_whatever_its_messages_quote(cluster, make_consumer):
     result = cli(cluster, "dead", "--dead-letters")
     assert (result.column("letters"), result.column("example")) == ([300, 1, 2], ["0:0", "0:300", "0:301"])
     assert result.rows[0]["cause"].startswith("ValidationError: ") and names[0] in result.rows[0]["cause"]
-
-
-@pytest.mark.parametrize("words", [[], ["dead", "--follow"], ["dead", "-c1"], ["dead", "-fhex"], ["dead", "--dry-run"]])
-def test_a_missing_topic_or_an_ignored_option_is_a_usage_error(words: list[str]) -> None:
-    with pytest.raises(SystemExit, match="2"):
-        parse(["--dead-letters", *words])
-
-
-def test_the_shortest_abbreviation_of_dry_run_is_not_ambiguous() -> None:
-    assert parse(["orders", "--replay", "new", "--from", "0", "--d"]).dry_run
 
 
 @pytest.mark.parametrize("wire_version", [1, 2])

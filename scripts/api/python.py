@@ -35,7 +35,7 @@ class Declarations(ast.NodeTransformer):
 def snapshot(checkout: Path, folder: Path) -> None:
     """Write a stub for each module. The command line's interface is its flags, so it is left out."""
     for source in (checkout / "python" / PACKAGE).rglob("*"):
-        if source.suffix in (".py", ".pyi") and source.stem != "__main__" and source.parent.name != "_cli":
+        if source.suffix in (".py", ".pyi") and source.stem != "__main__":
             stub = folder / source.relative_to(checkout / "python").with_suffix(".pyi")
             stub.parent.mkdir(parents=True, exist_ok=True)
             text = ast.unparse(Declarations().visit(ast.parse(source.read_bytes())))

@@ -28,11 +28,6 @@ pub(crate) fn settings() -> String {
     module.push_str("\n\nclass ConsumerSettings(OptionalSettings):\n");
     module.push_str("    \"\"\"The keyword arguments of `Consumer`, as a typed dictionary.\"\"\"\n");
     entries(&mut module, &needed);
-    module.push_str("\n\nRUN_SETTINGS = (\n");
-    for row in RUN_OPTIONS {
-        let _ = writeln!(module, "    \"{}\",", row.setting_name);
-    }
-    module.push_str(")\n\"\"\"The settings that supply run options.\"\"\"\n");
     module
 }
 

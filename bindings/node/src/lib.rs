@@ -1,8 +1,8 @@
 //! The native addon of the npm package `cursus-consumer`. The TypeScript layer provides the public classes, checks
 //! argument types and runs listeners.
 //!
-//! No call blocks. Each returns either its result, or a numeric id for which the TypeScript layer creates a promise;
-//! see [`hooks`]. Asynchronous work runs on the engine's runtime, not on libuv's thread pool.
+//! Only the command blocks. Each other call returns either its result, or a numeric id for which the TypeScript layer
+//! creates a promise; see [`hooks`]. Asynchronous work runs on the engine's runtime, not on libuv's thread pool.
 
 // `pub` items are exported only to the TypeScript layer, through `native.d.cts`.
 #![allow(missing_docs, unreachable_pub)]
@@ -14,6 +14,7 @@
 mod arguments;
 mod chunk_cache;
 mod cleanup;
+mod command;
 mod commit_waits;
 mod consumer;
 #[cfg(feature = "testing")]

@@ -5,7 +5,7 @@
 //! and [`interop`]. Blocking calls wait in [`interop::runtime::wait`].
 #![deny(unsafe_code)]
 
-mod admin;
+mod command;
 mod consumer;
 mod convert;
 mod handlers;
@@ -33,7 +33,7 @@ mod _native {
     use crate::testing::{EmbeddedCluster, Hold, Transaction, TransactionalWriter};
     #[pymodule_export]
     use crate::{
-        admin::Admin,
+        command::run_command,
         consumer::{AsyncCalls, BaseConsumer, Batches, Consumer, PendingCommit, Records},
         consumer::{CancelJob, End, Poller, RebalanceEvent, YieldToLoop},
         convert::partition::TopicPartition,

@@ -1,0 +1,70 @@
+//! Reads a dead-letter topic to its end without a group, and prints a summary.
+
+mod summary;
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use chrono::DateTime;
+
+use crate::arguments::{Arguments, Position};
+use crate::clients::Clients;
+use crate::failure::Result;
+use crate::output::report;
+use crate::output::table::{Table, row};
+use crate::positions::start_offsets;
+use crate::reading::Scan;
+use summary::{Origin, Summary, Tally};
+
+const COLUMNS: &[&str] = &["group", "topic", "letters", "first", "last", "example", "location", "cause"];
+
+pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<()> {
+    let position = arguments.start.as_ref().unwrap_or(&Position::Earliest);
+    let starts = start_offsets(arguments, clients, &clients.inspector()?, position).await?;
+    let scan = Scan::start(clients, starts, arguments.timeout).await?;
+    let (summary, other_records) = summarise(arguments, &scan).await?;
+
+    let rows = summary.rows();
+    table(&rows, COLUMNS).print(arguments.format).await?;
+    if rows.is_empty() {
+        let of_group = arguments.group.as_ref().map(|group| format!(" of group {group}")).unwrap_or_default();
+        report(&format!("found no dead letters{of_group} in {}", arguments.topic));
+    }
+    if other_records > 0 {
+        report(&format!("records that are not dead letters: {other_records}"));
+    }
+    Ok(())
+}
+
+/// Also returns the number of records that are not letters.
+async fn summarise(arguments: &Arguments, scan: &Scan) -> Result<(Summary, u64)> {
+    let mut summary = Summary::default();
+    let mut other_records = 0;
+    while let Some(batch) = scan.next().await? {
+        for record in batch.iter() {
+            let Some(letter) = record.dead_letter() else {
+                other_records += 1;
+                continue;
+            };
+            if arguments.group.is_none() || arguments.group == letter.group {
+                summary.add(&record, letter);
+            }
+        }
+    }
+    Ok((summary, other_records))
+}
+
+fn table(rows: &[(&Origin, &Tally)], columns: &'static [&'static str]) -> Table {
+    let mut table = Table::new(columns);
+    for (Origin { group, topic, location, .. }, tally) in rows {
+        let first = tally.first.and_then(format_time);
+        let last = tally.last.and_then(format_time);
+        table.push(row![group, topic.as_str(), tally.letters, first, last, tally.example, location, tally.cause]);
+    }
+    table
+}
+
+fn format_time(time: SystemTime) -> Option<String> {
+    let seconds = time.duration_since(UNIX_EPOCH).ok()?.as_secs();
+    let time = DateTime::from_timestamp(seconds.try_into().ok()?, 0)?;
+    Some(time.format("%Y-%m-%dT%H:%M:%SZ").to_string())
+}

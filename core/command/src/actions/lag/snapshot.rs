@@ -1,0 +1,35 @@
+//! A group's committed offsets, lag and member count at one point in time.
+
+use cursus_consumer::{PartitionDescription, TopicPartition};
+use tokio::time::Instant;
+
+use crate::arguments::Arguments;
+use crate::clients::GroupClient;
+use crate::failure::Result;
+use crate::positions::select;
+
+pub(super) struct Snapshot {
+    pub(super) partitions: Vec<(TopicPartition, PartitionDescription)>,
+    pub(super) members: usize,
+    pub(super) taken: Instant,
+}
+
+impl Snapshot {
+    pub(super) async fn take(arguments: &Arguments, group: &GroupClient) -> Result<Self> {
+        let mut partitions = Vec::new();
+        let mut members = 0;
+        for topic in group.topics(&arguments.topic).await? {
+            let mut description = group.admin.describe_group(&group.name, &topic).await?;
+            members = description.members.len();
+            for partition in select(description.partitions.keys(), &arguments.partitions)? {
+                partitions.extend(description.partitions.remove_entry(&partition));
+            }
+        }
+        Ok(Self { partitions, members, taken: Instant::now() })
+    }
+
+    /// The sum of the known lags.
+    pub(super) fn total(&self) -> u128 {
+        self.partitions.iter().filter_map(|(_, found)| found.lag).map(u128::from).sum()
+    }
+}

@@ -1,0 +1,78 @@
+//! Prints lag tables.
+
+use std::io::{self, IsTerminal};
+
+use console::Term;
+use indicatif::HumanCount;
+
+use super::snapshot::Snapshot;
+use crate::arguments::{Arguments, Format};
+use crate::failure::Result;
+use crate::output::table::{Table, row};
+use crate::output::{print, status::time_of_day};
+
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
+
+pub(super) struct View<'a> {
+    arguments: &'a Arguments,
+    has_printed: bool,
+}
+
+impl<'a> View<'a> {
+    pub(super) fn new(arguments: &'a Arguments) -> Self {
+        // On Windows, this question also makes the console interpret escape sequences.
+        Term::stdout().features().colors_supported();
+        Self { arguments, has_printed: false }
+    }
+
+    /// With `--watch` on a terminal, a text table replaces the previous one.
+    pub(super) async fn show(&mut self, snapshot: &Snapshot, trend: Option<f64>) -> Result<()> {
+        if self.arguments.format == Format::Json {
+            return self.json_table(snapshot).print(Format::Json).await;
+        }
+        let summary = summary(snapshot, trend);
+        if !self.arguments.watch {
+            return print(format!("{}{summary}\n", text_table(snapshot))).await;
+        }
+
+        let title = format!("{} at {}", self.arguments.group.as_deref().unwrap_or_default(), time_of_day());
+        if io::stdout().is_terminal() {
+            return print(format!("{CLEAR_SCREEN}{title}\n{}{summary}\n", text_table(snapshot))).await;
+        }
+        let separator = if self.has_printed { "\n" } else { "" };
+        self.has_printed = true;
+        print(format!("{separator}{title}\n{}{summary}\n", text_table(snapshot))).await
+    }
+
+    fn json_table(&self, snapshot: &Snapshot) -> Table {
+        let mut table = if self.arguments.watch {
+            Table::new(&["topic", "partition", "committed", "lag", "member", "time"])
+        } else {
+            Table::new(&["topic", "partition", "committed", "lag", "member"])
+        };
+        let time = chrono::Utc::now().timestamp_millis() as f64 / 1000.0;
+        for (each, found) in &snapshot.partitions {
+            table.push(row![each.topic.as_str(), each.partition, found.committed, found.lag, found.member, time]);
+        }
+        table
+    }
+}
+
+fn text_table(snapshot: &Snapshot) -> String {
+    let mut table = Table::new(&["partition", "committed", "lag", "member"]);
+    for (partition, found) in &snapshot.partitions {
+        table.push(row![partition.to_string(), found.committed, found.lag, found.member]);
+    }
+    table.text()
+}
+
+fn summary(snapshot: &Snapshot, trend: Option<f64>) -> String {
+    let rate = trend.map(format_rate).unwrap_or_default();
+    format!("total lag {}{rate}, {} members", snapshot.total(), snapshot.members)
+}
+
+fn format_rate(per_second: f64) -> String {
+    let sign = if per_second < 0.0 { '-' } else { '+' };
+    let tenths = (per_second.abs() * 10.0).round() as u64;
+    format!(" ({sign}{}.{}/s)", HumanCount(tenths / 10), tenths % 10)
+}

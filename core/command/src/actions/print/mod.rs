@@ -1,0 +1,84 @@
+//! Prints a topic's records, as a member of `--group` or else from assigned partitions.
+
+mod commits;
+mod notice;
+
+use cursus_consumer::{Consumer, ErrorKind};
+
+use crate::arguments::{Arguments, Position};
+use crate::clients::Clients;
+use crate::failure::{Failure, Result};
+use crate::output::{records::print_batch, status::Progress};
+use crate::positions::start_offsets;
+use crate::reading::{POLL_TIMEOUT, assign, check_end, check_reachable};
+use commits::Commits;
+
+pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<()> {
+    let mut configuration = clients.configuration(arguments.group.as_deref())?;
+    configuration.set("stop_at_end", !arguments.follow);
+    let default_start = match configuration.text("auto_offset_reset") {
+        Some("latest") => Position::Latest,
+        _ => Position::Earliest,
+    };
+    let consumer = clients.consumer(configuration)?;
+    if arguments.group.is_some() {
+        notice::before_joining(arguments, clients).await?;
+    } else {
+        let position = arguments.start.as_ref().unwrap_or(&default_start);
+        let starts = start_offsets(arguments, clients, &consumer, position).await?;
+        assign(&consumer, starts)?;
+    }
+    consumer.start(Some(arguments.timeout)).await?;
+
+    let commits = Commits::new(&consumer, arguments.timeout);
+    Printer { arguments, consumer: &consumer, commits, printed: 0 }.run().await
+}
+
+struct Printer<'a> {
+    arguments: &'a Arguments,
+    consumer: &'a Consumer,
+    commits: Commits<'a>,
+    printed: u64,
+}
+
+impl Printer<'_> {
+    /// Prints records until the partitions end or `--count` is reached.
+    async fn run(mut self) -> Result<()> {
+        let mut progress = Progress::new(self.consumer, &self.arguments.topic);
+        while self.arguments.count.is_none_or(|count| self.printed < count) {
+            progress.update(self.printed);
+            match self.print_next_batch().await {
+                // The new owner of a revoked partition reads and commits the records that this command has not.
+                Err(Failure::Consumer(error)) if error.kind() == ErrorKind::Rebalancing => {}
+                Err(Failure::Consumer(error)) if error.kind() == ErrorKind::Closed => {
+                    // A failed commit also leaves the job incomplete. It comes first, because its error gives the cause.
+                    self.commits.confirm().await?;
+                    return check_end(self.consumer);
+                }
+                result => result?,
+            }
+        }
+        Ok(self.commits.confirm().await?)
+    }
+
+    async fn print_next_batch(&mut self) -> Result<()> {
+        let batch = match self.arguments.count {
+            Some(count) => {
+                let remaining = usize::try_from(count - self.printed).unwrap_or(usize::MAX);
+                self.consumer.poll_at_most(remaining, Some(POLL_TIMEOUT)).await?
+            }
+            None => self.consumer.poll(Some(POLL_TIMEOUT)).await?,
+        };
+        if !batch.is_empty() {
+            print_batch(&batch, self.arguments.format).await?;
+            self.printed += batch.len() as u64;
+            if self.arguments.group.is_some() {
+                self.commits.start(&batch)?;
+            }
+        } else if !self.arguments.follow {
+            check_reachable(self.consumer, self.arguments.timeout).await?;
+            self.commits.confirm().await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,93 @@
+//! Creates a new group at chosen offsets, because brokers cannot rewind an existing one.
+
+use cursus_consumer::{Topic, TopicPartition};
+
+use crate::arguments::Arguments;
+use crate::clients::Clients;
+use crate::failure::Result;
+use crate::output::report;
+use crate::output::table::{Table, row};
+use crate::positions::start_offsets;
+use crate::reading::Offsets;
+
+/// Where the new group starts in one partition's log.
+struct Start {
+    partition: TopicPartition,
+    begin: u64,
+    end: u64,
+    offset: u64,
+}
+
+pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>, name: &str) -> Result<()> {
+    let configuration = clients.configuration(Some(name))?;
+    if let Some(protocol @ ("multi_topic" | "subscription")) = configuration.text("group_protocol") {
+        let problem = format!("--replay creates a classic group, which group_protocol={protocol} cannot join");
+        return Err(format!("{problem}: unset group_protocol").into());
+    }
+    let group = clients.group(Some(name))?;
+    let starts = choose_starts(arguments, clients, &group.name).await?;
+    let outcome = if arguments.dry_run {
+        group.admin.check_new_group(&group.name).await?;
+        format!("dry run: group {} was not created", group.name)
+    } else {
+        let offsets = starts.iter().map(|start| (start.partition.partition, start.offset)).collect();
+        group.admin.create_group(&group.name, &arguments.topic, &offsets).await?;
+        format!("created group {}", group.name)
+    };
+
+    let mut table = Table::new(&["topic", "partition", "earliest", "latest", "start", "lag"]);
+    for Start { partition, begin, end, offset } in starts {
+        table.push(row![partition.topic.as_str(), partition.partition, begin, end, offset, end - offset]);
+    }
+    table.print(arguments.format).await?;
+    report(&outcome);
+    Ok(())
+}
+
+async fn choose_starts(arguments: &Arguments, clients: &Clients<'_>, group: &str) -> Result<Vec<Start>> {
+    let timeout = Some(arguments.timeout);
+    let consumer = clients.inspector()?;
+    let chosen = match &arguments.start {
+        Some(position) => start_offsets(arguments, clients, &consumer, position).await?,
+        None => Offsets::new(),
+    };
+    let partitions = consumer.partitions_for(&Topic::new(&arguments.topic)?, timeout).await?;
+    let begins = consumer.begin_offsets(&partitions, timeout).await?;
+    let copied = copy_offsets(arguments, clients, &begins).await?;
+    // The end offsets come last. Otherwise a running source group could commit past them in the meantime.
+    let ends = consumer.end_offsets(&partitions, timeout).await?;
+    if let Some(option) = arguments.empty_group_option
+        && chosen.len() < ends.len()
+    {
+        let problem = format!("{option} is empty, so group {group} would skip the records of the other partitions");
+        let remedy = "name the group whose offsets to copy, or leave the option out to start them at the end";
+        return Err(format!("{problem}: {remedy}").into());
+    }
+
+    let mut starts = Vec::new();
+    for (partition, end) in ends {
+        let begin = begins[&partition];
+        let wanted = chosen.get(&partition).or(copied.get(&partition)).copied().unwrap_or(end);
+        let offset = wanted.max(begin).min(end);
+        if offset != wanted {
+            report(&format!("offset {wanted} is outside the log of {partition}: the new group starts at {offset}"));
+        }
+        starts.push(Start { partition, begin, end, offset });
+    }
+    Ok(starts)
+}
+
+/// Returns the committed offsets of `--group`, if it is given. A partition without one starts at its first record.
+async fn copy_offsets(arguments: &Arguments, clients: &Clients<'_>, begins: &Offsets) -> Result<Offsets> {
+    let Some(name) = &arguments.group else { return Ok(Offsets::new()) };
+    let source = clients.group(Some(name))?;
+    source.topics(&arguments.topic).await?;
+    let committed = source.admin.committed(&source.name, &arguments.topic).await?;
+    let mut offsets = begins.clone();
+    for (partition, offset) in &mut offsets {
+        if let Some(&Some(found @ 1..)) = committed.get(partition.partition as usize) {
+            *offset = found;
+        }
+    }
+    Ok(offsets)
+}

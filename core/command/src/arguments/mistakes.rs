@@ -1,0 +1,60 @@
+//! Explains words that fit no option. Such a word may be a token, so it is never echoed, as clap's own messages would.
+
+use std::error::Error;
+use std::ffi::OsString;
+
+use clap::error::{ContextKind, ErrorKind};
+use cursus_consumer::Settings;
+
+use super::options::Options;
+
+pub(super) fn explain(error: &clap::Error) -> String {
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    // This is the user's word only for an unknown argument. Otherwise it is the option as the help shows it.
+    let option = context(ContextKind::InvalidArg);
+    if let Some(problem) = error.source() {
+        return format!("{option}: {problem}");
+    }
+    match error.kind() {
+        ErrorKind::UnknownArgument => explain_unknown(&option),
+        ErrorKind::ArgumentConflict => format!("{option} is not allowed with {}", context(ContextKind::PriorArg)),
+        ErrorKind::TooManyValues => format!("{option} takes no value"),
+        ErrorKind::InvalidValue => format!("{option} needs a value. See --help"),
+        kind => format!("{kind}. See --help"),
+    }
+}
+
+fn explain_unknown(word: &str) -> String {
+    let is_name = |name: &str| name.chars().all(|character| character.is_ascii_lowercase() || "_-".contains(character));
+    if word.strip_prefix("--").is_some_and(is_name) {
+        return format!("unrecognized or ambiguous option ({word}): give each setting as --set NAME=VALUE. See --help");
+    }
+    "unrecognized argument: give one topic, and each setting as --set NAME=VALUE. See --help".to_owned()
+}
+
+/// Rejects a topic that may be a token or a setting, before a message or a request can show it.
+pub(super) fn check_topic(options: &Options, words: &[OsString]) -> Result<(), &'static str> {
+    for pair in words.windows(2) {
+        if is_empty_token(&pair[0].to_string_lossy()) && !pair[1].to_string_lossy().starts_with('-') {
+            return Err(
+                "auth_token= is followed by a separate value: remove the space or, if the value is the topic, put it first",
+            );
+        }
+    }
+
+    // A real topic may be named like `env=prod`.
+    let topic = options.positional_topic.as_deref().unwrap_or_default();
+    let Some((name, _)) = topic.split_once('=') else { return Ok(()) };
+    let name = name.trim().to_lowercase().replace('-', "_");
+    let may_follow_set = !options.set.is_empty() && words[0] != topic;
+    let is_setting = Settings::builder().with_run_options().rows().any(|row| row.name == name);
+    if may_follow_set || is_setting || name.contains("token") {
+        return Err("the topic looks like a setting: give each setting its own --set, or the topic as --topic");
+    }
+    Ok(())
+}
+
+fn is_empty_token(word: &str) -> bool {
+    let Some((_, rest)) = word.rsplit_once("auth_token") else { return false };
+    rest == "=" || (rest.starts_with(char::is_whitespace) && rest.trim() == "=")
+}

@@ -1,0 +1,149 @@
+//! Rejects a command line that lacks a required option, or has one that its action would ignore.
+
+use cursus_consumer::settings::RUN_OPTIONS;
+
+use super::{Action, Arguments, Format, Position};
+use crate::output::report;
+
+fn refuse_if(is_broken: bool, message: &str) -> Result<(), String> {
+    if is_broken { Err(message.to_owned()) } else { Ok(()) }
+}
+
+pub(super) fn check(arguments: &Arguments) -> Result<(), String> {
+    check_overrides(&arguments.overrides)?;
+    check_names(arguments)?;
+    check_modifiers(arguments)?;
+    check_action(arguments)?;
+    if arguments.action == Action::Lag {
+        warn_of_ignored_lag_options(arguments);
+    }
+    Ok(())
+}
+
+fn check_overrides(overrides: &[(String, String)]) -> Result<(), String> {
+    if let Some((_, mode)) = overrides.iter().rfind(|(name, _)| name == "commit_mode") {
+        refuse_if(
+            !matches!(mode.trim().to_lowercase().as_str(), "" | "manual"),
+            "commit_mode can only be manual: with --group, this command commits each batch after printing it",
+        )?;
+    }
+    for (name, _) in overrides {
+        refuse_if(
+            name == "stop_at_end",
+            "stop_at_end cannot be set: this command stops at the end unless you pass --follow",
+        )?;
+        if RUN_OPTIONS.iter().any(|option| option.setting_name == name) {
+            return Err(format!("{name} applies only to handlers, and this command runs none: remove it from --set"));
+        }
+    }
+    Ok(())
+}
+
+/// An empty name usually comes from an unset shell variable.
+fn check_names(arguments: &Arguments) -> Result<(), String> {
+    let action = &arguments.action;
+    let needs_group = match action {
+        Action::Replay(_) => arguments.start.is_none(),
+        _ => matches!(action, Action::Lag | Action::Skip(_)),
+    };
+    if needs_group && let Some(option) = arguments.empty_group_option {
+        return Err(format!("{option} is empty: give the group's name"));
+    }
+
+    let commits = match action {
+        Action::Print => arguments.group.is_some(),
+        _ => matches!(action, Action::Replay(_) | Action::Skip(_)),
+    };
+    refuse_if(
+        commits && arguments.brokers.as_deref() == Some(""),
+        "--brokers is empty, and this command commits offsets: name the brokers, or leave the option out to use the \
+         configured ones",
+    )?;
+    refuse_if(
+        arguments.settings_file.as_ref().is_some_and(|path| path.as_os_str().is_empty()),
+        "--settings is empty: name a file, or leave the option out",
+    )?;
+
+    let needs_topic = matches!(action, Action::Print | Action::Replay(_) | Action::Skip(_) | Action::DeadLetters);
+    refuse_if(
+        needs_topic && arguments.topic.is_empty(),
+        "a topic is required: pass it as an argument; --list-topics shows the existing ones",
+    )
+}
+
+fn check_modifiers(arguments: &Arguments) -> Result<(), String> {
+    let action = &arguments.action;
+    let skips = matches!(action, Action::Skip(_));
+    let replays = matches!(action, Action::Replay(_));
+    let watches_lag = *action == Action::Lag && arguments.watch;
+    refuse_if(arguments.count == Some(0), "--count must be 1 or more")?;
+    refuse_if(arguments.dry_run && !(replays || skips), "--dry-run requires --replay or --skip")?;
+    refuse_if(arguments.skip_earlier && !skips, "--skip-earlier requires --skip")?;
+    refuse_if(arguments.interval.is_some() && !watches_lag, "--interval requires --lag --watch")?;
+    refuse_if(
+        (arguments.follow || arguments.count.is_some()) && !matches!(action, Action::Print | Action::Lag),
+        "--follow, --watch and --count apply only to printing records and to --lag",
+    )
+}
+
+fn check_action(arguments: &Arguments) -> Result<(), String> {
+    let has_group = arguments.group.is_some();
+    let has_start = arguments.start.is_some();
+    let has_offset = arguments.start.as_ref().is_some_and(|start| start.keyword().is_none());
+    let has_partitions = !arguments.partitions.is_empty();
+    match &arguments.action {
+        Action::Print => {
+            refuse_if(
+                has_group && has_offset,
+                "with --group, --from must be earliest or latest: it applies only to partitions without a committed \
+                 offset. To start at another offset, create a group there with --replay NEW_GROUP --from POSITION, then \
+                 read with --group NEW_GROUP",
+            )?;
+            refuse_if(
+                has_group && has_partitions,
+                "a group assigns its own partitions: leave out --partition or --group",
+            )
+        }
+        Action::Lag => {
+            refuse_if(!has_group, "--lag requires --group")?;
+            refuse_if(has_offset, "--from does not apply to --lag: leave it out, or select partitions with --partition")
+        }
+        Action::Replay(name) => {
+            refuse_if(name.is_empty(), "--replay requires a name for the new group")?;
+            refuse_if(!has_start && !has_group, "--replay requires --from, or a --group whose offsets to copy")?;
+            refuse_if(has_partitions && !has_start, "with --replay, --partition requires --from")
+        }
+        Action::Skip(_) => {
+            refuse_if(!has_group, "--skip requires --group")?;
+            refuse_if(has_start || has_partitions, "--from and --partition do not apply to --skip")
+        }
+        Action::DeadLetters => {
+            refuse_if(arguments.format == Format::Hex, "--format hex does not apply to --dead-letters")
+        }
+        Action::Check => refuse_if(has_start || has_partitions, "--from and --partition do not apply to --check"),
+        Action::ListTopics | Action::ListGroups => {
+            refuse_if(has_start || has_partitions, "--from and --partition do not apply to listings")?;
+            refuse_if(has_group, "--group does not apply to listings: use --lag to show a group")
+        }
+    }
+}
+
+/// These are not errors, because released versions accept them.
+fn warn_of_ignored_lag_options(arguments: &Arguments) {
+    if let Some(start) = arguments.start.as_ref().and_then(Position::keyword) {
+        report(&format!(
+            "warning: --from {start} has no effect on --lag, which uses the committed offsets: leave it out"
+        ));
+    }
+    if !arguments.watch
+        && let Some(count) = arguments.count
+    {
+        report(&format!("warning: --count {count} has no effect on a single lag table: add --watch"));
+    }
+    if arguments.follow && !arguments.watch {
+        report("warning: --follow has no effect on --lag: use --watch");
+    }
+    if arguments.format == Format::Hex {
+        report("warning: --format hex has no effect on --lag: use text or json");
+    }
+}

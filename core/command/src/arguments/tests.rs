@@ -1,0 +1,133 @@
+//! Options as people type them. `python/tests/test_command_line*.py` run the whole command.
+
+use super::*;
+
+fn parse_line(line: &str) -> Result<Request, String> {
+    let words: Vec<_> = shlex::split(line).unwrap().into_iter().map(OsString::from).collect();
+    parse(&words)
+}
+
+pub(crate) fn parsed(line: &str) -> Arguments {
+    match parse_line(line) {
+        Ok(Request::Run(arguments)) => *arguments,
+        other => panic!("{line}: {other:?}"),
+    }
+}
+
+#[test]
+fn spelling_and_order_do_not_change_the_meaning() {
+    for (typed, plain) in [
+        ("t --from Earliest", "t --from earliest"),
+        ("t --from ' END '", "t --from latest"),
+        ("t --from ' -5'", "t --from -5"),
+        ("t --from '0:2, 1:3'", "t --from 0:2,1:3"),
+        ("t --from '0 : 2 ,1: 3'", "t --from 0:2,1:3"),
+        ("t -p '0, 4 - 7'", "t -p 0,4-7"),
+        ("t -gg --skip ' 2: 17'", "t -gg --skip 2:17"),
+        ("t -f JSON", "t -J"),
+        ("t -f ' Hex'", "t -f hex"),
+        ("-X 'topic = t' -X 'group_id = g'", "t -gg"),
+        ("'t ' -g ' g' --replay 'new '", "t -gg --replay new"),
+        ("-gg env=prod", "-gg -t env=prod"),
+        ("env=prod -X mode=polling", "-X mode=polling -t env=prod"),
+        ("t -o '- 5 '", "t --offset=-5"),
+        ("t -n 0 -c ' +1_000'", "t --count 1000"),
+        ("t -n ２０ -p ９ --timeout ٣.5", "t -n 20 -p 9 --timeout 3.5"),
+        ("t -J -fhex", "t -fhex"),
+        ("t -fhex -JJ", "t -fjson"),
+        ("-wJGg -- t", "t -w -J -g g"),
+    ] {
+        assert_eq!(parsed(typed), parsed(plain), "{typed}");
+    }
+    assert_eq!(parsed("t -g ' '").group, None);
+}
+
+#[test]
+fn released_abbreviations_keep_their_meaning() {
+    for (shortest, name, rest) in [
+        ("b", "brokers", "h:1 t"),
+        ("c", "count", "2 t"),
+        ("ch", "check", ""),
+        ("d", "dry-run", "t --replay new -o0"),
+        ("de", "dead-letters", "t"),
+        ("fol", "follow", "t"),
+        ("for", "format", "hex t"),
+        ("fr", "from", "end t"),
+        ("g", "group", "g t"),
+        ("i", "interval", "1 --lag -w -gg"),
+        ("l", "lag", "-gg"),
+        ("list-g", "list-groups", ""),
+        ("list-t", "list-topics", ""),
+        ("o", "offset", "1 t"),
+        ("p", "partition", "1 t"),
+        ("r", "replay", "new t -o0"),
+        ("sett", "settings", "f t"),
+        ("skip-", "skip-earlier", "t -gg --skip 0:1"),
+        ("ti", "timeout", "1 t"),
+        ("to", "topic", "t"),
+        ("w", "watch", "t"),
+    ] {
+        for length in shortest.len()..name.len() {
+            assert_eq!(parsed(&format!("--{} {rest}", &name[..length])), parsed(&format!("--{name} {rest}")));
+        }
+    }
+}
+
+#[test]
+fn the_text_of_a_setting_reaches_the_library_unchanged() {
+    let expected = [("auth_token".to_owned(), " A  b, c = d ".to_owned()), ("tls".to_owned(), String::new())];
+    assert_eq!(parsed("t -X 'auth_token = A  b, c = d ' -Xtls=").overrides, expected);
+}
+
+#[test]
+fn a_mistake_is_explained_without_echoing_a_token() {
+    for (line, expected) in [
+        ("t --from '1 0'", "--from 1 0 is invalid"),
+        ("t --from '0:2 1:3'", "is invalid"),
+        ("t --from '0:2, '", "is invalid"),
+        ("t -p '1 0'", "is invalid"),
+        ("t -p '0, '", "is invalid"),
+        ("t -gg --skip '2:1 7'", "is invalid"),
+        ("t -f yaml", "use text, json or hex"),
+        ("t -X 'commit_mode = ack'", "commit_mode can only be manual"),
+        ("-X 'auth_token =' SECRET", "remove the space"),
+        ("-X 'auth_token = ' SECRET", "remove the space"),
+        ("t --from ''", "--from is empty"),
+        ("t --settings ''", "--settings is empty"),
+        ("t --replay ' ' --from 0", "--replay requires a name"),
+        ("t --replay new -g ''", "--group is empty"),
+        ("t --skip 0:2 -g ''", "--group is empty"),
+        ("t --lag -X group_id=", "--set group_id is empty"),
+        ("t -b '' -gg", "--brokers is empty"),
+        ("t -b '' -gg --skip 0:2", "--brokers is empty"),
+        ("t -b '' --replay new --from 0 --dry-run", "--brokers is empty"),
+        ("-X auth_token SECRET", "use NAME=VALUE"),
+        ("orders -X auth_token SECRET", "use NAME=VALUE"),
+        ("orders --set auth_token = SECRET", "use NAME=VALUE"),
+        ("orders -X SECRET", "use NAME=VALUE"),
+        ("orders -X tls", "use NAME=VALUE"),
+        ("-X auth_token= SECRET", "remove the space"),
+        ("-X principal=me auth_token=SECRET", "its own --set"),
+        ("-t orders -X principal=me auth_token=SECRET", "its own --set"),
+        ("-X principal=me password=SECRET", "its own --set"),
+        ("auth-token=SECRET", "its own --set"),
+        ("principal=SECRET", "its own --set"),
+        ("orders -X principal=me auth_token=SECRET", "unrecognized argument"),
+        ("orders --auth-token SECRET", "(--auth-token)"),
+        ("orders --auth-token=SECRET", "(--auth-token)"),
+        ("t --se=auth_token=SECRET", "(--se)"),
+        ("t --follow=SECRET", "takes no value"),
+        ("t --from -Xauth_token=SECRET", "position is missing"),
+        ("t -SECRET", "unrecognized"),
+        ("t --SECRET", "unrecognized"),
+        ("-t t SECRET", "given twice"),
+        ("--dead-letters", "a topic is required"),
+        ("--dead-letters t --follow", "apply only to"),
+        ("--dead-letters t -c1", "apply only to"),
+        ("--dead-letters t -fhex", "does not apply"),
+        ("--dead-letters t --dry-run", "--dry-run requires"),
+    ] {
+        let message = parse_line(line).unwrap_err();
+        assert!(message.contains(expected) && !message.contains("SECRET"), "{line}: {message}");
+    }
+}

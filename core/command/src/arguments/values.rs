@@ -1,0 +1,188 @@
+//! Parses the values of options as people type them. A number that is too large for its type becomes the largest one.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::ops::RangeInclusive;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use clap::ValueEnum;
+use clap::builder::{PossibleValue, TypedValueParser};
+use regex::Regex;
+
+const MAX_SECONDS: f64 = 86_400.0;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Format {
+    Text,
+    Json,
+    Hex,
+}
+
+/// Unlike clap's parser of enums, this ignores spaces around the name.
+#[derive(Clone)]
+pub(super) struct FormatParser;
+
+impl TypedValueParser for FormatParser {
+    type Value = Format;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        option: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<Format, clap::Error> {
+        let parse = |text: &str| {
+            Format::from_str(text.trim(), true).map_err(|_| format!("{text:?} is invalid: use text, json or hex"))
+        };
+        parse.parse_ref(command, option, value)
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        Some(Box::new(Format::value_variants().iter().filter_map(Format::to_possible_value)))
+    }
+}
+
+/// A value of `--from`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Position {
+    Earliest,
+    Latest,
+    Offset(u64),
+    /// This many records before the end.
+    Tail(u64),
+    /// Offsets by partition number.
+    PerPartition(BTreeMap<u128, u64>),
+}
+
+impl Position {
+    /// Returns the equivalent value of `auto_offset_reset`, if there is one.
+    pub(crate) fn keyword(&self) -> Option<&'static str> {
+        match self {
+            Self::Earliest => Some("earliest"),
+            Self::Latest => Some("latest"),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct RecordPosition {
+    pub(crate) partition: u128,
+    pub(crate) offset: u64,
+}
+
+#[derive(Clone)]
+pub(super) struct PartitionList(pub(super) Vec<RangeInclusive<u128>>);
+
+static DIGIT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\d").expect("a valid pattern"));
+
+/// Converts a digit of another script, such as a full-width one from a Japanese keyboard, and leaves other characters.
+fn to_ascii_digit(character: char) -> char {
+    let is_digit = |candidate: &char| DIGIT.is_match(&candidate.to_string());
+    if character.is_ascii() || !is_digit(&character) {
+        return character;
+    }
+    // Unicode encodes digits only in complete runs from 0 to 9.
+    let earlier_digits = ('\0'..character).rev().take_while(is_digit).count();
+    char::from(b'0' + (earlier_digits % 10) as u8)
+}
+
+fn number(text: &str) -> Option<u128> {
+    let digits: String = text.trim().chars().map(to_ascii_digit).collect();
+    let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+    is_number.then(|| digits.parse().unwrap_or(u128::MAX))
+}
+
+fn offset(text: &str) -> Option<u64> {
+    Some(number(text)?.try_into().unwrap_or(u64::MAX))
+}
+
+/// Trims a number, and removes the underscores between its digits. Returns `None` if it has other underscores.
+fn without_separators(text: &str) -> Option<String> {
+    let text: String = text.chars().map(to_ascii_digit).collect();
+    let is_digit = |character: char| character.is_ascii_digit();
+    let is_between_digits = |at: usize| text[..at].ends_with(is_digit) && text[at + 1..].starts_with(is_digit);
+    let is_valid = text.match_indices('_').all(|(at, _)| is_between_digits(at));
+    is_valid.then(|| text.trim().replace('_', ""))
+}
+
+/// A negative count becomes 0, which is refused unless a later `--count` replaces it.
+pub(super) fn count(text: &str) -> Result<u64, String> {
+    let invalid = || format!("{text:?} is invalid: use a whole number");
+    let plain = without_separators(text).filter(|plain| !plain.contains(char::is_whitespace)).ok_or_else(invalid)?;
+    let digits = plain.strip_prefix(['+', '-']).unwrap_or(&plain);
+    let count = offset(digits).ok_or_else(invalid)?;
+    Ok(if plain.starts_with('-') { 0 } else { count })
+}
+
+pub(super) fn seconds(text: &str) -> Result<Duration, String> {
+    match without_separators(text).and_then(|plain| plain.parse::<f64>().ok()) {
+        Some(seconds) if seconds > 0.0 && seconds <= MAX_SECONDS => Ok(Duration::from_secs_f64(seconds)),
+        Some(_) => Err(format!("{text} is out of range: use more than 0 and at most {MAX_SECONDS} seconds")),
+        None => Err(format!("{text:?} is invalid: use a number of seconds")),
+    }
+}
+
+pub(super) fn partition_list(text: &str) -> Result<PartitionList, String> {
+    let range = |entry: &str| {
+        let (first, last) = entry.split_once('-').unwrap_or((entry, entry));
+        Some(number(first)?..=number(last)?).filter(|range| !range.is_empty())
+    };
+    match text.split(',').map(range).collect() {
+        Some(ranges) => Ok(PartitionList(ranges)),
+        None => Err(format!("{text:?} is invalid: use numbers and ascending ranges, such as 0,2,4-7")),
+    }
+}
+
+pub(super) fn record_position(text: &str) -> Result<RecordPosition, String> {
+    let (before, after) = text.split_once(':').unwrap_or_default();
+    match number(before).zip(offset(after)) {
+        Some((partition, offset)) => Ok(RecordPosition { partition, offset }),
+        None => Err(format!("{text:?} is invalid: use PARTITION:OFFSET, such as 2:17")),
+    }
+}
+
+/// Only the last `--from` is parsed as a [`position`]. This keeps each from taking the next option, and any token in it.
+pub(super) fn position_text(text: &str) -> Result<String, &'static str> {
+    if text.strip_prefix('-').is_some_and(|rest| number(rest).is_none()) {
+        return Err("the position is missing: use earliest, latest, a number or PARTITION:OFFSET,...");
+    }
+    Ok(text.trim().to_lowercase())
+}
+
+pub(super) fn position(text: &str) -> Result<Position, String> {
+    match text {
+        "" => return Err("--from is empty: give a position, or leave the option out".to_owned()),
+        "earliest" | "beginning" => return Ok(Position::Earliest),
+        "latest" | "end" => return Ok(Position::Latest),
+        _ => {}
+    }
+    if let Some(offset) = offset(text) {
+        return Ok(Position::Offset(offset));
+    }
+    if let Some(count) = text.strip_prefix('-').and_then(offset) {
+        return Ok(Position::Tail(count));
+    }
+
+    let mut offsets = BTreeMap::new();
+    for entry in text.split(',') {
+        let Ok(RecordPosition { partition, offset }) = record_position(entry) else {
+            return Err(format!("--from {text} is invalid: use earliest, latest, a number or PARTITION:OFFSET,..."));
+        };
+        if offsets.insert(partition, offset).is_some() {
+            return Err(format!("--from {text} names a partition twice: give one offset for each"));
+        }
+    }
+    Ok(Position::PerPartition(offsets))
+}
+
+/// Parses `NAME=VALUE`. The error omits the text, which may contain a token.
+pub(super) fn setting(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').unwrap_or_default();
+    let name = name.trim();
+    if name.is_empty() || !name.chars().all(|character| character.is_alphanumeric() || "_.-".contains(character)) {
+        return Err("an argument of --set is malformed: use NAME=VALUE as one word, or NAME= to unset");
+    }
+    Ok((name.to_owned(), value.to_owned()))
+}

@@ -1,0 +1,96 @@
+//! Creates the actions' consumers and administrative clients.
+
+use std::cell::RefCell;
+
+use cursus_consumer::{Consumer, Environment, admin::Admin};
+
+use crate::arguments::Arguments;
+use crate::configuration::Configuration;
+use crate::failure::Result;
+
+pub(crate) struct Clients<'a> {
+    arguments: &'a Arguments,
+    loaded: Configuration,
+    /// Every consumer so far, because a failure or a signal ends an action before it can close its own.
+    consumers: RefCell<Vec<Consumer>>,
+}
+
+impl<'a> Clients<'a> {
+    pub(crate) fn new(arguments: &'a Arguments) -> Result<Self> {
+        Ok(Self { arguments, loaded: Configuration::load(arguments)?, consumers: RefCell::default() })
+    }
+
+    pub(crate) fn configuration(&self, group: Option<&str>) -> Result<Configuration> {
+        Ok(self.loaded.clone().with_arguments(self.arguments, group)?)
+    }
+
+    pub(crate) fn consumer(&self, configuration: Configuration) -> Result<Consumer> {
+        let consumer = Consumer::new(configuration.build()?, Environment::current());
+        self.consumers.borrow_mut().push(consumer.clone());
+        Ok(consumer)
+    }
+
+    /// Returns a consumer without a group, to look up partitions and offsets.
+    pub(crate) fn inspector(&self) -> Result<Consumer> {
+        self.consumer(self.configuration(None)?)
+    }
+
+    pub(crate) fn admin(&self, group: Option<&str>) -> Result<Admin> {
+        let mut configuration = self.configuration(group)?;
+        configuration.remove("topic_glob");
+        if group.is_none() && configuration.text("topic").is_none() {
+            // Validation requires a topic or a group. This placeholder is never sent to a broker.
+            configuration.set("topic", "unused");
+        }
+        Ok(Admin::new(configuration.build()?, Environment::current(), self.arguments.timeout))
+    }
+
+    pub(crate) fn group(&self, group: Option<&str>) -> Result<GroupClient> {
+        let admin = self.admin(group)?;
+        let name = admin.configured_group().map(|group| group.to_string()).unwrap_or_default();
+        Ok(GroupClient { admin, name })
+    }
+
+    pub(crate) async fn close(&self) {
+        let consumers = self.consumers.borrow().clone();
+        for consumer in consumers {
+            consumer.close(None).await;
+        }
+    }
+}
+
+/// An administrative client for one group.
+pub(crate) struct GroupClient {
+    pub(crate) admin: Admin,
+    /// The group's name after `group_template` is applied.
+    pub(crate) name: String,
+}
+
+impl GroupClient {
+    /// Checks that the group exists and reads `topic`. Returns that topic or, if it is empty, all of the group's.
+    pub(crate) async fn topics(&self, topic: &str) -> Result<Vec<String>> {
+        let group = &self.name;
+        let Some(summary) = self.admin.find_group(group).await? else {
+            let mut message = format!("there is no group {group}: --list-groups shows the existing ones");
+            if topic.is_empty() {
+                message += ". If group_template is set, also pass TOPIC, which is part of the group's name";
+            }
+            return Err(message.into());
+        };
+
+        let mut topics = summary.topics;
+        topics.sort();
+        if topic.is_empty() && topics.is_empty() {
+            let problem = format!("group {group} exists, but the broker lists no topics for it");
+            return Err(format!("{problem}: pass TOPIC as an argument").into());
+        }
+        if topic.is_empty() {
+            return Ok(topics);
+        }
+        if !topics.is_empty() && !topics.iter().any(|read| read == topic) {
+            let topics = topics.join(", ");
+            return Err(format!("group {group} reads {topics}, not {topic}: check the topic and --group").into());
+        }
+        Ok(vec![topic.to_owned()])
+    }
+}

@@ -1,0 +1,87 @@
+//! Tables, in aligned columns or as one JSON object for each row.
+
+use serde_json::Value;
+
+use super::{json::JsonLines, print, text::escape};
+use crate::arguments::Format;
+use crate::failure::Result;
+
+const GAP: usize = 2;
+
+/// Builds a table's row from values of any types.
+macro_rules! row {
+    ($($value:expr),* $(,)?) => { vec![$(serde_json::json!($value)),*] };
+}
+pub(crate) use row;
+
+pub(crate) struct Table {
+    columns: &'static [&'static str],
+    rows: Vec<Vec<Value>>,
+}
+
+impl Table {
+    pub(crate) fn new(columns: &'static [&'static str]) -> Self {
+        Self { columns, rows: Vec::new() }
+    }
+
+    /// Adds a row. Values beyond the last column are left out.
+    pub(crate) fn push(&mut self, mut row: Vec<Value>) {
+        row.truncate(self.columns.len());
+        self.rows.push(row);
+    }
+
+    pub(crate) async fn print(&self, format: Format) -> Result<()> {
+        match format {
+            Format::Json => print(self.json()).await,
+            Format::Text | Format::Hex => print(self.text()).await,
+        }
+    }
+
+    fn json(&self) -> String {
+        let mut lines = JsonLines::default();
+        for row in &self.rows {
+            for (column, value) in self.columns.iter().zip(row) {
+                lines.field(column, value);
+            }
+            lines.end_object();
+        }
+        lines.into_string()
+    }
+
+    pub(crate) fn text(&self) -> String {
+        let cells = self.cells();
+        let widths = widths(&cells, |cell| cell.chars().count());
+        let mut text = String::new();
+        for row in &cells {
+            let mut line = String::new();
+            for (cell, width) in row.iter().zip(&widths) {
+                line += cell;
+                line += &" ".repeat(width + GAP - cell.chars().count());
+            }
+            text += line.trim_end();
+            text.push('\n');
+        }
+        text
+    }
+
+    /// Returns the header and the rows as text.
+    fn cells(&self) -> Vec<Vec<String>> {
+        let header = self.columns.iter().map(ToString::to_string).collect();
+        let rows = self.rows.iter().map(|row| row.iter().map(cell).collect());
+        std::iter::once(header).chain(rows).collect()
+    }
+}
+
+fn widths(cells: &[Vec<String>], measure: fn(&str) -> usize) -> Vec<usize> {
+    let widest = |column: usize| cells.iter().map(|row| measure(&row[column])).max().unwrap_or(0);
+    (0..cells[0].len()).map(widest).collect()
+}
+
+fn cell(value: &Value) -> String {
+    match value {
+        Value::String(text) => escape(text).into_owned(),
+        Value::Array(items) if !items.is_empty() => Vec::from_iter(items.iter().map(cell)).join(","),
+        Value::Array(_) | Value::Null => "-".to_owned(),
+        other => other.to_string(),
+    }
+}
