@@ -1,6 +1,10 @@
 """Runs the command line against a test cluster."""
 
 import json
+import os
+import select
+import signal
+import struct
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -8,6 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
+import pytest
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT
 
@@ -46,3 +51,39 @@ def group_changes(cluster: EmbeddedCluster) -> set[str]:
     """Return the received commands that can change a group."""
     changing = {"JOIN_GROUP", "REGISTER_GROUP", "SUBSCRIBE", "COMMIT_OFFSET", "BATCH_COMMIT", "LEAVE_GROUP"}
     return {request.command for request in cluster.requests()} & changing
+
+
+class Terminal:
+    def __init__(self, process, descriptor):
+        self.process, self.descriptor, self.output = process, descriptor, b""
+
+    def read_until(self, text):
+        """Return all the output so far, once it contains `text`."""
+        while text.encode() not in self.output:
+            assert select.select([self.descriptor], [], [], TIMEOUT)[0], self.output
+            chunk = os.read(self.descriptor, 65536)
+            assert chunk, self.output
+            self.output += chunk
+        return self.output.decode(errors="replace")
+
+
+@contextmanager
+def on_terminal(cluster, *options, rows=30, columns=80):
+    """Run the command with all three standard streams on a pseudo-terminal."""
+    fcntl, termios = pytest.importorskip("fcntl"), pytest.importorskip("termios")
+    ours, theirs = os.openpty()
+    fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("4H", rows, columns, 0, 0))
+    with subprocess.Popen(
+        [sys.executable, "-m", "cursus_consumer", "-b", ",".join(cluster.brokers), *options],
+        stdin=theirs,
+        stdout=theirs,
+        stderr=theirs,
+        # A test run started in the background ignores SIGINT, and its children would inherit that.
+        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
+    ) as process:
+        os.close(theirs)
+        try:
+            yield Terminal(process, ours)
+        finally:
+            process.kill()
+            os.close(ours)

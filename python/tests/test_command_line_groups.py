@@ -87,7 +87,8 @@ def test_a_new_member_waits_for_its_share(cluster: EmbeddedCluster, make_consume
     assert other.poll(TIMEOUT)
     with started(cluster, *MEMBER) as process:
         assert process.stderr is not None
-        assert "waiting for other members" in read_line(process.stderr), finish(process)
+        # The warning about the other member comes first.
+        assert any("waiting for other members" in read_line(process.stderr) for _ in range(4)), finish(process)
         until(lambda: poll(other) and process.poll() is not None, "it has exited")
         assert len(finish(process).splitlines()) == 4
     assert cluster.committed("g", "orders") == {2: 2, 3: 2}

@@ -95,6 +95,12 @@ impl Admin {
         }
     }
 
+    /// Like [`find_group`](Self::find_group), but believes the first report that the group is missing.
+    pub async fn find_group_once(&self, group: &str) -> Result<Option<GroupSummary>> {
+        let coordinator = self.coordinator(&name(group)?);
+        self.retry(&format!("look up group {group}"), || summary(&coordinator)).await
+    }
+
     /// Returns an existing group's members, and its lag in one topic.
     pub async fn describe_group(&self, group: &str, topic: &str) -> Result<GroupDescription> {
         let client = self.queries(Some(name(group)?), &name(topic)?);
