@@ -47,9 +47,11 @@ impl Printer<'_> {
         let mut progress = Progress::new(self.consumer, &self.arguments.topic);
         while self.arguments.count.is_none_or(|count| self.printed < count) {
             progress.update(self.printed);
+            self.commits.retry_if_due();
             match self.print_next_batch().await {
-                // The new owner of a revoked partition reads and commits the records that this command has not.
-                Err(Failure::Consumer(error)) if error.kind() == ErrorKind::Rebalancing => {}
+                Err(Failure::Consumer(error)) if error.kind() == ErrorKind::Rebalancing => {
+                    self.commits.forget(error.stale())
+                }
                 Err(Failure::Consumer(error)) if error.kind() == ErrorKind::Closed => {
                     // A failed commit also leaves the job incomplete. It comes first, because its error gives the cause.
                     self.commits.confirm().await?;
