@@ -1,6 +1,7 @@
 //! Prints a group's lag, once or as a live table.
 
 mod snapshot;
+mod trend;
 mod view;
 
 use cursus_consumer::ErrorKind;
@@ -11,6 +12,7 @@ use crate::clients::{Clients, GroupClient};
 use crate::failure::{Failure, Result};
 use crate::output::status::Outage;
 use snapshot::Snapshot;
+use trend::History;
 use view::View;
 
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(2);
@@ -18,19 +20,22 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<()> {
     let group = clients.group(arguments.group.as_deref())?;
     let mut view = View::new(arguments);
-    let mut previous = Snapshot::take(arguments, &group).await?;
-    view.show(&previous, None).await?;
+    let first = Snapshot::take(arguments, &group).await?;
+    view.show(&first, None).await?;
     if !arguments.watch {
         return Ok(());
     }
 
+    let mut history = History::default();
+    history.add(first.taken, first.total() as f64);
     let count = arguments.count.unwrap_or(u64::MAX);
-    for _ in 2..=count {
+    for number in 2..=count {
         let snapshot = next_snapshot(arguments, &group).await?;
-        let change = snapshot.total() as f64 - previous.total() as f64;
-        let per_second = change / (snapshot.taken - previous.taken).as_secs_f64();
-        view.show(&snapshot, Some(per_second)).await?;
-        previous = snapshot;
+        history.add(snapshot.taken, snapshot.total() as f64);
+        // Without members, no commit disturbs the trend. A script that takes a few tables expects one in the last.
+        let shows_trend = history.is_settled() || snapshot.members == 0 || number == count;
+        let trend = if shows_trend { history.trend() } else { None };
+        view.show(&snapshot, trend).await?;
     }
     Ok(())
 }

@@ -3,9 +3,9 @@
 use std::io::{self, IsTerminal};
 
 use console::Term;
-use indicatif::HumanCount;
+use indicatif::{HumanCount, HumanDuration};
 
-use super::snapshot::Snapshot;
+use super::{snapshot::Snapshot, trend::Trend};
 use crate::arguments::{Arguments, Format};
 use crate::failure::Result;
 use crate::output::table::{Table, row};
@@ -26,7 +26,7 @@ impl<'a> View<'a> {
     }
 
     /// With `--watch` on a terminal, a text table replaces the previous one.
-    pub(super) async fn show(&mut self, snapshot: &Snapshot, trend: Option<f64>) -> Result<()> {
+    pub(super) async fn show(&mut self, snapshot: &Snapshot, trend: Option<Trend>) -> Result<()> {
         if self.arguments.format == Format::Json {
             return self.json_table(snapshot).print(Format::Json).await;
         }
@@ -66,9 +66,13 @@ fn text_table(snapshot: &Snapshot) -> String {
     table.text()
 }
 
-fn summary(snapshot: &Snapshot, trend: Option<f64>) -> String {
-    let rate = trend.map(format_rate).unwrap_or_default();
-    format!("total lag {}{rate}, {} members", snapshot.total(), snapshot.members)
+fn summary(snapshot: &Snapshot, trend: Option<Trend>) -> String {
+    let rate = trend.map(|trend| format_rate(trend.per_second)).unwrap_or_default();
+    let mut line = format!("total lag {}{rate}, {} members", snapshot.total(), snapshot.members);
+    if let Some(time) = trend.and_then(|trend| trend.time_to_catch_up) {
+        line += &format!(", caught up in about {}", HumanDuration(time));
+    }
+    line
 }
 
 fn format_rate(per_second: f64) -> String {
