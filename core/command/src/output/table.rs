@@ -1,5 +1,6 @@
 //! Tables, in aligned columns or as one JSON object for each row.
 
+use console::{Alignment, measure_text_width, pad_str, truncate_str};
 use serde_json::Value;
 
 use super::{json::JsonLines, print, text::escape};
@@ -64,12 +65,39 @@ impl Table {
         text
     }
 
+    /// Returns the header and the rows for a terminal that is `width` columns wide. The widest columns are cut to fit.
+    pub(crate) fn fitted_lines(&self, width: usize) -> Vec<String> {
+        let cells = self.cells();
+        let mut widths = widths(&cells, measure_text_width);
+        let available = width.saturating_sub(GAP * (widths.len() - 1));
+        while widths.iter().sum::<usize>() > available
+            && let Some(widest) = widths.iter_mut().max()
+        {
+            *widest -= 1;
+        }
+
+        let mut lines = Vec::new();
+        for row in &cells {
+            let mut line = String::new();
+            for (cell, width) in row.iter().zip(&widths) {
+                line += &pad_str(&fit(cell, *width), width + GAP, Alignment::Left, None);
+            }
+            lines.push(fit(line.trim_end(), width));
+        }
+        lines
+    }
+
     /// Returns the header and the rows as text.
     fn cells(&self) -> Vec<Vec<String>> {
         let header = self.columns.iter().map(ToString::to_string).collect();
         let rows = self.rows.iter().map(|row| row.iter().map(cell).collect());
         std::iter::once(header).chain(rows).collect()
     }
+}
+
+/// Cuts text that is wider than `width` columns of a terminal.
+pub(crate) fn fit(text: &str, width: usize) -> String {
+    truncate_str(text, width.max(1), "…").into_owned()
 }
 
 fn widths(cells: &[Vec<String>], measure: fn(&str) -> usize) -> Vec<usize> {

@@ -1,5 +1,6 @@
 //! Prints a group's lag, once or as a live table.
 
+mod screen;
 mod snapshot;
 mod trend;
 mod view;

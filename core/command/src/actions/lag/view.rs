@@ -5,13 +5,11 @@ use std::io::{self, IsTerminal};
 use console::Term;
 use indicatif::{HumanCount, HumanDuration};
 
-use super::{snapshot::Snapshot, trend::Trend};
+use super::{screen, snapshot::Snapshot, trend::Trend};
 use crate::arguments::{Arguments, Format};
 use crate::failure::Result;
 use crate::output::table::{Table, row};
 use crate::output::{print, status::time_of_day};
-
-const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
 
 pub(super) struct View<'a> {
     arguments: &'a Arguments,
@@ -37,7 +35,7 @@ impl<'a> View<'a> {
 
         let title = format!("{} at {}", self.arguments.group.as_deref().unwrap_or_default(), time_of_day());
         if io::stdout().is_terminal() {
-            return print(format!("{CLEAR_SCREEN}{title}\n{}{summary}\n", text_table(snapshot))).await;
+            return print(screen::draw(snapshot, &title, &summary)).await;
         }
         let separator = if self.has_printed { "\n" } else { "" };
         self.has_printed = true;
