@@ -1,5 +1,7 @@
 """Tables that fit a terminal."""
 
+import json
+
 from command_line import cli, on_terminal
 
 
@@ -17,3 +19,18 @@ def test_the_lag_table_fits_and_starts_with_the_worst_partitions(cluster):
         ("wide-0", 0),
     ]
     assert lines[-2:] == ["and 39 more partitions", "total lag 12, 0 members"]
+
+
+def test_dead_letters_show_progress_and_then_a_table_that_fits(cluster):
+    letter = {"topic": "orders", "partition": 0, "offset": 0, "attempts": 1, "time_ms": 0, "group": "billing" * 5}
+    letter |= {"cause": "KeyError: \x1b" + "x" * 200, "location": "bill.py:3 in bill"}
+    cluster.produce_record("orders", 0, "order", json.dumps({"metadata": json.dumps(letter)}))
+    # The progress line appears only once reading has taken some time.
+    cluster.delay(250)
+    with on_terminal(cluster, "orders", "--dead-letters", columns=80) as terminal:
+        output = terminal.read_until("  at bill.py:3 in bill")
+    progress, _, table = output.rpartition("\x1b[2K")
+    assert "remaining" in progress
+    lines = table.strip().splitlines()
+    assert [len(line) <= 80 for line in lines] == [True] * 4
+    assert lines[2].startswith("  KeyError: \\x1bxxx")

@@ -23,7 +23,7 @@ impl Log {
             .with_target("cursus_consumer::handlers", Level::WARN);
         let targets = match action {
             // `Progress` reports outages sooner than the library, and also reports the recovery.
-            Action::Print => targets.with_target("cursus_consumer::end", Level::INFO),
+            Action::Print | Action::DeadLetters => targets.with_target("cursus_consumer::end", Level::INFO),
             _ => targets.with_target("cursus_consumer::outage", Level::WARN),
         };
         let (sender, receiver) = mpsc::channel(MAX_QUEUED);

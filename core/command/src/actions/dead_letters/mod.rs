@@ -2,15 +2,17 @@
 
 mod summary;
 
+use std::io::{self, IsTerminal};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use chrono::DateTime;
+use console::{Term, measure_text_width};
 
-use crate::arguments::{Arguments, Position};
+use crate::arguments::{Arguments, Format, Position};
 use crate::clients::Clients;
 use crate::failure::Result;
-use crate::output::report;
-use crate::output::table::{Table, row};
+use crate::output::table::{Table, fit, row};
+use crate::output::{print, report, status::Progress, text::escape};
 use crate::positions::start_offsets;
 use crate::reading::Scan;
 use summary::{Origin, Summary, Tally};
@@ -24,7 +26,11 @@ pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<
     let (summary, other_records) = summarise(arguments, &scan).await?;
 
     let rows = summary.rows();
-    table(&rows, COLUMNS).print(arguments.format).await?;
+    if arguments.format == Format::Text && io::stdout().is_terminal() {
+        print(for_terminal(&rows)).await?;
+    } else {
+        table(&rows, COLUMNS).print(arguments.format).await?;
+    }
     if rows.is_empty() {
         let of_group = arguments.group.as_ref().map(|group| format!(" of group {group}")).unwrap_or_default();
         report(&format!("found no dead letters{of_group} in {}", arguments.topic));
@@ -39,7 +45,11 @@ pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<
 async fn summarise(arguments: &Arguments, scan: &Scan) -> Result<(Summary, u64)> {
     let mut summary = Summary::default();
     let mut other_records = 0;
+    let mut progress = Progress::new(&scan.consumer, &arguments.topic);
+    let mut read = 0;
     while let Some(batch) = scan.next().await? {
+        read += batch.len() as u64;
+        progress.update(read);
         for record in batch.iter() {
             let Some(letter) = record.dead_letter() else {
                 other_records += 1;
@@ -51,6 +61,27 @@ async fn summarise(arguments: &Arguments, scan: &Scan) -> Result<(Summary, u64)>
         }
     }
     Ok((summary, other_records))
+}
+
+/// If the table is too wide, each row's location and cause move to lines below it, where little of them is cut.
+fn for_terminal(rows: &[(&Origin, &Tally)]) -> String {
+    let (_, width) = Term::stdout().size();
+    let width = usize::from(width);
+    let whole = table(rows, COLUMNS).text();
+    if whole.lines().all(|line| measure_text_width(line) <= width) {
+        return whole;
+    }
+
+    let narrow = table(rows, &COLUMNS[..COLUMNS.len() - 2]).fitted_lines(width);
+    let mut lines = vec![narrow[0].clone()];
+    for ((origin, tally), line) in rows.iter().zip(&narrow[1..]) {
+        lines.push(line.clone());
+        lines.push(fit(&format!("  {}", escape(&tally.cause)), width));
+        if let Some(location) = &origin.location {
+            lines.push(fit(&format!("  at {}", escape(location)), width));
+        }
+    }
+    lines.join("\n") + "\n"
 }
 
 fn table(rows: &[(&Origin, &Tally)], columns: &'static [&'static str]) -> Table {
