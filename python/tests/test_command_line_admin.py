@@ -117,3 +117,11 @@ def test_replay_with_a_template_replication_lag_and_a_lost_reply(make_cluster: M
     cluster.lose_reply("BATCH_COMMIT")
     assert cli(cluster, "orders", "--replay=again", "-o3", "-Xgroup_template={group}.{topic}").column("lag") == [2, 2]
     assert cluster.committed("again.orders", "orders") == {0: 3, 1: 3}
+
+
+@pytest.mark.parametrize(("words", "option"), [("help", "--help"), ("lag -gg", "--lag"), ("topics", "--list-topics")])
+def test_a_missing_topic_that_looks_like_a_subcommand_gets_a_hint(cluster, words, option):
+    result = cli(cluster, *words.split())
+    assert result.status == 1 and f"did you mean {option}" in result.errors
+    cluster.create_topic(words.split()[0], 1)
+    assert cli(cluster, *words.split()).status == 0

@@ -5,6 +5,7 @@ use std::io;
 use cursus_consumer::{Error, ErrorKind, InvalidName};
 
 use crate::arguments::{Action, Arguments};
+use crate::hints;
 use crate::output::report;
 
 const FAILED: u8 = 1;
@@ -38,11 +39,17 @@ impl Failure {
 }
 
 fn describe(error: &Error, topic: &str) -> String {
+    let hint = hints::for_topic(topic).unwrap_or_default();
     let is_missing_topic = error.broker().is_some_and(|reply| reply.code == "topic_not_found");
     if is_missing_topic && !topic.is_empty() {
-        return format!("there is no topic {topic}");
+        return format!("there is no topic {topic}{hint}");
     }
-    let remedy = if error.kind() == ErrorKind::TimedOut { " (--check tests each connection step)" } else { "" };
+    let remedy = match error.kind() {
+        ErrorKind::TimedOut => " (--check tests each connection step)",
+        // A user who types `help` has often set no brokers yet. One who types `lag` names another topic's group.
+        ErrorKind::UnknownTopic | ErrorKind::InvalidSetting | ErrorKind::GroupTopicMismatch => &hint,
+        _ => "",
+    };
     format!("{}: {}{remedy}", error.kind().row().class, error.message())
 }
 

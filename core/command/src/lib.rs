@@ -8,6 +8,7 @@ mod arguments;
 mod clients;
 mod configuration;
 mod failure;
+mod hints;
 mod output;
 mod positions;
 mod reading;

@@ -7,8 +7,9 @@ use clap::error::{ContextKind, ErrorKind};
 use cursus_consumer::Settings;
 
 use super::options::Options;
+use crate::hints;
 
-pub(super) fn explain(error: &clap::Error) -> String {
+pub(super) fn explain(error: &clap::Error, words: &[OsString]) -> String {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     // This is the user's word only for an unknown argument. Otherwise it is the option as the help shows it.
     let option = context(ContextKind::InvalidArg);
@@ -16,7 +17,7 @@ pub(super) fn explain(error: &clap::Error) -> String {
         return format!("{option}: {problem}");
     }
     match error.kind() {
-        ErrorKind::UnknownArgument => explain_unknown(&option),
+        ErrorKind::UnknownArgument => explain_unknown(&option, words),
         ErrorKind::ArgumentConflict => format!("{option} is not allowed with {}", context(ContextKind::PriorArg)),
         ErrorKind::TooManyValues => format!("{option} takes no value"),
         ErrorKind::InvalidValue => format!("{option} needs a value. See --help"),
@@ -24,12 +25,24 @@ pub(super) fn explain(error: &clap::Error) -> String {
     }
 }
 
-fn explain_unknown(word: &str) -> String {
+fn explain_unknown(word: &str, words: &[OsString]) -> String {
+    // Clap stops at the first unknown word, but a command line from another tool has several.
+    let mut names: Vec<_> = words.iter().filter_map(|each| each.to_str()?.split('=').next()).collect();
+    if !names.contains(&word) {
+        names.push(word);
+    }
+    let advice = names.iter().filter_map(|name| Some(format!("{name} is not an option: {}", hints::for_option(name)?)));
+    let advice: Vec<_> = advice.collect();
+    if !advice.is_empty() {
+        return advice.join("; ");
+    }
+
     let is_name = |name: &str| name.chars().all(|character| character.is_ascii_lowercase() || "_-".contains(character));
     if word.strip_prefix("--").is_some_and(is_name) {
         return format!("unrecognized or ambiguous option ({word}): give each setting as --set NAME=VALUE. See --help");
     }
-    "unrecognized argument: give one topic, and each setting as --set NAME=VALUE. See --help".to_owned()
+    let hint = hints::for_topic(names[0]).unwrap_or_default();
+    format!("unrecognized argument: give one topic, and each setting as --set NAME=VALUE. See --help{hint}")
 }
 
 /// Rejects a topic that may be a token or a setting, before a message or a request can show it.

@@ -86,7 +86,7 @@ fn help_or_error(error: &clap::Error, words: &[OsString]) -> Result<Request, Str
         (ErrorKind::DisplayVersion, _) => Ok(Request::Print(format!("{}\n", env!("CARGO_PKG_VERSION")))),
         // A user may add --help to a command line that has just been refused.
         (ErrorKind::UnknownArgument, Some(question)) => parse(slice::from_ref(question)),
-        _ => Err(mistakes::explain(error)),
+        _ => Err(mistakes::explain(error, words)),
     }
 }
 
