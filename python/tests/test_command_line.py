@@ -313,3 +313,14 @@ def test_lag_warns_about_an_option_that_it_ignores(run: Run, option: str) -> Non
 def test_lag_rejects_a_start_offset(run: Run, start: str) -> None:
     found = run("--group=billing", "--lag", f"--from={start}")
     assert found.returncode == 2 and "does not apply to --lag" in found.stderr
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="requires bash")
+def test_bash_completes_an_option(run: Run) -> None:
+    script = run("--completions=bash").stdout
+    script += """
+        COMP_WORDS=(cursus-consumer orders --dea) COMP_CWORD=2
+        $(complete -p cursus-consumer | sed 's/.*-F //') --dea orders
+        echo "${COMPREPLY[@]}"
+    """
+    assert subprocess.check_output(["bash", "-c", script], text=True, timeout=TIMEOUT) == "--dead-letters\n"

@@ -20,7 +20,10 @@ pub(super) fn explain(error: &clap::Error, words: &[OsString]) -> String {
         ErrorKind::UnknownArgument => explain_unknown(&option, words),
         ErrorKind::ArgumentConflict => format!("{option} is not allowed with {}", context(ContextKind::PriorArg)),
         ErrorKind::TooManyValues => format!("{option} takes no value"),
-        ErrorKind::InvalidValue => format!("{option} needs a value. See --help"),
+        ErrorKind::InvalidValue => match context(ContextKind::ValidValue).as_str() {
+            "" => format!("{option} needs a value. See --help"),
+            choices => format!("{option} needs one of these values: {choices}"),
+        },
         kind => format!("{kind}. See --help"),
     }
 }

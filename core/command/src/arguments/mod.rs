@@ -72,6 +72,9 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Request, String> {
         Ok(options) => options,
         Err(error) => return help_or_error(&error, words),
     };
+    if let Some(shell) = options.actions.completions {
+        return Ok(Request::Print(options::completion_script(shell)));
+    }
     mistakes::check_topic(&options, words)?;
     let arguments = merge(&options)?;
     rules::check(&arguments)?;

@@ -7,6 +7,7 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::{ArgAction, Args, CommandFactory, Parser, ValueHint};
+use clap_complete::Shell;
 
 use super::values::{self, Format, FormatParser, PartitionList, RecordPosition};
 
@@ -55,7 +56,7 @@ pub(super) struct Options {
     #[arg(short, long)]
     pub(super) watch: bool,
     /// Exit after N records, or N lag tables
-    #[arg(short, visible_short_alias = 'n', long, alias = "c", value_name = "N", value_parser = values::count)]
+    #[arg(short, visible_short_alias = 'n', long, aliases = ["c", "co"], value_name = "N", value_parser = values::count)]
     pub(super) count: Option<u64>,
     /// text prints only values; json and hex (for binary data) add partition, offset and key
     #[arg(short, long, default_value = "text", value_parser = FormatParser)]
@@ -116,6 +117,9 @@ pub(super) struct ActionOptions {
     /// Move --group, which must be stopped, past this record; this cannot be undone
     #[arg(long, value_name = "PARTITION:OFFSET", value_parser = values::record_position)]
     pub(super) skip: Vec<RecordPosition>,
+    /// Print the completion script for a shell
+    #[arg(long, value_name = "SHELL")]
+    pub(super) completions: Option<Shell>,
 }
 
 pub(super) fn command() -> clap::Command {
@@ -123,4 +127,10 @@ pub(super) fn command() -> clap::Command {
         let takes_value = matches!(option.get_action(), ArgAction::Set | ArgAction::Append);
         option.allow_negative_numbers(takes_value)
     })
+}
+
+pub(super) fn completion_script(shell: Shell) -> String {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut command(), "cursus-consumer", &mut script);
+    String::from_utf8_lossy(&script).into_owned()
 }
