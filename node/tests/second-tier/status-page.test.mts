@@ -72,6 +72,7 @@ void test('the page follows a service through an outage, and shows markup as tex
   assert.match((await page.getAttribute('.lag polyline', 'points'))!, / 100,0$/)
 
   isDown = false
+  await shows(page, '.rate small', /peak [1-9]/)
   await shows(page, '.verdict', /^Ready$/)
   consumer.stop()
   await running

@@ -266,7 +266,9 @@ impl HandlerView<'_> {
     /// Dequeues a partition's next records from one fetch response: at most `records` of them, and at most `bytes` in
     /// total. The first record is returned whatever its size.
     pub(crate) fn dequeue(&mut self, partition: &TopicPartition, records: usize, bytes: usize) -> Option<Slice> {
-        self.inner.buffer.pop_for_handlers(partition, records, bytes)
+        let slice = self.inner.buffer.pop_for_handlers(partition, records, bytes)?;
+        self.inner.activity.taken_records += slice.records.len() as u64;
+        Some(slice)
     }
 
     /// The progress of a partition that the handlers hold.

@@ -153,6 +153,14 @@ impl Statistics {
         self.0.lock_keeping_leases().activity.clone()
     }
 
+    /// The number of records that polls and loops have returned, or that a handler has processed successfully.
+    #[cfg(feature = "monitoring")]
+    pub(crate) fn processed_records(&self) -> u64 {
+        let inner = self.0.lock_settling_leases();
+        let polled = inner.buffer.counts().records.saturating_sub(inner.activity.taken_records);
+        polled + inner.activity.handled_records
+    }
+
     /// Whether the application has exceeded the poll interval and has made no progress since.
     pub(crate) fn is_stuck(&self, limit: Duration) -> bool {
         let inner = self.0.lock_settling_leases();

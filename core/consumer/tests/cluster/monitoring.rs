@@ -73,6 +73,7 @@ async fn several_consumers_share_a_server() {
     let stats = stats(&server);
     assert_eq!(stats.as_array().unwrap().len(), 2);
     assert_eq!(stats[0]["health"], json!({ "live": true, "ready": true, "reason": null }));
+    assert_eq!(stats[0]["processed"], 10);
     assert_eq!(stats[0]["topics"], json!(["t"]));
     assert_eq!(stats[0]["statistics"]["partitions"]["t-1"]["position"], 5);
     let reason = format!("consumer {} of group \"other\": the consumer has not started", stats[1]["consumer"]);
@@ -127,6 +128,22 @@ async fn waiting_records_are_counted_and_no_path_shows_a_token_or_a_dead_letters
     };
     let _ = tokio::join!(consumer.run_with(RunOptions::default().dead_letter_topic("dead"), handler), checks);
     assert_eq!(stats(&server)[0]["waiting"], 0);
+}
+
+#[tokio::test]
+async fn a_run_has_processed_only_the_records_whose_calls_succeeded() {
+    let cluster = cluster_with(1, 1, 1000).await;
+    let consumer = consumer_with(&cluster, &[("enable_auto_commit", true.into())]);
+    let server = serve_monitoring([&*consumer], ANY_PORT).unwrap();
+    let handler = Handler::each_record(|record: Record| async move {
+        if record.offset() < 700 { Ok(()) } else { Err(Failure::unavailable("the database is down")) }
+    });
+    let checks = async {
+        wait_until("a waiting record", &consumer, |_| stats(&server)[0]["waiting"] == 1).await;
+        assert_eq!(stats(&server)[0]["processed"], 700);
+        closed(&consumer).await;
+    };
+    let _ = tokio::join!(consumer.run_with(RunOptions::default(), handler), checks);
 }
 
 #[tokio::test]

@@ -19,6 +19,10 @@ pub(crate) struct Activity {
     pub(crate) handler_timeouts: u64,
     pub(crate) dead_letters: u64,
     pub(crate) handlers_in_flight: u64,
+    /// The records that runs have taken from the buffer, which happens long before their calls.
+    pub(crate) taken_records: u64,
+    /// The records whose handler call has succeeded.
+    pub(crate) handled_records: u64,
     /// The records or batches that wait for a dependency or the failure budget.
     pub(crate) waiting: usize,
     /// `None` while no record has waited more than briefly.

@@ -433,6 +433,7 @@ impl Scheduler {
             let leased_calls = self.queues.end_lease(&mut slot, view);
             let turn = Turn { calls: leased_calls + 1, took: now - slot.since };
             slot.record_calls(turn, view.activity());
+            view.activity().handled_records += leased_calls as u64;
             view.set_running(self.busy_calls(), Calls::OneReturned, now);
 
             let reason = slot.worker.cancellation.reason().expect("only cancelled calls are abandoned");
@@ -476,6 +477,7 @@ impl Scheduler {
         let end = if was_called { self.now } else { *work.suspended_at.get().unwrap_or(&self.now) };
         let turn = Turn { calls: leased_calls + usize::from(was_called), took: end - slot.since };
         slot.record_calls(turn, view.activity());
+        view.activity().handled_records += leased_calls as u64;
         let returned = if was_called { Calls::OneReturned } else { Calls::NoneReturned };
         view.set_running(self.workers.running() + 1, returned, self.now);
         if was_called {
@@ -528,6 +530,7 @@ impl Scheduler {
             _ if item.action == Action::Fail => self.queues.put_back(item, None, view, self.now),
             Outcome::Succeeded if item.action == Action::Report => self.dead_letter(item, view),
             Outcome::Succeeded => {
+                view.activity().handled_records += item.len() as u64;
                 if self.retries.waiting().count_with_paused() > 0 {
                     self.on_success_while_waiting(&item, took, view);
                 }

@@ -22,11 +22,14 @@ fn describe(monitored: &MonitoredConsumer) -> Value {
         "group": monitored.group,
         "topics": consumer.as_ref().map(Consumer::subscription).unwrap_or_default(),
         "health": { "live": live, "ready": ready, "reason": reason },
+        "processed": 0,
         "waiting": 0,
         "statistics": null,
     });
     if let Some(consumer) = consumer {
-        description["waiting"] = consumer.shared().delivery.statistics.activity().waiting.into();
+        let delivery = &consumer.shared().delivery.statistics;
+        description["processed"] = delivery.processed_records().into();
+        description["waiting"] = delivery.activity().waiting.into();
         description["statistics"] = object(consumer.monotonic_statistics().values());
     }
     description

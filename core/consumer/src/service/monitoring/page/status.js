@@ -87,7 +87,11 @@ class Chart {
 /** @typedef {{ name: string, lag: number | null, committed_lag: number | null }} Partition */
 /** @typedef {{ time: number, records: number, lag: number | null }} Sample */
 /** @typedef {{ live: boolean, ready: boolean, reason: string | null }} Health */
-/** @typedef {{ group: string | null, topics: string[], health: Health, waiting: number, statistics: any }} Report */
+/**
+ * @typedef {{
+ *   group: string | null, topics: string[], health: Health, processed: number, waiting: number, statistics: any
+ * }} Report
+ */
 
 /** A consumer's partitions, worst first. */
 class PartitionTable {
@@ -152,12 +156,12 @@ function totalLag(partitions) {
  */
 function describeTrend(samples, { health, waiting }) {
   const last = samples.at(-1)
-  if (last.lag === null) return ''
+  // The lag may be out of date while the consumer is not ready, and the reason says more.
+  if (last.lag === null || !health.ready) return ''
   const first = samples.find(({ lag }) => lag !== null)
   const seconds = last.time - first.time
   const recordsPerSecond = (last.records - first.records) / (seconds || 1)
-  // A low lag proves nothing while the brokers cannot be asked, or while delivered records wait.
-  if (last.lag <= recordsPerSecond) return health.ready && waiting === 0 ? 'keeping up' : ''
+  if (last.lag <= recordsPerSecond) return waiting === 0 ? 'keeping up' : ''
   if (seconds < MIN_TREND_SECONDS) return ''
   if (last.lag === first.lag) return 'not falling'
   return last.lag < first.lag ? 'catching up' : 'falling behind'
@@ -212,7 +216,7 @@ class ConsumerView {
    */
   showCharts(report, lag) {
     const time = performance.now() / 1000
-    const records = report.statistics?.records ?? 0
+    const records = report.processed
     // The counter of a restarted service begins again.
     if (records < this.samples.at(-1)?.records) this.samples = []
     const previous = this.samples.at(-1)
