@@ -2,11 +2,13 @@
 
 import logging
 import re
+import signal
 import sqlite3
 import textwrap
 from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -112,7 +114,7 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
 
 TESTED_SEPARATELY = re.compile(
     "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|executor.map|commit_revoked"
-    "|register_metrics|health|def test_|multi_topic|fail_next|show_letter"
+    "|register_metrics|serve_monitoring|health|def test_|multi_topic|fail_next|show_letter"
     "|logged_exception|def find|def redrive|source_offset"
     "|Retry-After|database_url|django|waited"  # in test_error_recipes.py
 )
@@ -533,3 +535,22 @@ def test_the_documented_letter_is_shown(capsys: pytest.CaptureFixture[str]) -> N
     show_letter = run_example(example_with("show_letter"))["show_letter"]
     show_letter(Record(topic="orders.failed", partition=0, offset=0, value=b"", details=details))
     assert capsys.readouterr().out == "billing orders 2 17 KeyError: 'amount'\n"
+
+
+def test_the_monitoring_example_serves_probes(make_consumer: MakeConsumer) -> None:
+    example = example_with("print(server.address)").replace(":8000", ":0")
+    names = run_example(example, consumer=make_consumer())
+    with names["server"] as server, closing(HTTPConnection(server.address, timeout=TIMEOUT)) as connection:
+        connection.request("GET", "/livez")
+        assert connection.getresponse().read() == b"ok"
+
+
+def test_the_own_signal_handler_stops_after_the_current_record(cluster, make_consumer, group) -> None:
+    cluster.produce("orders", ["a", "b"], partition=0)
+    previous = signal.getsignal(signal.SIGTERM)
+    example = example_with("def shut_down")
+    try:
+        run_example(example, consumer=make_consumer(), process=lambda _: signal.raise_signal(signal.SIGTERM))
+    finally:
+        signal.signal(signal.SIGTERM, previous)
+    assert cluster.committed(group, "orders") == {0: 1}
