@@ -27,10 +27,19 @@ def assert_consumes(*command):
             assert cluster.committed("billing", "orders") == {0: 10}
 
 
+def assert_is_the_command(*command):
+    with EmbeddedCluster(wire_version=2) as cluster:
+        cluster.create_topic("orders", 1)
+        cluster.produce("orders", ["apples"])
+        assert output(*command, "orders", "--group=billing", "--brokers", cluster.brokers[0]) == "apples"
+        assert cluster.committed("billing", "orders") == {0: 1}
+
+
 def check_pip(requirement, python=sys.executable):
     run(python, "-m", "venv", "venv")
     run("venv/bin/pip", "install", "--no-cache-dir", requirement)
     assert_consumes("venv/bin/python", "consume.py")
+    assert_is_the_command("venv/bin/cursus-consumer")
 
 
 def npm_install(*packages):

@@ -13,7 +13,7 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from application import ROOT, assert_consumes, check_cmake, check_pip, npm_install, run
+from application import ROOT, assert_consumes, assert_is_the_command, check_cmake, check_pip, npm_install, run
 from elftools.elf.elffile import ELFFile
 from registry import registry
 
@@ -150,6 +150,10 @@ def test_other_javascript_runtimes(runtime, version, flags, monkeypatch):
     npm_install(artifact(f"*-linux-{NODE_ARCHITECTURES[MACHINE]}-gnu.tgz"))
     for program in ("consume.mjs", "consume.handler.mjs", "consume.close.mjs"):
         assert_consumes(f"tools/node_modules/.bin/{runtime}", "run", *flags, program)
+
+
+def test_the_c_archive_has_the_command():
+    assert_is_the_command(unpack_c(MACHINE, "gnu") / "bin/cursus-consumer")
 
 
 def test_cmake_finds_the_c_archive():

@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from application import ROOT, assert_consumes, check_cmake, check_pip, npm_install, output, run
+from application import ROOT, assert_consumes, assert_is_the_command, check_cmake, check_pip, npm_install, output, run
 
 URL = ROOT.as_uri()
 COMMIT = output("git", "-C", ROOT, "rev-parse", "HEAD")
@@ -39,6 +39,7 @@ def test_npm_from_git():
     Path(".npmrc").write_text("allow-git=root\n")
     npm_install(f"git+{URL}#{COMMIT}")
     assert_consumes("node", "consume.mjs")
+    assert_is_the_command("npx", "--no-install", "cursus-consumer")
     assert output("node", "-p", "require('cursus-consumer/testing').EmbeddedCluster.name") == "EmbeddedCluster"
     run("npm", "ci", "--no-audit", "--cache=empty")
     assert_consumes("node", "consume.mjs")
@@ -63,3 +64,8 @@ def test_cargo_from_git():
     run("cargo", "add", "tokio", "--features", "macros,rt-multi-thread")
     run("cargo", "build")
     assert_consumes("cargo", "run", "--quiet")
+
+
+def test_cargo_installs_the_command():
+    run("cargo", "install", "--locked", "--root=.", "--git", URL, "--rev", COMMIT, "cursus-command")
+    assert_is_the_command("bin/cursus-consumer")

@@ -24,7 +24,7 @@ async function install(t: TestContext): Promise<string> {
   const sources = await readdir(join(PACKAGE, 'src'), { recursive: true })
   const modules = sources.filter((it) => it.endsWith('.ts')).map((it) => it.replace('.ts', '').replaceAll('\\', '/'))
   const built = modules.flatMap((it) => [`dist/${it}.d.ts`, `dist/${it}.js`])
-  const entries = ['index.d.mts', 'index.mjs', 'testing.d.mts', 'testing.mjs']
+  const entries = ['command.mjs', 'index.d.mts', 'index.mjs', 'testing.d.mts', 'testing.mjs']
   const native = [`cursus-consumer.${platform}.node`, 'native.cjs', 'native.d.cts']
   assert.deepEqual(
     files.map((file) => file.path).sort(),
