@@ -11,12 +11,11 @@ from urllib.parse import urlencode
 
 import pytest
 from brokers import start_brokers
-from cursus_consumer import Consumer
-from cursus_consumer.prometheus import register_metrics
+from cursus_consumer import Consumer, serve_monitoring
 from processes import TIMEOUT, eventually, get, http_server
-from prometheus_client import CollectorRegistry, start_http_server
 
 ROOT = Path(__file__).resolve().parents[2]
+ANY_PORT = "127.0.0.1:0"
 
 
 @pytest.fixture
@@ -31,21 +30,21 @@ def cluster(tmp_path):
 
 @pytest.fixture
 def services(cluster, tmp_path):
-    """The addresses of the ready examples, by language. Each is in a group named after its language."""
+    """The addresses of the ready examples, by their group. All but the FastAPI one use `serve_monitoring`."""
     brokers = ",".join(cluster.brokers)
-    settings = {"BROKERS": brokers, "TOPIC": "orders", "GROUP_ID": "python"}
-    env = os.environ | {f"CURSUS_CONSUMER_{name}": value for name, value in settings.items()}
-    env["MONITORING_ADDRESS"] = "127.0.0.1:0"
     commands = {
-        "python": [sys.executable, "-m", "uvicorn", "fastapi_worker:app", "--app-dir", "examples", "--port", "0"],
-        "node": ["env", "CURSUS_CONSUMER_GROUP_ID=node", "node", "node/examples/service.mjs"],
-        "c": [ROOT / "target/c/metrics", brokers, "orders", "c", "127.0.0.1:0"],
+        "python": [sys.executable, "examples/service.py"],
+        "fastapi": [sys.executable, "-m", "uvicorn", "fastapi_worker:app", "--app-dir", "examples", "--port", "0"],
+        "node": ["node", "node/examples/service.mjs"],
+        "c": [ROOT / "target/c/metrics", brokers, "orders", "c", ANY_PORT],
     }
     with ExitStack() as stack:
-        addresses = {
-            name: stack.enter_context(http_server(command, tmp_path / f"{name}.log", cwd=ROOT, env=env))
-            for name, command in commands.items()
-        }
+        addresses = {}
+        for group, command in commands.items():
+            settings = {"BROKERS": brokers, "TOPIC": "orders", "GROUP_ID": group}
+            env = os.environ | {f"CURSUS_CONSUMER_{name}": value for name, value in settings.items()}
+            env["MONITORING_ADDRESS"] = ANY_PORT
+            addresses[group] = stack.enter_context(http_server(command, tmp_path / f"{group}.log", cwd=ROOT, env=env))
         eventually(lambda: assert_status(addresses, "/readyz", 200))
         yield addresses
 
@@ -118,7 +117,7 @@ def test_examples_export_the_brokers_offsets_and_an_outage(cluster, services, tm
         for address in services.values():
             promtool("check", "metrics", text=get(address, "/metrics")[1])
         jobs = 'count by (__name__, le) ({__name__=~"cursus_consumer_.*", partition!="1"})'
-        assert query(f"{jobs} != 3", "__name__") == {}, "all languages export the same names and buckets"
+        assert query(f"{jobs} != {len(services)}", "__name__") == {}, "all export the same names and buckets"
         eventually(uncommitted_records_show)
 
         assert_status(services, "/readyz", 200)
@@ -139,7 +138,8 @@ def test_lag_of_a_paused_consumer_follows_the_broker(cluster, tmp_path):
         assert query("cursus_consumer_committed_lag") == committed_lag(cluster, "paused") == {0: 23, 1: 7}
 
     settings = {"topic": "orders", "group_id": "paused", "commit_mode": "manual", "metadata_refresh_ms": 1000}
-    with Consumer(brokers=cluster.brokers, **settings) as consumer, ExitStack() as stack:
+    idle = Consumer(brokers=cluster.brokers, group_id="idle")
+    with idle, Consumer(brokers=cluster.brokers, **settings) as consumer:
         consumer.start(timeout=TIMEOUT)
         consumer.pause([1])
         records = [consumer.poll(timeout=TIMEOUT, max_records=1)[0] for _ in range(5)]
@@ -147,10 +147,9 @@ def test_lag_of_a_paused_consumer_follows_the_broker(cluster, tmp_path):
         consumer.pause([0])
         cluster.produce("orders", ["v"] * 5, 0)
 
-        registry = CollectorRegistry()
-        register_metrics(consumer, registry)
-        server, _ = start_http_server(0, "127.0.0.1", registry)
-        stack.callback(server.server_close)
-        stack.callback(server.shutdown)
-        with prometheus(tmp_path, {"paused": f"127.0.0.1:{server.server_port}"}) as query:
+        with (
+            serve_monitoring([consumer, idle], ANY_PORT) as server,
+            prometheus(tmp_path, {"paused": server.address}) as query,
+        ):
             eventually(lag_shows)
+            promtool("check", "metrics", text=get(server.address, "/metrics")[1])
