@@ -4,6 +4,11 @@ on:
   schedule:
     - cron: "17 3 * * 1"
   workflow_dispatch:
+    inputs:
+      broker-tag:
+        description: The tag of the Cursus image to test against
+        type: string
+        default: latest
 
 permissions:
   contents: read
@@ -26,6 +31,32 @@ jobs:
         with: { persist-credentials: false }
       - uses: ./.github/actions/setup
       - run: make lint-toolchain LINT_RUST=stable
+
+  real-broker:
+    strategy:
+      fail-fast: false
+      matrix:
+        mode: [polling, streaming, auto]
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    services:
+      cursus:
+        # A scheduled run has no inputs.
+        image: ghcr.io/cursus-io/cursus:${{ inputs.broker-tag || 'latest' }}
+        ports: ["127.0.0.1:9000:9000", "127.0.0.1:9080:9080"]
+        env:
+          BROKER_BIND_ADDRESS: 0.0.0.0
+          ALLOW_INSECURE_CLIENT_TRANSPORT: "true"
+    steps:
+      - uses: actions/checkout@v6
+        with: { persist-credentials: false }
+      - uses: ./.github/actions/setup
+      - run: curl --fail --retry 30 --retry-delay 1 --retry-all-errors http://127.0.0.1:9080/ready
+      - run: cargo test --workspace --locked --test real_broker
+        env:
+          CURSUS_BROKERS: 127.0.0.1:9000
+          CURSUS_TEST_MODE: ${{ matrix.mode }}
+          REQUIRE_BROKER: "1"
 
   list-simulations:
     runs-on: ubuntu-latest
