@@ -15,7 +15,8 @@ validation:
 theme:
   name: material
   font: false # Web fonts would need a network.
-  features: [content.code.copy, content.tabs.link, navigation.footer, search.highlight]
+  # toc.integrate gives the width of the right sidebar to code and tables.
+  features: [content.code.copy, content.tabs.link, navigation.footer, search.highlight, toc.integrate]
 
 # The theme loads Mermaid from a CDN unless the page already has it.
 extra_javascript: [assets/mermaid.js]
@@ -34,6 +35,7 @@ nav:
   - Overview: README.md
   - docs/README.md
   - docs/getting-started.md
+  - docs/running-a-broker.md
   - docs/concepts.md
   - Installation:
       - Python: python/README.md

@@ -12,7 +12,7 @@ from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).resolve().parents[2]
 MANUAL = ("docs/*.md", "docs/behaviour/*.md", "docs/internals/*.md")
-PAGES = ("*.md", "[a-z]*/README.md", "tests/*/README.md", "docs/*.svg", *MANUAL)
+PAGES = ("*.md", "[a-z]*/README.md", "tests/*/README.md", "docs/*.svg", "docs/*.png", *MANUAL)
 EXAMPLES = ("examples/*", "node/examples/*", "c/examples/*")
 LEXERS = {
     ".py": "python",

@@ -1,9 +1,12 @@
 """Runs the Python examples of the manual and the package's docstrings."""
 
+import json
 import logging
 import re
 import signal
 import sqlite3
+import subprocess
+import sys
 import textwrap
 from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
@@ -115,7 +118,7 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
 TESTED_SEPARATELY = re.compile(
     "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|executor.map|commit_revoked"
     "|register_metrics|serve_monitoring|health|def test_|multi_topic|fail_next|show_letter"
-    "|logged_exception|def find|def redrive|source_offset"
+    "|logged_exception|def find|def redrive|source_offset|del record.value"
     "|Retry-After|database_url|django|waited"  # in test_error_recipes.py
 )
 
@@ -288,12 +291,21 @@ def test_failure_callback_example_saves_and_commits_the_failed_record(cluster, m
     assert (saved, cluster.committed("billing", "orders")) == ([(b"bad", ValueError)], {0: 2})
 
 
-def test_the_readmes_handler_commits(cluster, capfd):
+def test_the_readmes_handler_commits(cluster, tmp_path):
     cluster.create_topic("orders.failed", 1)
     cluster.produce("orders", ["hello"], partition=0)
     [example] = [block for block in python_blocks(REPOSITORY / "README.md") if "consumer.run" in block]
-    exec(example.replace(f'["{ADDRESS}"]', f"{cluster.brokers}, stop_at_end=True"), {})
-    assert (capfd.readouterr().out, cluster.committed("shipping", "orders")) == ("b'hello'\n", {0: 1})
+    job = example.replace(f'["{ADDRESS}"]', f"{cluster.brokers}, stop_at_end=True").replace(":8000", ":0")
+    subprocess.run([sys.executable, "-c", job], cwd=tmp_path, timeout=TIMEOUT, check=True)
+    assert (tmp_path / "orders.jsonl").read_bytes() == b"hello\n"
+    assert cluster.committed("shipping", "orders") == {0: 1}
+
+
+def test_the_batch_example_keeps_its_changes_only_in_the_list():
+    record = Record(topic="orders", partition=0, offset=0, value=b'{"id": 1, "card": 2}', value_deserializer=json.loads)
+    batch, processed = cursus_consumer.Batch([record]), []
+    run_example(example_with("del record.value"), batch=batch, process=processed.extend)
+    assert (processed, batch.values()) == ([{"id": 1}], [{"id": 1, "card": 2}])
 
 
 def test_handler_test_example_passes() -> None:

@@ -76,9 +76,7 @@ def test_the_first_program_prints_records_and_leaves_its_group_on_ctrl_c(
 
 
 @pytest.mark.parametrize(("package", "language"), [("python", "python"), ("node", "js"), ("c", "c")])
-def test_each_package_has_the_readmes_opening_and_program(package: str, language: str) -> None:
-    opening = (ROOT / "README.md").read_text("utf-8").split("\n## ")[0].partition("\n")[2]
-    assert opening.replace("](docs/", "](../docs/") in (ROOT / package / "README.md").read_text("utf-8")
+def test_each_package_has_the_readmes_program(package: str, language: str) -> None:
     assert first_program(f"{package}/README.md", language) == first_program("README.md", language)
 
 

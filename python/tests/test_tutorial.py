@@ -1,6 +1,6 @@
 """Follows docs/getting-started.md in order on one cluster, in Python and in Node, and compares each step's output.
 
-Only the cluster's port and its pace are replaced.
+Only the ports and the cluster's pace are replaced.
 """
 
 import json
@@ -9,7 +9,8 @@ import shlex
 import signal
 import subprocess
 import sys
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
 
 import pytest
 from support import TIMEOUT, line_of
@@ -22,10 +23,9 @@ FILES = dict(re.findall(r'```\w+ title="(.+?)"\n(.*?)```', PAGE, re.DOTALL))
 FASTER = {"port=9000, ": "", "port: 9000, ": "", "sleep(0.5)": "sleep(0.05)", "setTimeout(500)": "setTimeout(50)"}
 
 
-def block(heading, language):
+def blocks(heading, language):
     section = PAGE.split(f"## {heading}\n")[1].split("\n## ")[0]
-    [text] = re.findall(rf"```{language}\n(.*?)```", section, re.DOTALL)
-    return text
+    return re.findall(rf"```{language}\n(.*?)```", section, re.DOTALL)
 
 
 def shape(line):
@@ -38,7 +38,8 @@ def shape(line):
 
 
 def shown(heading):
-    return [shape(line) for line in block(heading, "text").splitlines()]
+    [text] = blocks(heading, "text")
+    return [shape(line) for line in text.splitlines()]
 
 
 def read_until_shown(program, *headings):
@@ -63,7 +64,14 @@ def interrupt(program):
 
 
 def billed(lines):
-    return {int(number) for line in lines for number in re.findall(r"^billed order (\d+): 12.50$", line)}
+    return {int(number) for line in lines for number in re.findall(r"billed order (\d+): 12.50", line)}
+
+
+def status_page(lines):
+    [address] = re.findall(r"The status page is at http://(.+)", "\n".join(lines))
+    with closing(HTTPConnection(address, timeout=TIMEOUT)) as connection:
+        connection.request("GET", "/")
+        return connection.getresponse().read().decode()
 
 
 class Reader:
@@ -83,7 +91,7 @@ class Reader:
 
     def save(self, name):
         """Save a file, and return the command that runs it."""
-        source = FILES[f"{name}.{self.suffix}"]
+        source = FILES[f"{name}.{self.suffix}"].replace(":8000", ":0")
         for old, new in ({ADDRESS: self.address} if self.address else FASTER).items():
             source = source.replace(old, new)
         path = self.folder / f"{name}.{self.suffix}"
@@ -95,6 +103,9 @@ class Reader:
 
     def command(self, line):
         name, *arguments = shlex.split(line.replace(ADDRESS, self.address))
+        if name == "npx":
+            commands = json.loads((ROOT / "node/package.json").read_text("utf-8"))["bin"]
+            return finish(self.start("node", ROOT / "node" / commands[arguments[0]], *arguments[1:]))
         assert name == "cursus-consumer"
         return finish(self.start(sys.executable, "-m", "cursus_consumer", *arguments))
 
@@ -132,7 +143,10 @@ def test_the_tutorial_recovers_every_malformed_order(reader):
     output = read_until_shown(service, "Write a service", "Watch an order fail")
     reader.command(f"cursus-consumer -b {ADDRESS} orders.failed --follow --count 1")
 
-    listing = reader.command(block("List the dead letters", "sh"))
+    assert "<title>" in status_page(output)
+
+    for_python, for_node = blocks("List the dead letters", "sh")
+    listing = reader.command(for_python if reader.suffix == "py" else for_node)
     assert [shape(line) for line in listing] == shown("List the dead letters")
 
     reader.repair()
@@ -144,7 +158,10 @@ def test_the_tutorial_recovers_every_malformed_order(reader):
 
     letters = {json.loads(line)["id"] for line in reader.command(f"cursus-consumer -b {ADDRESS} orders.failed")}
     redriven = finish(reader.run("redrive"))
-    assert {shape(line) for line in redriven} == set(shown("Repair the handler and redrive"))
+    # Python's threads may print their line ends late.
+    assert shape("".join(redriven)) == shown("Repair the handler and redrive")[0] * len(letters)
     assert billed(redriven) == letters and all(number % 20 == 0 for number in letters)
     assert finish(reader.run("redrive")) == []
     interrupt(service)
+    invoices = (reader.folder / "invoices.csv").read_text("utf-8").splitlines()
+    assert {f"{number},12.50" for number in billed(output) | letters} <= set(invoices)

@@ -30,8 +30,8 @@ def start(cluster, monkeypatch):
     cluster.produce("orders", [("key", '{"id": 1, "amount": 2}')] * 1000, 0)
     with ExitStack() as programs, Path("/dev/full").open("wb") as full:
 
-        def start(arguments, output=full):
-            program = subprocess.Popen(arguments, cwd=ROOT / "node", stdout=output, stderr=subprocess.PIPE, text=True)
+        def start(arguments, output=full, folder=ROOT / "node"):
+            program = subprocess.Popen(arguments, cwd=folder, stdout=output, stderr=subprocess.PIPE, text=True)
             programs.callback(programs.enter_context(program).kill)
             return program
 
@@ -64,19 +64,28 @@ def assert_waits(cluster, program):
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_a_program_of_the_manual_commits_nothing_on_a_full_disk(cluster, start, tmp_path, name):
     language, source = PROGRAMS[name]
-    program = start(command(language, source.replace(ADDRESS, cluster.brokers[0]), tmp_path))
-    (assert_waits if "UnavailableError" in source else assert_fails)(cluster, program)
+    source = source.replace(ADDRESS, cluster.brokers[0]).replace(":8000", ":0")
+    program = start(command(language, source.replace("orders.jsonl", "/dev/full"), tmp_path))
+    waits = re.search("UnavailableError|unavailable_on=OSError", source)
+    (assert_waits if waits else assert_fails)(cluster, program)
     if name.startswith("README.md"):
         assert not (cluster.group("billing") or cluster.group("shipping")).members
 
 
 @pytest.mark.second_tier
 @pytest.mark.parametrize("suffix", ["py", "mjs"])
-@pytest.mark.parametrize(("name", "check"), [("loop", assert_fails), ("service", assert_waits)])
-def test_the_tutorial_commits_nothing_on_a_full_disk(cluster, start, tmp_path, suffix, name, check):
+def test_the_tutorials_loop_fails_on_a_full_disk(cluster, start, tmp_path, suffix):
+    reader = Reader(tmp_path, suffix, address=cluster.brokers[0])
+    assert_fails(cluster, start(reader.save("loop")))
+
+
+@pytest.mark.second_tier
+@pytest.mark.parametrize("suffix", ["py", "mjs"])
+def test_the_tutorials_service_waits_for_a_full_disk(cluster, start, tmp_path, suffix):
     reader = Reader(tmp_path, suffix, address=cluster.brokers[0])
     reader.save("handler")
-    check(cluster, start(reader.save(name)))
+    (tmp_path / "invoices.csv").symlink_to("/dev/full")
+    assert_waits(cluster, start(reader.save("service"), subprocess.DEVNULL, tmp_path))
 
 
 @pytest.mark.second_tier
