@@ -271,7 +271,7 @@ export class EmbeddedCluster extends ClusterCommands implements AsyncDisposable 
   /**
    * Append an aborted transaction's records and its control record, and return the new end offset.
    *
-   * A `read_committed` consumer skips them. Current brokers write nothing for an aborted transaction, but their log
+   * A `read_committed` consumer skips them. Wire v1 brokers write nothing for an aborted transaction, but their log
    * format allows it.
    */
   async appendAborted(topic: string, records: Iterable<NewRecord>, partition: number): Promise<bigint> {

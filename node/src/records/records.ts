@@ -406,6 +406,9 @@ export interface Span {
 /**
  * The result of a poll: records ordered within each partition. It may be empty. `[...batch]` converts it to an array.
  *
+ * Each pass over a batch creates new records, which run the deserializers again. A change to a deserialized value
+ * therefore affects neither the next pass nor `values()`. To keep such changes, keep the records: `[...batch]`.
+ *
  * A batch stays readable after one of its partitions is revoked or the consumer closes, but can then no longer be
  * committed.
  */

@@ -291,8 +291,9 @@ impl Consumer {
     /// `HandlerFailedError`. A handler can raise `PermanentError` to skip retries, or `RetryAfterError` to time one.
     ///
     /// If a dependency is down, raise `UnavailableError`: the record then waits, and the run gives up on none.
-    /// `unavailable_on` and `permanent_on` each take an exception type or several, to be treated like
-    /// `UnavailableError` and `PermanentError`. If both match, the failure counts as unavailable.
+    /// `unavailable_on` and `permanent_on` each take an exception type, a predicate or several of those. A matching
+    /// error is treated like `UnavailableError` or `PermanentError`. If both options match by type, the one with the
+    /// more specific type wins. Any other error that matches both counts as unavailable.
     ///
     /// Each call starts with its own copy of the context variables of the caller of `run`.
     ///

@@ -30,8 +30,11 @@ use crate::interop::interpreter::{call_python, type_name};
 /// `Batch(records)` builds a batch from the records of one consumer, or from records constructed for a test. Committing
 /// it commits each partition up to its highest offset.
 ///
-/// A batch can be pickled, for example for a worker process. An unpickled batch has no reference to its consumer, so
-/// use `Consumer.owned` instead of `Batch.owned`.
+/// Each pass over a batch creates new records, which run the deserializers again. A change to one record's value
+/// therefore affects neither the next pass nor `values()`. To keep such changes, keep the records: `list(batch)`.
+///
+/// A batch can be pickled if its deserializers can, for example for a worker process. An unpickled batch has no
+/// reference to its consumer, so use `Consumer.owned` instead of `Batch.owned`.
 #[pyclass(frozen, sequence, weakref, generic, module = "cursus_consumer")]
 pub(crate) struct Batch {
     pub(crate) batch: cursus_consumer::Batch,
@@ -223,7 +226,8 @@ impl Batch {
     ///
     /// Use this for libraries that would treat the batch itself as a list of objects. With `copy=False`, keys and
     /// values have the type `binary_view`, which not every library supports, and keep whole fetch responses of up to
-    /// several MiB each in memory.
+    /// several MiB each in memory. Serializing such columns, as to Arrow IPC, writes those whole responses, including
+    /// the data of other records.
     ///
     /// `details` appends nullable columns for the fields of `RecordDetails`: True for all, or a list of their names.
     /// These columns are always copied.

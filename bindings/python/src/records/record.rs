@@ -26,8 +26,9 @@ use crate::interop::runtime::enter;
 /// They are `bytes`, or the results of the consumer's `key_deserializer` and `value_deserializer`. A deserializer's
 /// exception is raised on that access, so a malformed record can still be committed.
 ///
-/// Records are equal if their partition, offset, key and value are equal. A record can be pickled, with its
-/// deserializers. An unpickled record can be committed like the original, until its partition is revoked.
+/// Records are equal if their partition, offset, key and value are equal. A record can be pickled only if its
+/// deserializers can, which a lambda cannot. An unpickled record can be committed like the original, until its
+/// partition is revoked.
 ///
 /// For tests, construct one with `Record(topic="orders", partition=0, offset=7, value=b"...")`. Such a record cannot be
 /// committed.

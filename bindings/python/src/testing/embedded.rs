@@ -154,7 +154,7 @@ impl EmbeddedCluster {
 
     /// Append an aborted transaction's records and its control record, and return the new end offset.
     ///
-    /// Records are given as for `produce`. A `read_committed` consumer skips them. Current brokers write nothing for an
+    /// Records are given as for `produce`. A `read_committed` consumer skips them. Wire v1 brokers write nothing for an
     /// aborted transaction, but their log format allows it.
     fn append_aborted(
         &self,

@@ -165,7 +165,7 @@ pub(crate) fn block_on<T: Send>(query: impl Future<Output = Result<T>> + Send) -
 /// empty. On failure, `*batch` is NULL.
 ///
 /// With "enable_auto_commit", this call marks the previous batch as processed, even if your code failed to process it.
-/// To receive those records again, seek back before you poll.
+/// To receive those records again, call `cursus_consumer_nack_batch` before you poll.
 ///
 /// Fails with `CURSUS_ERR_REBALANCING` once after each rebalance, and with `CURSUS_ERR_MAX_POLL_INTERVAL` once if polls
 /// were more than "max_poll_interval_ms" apart. Poll again to continue. Unreachable brokers are not an error: the batch
