@@ -1,6 +1,8 @@
 //! The error type and the error table, from which the bindings' classes and codes are generated.
 
 use std::fmt;
+use std::ops::Deref;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use cursus_wire::{BrokerError, InvalidName};
@@ -128,11 +130,16 @@ impl ErrorKind {
 #[derive(Clone)]
 pub struct Error(Arc<Inner>);
 
+/// Points to an error of the application.
+type ApplicationError = Box<dyn Deref<Target = dyn std::error::Error + Send + Sync> + Send + Sync>;
+
 #[derive(Clone)]
 struct Inner {
     kind: ErrorKind,
     message: String,
     broker: Option<BrokerError>,
+    /// This crate only reads it, so `Error` stays unwind safe.
+    cause: Option<Arc<AssertUnwindSafe<ApplicationError>>>,
     stale: Vec<TopicPartition>,
     owned: Vec<TopicPartition>,
     is_fatal: bool,
@@ -140,7 +147,15 @@ struct Inner {
 
 impl Inner {
     fn new(kind: ErrorKind, message: String) -> Self {
-        Self { kind, message, broker: None, stale: Vec::new(), owned: Vec::new(), is_fatal: kind.row().fatal }
+        Self {
+            kind,
+            message,
+            broker: None,
+            cause: None,
+            stale: Vec::new(),
+            owned: Vec::new(),
+            is_fatal: kind.row().fatal,
+        }
     }
 }
 
@@ -153,6 +168,12 @@ impl Error {
     /// Creates an error caused by a broker's error response.
     pub(crate) fn from_broker(kind: ErrorKind, message: impl Into<String>, broker: BrokerError) -> Self {
         Self(Arc::new(Inner { broker: Some(broker), ..Inner::new(kind, message.into()) }))
+    }
+
+    /// Creates an error whose source is an error of the application.
+    pub(crate) fn from_application(kind: ErrorKind, message: String, cause: ApplicationError) -> Self {
+        let cause = Some(Arc::new(AssertUnwindSafe(cause)));
+        Self(Arc::new(Inner { cause, ..Inner::new(kind, message) }))
     }
 
     /// Creates a rebalancing error that lists the revoked partitions and those still assigned.
@@ -235,7 +256,10 @@ impl fmt::Debug for Error {
 
 impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        self.0.broker.as_ref().map(|broker| broker as _)
+        match &self.0.cause {
+            Some(cause) => Some(&**cause.0),
+            None => self.0.broker.as_ref().map(|broker| broker as _),
+        }
     }
 }
 

@@ -54,7 +54,6 @@ impl World {
             Step::Close(step) => {
                 let reader = self.reader(&step.consumer)?;
                 reader.consumer.close(step.timeout_ms.map(Duration::from_millis)).await;
-                reader.collect_events().await.map_err(|error| format!("{error:?}"))?;
                 match reader.consumer.state() {
                     cursus_consumer::State::Closed => Ok(()),
                     other => Err(format!("the state is {other}")),

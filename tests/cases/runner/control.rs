@@ -126,10 +126,9 @@ impl World {
 
     fn listen(self: &Arc<Self>, step: &Listen) -> Result<(), String> {
         let reader = self.reader(&step.consumer)?;
-        reader.consumer.driver().listen();
         let during = Mutex::new(Some(self.clone().nested(step.during.clone())));
         let listener = Listener { during, seek: step.seek.clone() };
-        reader.listener.set(listener).map_err(|_| format!("{:?} is listening already", step.consumer))
+        reader.listen(listener).map_err(|error| format!("{error:?}"))
     }
 
     fn acknowledge(&self, step: &Ack) -> Result<(), String> {

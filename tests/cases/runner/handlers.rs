@@ -178,10 +178,7 @@ impl World {
             runner.run(Handler::batches(batching, move |batch| handler.clone().handle(batch)), |batch| batch).await
         };
         let start = Instant::now();
-        let result = tokio::select! {
-            result = tokio::time::timeout(within(None), run) => result,
-            error = reader.serve_events() => return Err(format!("{error:?}")),
-        };
+        let result = tokio::time::timeout(within(None), run).await;
         if let Some(problem) = locked(&script.history).problem.take() {
             return Err(problem);
         }

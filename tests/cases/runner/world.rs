@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cursus_consumer::{
@@ -12,7 +12,7 @@ use cursus_consumer::{
 use cursus_embedded::{Cluster, Hold, Options, SubscriptionGroups, TransactionalWriter, WireVersion};
 use serde_json::{Map, Value};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use crate::DEFAULTS;
 use crate::format::{Case, ClusterOptions, Mode, Step};
@@ -53,9 +53,8 @@ pub(crate) struct Reader {
     pub(crate) last: Mutex<Batch>,
     /// The batches from the last `read` step.
     pub(crate) read: Mutex<Vec<Batch>>,
-    pub(crate) listener: OnceLock<Listener>,
     /// The rebalance events received so far.
-    pub(crate) told: Mutex<Vec<Rebalance>>,
+    pub(crate) told: Arc<Mutex<Vec<Rebalance>>>,
 }
 
 /// The actions of a `listen` step in the assignment callback.
@@ -78,63 +77,44 @@ impl Reader {
         numbers.iter().map(|number| self.partition(*number)).collect()
     }
 
-    /// Polls, and collects the rebalance events that the bindings would pass to callbacks.
     pub(crate) async fn poll(&self, time: Duration) -> cursus_consumer::Result<Batch> {
-        if self.listener.get().is_none() {
-            return self.consumer.poll(Some(time)).await;
-        }
-        let deadline = Instant::now() + time;
-        self.collect_events().await?;
-        let poll = self.consumer.driver().begin_poll(None)?;
-        loop {
-            let changed = self.consumer.driver().changed();
-            self.collect_events().await?;
-            let found = poll.take();
-            self.collect_events().await?;
-            if let Some(batch) = found? {
-                return Ok(batch);
-            }
-            if timeout_at(deadline, changed).await.is_err() {
-                return Ok(Batch::default());
-            }
-        }
+        self.consumer.poll(Some(time)).await
     }
 
-    /// Handles the pending rebalance events. A callback's failure is returned as an error, as in the bindings.
-    pub(crate) async fn collect_events(&self) -> cursus_consumer::Result<()> {
-        while let Some(event) = self.consumer.driver().next_rebalance() {
-            let result = match (event.rebalance(), self.listener.get()) {
-                (Rebalance::Assigned(partitions), Some(listener)) => self.on_assigned(listener, partitions).await,
-                _ => Ok(()),
-            };
-            locked(&self.told).push(event.done());
-            result.map_err(|problem| Error::new(ErrorKind::InvalidState, format!("in the callback: {problem}")))?;
-        }
-        Ok(())
-    }
+    /// Registers rebalance callbacks that note their events.
+    pub(crate) fn listen(&self, listener: Listener) -> cursus_consumer::Result<()> {
+        let listener = Arc::new(listener);
+        let told = self.told.clone();
+        self.consumer.on_assigned(move |consumer, partitions| {
+            let listener = listener.clone();
+            let told = told.clone();
+            async move {
+                let result = listener.on_assigned(&consumer, &partitions).await;
+                locked(&told).push(Rebalance::Assigned(partitions));
+                result
+            }
+        })?;
 
-    async fn on_assigned(&self, listener: &Listener, partitions: &[TopicPartition]) -> Result<(), String> {
-        let during = locked(&listener.during).take();
+        let told = self.told.clone();
+        self.consumer.on_revoked(move |_, partitions| {
+            locked(&told).push(Rebalance::Revoked(partitions));
+            async { Ok::<(), Error>(()) }
+        })
+    }
+}
+
+impl Listener {
+    async fn on_assigned(&self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), String> {
+        let during = locked(&self.during).take();
         if let Some(steps) = during {
             steps.await?;
         }
         for partition in partitions {
-            if let Some(offset) = listener.seek.get(&partition.partition) {
-                self.consumer.seek(partition, *offset).map_err(|error| format!("{error:?}"))?;
+            if let Some(offset) = self.seek.get(&partition.partition) {
+                consumer.seek(partition, *offset).map_err(|error| format!("{error:?}"))?;
             }
         }
         Ok(())
-    }
-
-    /// Handles rebalance events as they arrive, until a callback fails.
-    pub(crate) async fn serve_events(&self) -> Error {
-        loop {
-            let changed = self.consumer.driver().changed();
-            if let Err(error) = self.collect_events().await {
-                return error;
-            }
-            changed.await;
-        }
     }
 }
 
@@ -306,8 +286,7 @@ impl World {
             group,
             last: Mutex::default(),
             read: Mutex::default(),
-            listener: OnceLock::new(),
-            told: Mutex::default(),
+            told: Arc::default(),
         });
         readers.insert(name.to_owned(), reader.clone());
         Ok(reader)

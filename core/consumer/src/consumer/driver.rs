@@ -2,13 +2,12 @@
 //! borrows from the consumer, so a promise or a callback can hold it between calls.
 //!
 //! To wait without missing a notification, call [`Driver::changed`], check for records, then await the future. A
-//! [`WakeUp`] repeats the check when it is armed. Rust applications should use the methods of [`Consumer`], and need
-//! this module only for [rebalance events](Driver::next_rebalance).
+//! [`WakeUp`] repeats the check when it is armed. Rust applications should use the methods of [`Consumer`].
 
 use std::fmt;
 use std::time::Duration;
 
-use super::{Consumer, stop::WaitFor};
+use super::{Consumer, callbacks::mixed_use_error, stop::WaitFor};
 use crate::batch::{Batch, Batching, Record};
 use crate::delivery::PollGuard;
 use crate::error::{Error, ErrorKind, Result};
@@ -146,13 +145,22 @@ impl Driver {
     /// callbacks. No record is delivered while an event is pending.
     ///
     /// If no record has been delivered yet, the first call also queues the current assignment.
+    ///
+    /// It cannot be combined with [`Consumer::on_assigned`] and the other callbacks. If one is registered, the callbacks
+    /// keep the events, and the next poll, iterator or run fails with [`ErrorKind::InvalidState`].
     pub fn listen(&self) {
-        self.0.0.shared.delivery.notifications.listen_with_assignment();
+        match self.0.dispatcher() {
+            Some(dispatcher) => dispatcher.reject(mixed_use_error()),
+            None => self.0.0.shared.delivery.notifications.listen_with_assignment(),
+        }
     }
 
     /// Like [`listen`](Self::listen), but never queues the current assignment. Use it for a revocation callback.
     pub fn listen_for_changes(&self) {
-        self.0.0.shared.delivery.notifications.listen();
+        match self.0.dispatcher() {
+            Some(dispatcher) => dispatcher.reject(mixed_use_error()),
+            None => self.0.0.shared.delivery.notifications.listen(),
+        }
     }
 
     /// Returns the next assignment change since [`listen`](Self::listen), in order and one at a time.
@@ -161,6 +169,9 @@ impl Driver {
     /// application marks their event as done. Otherwise they are already lost. A new assignment is reported only after
     /// a poll has returned the rebalancing error for the previous one, or an iterator has skipped that error.
     pub fn next_rebalance(&self) -> Option<RebalanceEvent> {
+        if self.0.dispatcher().is_some() {
+            return None;
+        }
         self.0.0.shared.delivery.notifications.next_rebalance()
     }
 
@@ -217,6 +228,9 @@ impl Driver {
     }
 
     pub(super) fn start_run(&self, policy: Policy) -> Result<Run> {
+        if let Some(dispatcher) = self.0.dispatcher() {
+            dispatcher.check_outside_callback("run")?;
+        }
         if let Err(error) = self.0.start_nowait()
             && !self.was_stopped()
         {

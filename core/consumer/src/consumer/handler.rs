@@ -34,6 +34,33 @@ impl HandlerContext {
     pub fn current() -> Option<Self> {
         CONTEXT.try_with(Cell::get).ok()
     }
+
+    /// Creates a context for a unit test of a handler. See [`scope`](Self::scope).
+    pub fn new(attempt: u32, waited: Duration) -> Self {
+        Self { attempt, waited }
+    }
+
+    /// Awaits `call` with this as the [`current`](Self::current) context, to test a handler without a consumer.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use cursus_consumer::HandlerContext;
+    ///
+    /// async fn is_retry() -> bool {
+    ///     HandlerContext::current().is_some_and(|context| context.attempt > 1)
+    /// }
+    ///
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() {
+    /// assert!(HandlerContext::new(3, Duration::ZERO).scope(is_retry()).await);
+    /// assert!(!is_retry().await);
+    /// # }
+    /// ```
+    pub async fn scope<F: Future>(self, call: F) -> F::Output {
+        CONTEXT.scope(Cell::new(self), call).await
+    }
 }
 
 type FailureCallback<T, E> = Box<dyn Fn(T, Cause<E>) -> BoxFuture<'static, Result<(), E>> + Send + Sync>;

@@ -19,6 +19,7 @@ use crate::types::{State, TopicPartition, listed};
 use crate::{environment::Environment, shared::Shared};
 
 pub(crate) mod aliases;
+mod callbacks;
 mod commit;
 pub mod driver;
 mod handler;
@@ -68,6 +69,8 @@ struct Handle {
     streams: Mutex<usize>,
     /// Makes the engine and the delivery state see concurrent calls of `assign` in the same order.
     assigning: Mutex<()>,
+    /// Set when the application registers its first rebalance callback.
+    callbacks: OnceLock<callbacks::Callbacks>,
 }
 
 impl Consumer {
@@ -96,6 +99,7 @@ impl Consumer {
             time_slice: time_slice::TimeSlice::default(),
             streams: Mutex::new(0),
             assigning: Mutex::new(()),
+            callbacks: OnceLock::new(),
         }))
     }
 
@@ -426,6 +430,9 @@ impl Consumer {
     /// After [`stop`](Self::stop) during a run, it first lets the handlers finish, within the shorter of the two
     /// timeouts, or 10 seconds if both are unlimited. Inside a handler it closes at once.
     ///
+    /// It runs the remaining [rebalance callbacks](Self::on_revoked), and logs their errors. A callback that outlasts the
+    /// timeout continues in the background.
+    ///
     /// # Cancel safety
     ///
     /// Closing starts when the future is first polled, and continues if the future is dropped.
@@ -442,6 +449,9 @@ impl Consumer {
     /// # Ok(()) }
     /// ```
     pub async fn close(&self, timeout: Option<Duration>) {
+        if let Some(dispatcher) = self.dispatcher() {
+            return Box::pin(dispatcher.close(timeout)).await;
+        }
         stop::finish_handlers(self, timeout).await;
         self.close_now(timeout).await;
     }

@@ -28,6 +28,7 @@ impl Consumer {
     /// - [`ErrorKind::Rebalancing`] once after each rebalance that revoked partitions. Poll again.
     /// - [`ErrorKind::MaxPollInterval`] once after `max_poll_interval_ms` passed without a poll. Poll again.
     /// - [`ErrorKind::InvalidState`] for concurrent polls with auto-commit, or if there is nothing to read.
+    /// - [`ErrorKind::HandlerFailed`] if a [rebalance callback](Self::on_assigned) failed.
     /// - [`ErrorKind::Closed`], or the fatal error that closed the consumer.
     ///
     /// # Cancel safety
@@ -66,6 +67,9 @@ impl Consumer {
 
     async fn wait_for_records(&self, max_records: Option<usize>, timeout: Option<Duration>) -> Result<Batch> {
         let deadline = deadline(timeout);
+        if let Some(dispatcher) = self.dispatcher() {
+            return Box::pin(dispatcher.poll(max_records, deadline)).await;
+        }
         let driver = self.driver();
         let poll = driver.begin_poll(max_records)?;
         let slice = &self.0.time_slice;
@@ -79,6 +83,11 @@ impl Consumer {
         }
         loop {
             let changed = driver.changed();
+            // Another task may register the first callback while this one waits.
+            if let Some(dispatcher) = self.dispatcher() {
+                drop(poll);
+                return Box::pin(dispatcher.poll(max_records, deadline)).await;
+            }
             if let Some(batch) = poll.try_next()? {
                 return Ok(batch);
             }
@@ -114,7 +123,7 @@ impl Consumer {
             iteration: IteratorState::default(),
             lease: None,
             stride: Stride::default(),
-            ends_at_stop: false,
+            ends_at: EndsAt::Close,
         }
     }
 
@@ -170,6 +179,20 @@ impl Consumer {
     }
 }
 
+/// When an iterator ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum EndsAt {
+    Stop,
+    Close,
+}
+
+impl EndsAt {
+    /// Whether a stop has begun that ends the iterator.
+    pub(super) fn is_stopped(self, driver: &Driver) -> bool {
+        self == Self::Stop && driver.was_stopped()
+    }
+}
+
 /// An asynchronous iterator over records. See [`Consumer::records`].
 #[derive(Debug)]
 pub struct Records {
@@ -177,7 +200,7 @@ pub struct Records {
     lease: Option<Lease>,
     iteration: IteratorState,
     stride: Stride,
-    ends_at_stop: bool,
+    ends_at: EndsAt,
 }
 
 impl Drop for Records {
@@ -189,7 +212,7 @@ impl Drop for Records {
 impl Records {
     /// Makes the iterator end when a stop begins, instead of when the consumer has closed.
     pub(super) fn ending_at_stop(mut self) -> Self {
-        self.ends_at_stop = true;
+        self.ends_at = EndsAt::Stop;
         self
     }
 
@@ -217,13 +240,13 @@ impl Records {
         self.lease = None;
         let step = |driver: &Driver| {
             // Check this first, because the stop waits for one more step.
-            let has_ended = self.ends_at_stop && driver.was_stopped();
+            let has_ended = self.ends_at.is_stopped(driver);
             match driver.try_next_record(&self.iteration)? {
                 Iteration::Wait if has_ended => Ok(Iteration::End),
                 found => Ok(found),
             }
         };
-        let record = next(&self.consumer, step).await?;
+        let record = next(&self.consumer, &self.iteration, self.ends_at, step).await?;
         self.lease = self.consumer.0.shared.delivery.polls.lease(&self.iteration);
         Ok(record)
     }
@@ -252,7 +275,7 @@ impl Batches {
         if self.consumer.0.time_slice.is_over(Instant::now()) {
             yield_between_steps(&self.consumer, &self.iteration).await;
         }
-        next(&self.consumer, |driver| driver.try_next_batch(&self.iteration)).await
+        next(&self.consumer, &self.iteration, EndsAt::Close, |driver| driver.try_next_batch(&self.iteration)).await
     }
 }
 
@@ -263,7 +286,15 @@ async fn yield_between_steps(consumer: &Consumer, iteration: &IteratorState) {
     consumer.0.time_slice.yield_now(&consumer.shared().environment).await;
 }
 
-async fn next<T>(consumer: &Consumer, step: impl Fn(&Driver) -> Result<Iteration<T>>) -> Result<Option<T>> {
+async fn next<T>(
+    consumer: &Consumer,
+    iteration: &IteratorState,
+    ends_at: EndsAt,
+    step: impl Fn(&Driver) -> Result<Iteration<T>>,
+) -> Result<Option<T>> {
+    if let Some(dispatcher) = consumer.dispatcher() {
+        return Box::pin(dispatcher.next(iteration, ends_at, step)).await;
+    }
     let driver = consumer.driver();
     // Try once before the wait begins. A revocation or stop takes a wait to mean that the previous record or batch
     // has been marked as processed, and `step` is what marks it.
@@ -271,9 +302,14 @@ async fn next<T>(consumer: &Consumer, step: impl Fn(&Driver) -> Result<Iteration
         return Ok(Some(item));
     }
 
-    let _wait_guard = consumer.shared().delivery.polls.begin_iterator_wait();
+    let wait_guard = consumer.shared().delivery.polls.begin_iterator_wait();
     loop {
         let changed = driver.changed();
+        // Another task may register the first callback while this one waits.
+        if let Some(dispatcher) = consumer.dispatcher() {
+            drop(wait_guard);
+            return Box::pin(dispatcher.next(iteration, ends_at, step)).await;
+        }
         match step(&driver)? {
             Iteration::Item(item) => return Ok(Some(item)),
             Iteration::Wait => consumer.0.time_slice.watch(pin!(changed)).await,

@@ -90,6 +90,7 @@ impl Consumer {
     ///   `run` or `poll` resumes at the failed record.
     /// - [`RunError::Consumer`] with the consumer's fatal error, or with [`ErrorKind::InvalidState`] without a group,
     ///   during another run or poll, or outside a tokio runtime.
+    /// - [`RunError::Consumer`] with the error of a [rebalance callback](Self::on_assigned). The handlers are cancelled.
     ///
     /// # Panics
     ///
@@ -292,8 +293,13 @@ where
     let mut failure = None;
     let errors = Arc::new(KeptErrors::default());
     let (report, mut reports) = unbounded_channel();
-    loop {
+    let result = loop {
         let changed = consumer.shared().delivery.lifecycle.changed();
+        if let Some(dispatcher) = consumer.dispatcher()
+            && let Err(error) = dispatcher.step_run(&run)
+        {
+            return Err(failure.unwrap_or(error.into()));
+        }
         let event = run.try_next();
         let report_received = match event {
             Ok(Some(RunEvent::Start(mut job))) => {
@@ -328,7 +334,7 @@ where
             },
             ended => match reports.try_recv() {
                 Ok(received) => received,
-                Err(_) => return ended.map(drop).map_err(|error| failure.unwrap_or(error.into())),
+                Err(_) => break ended.map(drop),
             },
         };
 
@@ -339,5 +345,11 @@ where
                 resume_unwind(payload);
             }
         }
-    }
+    };
+
+    let last_callbacks = match consumer.dispatcher() {
+        Some(dispatcher) => Box::pin(dispatcher.run_due(None)).await.map(drop),
+        None => Ok(()),
+    };
+    result.and(last_callbacks).map_err(|error| failure.unwrap_or(error.into()))
 }

@@ -21,8 +21,8 @@ impl Consumer {
     /// with the unacknowledged records.
     ///
     /// A [stop](Self::stop) ends the stream at once, so that stages such as `chunks` can flush. Then
-    /// [close](Self::close) the consumer, to wait for the final commit. The stream also ends after an error that is not
-    /// [retryable](Error::is_retryable).
+    /// [close](Self::close) the consumer, to run [`on_revoked`](Self::on_revoked) and wait for the final commit. The
+    /// stream also ends after an error that is not [retryable](Error::is_retryable).
     ///
     /// # Errors
     ///

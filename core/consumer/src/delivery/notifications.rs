@@ -61,6 +61,18 @@ impl Notifications {
         Some(RebalanceEvent { monitor: self.0.clone(), rebalance: Some(event.rebalance), is_lost: event.is_lost })
     }
 
+    /// Whether a rebalance callback is running or may start.
+    pub(crate) fn has_active_callback(&self) -> bool {
+        let mut inner = self.0.lock_keeping_leases();
+        if inner.events.is_in_callback() {
+            return true;
+        }
+        if inner.state == State::Closed {
+            inner.events.drop_unseen_assignments();
+        }
+        inner.has_runnable_callback()
+    }
+
     /// Describes the running rebalance callback, if it has taken at least `limit`.
     pub(crate) fn overdue_callback(&self, limit: Duration) -> Option<String> {
         let mut inner = self.0.lock_keeping_leases();

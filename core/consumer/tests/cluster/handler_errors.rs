@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use cursus_consumer::{Batching, Consumer, Failure, Handler, HandlerError, Record, RunOptions, is_network_error};
+use cursus_consumer::{
+    Batching, Consumer, Failure, Handler, HandlerContext, HandlerError, Record, RunOptions, is_network_error,
+};
 use cursus_embedded::Cluster;
 
 use crate::common::*;
@@ -152,4 +154,15 @@ async fn a_failed_batch_is_named_by_its_range() {
     assert_eq!(error.to_string(), format!("{message}: full"));
     assert!(consumer.health().reason.unwrap().contains(message));
     assert_eq!(log.count("at offset 0"), 0);
+}
+
+#[tokio::test]
+async fn a_unit_test_chooses_the_context_of_a_call() {
+    let call = async {
+        tokio::task::yield_now().await;
+        HandlerContext::current().unwrap()
+    };
+    let seen = HandlerContext::new(3, Duration::from_secs(601)).scope(call).await;
+    assert_eq!((seen.attempt, seen.waited.as_secs()), (3, 601));
+    assert_eq!(HandlerContext::current(), None);
 }

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::error::Error;
 use std::{fmt, ops::Deref};
 
-use super::{Failure, error_chain};
+use super::{Failure, error_chain, redaction};
 
 pub(super) type BoxedError = Box<dyn Error + Send + Sync>;
 
@@ -33,6 +33,11 @@ enum Original {
 }
 
 impl AnyError {
+    /// Returns the error and its causes as one line of bounded length, for the log.
+    pub(crate) fn summary(&self) -> String {
+        redaction::cause(&self.to_string(), std::iter::empty())
+    }
+
     pub(super) fn to_failure(&self) -> Failure {
         match &self.0 {
             Original::Anyhow(error) => Failure::of_anyhow(error),

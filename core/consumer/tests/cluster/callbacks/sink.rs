@@ -1,0 +1,99 @@
+//! The manual's sink, which flushes in `on_revoked`.
+
+use std::cell::{Cell, RefCell};
+use std::hash::{BuildHasher, RandomState};
+
+use tokio::time::{sleep, timeout};
+
+use super::{cooperative_cluster, member};
+use crate::common::*;
+
+include!("sink_program.rs");
+
+// Each test has a thread of its own, on which all its tasks run.
+thread_local! {
+    static WRITTEN: RefCell<Seen> = RefCell::default();
+    static IS_FULL: Cell<bool> = const { Cell::new(false) };
+}
+
+async fn insert(batches: &[Batch]) -> anyhow::Result<()> {
+    // This outlasts several of the cancelled polls.
+    sleep(Duration::from_millis(20)).await;
+    anyhow::ensure!(!IS_FULL.get(), "the disk is full");
+    for batch in batches {
+        WRITTEN.with_borrow_mut(|written| written.add(batch));
+    }
+    Ok(())
+}
+
+/// Like `consume`, but cancels its polls at random, and flushes only in the callback.
+async fn consume_with_cancellations(consumer: Arc<Consumer>) -> anyhow::Result<()> {
+    let buffer = Buffer::default();
+    let shared = buffer.clone();
+    consumer.on_revoked(move |consumer, _| flush(consumer, shared.clone()))?;
+    loop {
+        let limit = Duration::from_millis(RandomState::new().hash_one(()) % 4);
+        match timeout(limit, consumer.poll_at_most(7, None)).await {
+            Ok(Err(error)) if error.kind() == ErrorKind::Closed => return Ok(()),
+            Ok(Err(error)) if error.is_retryable() => {}
+            Ok(result) => buffer.lock().await.push(result?),
+            // A loop body may need the lock that the interrupted callback holds.
+            Err(_) if limit.is_zero() => drop(buffer.lock().await),
+            Err(_) => {}
+        }
+    }
+}
+
+async fn wait_for_position(consumer: &Consumer, partition: u32, offset: u64) {
+    wait_until("the records", consumer, |consumer| consumer.position(&tp(partition)) == Some(offset)).await;
+}
+
+#[test]
+fn program_matches_the_manual() {
+    assert!(include_str!("../../../../../docs/sinks.md").contains(include_str!("sink_program.rs")));
+}
+
+#[tokio::test]
+async fn a_job_is_complete_only_if_its_last_flush_succeeds() {
+    let cluster = cooperative_cluster().await;
+    for (is_full, count) in [(true, 0), (false, 20)] {
+        IS_FULL.set(is_full);
+        let job = member(&cluster, &[("stop_at_end", true.into())]);
+        let result = within_timeout("the job", consume(&job)).await;
+        closed(&job).await;
+        assert_eq!((result.is_err(), job.reached_end()), (is_full, !is_full));
+        assert_eq!(WRITTEN.with_borrow(Seen::total), count);
+        assert_eq!(cluster.committed("g", "t").values().sum::<u64>(), count);
+    }
+}
+
+#[tokio::test]
+async fn cancelled_polls_lose_nothing_through_a_handover_a_failed_flush_and_a_stop() {
+    let cluster = cooperative_cluster().await;
+    let first = member(&cluster, &[]);
+    let first_sink = tokio::spawn(consume_with_cancellations(first.clone()));
+    wait_for_position(&first, 0, 10).await;
+    wait_for_position(&first, 1, 10).await;
+
+    let second = member(&cluster, &[]);
+    let second_sink = tokio::spawn(consume_with_cancellations(second.clone()));
+    wait_until("the handover", &second, has(1)).await;
+    assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
+
+    cluster.fill("t", 20, 10).unwrap();
+    wait_for_position(&first, 0, 20).await;
+    IS_FULL.set(true);
+    first.stop(None);
+    let error = within_timeout("the failure", first_sink).await.unwrap().unwrap_err();
+    assert_eq!(error.root_cause().to_string(), "the disk is full");
+    closed(&first).await;
+    assert_eq!(cluster.committed("g", "t")[&0], 10);
+
+    IS_FULL.set(false);
+    wait_for_position(&second, 0, 20).await;
+    wait_for_position(&second, 1, 20).await;
+    second.stop(None);
+    within_timeout("the stop", second_sink).await.unwrap().unwrap();
+    assert_eq!(WRITTEN.with_borrow(|written| (written.distinct(), written.total())), (40, 40));
+    assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
+}
