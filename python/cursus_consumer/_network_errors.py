@@ -1,6 +1,7 @@
 """Recognises the errors with which common libraries report an outage. It imports none of those libraries."""
 
 import errno
+from collections.abc import Iterator
 
 # Each class is named by its top-level package, because libraries move classes between their private modules.
 _NETWORK_CLASSES = {
@@ -79,19 +80,25 @@ def is_network_error(error: BaseException) -> bool:
     mysqlclient, PyMySQL, SQLAlchemy and Elasticsearch, and looks inside exception groups and wrappers such as
     tenacity's. An HTTP status, a malformed URL, a rejected SQL statement and a missing file are not network errors.
     """
+    for link in with_causes(error):
+        classes = _classes(link)
+        if not _follows_large_packet(link, classes) and _is_outage(link, classes):
+            return True
+    return False
+
+
+def with_causes(error: BaseException) -> Iterator[BaseException]:
+    """Yield an error, and then each error that may have caused it."""
     pending, seen = [error], set()
     while pending:
         current = pending.pop()
         if id(current) in seen:
             continue
         seen.add(id(current))
+        yield current
         classes = _classes(current)
-        if _follows_large_packet(current, classes):
-            continue
-        if _is_outage(current, classes):
-            return True
-        pending += _causes(current, {name for _, name in classes})
-    return False
+        if not _follows_large_packet(current, classes):
+            pending += _causes(current, {name for _, name in classes})
 
 
 def _classes(error: BaseException) -> set[tuple[str, str]]:

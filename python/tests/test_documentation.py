@@ -308,6 +308,14 @@ def test_the_batch_example_keeps_its_changes_only_in_the_list():
     assert (processed, batch.values()) == ([{"id": 1}], [{"id": 1, "card": 2}])
 
 
+def test_caused_by_example_waits_for_a_wrapped_outage(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
+    cluster.produce("orders", ["hello"], partition=0)
+    process = Mock(side_effect=[RuntimeError(BufferError()), None])
+    job = make_consumer(stop_at_end=True)
+    run_example(example_with("caused_by"), consumer=job, process=process, PoolExhaustedError=BufferError)
+    assert (process.call_count, job.reached_end) == (2, True)
+
+
 def test_handler_test_example_passes() -> None:
     run_example(example_with("def test_an_empty"))["test_an_empty_order_is_dead_lettered"]()
 

@@ -220,14 +220,20 @@ interface ErrorFields {
  * an SQL error and a cancelled handler call.
  */
 export function isNetworkError(error: unknown): boolean {
+  const errors = withCauses(error)
+  const includes = (rule: (fields: ErrorFields) => boolean) =>
+    errors.some((next) => orElse(() => rule(Object(next) as ErrorFields), false))
+  return RULES.some(includes) && !includes(isPacketTooLarge)
+}
+
+/** Returns an error, and then each value that may have caused it. @internal */
+export function withCauses(error: unknown): unknown[] {
   const errors = new Set([error])
   for (const next of errors) {
     if (errors.size >= MAX_ERRORS) break
     for (const cause of orElse(() => causesOf(Object(next) as ErrorFields), [])) errors.add(cause)
   }
-  const includes = (rule: (fields: ErrorFields) => boolean) =>
-    [...errors].some((next) => orElse(() => rule(Object(next) as ErrorFields), false))
-  return RULES.some(includes) && !includes(isPacketTooLarge)
+  return [...errors]
 }
 
 function matches({ name, message, code, syscall, severity }: ErrorFields): boolean {

@@ -19,7 +19,7 @@ import { type ExitResult, PACKAGE, run, runNode, startCluster, TIMEOUT } from '.
 const DOCS = join(PACKAGE, '../docs')
 const IMPORTS =
   "import { Readable } from 'node:stream'\nimport { pipeline } from 'node:stream/promises'\n" +
-  "import { Batch, ClosedError, Consumer, isNetworkError, loadSettings, MaxPollIntervalError, PermanentError, RebalancingError, Record, RetryableError, setLogger, UnavailableError } from 'cursus-consumer'\n"
+  "import { Batch, causedBy, ClosedError, Consumer, isNetworkError, loadSettings, MaxPollIntervalError, PermanentError, RebalancingError, Record, RetryableError, setLogger, UnavailableError } from 'cursus-consumer'\n"
 
 const readme = await readFile(join(PACKAGE, 'README.md'), 'utf8')
 const behaviour = (await readdir(join(DOCS, 'behaviour'))).map((name) => join('behaviour', name))
@@ -87,6 +87,15 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
     const saveFailure = (value, cause) => { print(value, cause.name); consumer.stop() }`,
     '}',
     /^two apples SyntaxError\n$/,
+  ],
+  [
+    'causedBy',
+    `class PoolExhaustedError extends Error {}
+    const succeed = work
+    let calls = 0
+    work = (record) => calls++ > 0 ? succeed(record) : Promise.reject(new Error('', { cause: new PoolExhaustedError() }))`,
+    '',
+    /^0\n$/,
   ],
   ['maxCallsPerSecond', '', '', /^0\n$/],
   ['consumer.batches(', '', '', /^0\n$/],
@@ -157,6 +166,7 @@ void test('every example type-checks', async (t) => {
     import pg from 'pg'
     declare const brokers: string[]
     declare const shippingUrl: string, serviceUrl: string, databaseUrl: string
+    declare class PoolExhaustedError extends Error {}
     declare function insertAll(values: Buffer[]): Promise<void>
     declare function saveFailure(value: Buffer, cause: unknown): Promise<void>
     declare function work(record: Read): Promise<void>

@@ -1,0 +1,87 @@
+/** `causedBy`, and Node's columns of the shared table of wrapped errors. */
+
+import assert from 'node:assert/strict'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { runInNewContext } from 'node:vm'
+
+import { causedBy, isNetworkError, PermanentError, UnavailableError } from 'cursus-consumer'
+
+import { consume, PACKAGE, startCluster } from './support.mjs'
+
+const table = await readFile(join(PACKAGE, '../tests/cases/wrapped-errors.json'), 'utf8')
+const rows = JSON.parse(table) as { chain: string[]; node: string; caused_by: string }[]
+
+class OutageError extends Error {}
+class RefusedError extends Error {
+  readonly code = 'ECONNREFUSED'
+}
+
+const CLASSES: Record<string, new (message: string, options: ErrorOptions) => Error> = {
+  plain: Error,
+  outage: OutageError,
+  bad: RangeError,
+  refused: RefusedError,
+  unavailable: UnavailableError,
+  permanent: PermanentError,
+}
+
+function build([name, ...causes]: string[]): Error {
+  return new CLASSES[name!]!(name!, causes.length > 0 ? { cause: build(causes) } : {})
+}
+
+const PREDICATES = {
+  node: {
+    unavailableOn: (error: unknown) => error instanceof OutageError || isNetworkError(error),
+    permanentOn: (error: unknown) => error instanceof RangeError,
+  },
+  caused_by: { unavailableOn: causedBy(OutageError, isNetworkError), permanentOn: causedBy(RangeError) },
+}
+
+for (const column of ['node', 'caused_by'] as const) {
+  void test(`verdicts match the column ${column} of the shared table`, async (t) => {
+    const cluster = await startCluster(t, { partitions: 1, records: rows.length })
+    const verdicts: string[] = []
+    await consume(cluster, { stopAtEnd: true }).run(
+      ({ offset }, { attempt }) => {
+        const index = Number(offset)
+        if (verdicts[index] === undefined) {
+          verdicts[index] = 'given up'
+          throw build(rows[index]!.chain)
+        }
+        verdicts[index] = attempt === 1 ? 'waits' : 'retried'
+      },
+      { ...PREDICATES[column], onFailure: () => undefined, maxRetries: 1, retryBackoffMs: 1 },
+    )
+    for (const [index, row] of rows.entries()) assert.equal(verdicts[index], row[column], row.chain.join())
+  })
+}
+
+void test('causedBy follows the causes that isNetworkError does', () => {
+  const cycle = new Error()
+  cycle.cause = cycle
+  const original = new RefusedError()
+  const errors = [new AggregateError([cycle, original]), { name: 'SequelizeError', original }, { original }, cycle, null]
+  for (const predicate of [isNetworkError, causedBy(RefusedError)]) {
+    assert.deepEqual(errors.map(predicate), [true, true, false, false, false])
+  }
+})
+
+void test('causedBy does not mistake a class from another realm for a predicate', () => {
+  const Foreign = runInNewContext('RangeError') as RangeErrorConstructor
+  assert.deepEqual([new Foreign(), new Error()].map(causedBy(Foreign)), [true, false])
+})
+
+void test('a predicate of causedBy sees no absent cause, and may throw only on a cause', () => {
+  assert.equal(causedBy((error) => !(error instanceof Error))(new Error()), false)
+  const isBusy = causedBy((error) => (error as Error).message.startsWith('busy'))
+  assert.equal(isBusy(new Error('cannot save', { cause: { cause: new Error('busy') } })), true)
+  assert.throws(() => isBusy({}), TypeError)
+})
+
+void test('causedBy rejects other arguments', () => {
+  assert.throws(() => causedBy(), /nothing to match/)
+  assert.throws(() => causedBy('ECONNRESET' as never), /classes and predicates/)
+  assert.throws(() => causedBy((() => Promise.resolve(false)) as never)(new Error()), /not a promise/)
+})

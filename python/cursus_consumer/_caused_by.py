@@ -1,0 +1,35 @@
+"""Matches the causes of an error against exception types and predicates."""
+
+from collections.abc import Callable
+
+from cursus_consumer._handlers.matching import Matcher
+from cursus_consumer._network_errors import with_causes
+from cursus_consumer._typing import ErrorTypes
+
+
+def caused_by(*tests: ErrorTypes) -> Callable[[BaseException], bool]:
+    """Return a predicate that is True if an error or one of its causes matches one of these types or predicates.
+
+    Use it if your code wraps a library's errors, as in `unavailable_on=caused_by(OperationalError)`. It follows the
+    same causes as `is_network_error`. A predicate that raises on a cause counts as no match.
+    """
+    if not tests:
+        raise TypeError("caused_by was given nothing to match: pass an exception type or a predicate")
+    matchers = [Matcher("an argument of caused_by", test) for test in tests]
+
+    def is_caused_by(error: BaseException) -> bool:
+        return any(_matches(matcher, link, error) for link in with_causes(error) for matcher in matchers)
+
+    return is_caused_by
+
+
+def _matches(matcher: Matcher, link: BaseException, outermost: BaseException) -> bool:
+    if not isinstance(link, Exception):
+        return False
+    try:
+        return isinstance(link, matcher.types) or matcher.accepts(link)
+    except TypeError:
+        # A predicate need not expect the errors that the handler wraps.
+        if link is outermost:
+            raise
+        return False

@@ -1,0 +1,82 @@
+"""`caused_by`, and Python's columns of the shared table of wrapped errors."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+from conftest import MakeConsumer
+from cursus_consumer import PermanentError, Record, UnavailableError, caused_by, handler_context, is_network_error
+from cursus_consumer.testing import EmbeddedCluster
+
+TABLE = Path(__file__).parents[2] / "tests/cases/wrapped-errors.json"
+
+
+class OutageError(Exception):
+    pass
+
+
+CLASSES: dict[str, type[Exception]] = {
+    "plain": RuntimeError,
+    "outage": OutageError,
+    "bad": ValueError,
+    "refused": ConnectionRefusedError,
+    "unavailable": UnavailableError,
+    "permanent": PermanentError,
+}
+
+
+def build(name: str, *causes: str) -> Exception:
+    error = CLASSES[name](name)
+    if causes:
+        error.__cause__ = build(*causes)
+    return error
+
+
+@pytest.mark.parametrize("column", ["python", "caused_by"])
+def test_verdicts_match_the_shared_table(cluster: EmbeddedCluster, make_consumer: MakeConsumer, column: str) -> None:
+    rows = json.loads(TABLE.read_text("utf-8"))
+    cluster.produce("orders", ["order"] * len(rows), partition=0)
+    verdicts: dict[int, str] = {}
+
+    def handle(record: Record) -> None:
+        if record.offset not in verdicts:
+            verdicts[record.offset] = "given up"
+            raise build(*rows[record.offset]["chain"])
+        verdicts[record.offset] = "waits" if handler_context().attempt == 1 else "retried"
+
+    follows_causes = column == "caused_by"
+    make_consumer(stop_at_end=True).run(
+        handle,
+        unavailable_on=(is_network_error, caused_by(OutageError) if follows_causes else OutageError),
+        permanent_on=caused_by(ValueError) if follows_causes else ValueError,
+        on_failure=lambda *_: None,
+        max_retries=1,
+        retry_backoff=0.001,
+    )
+    for offset, row in enumerate(rows):
+        assert verdicts[offset] == row[column], row["chain"]
+
+
+def test_caused_by_follows_the_causes_that_is_network_error_does() -> None:
+    implicit, suppressed, fallback, cycle = RuntimeError(), RuntimeError(), KeyError(), RuntimeError()
+    for error in (implicit, suppressed, fallback):
+        error.__context__ = TimeoutError()
+    suppressed.__suppress_context__ = True
+    cycle.__cause__ = cycle
+    errors = [implicit, RuntimeError(TimeoutError()), suppressed, fallback, cycle]
+    for predicate in (is_network_error, caused_by(OutageError, (EOFError, TimeoutError))):
+        assert list(map(predicate, errors)) == [True, True, False, False, False]
+
+
+def test_a_predicate_may_fail_only_on_a_cause() -> None:
+    is_busy = caused_by(lambda error: error.args[0].startswith("busy"))
+    assert is_busy(RuntimeError("cannot save", OSError(5, RuntimeError("busy"))))
+    with pytest.raises(TypeError, match="caused_by raised IndexError"):
+        is_busy(RuntimeError())
+
+
+@pytest.mark.parametrize("tests", [(), ("OSError",), (OSError(),), (int,)])
+def test_caused_by_rejects_other_arguments(tests: Any) -> None:
+    with pytest.raises(TypeError, match="caused_by"):
+        caused_by(*tests)
