@@ -171,7 +171,8 @@ execute_process(COMMAND awk "/^#+ / { file = /libpq/ ? \"manual_libpq.inc\" : \"
 add_executable(manual_cpp EXCLUDE_FROM_ALL main.cpp manual.cpp)
 add_dependencies(second_tier manual manual_cpp)
 set_target_properties(manual_cpp PROPERTIES UNITY_BUILD ON)
-foreach(name handlers_example_retries_and_commits failures_example_gives_up_only_the_bad_record)
+foreach(name handlers_example_retries_and_commits failures_example_gives_up_only_the_bad_record
+    network_example_waits_for_a_refused_connection partition_example_commits_each_part)
   add_test(NAME ${name} COMMAND manual_cpp ${name})
   set_tests_properties(${name} PROPERTIES TIMEOUT 120 LABELS second_tier)
 endforeach()

@@ -1,5 +1,6 @@
 /* Runs the manual's C examples, which CMake extracts into manual.inc, against a cluster that requires TLS and a token. */
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -76,6 +77,28 @@ static void seeks_on_assignment(void) {
   finish(consumer);
 }
 
+static void commits_a_partition_and_fails_a_call(void) {
+  cursus_consumer_t *consumer = new_consumer();
+  EXPECT(!cursus_embedded_fill(cluster, "orders", 2, 10));
+  cursus_batch_t *batch;
+  SUCCEEDS(cursus_consumer_poll(consumer, TIMEOUT_MS, &batch));
+  size_t count;
+  const cursus_record_t *records = cursus_batch_records(batch, &count);
+  EXPECT(count > 0);
+  const cursus_record_t *last = &records[count - 1];
+  SUCCEEDS(commit_partition(consumer, batch, last->partition));
+  uint64_t committed;
+  EXPECT(!cursus_embedded_committed(cluster, "database", "orders", last->partition, &committed));
+  EXPECT(committed == last->offset + 1);
+
+  cursus_call_t *call;
+  SUCCEEDS(cursus_test_call_new(batch, 1, false, &call));
+  EXPECT(!fail_with_errno(call, ECONNREFUSED));
+  cursus_test_call_free(call);
+  cursus_batch_free(batch);
+  finish(consumer);
+}
+
 int main(void) {
   /* Partition 0 has ten records, and partition 1 is empty. */
   const cursus_embedded_option_t options[] = {{"wire_version", 2}};
@@ -90,6 +113,7 @@ int main(void) {
   SUCCEEDS(enable_logging());
 
   seeks_on_assignment();
+  commits_a_partition_and_fails_a_call();
   cursus_embedded_free(cluster);
   return 0;
 }

@@ -46,3 +46,26 @@ TEST(failures_example_gives_up_only_the_bad_record) {
   EQUAL(cursus_stats_dead_letters(consumer.stats().get()), 1u);
   EQUAL(cluster.committed(), 2u);
 }
+
+TEST(network_example_waits_for_a_refused_connection) {
+  cluster cluster(1);
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings().set("stop_at_end", "true").set("handler_retry_backoff_ms", "1"));
+  std::atomic<int> calls = 0;
+  on_record = [&](const cursus::record &) {
+    if (++calls <= 2) throw std::system_error(std::make_error_code(std::errc::connection_refused));
+  };
+  consume_through_outages(consumer);
+  EQUAL(calls.load(), 3);
+  EQUAL(cluster.committed(), 1u);
+}
+
+TEST(partition_example_commits_each_part) {
+  cluster cluster(2);
+  cluster.fill(10);
+  cursus::consumer consumer(cluster.settings().set("commit_mode", "manual"));
+  int calls = 0;
+  on_record = [&](const cursus::record &) { calls++; };
+  while (calls < 10) process_by_partition(consumer, polled(consumer));
+  EQUAL(cluster.committed(), 5u);
+}

@@ -285,3 +285,31 @@ TEST(a_wait_for_a_commit_does_not_count_towards_the_poll_interval) {
   cursus::check(cursus_embedded_clear_faults(cluster));
   CHECK(consumer.poll(0s).empty());
 }
+
+TEST(a_batch_splits_into_partitions_that_commit_separately) {
+  cluster cluster(2);
+  cluster.fill(4);
+  cursus::consumer consumer(cluster.settings().set("commit_mode", "manual"));
+  cursus::batch whole = polled(consumer);
+  while (whole.size() < 4) whole = cursus::batch::join({whole, polled(consumer)});
+
+  const auto parts = whole.select({0, 2, 1, 3}).by_partition();
+  EQUAL(parts.size(), 2u);
+  for (const auto &[place, part] : parts) {
+    EQUAL(part.size(), 2u);
+    CHECK(part[0].offset() == 0 && part.next_offsets() == cursus::offsets({{place, 2}}));
+  }
+  consumer.commit(parts.at({"t", 1}));
+  EQUAL(cluster.committed(), 0u);
+  consumer.commit(parts.at({"t", 0}));
+  EQUAL(cluster.committed(), 2u);
+  CHECK(whole.slice(0, 0).by_partition().empty());
+
+  const auto part_of = [&](const char *topic, std::uint32_t partition) {
+    cursus_batch_t *part = nullptr;
+    cursus::check(cursus_batch_by_partition(whole.get(), topic, partition, &part));
+    return cursus::batch(part);
+  };
+  CHECK(part_of("t", 1).next_offsets() == parts.at({"t", 1}).next_offsets());
+  CHECK(part_of("t", 2).empty() && part_of("other", 0).empty());
+}

@@ -23,3 +23,17 @@ TEST(a_dead_letter_outlives_its_batch) {
   CHECK(letter.original[0].value() == "v" && !letter.group && letter.time.value().time_since_epoch().count() == 9);
   CHECK(!letter.original.dead_letter(0) && !letter.original.dead_letter(1) && !cursus_record_dead_letter(nullptr, 0));
 }
+
+TEST(network_errors_are_told_from_those_that_a_record_can_cause) {
+  for (const int number : {ECONNREFUSED, ECONNRESET, EHOSTUNREACH, EPIPE, ETIMEDOUT}) {
+    CHECK(cursus_is_network_error(number));
+    CHECK(cursus::is_network_error(std::system_error(number, std::generic_category())));
+    CHECK(cursus::is_network_error(std::system_error(number, std::system_category())));
+    CHECK(!cursus::is_network_error(std::system_error(number, std::iostream_category())));
+  }
+  for (const int number : {0, -1, ENOENT, EINVAL, EMSGSIZE}) {
+    CHECK(!cursus_is_network_error(number));
+    CHECK(!cursus::is_network_error(std::system_error(number, std::system_category())));
+  }
+  CHECK(!cursus::is_network_error(std::runtime_error("Connection refused")));
+}

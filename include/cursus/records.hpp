@@ -6,6 +6,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <iterator>
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -136,6 +137,15 @@ public:
   /** The records at the given indices, in that order. */
   batch select(const std::vector<std::size_t> &indices) const {
     return from_output([&](auto out) { return cursus_batch_select(get(), indices.data(), indices.size(), out); });
+  }
+  /** Splits the batch by partition. Each part keeps its records' order, and can be committed separately. */
+  std::map<topic_partition, batch> by_partition() const {
+    std::map<topic_partition, std::vector<std::size_t>> indices;
+    for (std::size_t i = 0; i < size(); i++) indices[(*this)[i].place()].push_back(i);
+
+    std::map<topic_partition, batch> parts;
+    for (const auto &[place, selected] : indices) parts.emplace(place, select(selected));
+    return parts;
   }
   /** A copy that does not keep whole fetch responses in memory. Use it to retain a few records. */
   batch detach() const {

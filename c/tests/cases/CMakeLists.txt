@@ -3,7 +3,7 @@ set(folder ${PROJECT_SOURCE_DIR}/../../tests/cases)
 
 find_package(Threads REQUIRED)
 add_executable(cases main.cpp cases.cpp context.cpp reader.cpp
-  cluster_steps.cpp poll_steps.cpp consumer_steps.cpp handler_steps.cpp query_steps.cpp)
+  cluster_steps.cpp poll_steps.cpp consumer_steps.cpp handler_steps.cpp query_steps.cpp wrapped_errors.cpp)
 set_target_properties(cases PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
 target_include_directories(cases SYSTEM PRIVATE ${NLOHMANN_JSON})
 target_compile_definitions(cases PRIVATE CASES="${folder}")
@@ -17,7 +17,8 @@ endif()
 # Editing a case may change its modes.
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${data})
 
-set(tests "")
+add_test(NAME wrapped_errors COMMAND cases --verdicts ${folder}/wrapped-errors.json)
+set(tests wrapped_errors)
 foreach(file ${data})
   get_filename_component(name ${file} NAME_WLE)
   file(READ ${file} case)

@@ -29,6 +29,9 @@ struct mismatch : std::runtime_error {
 };
 
 json load(const std::string &path);
+
+/** Describes the first row of the table of wrapped errors that gets another verdict. */
+std::optional<std::string> wrong_verdict(const json &rows);
 const json &defaults();
 
 /** Formats a value as the other languages' runners do in their messages. */

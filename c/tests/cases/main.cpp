@@ -1,4 +1,5 @@
 // `cases FILE MODE` runs a shared case. `cases --wrong FILE` runs a deliberately wrong one, and succeeds if it fails.
+// `cases --verdicts FILE` checks the table of wrapped errors.
 
 #include <cstdlib>
 #include <iostream>
@@ -123,13 +124,15 @@ void run_nested(context &context, const json &nested) {
 
 int main(int count, char **arguments) {
   if (count != 3) {
-    std::cerr << "cases FILE MODE, or cases --wrong FILE\n";
+    std::cerr << "cases FILE MODE, cases --wrong FILE, or cases --verdicts FILE\n";
     return 1;
   }
   std::optional<std::string> problem;
   const bool is_wrong = arguments[1] == std::string("--wrong");
   if (is_wrong) {
     problem = missed(load(arguments[2]));
+  } else if (arguments[1] == std::string("--verdicts")) {
+    problem = wrong_verdict(load(arguments[2]));
   } else if (const auto failure = run_case(load(arguments[1]), arguments[2])) {
     problem = failure->message;
   }

@@ -1,7 +1,7 @@
 //! The functions that read, copy and free a `cursus_batch_t`.
 
-use cursus_c_pointers::{Address, Array, Count, Out, Required as _};
-use cursus_consumer::{Batch, Error, ErrorKind, RecordDetails};
+use cursus_c_pointers::{Address, Array, Count, Out, Required as _, Text};
+use cursus_consumer::{Batch, Error, ErrorKind, RecordDetails, Topic, TopicPartition};
 
 use super::errors::{cursus_error_t, ffi_result, or_on_panic};
 use super::partitions::{array, cursus_partitions_t};
@@ -94,6 +94,26 @@ pub extern "C" fn cursus_batch_select<'a>(
         }
 
         selected.put(Some(Box::new(batch.batch().select(places.iter().copied()).into())));
+        Ok(())
+    })
+}
+
+/// Create a batch of one partition's records, which is empty if there are none. The caller must free it. To split a
+/// batch by partition, call this for each entry of `cursus_batch_next_offsets`.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_batch_by_partition(
+    batch: Option<&cursus_batch_t>,
+    topic: Text<'_>,
+    partition: u32,
+    selected: Out<'_, Option<Box<cursus_batch_t>>>,
+) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let selected = selected.cleared("selected")?;
+        let batch = batch.required("batch")?.batch();
+        let wanted = TopicPartition::new(Topic::new(topic.required("topic")?)?, partition);
+        let records = batch.iter().enumerate().filter(|(_, record)| *record.partition() == wanted);
+        let part = batch.select(records.map(|(index, _)| index));
+        selected.put(Some(Box::new(part.into())));
         Ok(())
     })
 }

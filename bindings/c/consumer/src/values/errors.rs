@@ -1,11 +1,12 @@
 //! `cursus_error_t`.
 
-use std::ffi::CString;
+use std::ffi::{CString, c_int};
+use std::io;
 use std::sync::Arc;
 
 use cursus_bindings_common::guard;
 use cursus_c_pointers::{Address, Out, Text, UserData, text};
-use cursus_consumer::{BrokerError, Error, ErrorClass, Result};
+use cursus_consumer::{BrokerError, Error, ErrorClass, Result, is_network_error};
 
 use super::partitions::cursus_partition_t;
 use super::record::cursus_batch_t;
@@ -240,4 +241,11 @@ pub extern "C" fn cursus_error_copy(error: Option<&cursus_error_t>) -> Option<Bo
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_error_free(error: Option<Box<cursus_error_t>>) {
     drop(error);
+}
+
+/// Return true if an `errno` value means a refused, reset or broken connection, an unreachable host or a timeout. A
+/// handler should then call `cursus_call_fail_unavailable`. On Windows, pass the value of `WSAGetLastError` instead.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_is_network_error(error_number: c_int) -> bool {
+    or_on_panic(false, || is_network_error(&io::Error::from_raw_os_error(error_number)))
 }
