@@ -894,7 +894,8 @@ cursus_error_t *cursus_consumer_start(cursus_consumer_t *consumer,
  * it, even if it is empty. On failure, `*batch` is NULL.
  *
  * With "enable_auto_commit", this call marks the previous batch as processed, even if your code
- * failed to process it. To receive those records again, seek back before you poll.
+ * failed to process it. To receive those records again, call `cursus_consumer_nack_batch` before
+ * you poll.
  *
  * Fails with `CURSUS_ERR_REBALANCING` once after each rebalance, and with
  * `CURSUS_ERR_MAX_POLL_INTERVAL` once if polls were more than "max_poll_interval_ms" apart. Poll
@@ -1012,6 +1013,15 @@ cursus_error_t *cursus_batch_select(const cursus_batch_t *batch,
                                     const size_t *places,
                                     size_t count,
                                     cursus_batch_t **selected);
+
+/**
+ * Create a batch of one partition's records, which is empty if there are none. The caller must free
+ * it. To split a batch by partition, call this for each entry of `cursus_batch_next_offsets`.
+ */
+cursus_error_t *cursus_batch_by_partition(const cursus_batch_t *batch,
+                                          const char *topic,
+                                          uint32_t partition,
+                                          cursus_batch_t **selected);
 
 /**
  * Concatenate `count` batches of the same consumer into one that can be committed. A `count` of 0
@@ -2218,6 +2228,13 @@ cursus_error_t *cursus_error_copy(const cursus_error_t *error);
 
 /** Free an error. NULL is allowed. */
 void cursus_error_free(cursus_error_t *error);
+
+/**
+ * Return true if an `errno` value means a refused, reset or broken connection, an unreachable host
+ * or a timeout. A handler should then call `cursus_call_fail_unavailable`. On Windows, pass the
+ * value of `WSAGetLastError` instead.
+ */
+bool cursus_is_network_error(int error_number);
 
 /**
  * Return the partition that these statistics describe, with the consumer's position in its `offset`

@@ -100,8 +100,9 @@ class Record(Generic[_K, _V]):
     They are `bytes`, or the results of the consumer's `key_deserializer` and `value_deserializer`. A deserializer's
     exception is raised on that access, so a malformed record can still be committed.
 
-    Records are equal if their partition, offset, key and value are equal. A record can be pickled, with its
-    deserializers. An unpickled record can be committed like the original, until its partition is revoked.
+    Records are equal if their partition, offset, key and value are equal. A record can be pickled only if its
+    deserializers can, which a lambda cannot. An unpickled record can be committed like the original, until its
+    partition is revoked.
 
     For tests, construct one with `Record(topic="orders", partition=0, offset=7, value=b"...")`. Such a record cannot be
     committed.
@@ -187,8 +188,11 @@ class Batch(Sequence[Record[_K, _V]]):
     `Batch(records)` builds a batch from the records of one consumer, or from records constructed for a test. Committing
     it commits each partition up to its highest offset.
 
-    A batch can be pickled, for example for a worker process. An unpickled batch has no reference to its consumer, so
-    use `Consumer.owned` instead of `Batch.owned`.
+    Each pass over a batch creates new records, which run the deserializers again. A change to one record's value
+    therefore affects neither the next pass nor `values()`. To keep such changes, keep the records: `list(batch)`.
+
+    A batch can be pickled if its deserializers can, for example for a worker process. An unpickled batch has no
+    reference to its consumer, so use `Consumer.owned` instead of `Batch.owned`.
     """
 
     def __new__(cls, records: Iterable[Record[_K, _V]], /) -> Self: ...
@@ -228,7 +232,8 @@ class Batch(Sequence[Record[_K, _V]]):
 
         Use this for libraries that would treat the batch itself as a list of objects. With `copy=False`, keys and
         values have the type `binary_view`, which not every library supports, and keep whole fetch responses of up to
-        several MiB each in memory.
+        several MiB each in memory. Serializing such columns, as to Arrow IPC, writes those whole responses, including
+        the data of other records.
 
         `details` appends nullable columns for the fields of `RecordDetails`: True for all, or a list of their names.
         These columns are always copied.
@@ -667,8 +672,9 @@ class Consumer(BaseConsumer[_K, _V]):
         `HandlerFailedError`. A handler can raise `PermanentError` to skip retries, or `RetryAfterError` to time one.
 
         If a dependency is down, raise `UnavailableError`: the record then waits, and the run gives up on none.
-        `unavailable_on` and `permanent_on` each take an exception type or several, to be treated like
-        `UnavailableError` and `PermanentError`. If both match, the failure counts as unavailable.
+        `unavailable_on` and `permanent_on` each take an exception type, a predicate or several of those. A matching
+        error is treated like `UnavailableError` or `PermanentError`. If both options match by type, the one with the
+        more specific type wins. Any other error that matches both counts as unavailable.
 
         Each call starts with its own copy of the context variables of the caller of `run`.
 
@@ -1027,7 +1033,7 @@ class EmbeddedCluster:
     ) -> int:
         """Append an aborted transaction's records and its control record, and return the new end offset.
 
-        Records are given as for `produce`. A `read_committed` consumer skips them. Current brokers write nothing for an
+        Records are given as for `produce`. A `read_committed` consumer skips them. Wire v1 brokers write nothing for an
         aborted transaction, but their log format allows it.
         """
 
