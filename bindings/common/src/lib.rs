@@ -36,6 +36,7 @@ pub use idle_workers::IdleWorkers;
 pub use monitoring::MonitoringServer;
 pub use panic::{guard, guard_async};
 pub use poll::event_loop::{PollEvent, Poller};
+pub use poll::wait::LoopWait;
 pub use poll::{PollState, Step};
 pub use run::Runner;
 pub use timeout::Timeout;

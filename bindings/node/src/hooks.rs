@@ -96,6 +96,26 @@ pub(crate) fn enter<T>(env: &Env, run: impl FnOnce() -> Result<T>) -> napi::Resu
     guard(run).map_err(|error| js_error(env, error))
 }
 
+/// Settles one promise, from any thread.
+pub(crate) struct Settler {
+    pub(crate) promise: u64,
+    settle: Arc<Settle>,
+}
+
+impl Settler {
+    pub(crate) fn new(env: &Env) -> napi::Result<Self> {
+        // Promise ids stay far below 2^53, so they are exact as JavaScript numbers.
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        let promise = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        Ok(Self { promise, settle: Arc::clone(&hooks(env)?.settle) })
+    }
+
+    pub(crate) fn settle(self, result: std::result::Result<OwnedValue, OwnedValue>) {
+        // The call fails harmlessly if the JavaScript environment has shut down.
+        self.settle.call(Settled { promise: self.promise as f64, result }, ThreadsafeFunctionCallMode::NonBlocking);
+    }
+}
+
 /// Spawns a future on the engine's runtime and returns the id of the promise that receives its result.
 pub(crate) fn promise<T, E>(
     env: &Env,
@@ -113,10 +133,8 @@ fn spawn_promise(
     env: &Env,
     future: BoxFuture<'static, std::result::Result<OwnedValue, OwnedValue>>,
 ) -> napi::Result<f64> {
-    // Promise ids stay far below 2^53, so they are exact as JavaScript numbers.
-    static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-    let promise = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-    let settle = Arc::clone(&hooks(env)?.settle);
+    let settler = Settler::new(env)?;
+    let promise = settler.promise;
     let runtime = runtime::handle().map_err(|error| js_error(env, error))?;
 
     let (cancel, cancelled) = oneshot::channel();
@@ -126,8 +144,7 @@ fn spawn_promise(
         // starts the consumer even if its signal aborts at once.
         let Either::Left((result, _)) = select(future, cancelled).await else { return };
         running().remove(&promise);
-        // The call fails harmlessly if the JavaScript environment has shut down.
-        settle.call(Settled { promise: promise as f64, result }, ThreadsafeFunctionCallMode::NonBlocking);
+        settler.settle(result);
     });
     Ok(promise as f64)
 }

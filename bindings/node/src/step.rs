@@ -1,16 +1,12 @@
 //! The steps that polls and handler runs have in common: running rebalance listeners, and waiting.
 
-use std::pin::pin;
-
-use cursus_bindings_common::PollEvent;
 use cursus_bindings_common::callbacks::{self, RebalanceEvent};
-use cursus_consumer::{Error, Rebalance};
-use futures_util::future::select;
+use cursus_bindings_common::{LoopWait, PollEvent};
+use cursus_consumer::Rebalance;
 use napi::Env;
 use napi_derive::napi;
-use tokio::sync::oneshot;
 
-use crate::hooks::{enter, promise};
+use crate::hooks::{Settler, enter};
 use crate::value::OwnedValue;
 
 /// The identity of a poll, iteration or handler run, used to detect calls from inside its rebalance listeners.
@@ -25,8 +21,8 @@ pub(crate) struct StepState {
     pub(crate) result: Option<PollEvent>,
     /// The rebalance event whose listeners are running.
     event: Option<RebalanceEvent>,
-    /// Dropping this sender resolves the promise that `wait` returned.
-    waiting: Option<oneshot::Sender<()>>,
+    /// Dropping this resolves the promise that `wait` returned.
+    waiting: Option<LoopWait>,
 }
 
 impl StepState {
@@ -69,15 +65,19 @@ impl StepState {
 
     /// Returns the id of a promise that resolves when another step may make progress, or on cancellation.
     pub(crate) fn wait(&mut self, env: &Env) -> napi::Result<f64> {
-        let result = self.result.take();
-        let (keep, ended) = oneshot::channel();
-        self.waiting = Some(keep);
-        promise(env, async move {
-            if let Some(PollEvent::Wait(waiting, deadline)) = result {
-                drop(select(pin!(waiting.until(deadline)), ended).await);
+        let settler = Settler::new(env)?;
+        let promise = settler.promise as f64;
+        let resolve = move || settler.settle(Ok(OwnedValue::Undefined));
+
+        self.waiting = None;
+        match self.result.take() {
+            Some(PollEvent::Wait(wait, deadline)) => {
+                let waiting = enter(env, || LoopWait::start(wait, deadline, resolve))?;
+                self.waiting = Some(waiting);
             }
-            Ok::<_, Error>(())
-        })
+            _ => resolve(),
+        }
+        Ok(promise)
     }
 
     /// Resolves the promise that `wait` returned, and discards the result of the last step. A rebalance event whose

@@ -47,7 +47,7 @@ mod pipe {
 
     use crate::{fork, resources::resource_exhausted};
 
-    /// The finished tasks of one event loop. The pipe holds one byte while there are any, so it never blocks.
+    /// The finished tasks of one event loop. Only the first of them writes a byte, so the pipe never fills.
     #[derive(Debug)]
     pub struct CompletionPipe {
         reader: PipeReader,
@@ -74,19 +74,22 @@ mod pipe {
             if self.process != fork::process_id() {
                 return Vec::new();
             }
-            let mut completed = self.completed.lock().unwrap_or_else(PoisonError::into_inner);
+            let completed = mem::take(&mut *self.completed.lock().unwrap_or_else(PoisonError::into_inner));
             if !completed.is_empty() {
                 let _ = (&self.reader).read_exact(&mut [0]);
             }
-            mem::take(&mut completed)
+            completed
         }
 
         pub(super) fn push(&self, number: i64) {
             let mut completed = self.completed.lock().unwrap_or_else(PoisonError::into_inner);
-            if completed.is_empty() {
+            let is_first = completed.is_empty();
+            completed.push(number);
+            // Unlock first, because the write wakes a thread that needs the lock.
+            drop(completed);
+            if is_first {
                 let _ = (&self.writer).write_all(&[1]);
             }
-            completed.push(number);
         }
     }
 }

@@ -10,14 +10,38 @@ use tokio::task::AbortHandle;
 use super::completion::Completion;
 use crate::fork::ForkGuard;
 use crate::panic::guard_async;
-use crate::runtime;
+use crate::poll::WaitFuture;
+use crate::timeout::Deadline;
+use crate::{LoopWait, runtime};
 
-/// A spawned future that reports its completion to an event loop. Dropping it cancels the future.
+/// A future that reports its completion to an event loop. Dropping it cancels the future.
 #[derive(Debug)]
 pub struct FdFuture<T> {
-    completion: Arc<Completion>,
-    result: Arc<Mutex<Option<Result<T>>>>,
-    task: ForkGuard<AbortHandle>,
+    outcome: Arc<Outcome<T>>,
+    work: Work,
+}
+
+#[derive(Debug)]
+enum Work {
+    Task(ForkGuard<AbortHandle>),
+    Wait(#[allow(dead_code)] LoopWait),
+}
+
+#[derive(Debug)]
+struct Outcome<T> {
+    completion: Completion,
+    result: Mutex<Option<Result<T>>>,
+}
+
+impl<T> Outcome<T> {
+    fn new() -> Arc<Self> {
+        Arc::new(Self { completion: Completion::new(), result: Mutex::new(None) })
+    }
+
+    fn report(&self, result: Result<T>) {
+        *self.result.lock().unwrap_or_else(PoisonError::into_inner) = Some(result);
+        self.completion.report();
+    }
 }
 
 impl<T: Send + 'static> FdFuture<T> {
@@ -31,38 +55,43 @@ impl<T: Send + 'static> FdFuture<T> {
 
     /// The future is boxed so that the task's code is compiled once instead of once per operation.
     fn spawn_boxed(future: BoxFuture<'static, Result<T>>) -> Result<Self> {
-        let completion = Arc::new(Completion::new());
-        let reporter = Arc::clone(&completion);
-        let result = Arc::new(Mutex::new(None));
-        let slot = Arc::clone(&result);
+        let outcome = Outcome::new();
+        let reporter = Arc::clone(&outcome);
         let task = runtime::handle()?.spawn(async move {
             let output = guard_async(future).await;
-            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(output);
-            reporter.report();
+            reporter.report(output);
         });
-        Ok(Self { completion, result, task: ForkGuard::new(task.abort_handle()) })
+        Ok(Self { outcome, work: Work::Task(ForkGuard::new(task.abort_handle())) })
+    }
+
+    /// Starts a [`LoopWait`], whose result is `output`.
+    pub fn wait(wait: WaitFuture, deadline: Deadline, output: T) -> Result<Self> {
+        let outcome = Outcome::new();
+        let reporter = Arc::clone(&outcome);
+        let wait = LoopWait::start(wait, deadline, move || reporter.report(Ok(output)))?;
+        Ok(Self { outcome, work: Work::Wait(wait) })
     }
 
     /// Returns the number that is reported on completion.
     pub fn number(&self) -> i64 {
-        self.completion.number
+        self.outcome.completion.number
     }
 
     /// Selects the pipe that gets the report. Check [`is_done`](Self::is_done) afterwards, because an earlier
     /// completion is not reported. Only the first call has an effect.
     #[cfg(unix)]
     pub fn report_to(&self, pipe: &Arc<super::completion::CompletionPipe>) {
-        self.completion.pipe.get_or_init(|| Arc::clone(pipe));
+        self.outcome.completion.pipe.get_or_init(|| Arc::clone(pipe));
     }
 
     /// Returns true if the result is ready to be taken.
     pub fn is_done(&self) -> bool {
-        self.result.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.outcome.result.lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
     /// Takes the result. Returns [`ErrorKind::InvalidState`] before completion and on a second call.
     pub fn result(&self) -> Result<T> {
-        match self.result.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        match self.outcome.result.lock().unwrap_or_else(PoisonError::into_inner).take() {
             Some(result) => result,
             None => Err(Error::new(ErrorKind::InvalidState, "the result is not ready or was already taken")),
         }
@@ -71,7 +100,9 @@ impl<T: Send + 'static> FdFuture<T> {
 
 impl<T> Drop for FdFuture<T> {
     fn drop(&mut self) {
-        if let Ok(task) = self.task.get() {
+        if let Work::Task(task) = &self.work
+            && let Ok(task) = task.get()
+        {
             task.abort();
         }
     }

@@ -6,6 +6,7 @@
 
 pub mod event_loop;
 pub mod source;
+pub(crate) mod wait;
 
 use std::ops::Deref;
 use std::pin::Pin;

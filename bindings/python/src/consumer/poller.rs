@@ -11,7 +11,7 @@ use pyo3::types::PyList;
 use super::lease::{LeasedRecords, LoopLease};
 use crate::convert::partition::TopicPartition;
 use crate::handlers::Runner;
-use crate::interop::async_result::{AsyncResult, lock, to_none};
+use crate::interop::async_result::{AsyncResult, lock};
 use crate::interop::runtime::enter;
 use crate::records::RecordPool;
 use crate::state::Shared;
@@ -74,11 +74,7 @@ impl Poller {
                 PollEvent::Batch(batch) => Bound::new(py, shared.batch(py, batch))?.into_any(),
                 PollEvent::Wait(waiting, deadline) => {
                     shared.time_slice.reset();
-                    let waited = async move {
-                        waiting.until(deadline).await;
-                        Ok(())
-                    };
-                    let result = AsyncResult::spawn(py, || Ok(waited), to_none)?;
+                    let result = AsyncResult::wait(py, waiting, deadline)?;
                     Bound::new(py, result)?.into_any()
                 }
                 PollEvent::Callback(event) => {

@@ -4,6 +4,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cursus_bindings_common::FdFuture;
 use cursus_bindings_common::future::completion;
+use cursus_bindings_common::poll::WaitFuture;
+use cursus_bindings_common::timeout::Deadline;
 use cursus_consumer::{Error, ErrorKind, Result};
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
@@ -38,6 +40,13 @@ impl AsyncResult {
         Ok(Self(Mutex::new(Some(future))))
     }
 
+    /// Starts the wait between two steps of a poll, an iteration or a run.
+    pub(crate) fn wait(py: Python<'_>, wait: WaitFuture, deadline: Deadline) -> PyResult<Self> {
+        let convert: Converter = Box::new(|py| Ok(py.None()));
+        let future = enter(py, || FdFuture::wait(wait, deadline, convert))?;
+        Ok(Self(Mutex::new(Some(future))))
+    }
+
     fn with_future<T>(&self, py: Python<'_>, query: impl FnOnce(&FdFuture<Converter>) -> Result<T>) -> PyResult<T> {
         let cancelled = || Err(Error::new(ErrorKind::InvalidState, "the operation was cancelled"));
         // Release the lock before building an exception, which runs Python code.
@@ -56,7 +65,8 @@ impl AsyncResult {
     fn __exit__(&self, _exception: &Bound<'_, PyTuple>) {
         // Cancel here instead of on drop: a traceback can keep this object alive for a long time, and a wait for
         // records would continue for as long.
-        drop(lock(&self.0).take());
+        let future = lock(&self.0).take();
+        drop(future);
     }
 
     /// Return whether the result is ready.
