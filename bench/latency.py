@@ -4,7 +4,7 @@
 The engine reads 1,000 records per second in each mode, then idles on 64 partitions. To compare your own program, set
 CURSUS_BENCH_PEERS="name=command". It receives `--seconds` and must print the same JSON as `cursus-bench latency`.
 
-A Python service then handles 1,000 records per second, beside confluent-kafka with a pool of threads.
+Services in Python, asyncio and Node then handle 1,000 records per second, beside confluent-kafka with 64 threads.
 """
 
 import argparse
@@ -13,6 +13,8 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
 from statistics import median
 from uuid import uuid4
 
@@ -67,10 +69,19 @@ def compare_modes(brokers: str, seconds: int, rounds: int) -> None:
         print(f"{name:<24}{half:>7.1f} ms{most:>9.1f} ms{busy_share:>10.1f} %{idle_share:>20.2f} %")
 
 
-def measure_service(brokers: str, seconds: int) -> Result:
+def services(python: str, node_package: Path) -> dict[str, list[str]]:
+    """Return the commands of our services, for one build of the packages."""
+    return {
+        SERVICE: [python, str(HERE / "live.py")],
+        "asyncio, by key": [python, str(HERE / "live_asyncio.py")],
+        "Node, by key": ["node", str(HERE / "live.mjs"), f"--package={node_package}"],
+    }
+
+
+def measure_service(command: list[str], brokers: str, seconds: int) -> Result:
     """Measure our service once. Its values have 8 bytes of send time and 100 of JSON."""
     with live_topic(brokers, [*SERVICE_LAYOUT, "--size=108"], seconds) as topic:
-        return read([sys.executable, str(HERE / "live.py")], brokers, topic, seconds)
+        return read(command, brokers, topic, seconds)
 
 
 def measure_confluent(brokers: str, seconds: int) -> Result:
@@ -88,13 +99,22 @@ def cpu_per_record(result: Result) -> float:
     return (result["user_seconds"] + result["system_seconds"]) / result["records"] * 1e6
 
 
-def compare_services(brokers: str, seconds: int, rounds: int) -> None:
-    """Measure the Python services in rounds, and print the medians."""
-    programs: dict[str, Callable[[str, int], Result]] = {SERVICE: measure_service}
+def compare_services(brokers: str, seconds: int, rounds: int, beside: Path | None) -> None:
+    """Measure the services in rounds, and print the medians."""
+    programs: dict[str, Callable[[str, int], Result]] = {}
+    compared: list[tuple[str, str]] = []
+    others = services(str(beside / ".venv/bin/python"), beside / "node") if beside else {}
+    for name, command in services(sys.executable, HERE.parent / "node").items():
+        programs[name] = partial(measure_service, command)
+        if name in others:
+            other = f"{name}, other build"
+            programs[other] = partial(measure_service, others[name])
+            compared.append((name, other))
     if importlib.util.find_spec("confluent_kafka") is None:
         print("skipping confluent-kafka: not installed (pip install -r bench/requirements.txt)")
     else:
         programs[CONFLUENT] = measure_confluent
+        compared.append((SERVICE, CONFLUENT))
     measured: dict[str, list[Result]] = {name: [] for name in programs}
     for _ in range(rounds):
         for name, measure in programs.items():
@@ -106,10 +126,10 @@ def compare_services(brokers: str, seconds: int, rounds: int) -> None:
         cpu = median(cpu_per_record(result) for result in results)
         latency = median(result["p50_ms"] for result in results)
         print(f"{name:<30}{switches:>18.1f}{cpu:>7.0f} µs{latency:>7.1f} ms")
-    if CONFLUENT in measured:
-        pairs = zip(measured[SERVICE], measured[CONFLUENT], strict=True)
+    for name, other in compared:
+        pairs = zip(measured[name], measured[other], strict=True)
         ratios = [cpu_per_record(ours) / cpu_per_record(theirs) for ours, theirs in pairs]
-        print(f"Our CPU relative to confluent-kafka's, by round: {spread(ratios).strip()}")
+        print(f"CPU of {name} / {other}, by round: {spread(ratios).strip()}")
 
 
 def main() -> None:
@@ -117,6 +137,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--on", metavar="HOST:PORT", help="use these brokers instead of an embedded cluster")
     parser.add_argument("--only", choices=("modes", "services"), help="run one of the two comparisons")
+    parser.add_argument("--beside", type=Path, metavar="CLONE", help="also run the services on a clone's build")
     parser.add_argument("--seconds", type=int, default=5)
     parser.add_argument("--rounds", type=int, default=5)
     add_wire_version(parser)
@@ -128,9 +149,9 @@ def main() -> None:
         if arguments.only == "modes":
             return
         if importlib.util.find_spec("cursus_consumer") is None:
-            print("skipping the Python services: the package is not installed (make python)")
+            print("skipping the services: the Python package is not installed (make python)")
         else:
-            compare_services(brokers, arguments.seconds, arguments.rounds)
+            compare_services(brokers, arguments.seconds, arguments.rounds, arguments.beside)
 
 
 if __name__ == "__main__":
