@@ -40,6 +40,8 @@ pub(crate) struct Metrics {
     pub(crate) rss_kib: u64,
     /// The minimum heap size since the last report, which excludes temporary buffers.
     pub(crate) heap_kib: u64,
+    /// Whether the consumer's bounded histories may still be growing.
+    pub(crate) is_warming_up: bool,
     pub(crate) sockets: u64,
     pub(crate) threads: u64,
     /// Tasks of the runtime that are alive, the member's own included.

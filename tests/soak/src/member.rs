@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -23,6 +24,13 @@ const HEAP_EVERY: Duration = Duration::from_millis(100);
 /// How long a poll and a commit may take.
 const POLL: Duration = Duration::from_secs(1);
 const COMMIT: Duration = Duration::from_secs(10);
+
+/// A consumer remembers its last 4,096 batches. A member polls this many single records first, so that the history is
+/// full within a minute instead of growing for most of a short run.
+const WARM_UP_RECORDS: usize = 4_100;
+
+/// How many records this process has received.
+static RECEIVED: AtomicUsize = AtomicUsize::new(0);
 
 /// How a member receives and commits records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -103,10 +111,21 @@ pub(crate) fn run(member: &Member) -> Result<ExitCode> {
     })
 }
 
+fn is_warming_up() -> bool {
+    RECEIVED.load(Relaxed) < WARM_UP_RECORDS
+}
+
+async fn poll(consumer: &Consumer) -> cursus_consumer::Result<Batch> {
+    let batch =
+        if is_warming_up() { consumer.poll_at_most(1, Some(POLL)).await? } else { consumer.poll(Some(POLL)).await? };
+    RECEIVED.fetch_add(batch.len(), Relaxed);
+    Ok(batch)
+}
+
 async fn commit_each(consumer: &Consumer, raised: &Raised) -> Result<()> {
     loop {
         let turn = async {
-            let batch = consumer.poll(Some(POLL)).await?;
+            let batch = poll(consumer).await?;
             Ok(match process(&batch) {
                 Ok(()) => Ok(consumer.commit(&batch, Some(COMMIT)).await?),
                 wrong => wrong,
@@ -123,7 +142,7 @@ async fn commit_each(consumer: &Consumer, raised: &Raised) -> Result<()> {
 /// Polls with auto-commit, where each poll marks the previous batch as processed.
 async fn poll_on(consumer: &Consumer, raised: &Raised) -> Result<()> {
     loop {
-        match consumer.poll(Some(POLL)).await {
+        match poll(consumer).await {
             Ok(batch) => process(&batch)?,
             Err(error) if can_continue(&error, raised)? => {}
             Err(_) => return Ok(()),
@@ -168,6 +187,7 @@ fn process(batch: &Batch) -> Result<()> {
 
 async fn handle(consumer: &Consumer) -> Result<()> {
     let handler = |record: Record| async move {
+        RECEIVED.fetch_add(1, Relaxed);
         // Give a rebalance a chance to cancel the handler.
         tokio::task::yield_now().await;
         let (partition, offset) = (record.partition().partition, record.offset());
@@ -219,6 +239,7 @@ fn member_metrics(consumer: &Consumer, heap: usize, raised: BTreeMap<String, u64
     Metrics {
         rss_kib: of_status("VmRSS"),
         heap_kib: heap as u64 / 1024,
+        is_warming_up: is_warming_up(),
         sockets: sockets(),
         threads: of_status("Threads"),
         tasks: Handle::current().metrics().num_alive_tasks() as u64,

@@ -289,7 +289,7 @@ impl Soak {
             }
             Event::Message(number, Line::Metrics(member_metrics)) => {
                 let Some(member) = self.members.get_mut(&number) else { return Ok(()) };
-                if !member.may_end {
+                if !member.may_end && !member_metrics.is_warming_up {
                     let values = [
                         member_metrics.rss_kib,
                         member_metrics.heap_kib,

@@ -58,7 +58,10 @@ pub(crate) fn print(ledger: &Ledger, faults: &BTreeMap<&str, u64>, places: &[Slo
             let Slot { name, processes, .. } = place;
             let Some(growth) = Growth::of(series, lasted.as_secs_f64()) else {
                 println!("{name:<18} {processes:>9}  {measure:<12} too few samples");
-                grown.push(format!("{measure} of {name} can't be judged: there are too few samples"));
+                // The member that is killed and replaced may spend a whole window warming up.
+                if *processes == 1 {
+                    grown.push(format!("{measure} of {name} can't be judged: there are too few samples"));
+                }
                 continue;
             };
             let Growth { early, late } = growth;
