@@ -52,10 +52,11 @@ class TaskRun(BaseRun):
                     if isinstance(event, Job):
                         work: Any = self._work(event, turns, threads.refusals)
                         working[event.id] = event, work
-                        task = asyncio.create_task(self._work_or_interrupt(event, work), name="cursus-handler")
+                        end = partial(on_done, event)
+                        task = asyncio.create_task(self._work_or_interrupt(event, work, end), name="cursus-handler")
                         uncancelled[event.id] = task
                         _all_tasks.add(task)
-                        task.add_done_callback(partial(on_done, event))
+                        task.add_done_callback(end)
                     elif isinstance(event, End):
                         break
                     elif event.job_id in uncancelled:
@@ -87,13 +88,18 @@ class TaskRun(BaseRun):
         if (item := job.item) is not None:
             self._waiting_places.put(item, job.attempt, waiting_place(work))
 
-    async def _work_or_interrupt(self, job: Job, work: Work) -> None:
+    async def _work_or_interrupt(self, job: Job, work: Work, on_done: Callable[[asyncio.Task[None]], None]) -> None:
         try:
             await WithContexts(work, self.context_for(job))
         except (asyncio.CancelledError, GeneratorExit, KeyboardInterrupt):
             raise
         except BaseException as error:
             self.interrupt(job, error)
+        else:
+            # The event loop would need another iteration to run the callback. An eager task does not have it yet.
+            task = asyncio.current_task()
+            if task is not None and task.remove_done_callback(on_done):
+                on_done(task)
 
     @coroutine
     def _work(self, job: Job, turns: Turns, refusals: dict[Job, UnavailableError]) -> Work:
