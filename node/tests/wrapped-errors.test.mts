@@ -62,7 +62,13 @@ void test('causedBy follows the causes that isNetworkError does', () => {
   const cycle = new Error()
   cycle.cause = cycle
   const original = new RefusedError()
-  const errors = [new AggregateError([cycle, original]), { name: 'SequelizeError', original }, { original }, cycle, null]
+  const errors = [
+    new AggregateError([cycle, original]),
+    { name: 'SequelizeError', original },
+    { original },
+    cycle,
+    null,
+  ]
   for (const predicate of [isNetworkError, causedBy(RefusedError)]) {
     assert.deepEqual(errors.map(predicate), [true, true, false, false, false])
   }

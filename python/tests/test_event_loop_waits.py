@@ -47,6 +47,9 @@ class Reader:
         if len(self.offsets) >= self.produced:
             self.has_caught_up.set()
 
+    def fetched(self):
+        return sum(partition.fetched for partition in self.consumer.stats().partitions.values())
+
     def produce(self, count):
         self.produced += count
         self.cluster.produce("orders", [b"order"] * count, partition=0)
@@ -82,7 +85,7 @@ def test_a_wait_that_is_cancelled_after_its_wake_up_loses_nothing(cluster, run, 
         async with reader.consumer:
             await reader.start(way)
             reader.produce(1)
-            until(lambda: reader.consumer.stats().buffered_bytes, "the record has arrived")
+            until(lambda: reader.fetched() == 2, "the record has arrived")
             await reader.cancel()
             await reader.start(way)
             await reader.cancel()
@@ -112,7 +115,7 @@ loop.close()
 cluster.produce("orders", [b"order"])
 print(len(asyncio.run(consumer.poll())))
 """
-    assert run_python(WAITING + program) == "1\n"
+    assert run_python(WAITING + program) == "1"
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="requires fork")
@@ -125,7 +128,7 @@ _, status = os.wait()
 cluster.produce("orders", [b"order"])
 print(status, len(loop.run_until_complete(poll)))
 """
-    assert run_python(WAITING + program) == "0 1\n"
+    assert run_python(WAITING + program) == "0 1"
 
 
 def test_an_exit_during_a_wake_up_is_silent():
@@ -141,7 +144,9 @@ def test_no_wake_up_is_lost_in_ten_thousand_bursts(make_cluster, way):
 
     async def main():
         # A heartbeat or a commit could make up for a lost wake-up.
-        reader = Reader(cluster, heartbeat_interval_ms=100_000, auto_commit_interval_ms=100_000)
+        reader = Reader(
+            cluster, heartbeat_interval_ms=100_000, expected_session_timeout_ms=600_000, auto_commit_interval_ms=100_000
+        )
         async with reader.consumer:
             await reader.start(way)
             for _ in range(10_000 // len(WAYS)):

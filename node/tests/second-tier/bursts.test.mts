@@ -9,7 +9,12 @@ import { ALL_WAYS } from '../ways.mjs'
 
 const ways = Object.entries(ALL_WAYS)
 // A heartbeat or a commit could make up for a lost wake-up.
-const QUIET = { mode: 'streaming', heartbeatIntervalMs: 100_000, autoCommitIntervalMs: 100_000 } as const
+const QUIET = {
+  mode: 'streaming',
+  heartbeatIntervalMs: 100_000,
+  expectedSessionTimeoutMs: 600_000,
+  autoCommitIntervalMs: 100_000,
+} as const
 
 for (const [name, way] of ways) {
   void test(`a ${name} loses no wake-up`, async (t) => {
@@ -31,7 +36,7 @@ for (const [name, way] of ways) {
       await produce(cluster, count)
       await caughtUp.promise
     }
-    await consumer.close()
+    consumer.stop()
     await consuming
     assert.deepEqual(offsets, range(0, produced))
   })
