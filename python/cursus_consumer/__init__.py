@@ -13,10 +13,10 @@
 from typing import TYPE_CHECKING, Any
 
 from cursus_consumer import errors
+from cursus_consumer._caused_by import caused_by
 from cursus_consumer._dead_letter import DeadLetter
 from cursus_consumer._details import RecordDetails
 from cursus_consumer._group import GroupDescription, GroupMember, GroupMetadata, PartitionDescription
-from cursus_consumer._caused_by import caused_by
 from cursus_consumer._handlers import HandlerContext, handler_context
 from cursus_consumer._histogram import Histogram
 from cursus_consumer._loading import load_settings
@@ -134,8 +134,8 @@ __all__ = [
     "UnreachableError",
     "UnsupportedError",
     "__version__",
-    "errors",
     "caused_by",
+    "errors",
     "handler_context",
     "is_network_error",
     "load_settings",

@@ -1189,7 +1189,7 @@ def _raise_error(number: int, message: str) -> None:
     """Raise the error with the given number, or panic if there is none. For the package's tests."""
 
 def _read_file(name: str, stream: BinaryIO, table: str, /) -> dict[str, Any]:
-    """Read a settings file from a binary stream. Return the table's names and values, which are valid but not canonical."""
+    """Read a settings file. Return the table's names and values, which are valid but not canonical."""
 
 def _read_variable(variable: str, object: Any, /) -> str | None:
     """Validate an environment variable. Return the name of its setting, or None if it sets nothing."""

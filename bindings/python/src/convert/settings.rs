@@ -120,7 +120,7 @@ pub(crate) fn read_variable(
     enter(variable.py(), || builder().set_variable(&name, value))
 }
 
-/// Read a settings file from a binary stream. Return the table's names and values, which are valid but not canonical.
+/// Read a settings file. Return the table's names and values, which are valid but not canonical.
 #[pyfunction]
 #[pyo3(name = "_read_file", signature = (name, stream, table, /))]
 pub(crate) fn read_file<'py>(

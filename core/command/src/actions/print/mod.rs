@@ -50,7 +50,7 @@ impl Printer<'_> {
             self.commits.retry_if_due();
             match self.print_next_batch().await {
                 Err(Failure::Consumer(error)) if error.kind() == ErrorKind::Rebalancing => {
-                    self.commits.forget(error.stale())
+                    self.commits.forget(error.stale());
                 }
                 Err(Failure::Consumer(error)) if error.kind() == ErrorKind::Closed => {
                     // A failed commit also leaves the job incomplete. It comes first, because its error gives the cause.
