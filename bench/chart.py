@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Draw the README's chart from the figures in chart.json.
 
-throughput.py and clients.py each replace the panels that they measure, so one chart can show both.
+frameworks.py, throughput.py and clients.py each replace the panels that they measure, so one chart can show them all.
 """
 
 import json
@@ -14,6 +14,8 @@ from typing import TypedDict
 from measuring import HERE, Program
 
 FIGURES = HERE / "chart.json"
+# From top to bottom.
+PANELS = ("frameworks-parse", "frameworks-wait", "confluent-kafka", "cursus-client")
 
 WIDTH, MARGIN, BARS_LEFT, LONGEST_BAR, ROW = 760, 20, 250, 420, 24
 OURS, PEER, TEXT, CAPTION = "#2f6fbd", "#d9822b", "#1f2328", "#57606a"
@@ -85,7 +87,8 @@ def draw(panels: dict[str, Panel], path: Path) -> None:
 
 def update(measured: dict[str, Panel], path: Path) -> None:
     """Store these panels' figures, keep the other panels, and draw them all."""
-    panels: dict[str, Panel] = json.loads(FIGURES.read_text(encoding="utf-8")) | measured
+    figures: dict[str, Panel] = json.loads(FIGURES.read_text(encoding="utf-8")) | measured
+    panels = {name: figures[name] for name in sorted(figures, key=PANELS.index)}
     FIGURES.write_text(json.dumps(panels, indent=2) + "\n", encoding="utf-8")
     draw(panels, path)
 

@@ -103,14 +103,6 @@ def panels(measured: list[Program], arguments: argparse.Namespace) -> dict[str, 
     workload = f"{arguments.size}-byte values from {server} Wire v{arguments.wire_version} brokers"
     found = {}
 
-    loops = {language: f"{language}, {readers.PARSING_LOOP}" for language in readers.LANGUAGES}
-    if all(name in by_name for name in loops.values()):
-        found["languages"] = chart.Panel(
-            title="A loop that parses each value as JSON",
-            caption=f"{workload}, on {os.cpu_count()} cores. Python and asyncio use json.loads.",
-            bars=[chart.bar(language, by_name[name]) for language, name in loops.items()],
-        )
-
     labels = ("Loop", "Handler", "Handler, ordered by key")
     ours = {label: f"Python, {name}" for label, name in zip(labels, readers.ORJSON, strict=True)}
     peer = f"{readers.CONFLUENT}, {readers.ORJSON_LOOP}"

@@ -1,0 +1,150 @@
+#!/usr/bin/env python3
+"""Compare the recommended service with confluent-kafka, Quix Streams, FastStream and kafkajs.
+
+Every service parses each value as JSON, and in the second workload then waits 1 ms. Ours read from an embedded cluster,
+and the peers read a copy of that topic from librdkafka's mock cluster. The first run installs the frameworks.
+"""
+
+import argparse
+import os
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from statistics import median
+
+import chart
+from measuring import HERE, TOPIC, Program, keyed, process, spread
+from readers import RDKAFKA, RDKAFKA_RECORDS
+
+HANDLERS = HERE / "handlers"
+ENVIRONMENT = HERE.parent / "target/bench-frameworks"
+FRAMEWORKS_PYTHON = str(ENVIRONMENT / "bin/python")
+
+WORKLOADS = {
+    "parse": "A handler that parses each value as JSON",
+    "wait": "A handler that parses each value and then waits 1 ms",
+}
+
+
+@dataclass
+class Service:
+    """A program that runs one workload."""
+
+    program: Program
+    records: int = RDKAFKA_RECORDS
+    ours: Program | None = None
+    """For a peer, our program in the same language."""
+
+    @property
+    def is_peer(self) -> bool:
+        return self.ours is not None
+
+
+def services(workload: str) -> list[Service]:
+    """List a workload's services. The slower ones stop after a few seconds' worth of records."""
+
+    def program(name: str, interpreter: str, script: str) -> Program:
+        return Program(name, [interpreter, str(HANDLERS / script), workload])
+
+    waits = workload == "wait"
+    confluent_style = "64 threads" if waits else "loop"
+    python = program("Python: service, by key", sys.executable, "cursus_service.py")
+    confluent = program(f"Python: confluent-kafka, {confluent_style}", sys.executable, "confluent_service.py")
+    quix = program("Python: Quix Streams", FRAMEWORKS_PYTHON, "quix_service.py")
+    faststream = program("Python: FastStream on aiokafka", FRAMEWORKS_PYTHON, "faststream_service.py")
+    node = program("Node: service, by key", "node", "cursus-service.mjs")
+    kafkajs = program("Node: kafkajs eachMessage", "node", "kafkajs-service.mjs")
+    return [
+        Service(python),
+        Service(confluent, ours=python),
+        Service(quix, records=2_000 if waits else RDKAFKA_RECORDS, ours=python),
+        Service(faststream, records=8_000 if waits else 15_000, ours=python),
+        Service(node),
+        Service(kafkajs, records=8_000 if waits else RDKAFKA_RECORDS, ours=node),
+    ]
+
+
+def install_frameworks() -> None:
+    """Install the pinned frameworks apart from the packages that the tests use."""
+    if not Path(FRAMEWORKS_PYTHON).exists():
+        subprocess.run([sys.executable, "-m", "venv", "--clear", ENVIRONMENT], check=True)
+    pip = [FRAMEWORKS_PYTHON, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+    subprocess.run([*pip, "-r", "requirements.txt"], cwd=HANDLERS, check=True)
+    npm = ["npm", "ci", "--loglevel=error", "--no-audit", "--no-fund"]
+    subprocess.run(npm, cwd=HANDLERS, stdout=subprocess.DEVNULL, check=True)
+
+
+def measure(measured: list[Service], rounds: int) -> None:
+    """Fill both clusters with the same records, and let the services read them in turn."""
+    with (
+        keyed(RDKAFKA_RECORDS, wire_version=2) as source,
+        process([sys.executable, str(RDKAFKA / "cluster.py"), *source]) as ready,
+    ):
+        embedded = source[0]
+        mock = f"--brokers={','.join(ready['brokers'])}"
+        for number in range(rounds):
+            # Alternate the order, because each run affects the next.
+            for service in reversed(measured) if number % 2 else measured:
+                brokers = mock if service.is_peer else embedded
+                service.program.measure([brokers, f"--topic={TOPIC}", f"--records={service.records}"])
+
+
+def row(service: Service) -> str:
+    """Format a service's medians, and for a peer, our rate divided by its rate within each round."""
+    program = service.program
+    server = "librdkafka's mock" if service.is_peer else "embedded Wire v2"
+    rate = median(program.rates)
+    microseconds = median(program.costs) * 1e6
+    line = f"{program.name:<38}{server:<18}{service.records:>9,}{rate:>11,.0f}{microseconds:>9.1f} µs"
+    if service.ours is not None:
+        line += spread([ours / theirs for ours, theirs in zip(service.ours.rates, program.rates, strict=True)])
+    return line.rstrip()
+
+
+def print_table(workload: str, measured: list[Service]) -> None:
+    """Print a workload's results."""
+    print(f"\n{WORKLOADS[workload]}")
+    print(f"{'':<38}{'cluster':<18}{'records':>9}{'records/s':>11}{'CPU/record':>12}    ours / peer")
+    for service in measured:
+        print(row(service))
+
+
+def panel(workload: str, measured: list[Service]) -> chart.Panel:
+    """Describe a workload's results for the chart."""
+    servers = "We read from embedded brokers, the others from librdkafka's mock cluster."
+    return chart.Panel(
+        title=WORKLOADS[workload],
+        caption=f"100-byte values in 4 partitions, on {os.cpu_count()} cores. {servers}",
+        bars=[chart.bar(service.program.name, service.program, is_peer=service.is_peer) for service in measured],
+    )
+
+
+def main() -> None:
+    """Measure in rounds, and print a table for each workload."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+    parser.add_argument("--rounds", type=int, default=3, help="runs of each service")
+    parser.add_argument("--quick", action="store_true", help="a tenth of the records, one round")
+    parser.add_argument("--chart", type=Path, help="update chart.json, and draw its chart in this file")
+    arguments = parser.parse_args()
+
+    by_workload = {workload: services(workload) for workload in WORKLOADS}
+    all_services = [service for measured in by_workload.values() for service in measured]
+    if arguments.quick:
+        arguments.rounds = 1
+        for service in all_services:
+            service.records //= 10
+
+    install_frameworks()
+    layout = "100-byte values, 4 partitions, 3 brokers"
+    print(f"{layout}; medians of {arguments.rounds} rounds; {os.cpu_count()} processors", flush=True)
+    measure(all_services, arguments.rounds)
+    for workload, measured in by_workload.items():
+        print_table(workload, measured)
+    if arguments.chart:
+        panels = {f"frameworks-{workload}": panel(workload, measured) for workload, measured in by_workload.items()}
+        chart.update(panels, arguments.chart)
+
+
+if __name__ == "__main__":
+    main()

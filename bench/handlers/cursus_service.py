@@ -1,0 +1,29 @@
+"""The README's service, with as many slots as the peers have workers."""
+
+import orjson
+from cursus_consumer import Consumer, Record, is_network_error
+from workload import CONCURRENCY, Workload, parsed
+
+
+def main() -> None:
+    """Run until the workload ends the process."""
+    arguments = parsed()
+    workload = Workload(arguments)
+
+    def handle(record: Record) -> None:
+        workload.handle(orjson.loads(record.value))
+
+    with Consumer(brokers=arguments.brokers.split(","), topic=arguments.topic, group_id=arguments.group) as consumer:
+        consumer.run(
+            handle,
+            ordering="key",
+            concurrency=CONCURRENCY,
+            unavailable_on=is_network_error,
+            max_retries=3,
+            dead_letter_topic=f"{arguments.topic}.failed",
+            max_failure_ratio=0.02,
+        )
+
+
+if __name__ == "__main__":
+    main()
