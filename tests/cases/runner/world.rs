@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cursus_consumer::{
-    Batch, Consumer, Environment, Error, ErrorKind, Rebalance, Settings, Topic, TopicPartition, Value as Setting,
+    Batch, Consumer, Environment, Error, Rebalance, Settings, Topic, TopicPartition, Value as Setting,
 };
 use cursus_embedded::{Cluster, Hold, Options, SubscriptionGroups, TransactionalWriter, WireVersion};
 use serde_json::{Map, Value};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::DEFAULTS;
 use crate::format::{Case, ClusterOptions, Mode, Step};

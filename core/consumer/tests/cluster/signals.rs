@@ -17,6 +17,7 @@ const LAST_STEP: &str = "reached the last step";
 const AFTER_REPEAT_WINDOW: Duration = Duration::from_millis(1200);
 
 /// Runs `program` in a child. With a `fatal` signal, the child then raises it, blocks its runtime, and must die of it.
+#[allow(clippy::print_stdout, reason = "the parent reads the child's output")]
 fn in_child<T>(fatal: Option<i32>, program: impl AsyncFnOnce(&Cluster) -> T) {
     if std::env::var_os("SIGNALS_CHILD").is_some() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
