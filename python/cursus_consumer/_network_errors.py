@@ -170,9 +170,12 @@ def _is_mongo_shutdown(error: BaseException) -> bool:
 
 
 def _is_smtp_closing(error: BaseException) -> bool:
-    refusals: dict[str, tuple[int, bytes]] = getattr(error, "recipients", None) or {}
-    codes = [getattr(error, "smtp_code", None), *(code for code, _ in refusals.values())]
-    return _SMTP_CLOSING in codes
+    if getattr(error, "smtp_code", None) == _SMTP_CLOSING:
+        return True
+    # Applications and mocks raise this error with recipients of any type.
+    recipients = getattr(error, "recipients", None)
+    replies = recipients.values() if isinstance(recipients, dict) else ()
+    return any(isinstance(reply, tuple) and reply[:1] == (_SMTP_CLOSING,) for reply in replies)
 
 
 def _sql_state(error: BaseException) -> str:

@@ -415,6 +415,8 @@ def test_a_mail_server_that_closes_the_connection_is_an_outage_and_a_rejected_me
     assert is_network_error(smtplib.SMTPRecipientsRefused({"a@example.com": (421, b"shutting down")}))
     assert not is_network_error(smtplib.SMTPRecipientsRefused({"a@example.com": (550, b"no such user")}))
     assert not is_network_error(smtplib.SMTPDataError(552, b"too large"))
+    for recipients in (["a@example.com"], "refused", {"a@example.com": "no such user"}):
+        assert not is_network_error(smtplib.SMTPRecipientsRefused(recipients))
 
 
 def test_system_errors(tmp_path):
