@@ -623,6 +623,9 @@ private:
   unique<cursus_monitoring_server_t, cursus_monitoring_server_free> server_;
 };
 
+// Argument-dependent lookup ignores using-directives, so it cannot redirect a call of a program's own function.
+namespace without_adl {
+
 /**
  * Serves health checks, metrics and a status page for as long as the result exists:
  * `auto server = cursus::serve_monitoring({orders, refunds}, "0.0.0.0:8000")`. See `cursus_serve_monitoring`.
@@ -638,8 +641,12 @@ private:
 
 /** Serves the health checks, metrics and status page of one consumer, for as long as the result exists. */
 [[nodiscard]] inline monitoring_server serve_monitoring(const consumer &source, const std::string &address) {
-  return cursus::serve_monitoring(std::vector{std::cref(source)}, address);
+  return without_adl::serve_monitoring(std::vector{std::cref(source)}, address);
 }
+
+}  // namespace without_adl
+
+using namespace without_adl;
 
 inline iteration<record> consumer::records() & { return iteration<record>(get()); }
 inline iteration<batch> consumer::batches() & { return iteration<batch>(get()); }
