@@ -36,6 +36,9 @@ export interface LoadSettingsOptions extends Omit<ConsumerSettings, 'brokers'> {
  * names the variable or the file.
  */
 export function loadSettings(options: LoadSettingsOptions = {}): ConsumerSettings {
+  if (typeof options === 'string') {
+    throw new TypeError('options must be an object, not a string: to read a file, call loadSettings({ file })')
+  }
   checkObject('options', options)
   const { environment = process.env, file, table, ...overrides } = options
   checkObject('environment', environment)

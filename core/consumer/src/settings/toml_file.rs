@@ -71,6 +71,8 @@ pub fn parse(file: &str, content: &[u8], table: &str) -> Result<Vec<(&'static st
     }
     let not_toml = |problem: String| invalid(format!("{file} is not valid TOML: {problem}"));
     let text = Zeroizing::new(decode(content).map_err(not_toml)?);
+    // A multi-line string must not depend on the editor's line endings.
+    let text = Zeroizing::new(text.replace("\r\n", "\n"));
     let document = DeTable::parse(&text).map_err(|error| not_toml(describe_syntax_error(&error, &text)))?;
     let found = find_table(document.get_ref(), table)
         .map_err(|problem| invalid(format!("{file} has no table [{table}]: {problem}")))?;
@@ -211,6 +213,12 @@ mod tests {
             let message = parse("a.toml", content.as_bytes(), DEFAULT_TABLE).unwrap_err().to_string();
             assert!(message.contains("a.toml") && message.contains(place) && !message.contains("hunter2"), "{message}");
         }
+    }
+
+    #[test]
+    fn line_endings_do_not_change_a_value() {
+        let content = b"[cursus_consumer]\r\nbrokers = '''a:1,\r\nb:2'''\r\n";
+        assert_eq!(parse("a.toml", content, DEFAULT_TABLE).unwrap(), [("brokers", "a:1,\nb:2".into())]);
     }
 
     #[test]
