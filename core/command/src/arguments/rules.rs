@@ -64,6 +64,11 @@ fn check_names(arguments: &Arguments) -> Result<(), String> {
         "--settings is empty: name a file, or leave the option out",
     )?;
 
+    // Advice to add the topic would lead to a command that takes the group's records.
+    refuse_if(
+        *action == Action::Print && arguments.watch && arguments.topic.is_empty(),
+        "to watch a group's lag, add --lag; to print records, a topic is required",
+    )?;
     let needs_topic = matches!(action, Action::Print | Action::Replay(_) | Action::Skip(_) | Action::DeadLetters);
     refuse_if(
         needs_topic && arguments.topic.is_empty(),
