@@ -91,3 +91,10 @@ void test('causedBy rejects other arguments', () => {
   assert.throws(() => causedBy('ECONNRESET' as never), /classes and predicates/)
   assert.throws(() => causedBy((() => Promise.resolve(false)) as never)(new Error()), /not a promise/)
 })
+
+void test('a predicate that returns causedBy without calling it ends the run', async (t) => {
+  const consumer = consume(await startCluster(t, { records: 1 }))
+  const permanentOn = () => causedBy(RangeError) as never
+  const running = consumer.run(() => Promise.reject(new Error('busy')), { permanentOn })
+  await assert.rejects(running, /write causedBy/)
+})

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from cursus_consumer._handlers.matching import Matcher
+from cursus_consumer._handlers.matching import CAUSE_PREDICATE, Matcher
 from cursus_consumer._network_errors import with_causes
 from cursus_consumer._typing import ErrorTypes
 
@@ -20,6 +20,7 @@ def caused_by(*tests: ErrorTypes) -> Callable[[BaseException], bool]:
     def is_caused_by(error: BaseException) -> bool:
         return any(_matches(matcher, link, error) for link in with_causes(error) for matcher in matchers)
 
+    setattr(is_caused_by, CAUSE_PREDICATE, True)
     return is_caused_by
 
 

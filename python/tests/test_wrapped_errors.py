@@ -80,3 +80,9 @@ def test_a_predicate_may_fail_only_on_a_cause() -> None:
 def test_caused_by_rejects_other_arguments(tests: Any) -> None:
     with pytest.raises(TypeError, match="caused_by"):
         caused_by(*tests)
+
+
+def test_a_predicate_that_returns_caused_by_without_calling_it_ends_the_run(cluster, consumer):
+    cluster.produce("orders", [b"not a number"])
+    with pytest.raises(TypeError, match="write caused_by"):
+        consumer.run(lambda record: int(record.value), permanent_on=lambda _: caused_by(OutageError))

@@ -13,6 +13,9 @@ import { withCauses } from './network-errors.js'
 /** A class of errors, or a predicate. */
 export type ErrorTest = (abstract new (...args: never[]) => unknown) | ((error: unknown) => boolean)
 
+/** The results of {@link causedBy}. @internal */
+export const causePredicates = new WeakSet<object>()
+
 /**
  * Returns a predicate that is true if an error or one of its causes matches one of these classes or predicates. Use it
  * if your code wraps a library's errors.
@@ -25,11 +28,13 @@ export function causedBy(...tests: ErrorTest[]): (error: unknown) => boolean {
   if (tests.length === 0) throw new TypeError('causedBy was given nothing to match: pass a class or a predicate')
   const predicates = tests.map(toPredicate)
   const matchesCause = (cause: unknown) => predicates.some((accepts) => orElse(() => accepts(cause), false))
-  return (error) => {
+  const predicate = (error: unknown) => {
     if (predicates.some((accepts) => accepts(error))) return true
     const causes = withCauses(error).slice(1)
     return causes.some((cause) => cause !== undefined && cause !== null && matchesCause(cause))
   }
+  causePredicates.add(predicate)
+  return predicate
 }
 
 function toPredicate(test: unknown): (error: unknown) => boolean {

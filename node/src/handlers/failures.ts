@@ -11,6 +11,7 @@ import { warnOfUnknownFields, warnOnce } from '../base/options.js'
 import { typeName } from '../base/partition.js'
 import { type native, registerError } from '../engine/engine.js'
 import type { Batch, Record } from '../records/records.js'
+import { causePredicates } from './caused-by.js'
 import { causesOf, describeError, orElse } from './causes.js'
 
 /** The method by which an error classifies itself. Every copy of this package uses the same symbol. */
@@ -129,6 +130,9 @@ function matches(predicates: ErrorPredicates, name: keyof ErrorPredicates, error
     throw new TypeError(`${problem}: it must return a boolean for any error`, { cause })
   }
   if (types.isPromise(result)) throw new TypeError(`${name} must return a boolean, not a promise`, { cause: error })
+  if (typeof result === 'function' && causePredicates.has(result)) {
+    throw new TypeError(`${name} must return a boolean, not a predicate: write causedBy(...)(error)`, { cause: error })
+  }
   return Boolean(result)
 }
 

@@ -1,8 +1,11 @@
 """Matches errors against `unavailable_on` and `permanent_on`."""
 
 from collections.abc import Callable, Iterable
-from inspect import isasyncgenfunction, iscoroutinefunction, isgeneratorfunction
+from inspect import isasyncgenfunction, iscoroutinefunction, isfunction, isgeneratorfunction
 from typing import Any
+
+CAUSE_PREDICATE = "_cursus_caused_by"
+"""The attribute that marks a result of `caused_by`."""
 
 
 class Matcher:
@@ -32,9 +35,13 @@ class Matcher:
     def accepts(self, error: Exception) -> bool:
         """Ask the predicates. If one fails, the `TypeError` ends the run, so that the record is not blamed."""
         try:
-            return any(predicate(error) for predicate in self._predicates)
+            results = (predicate(error) for predicate in self._predicates)
+            match = next(filter(None, results), None)
         except Exception as problem:
             raise TypeError(
                 f"a predicate in {self._name} raised {type(problem).__name__} when it was given "
                 f"{type(error).__name__}: make it return True or False for any exception"
             ) from problem
+        if isfunction(match) and hasattr(match, CAUSE_PREDICATE):
+            raise TypeError(f"a predicate in {self._name} returned another predicate: write caused_by(...)(error)")
+        return match is not None
