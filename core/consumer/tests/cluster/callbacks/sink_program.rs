@@ -1,7 +1,7 @@
 use std::{sync::Arc, time::Duration};
 
 use cursus_consumer::{Batch, Commit, Consumer, ErrorKind};
-use tokio::sync::Mutex;
+use tokio::{sync::Mutex, time::Instant};
 
 type Buffer = Arc<Mutex<Vec<Batch>>>;
 
@@ -16,22 +16,24 @@ async fn flush(consumer: Consumer, buffer: Buffer) -> anyhow::Result<()> {
     }
 }
 
-/// The consumer needs `commit_mode=manual`. Close it afterwards.
+/// Close the consumer afterwards.
 async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
+    anyhow::ensure!(!consumer.settings().enable_auto_commit(), "this sink needs commit_mode=manual");
     let buffer = Buffer::default();
     let shared = buffer.clone();
     consumer.on_revoked(move |consumer, _| flush(consumer, shared.clone()))?;
+    let mut flushed = Instant::now();
     loop {
         let batch = match consumer.poll(Some(Duration::from_secs(1))).await {
             Err(error) if error.kind() == ErrorKind::Closed => return Ok(()),
             Err(error) if error.is_retryable() => continue,
             result => result?,
         };
-        let is_quiet = batch.is_empty();
         buffer.lock().await.push(batch);
         let count: usize = buffer.lock().await.iter().map(Batch::len).sum();
-        if is_quiet || count >= 1000 {
+        if count >= 1000 || flushed.elapsed() >= Duration::from_secs(5) {
             flush(consumer.clone(), buffer.clone()).await?;
+            flushed = Instant::now();
         }
     }
 }
