@@ -191,7 +191,7 @@ impl Client {
         let driver = self.driver()?.clone();
         Ok(async move {
             loop {
-                let changed = driver.changed();
+                let changed = driver.state_changed();
                 let state = driver.consumer().state();
                 if state != known {
                     return state;

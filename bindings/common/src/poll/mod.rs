@@ -354,6 +354,18 @@ mod tests {
     }
 
     #[test]
+    fn records_do_not_wake_a_wait_for_another_state() {
+        let (cluster, client) = client(0, &[]);
+        block(client.consumer().unwrap().start(None)).unwrap();
+        let mut changed = client.driver().unwrap().state_changed();
+        cluster.fill("t", 1, 10).unwrap();
+        block(client.consumer().unwrap().poll(None)).unwrap();
+        assert_eq!(block_for(Pin::new(&mut changed), Duration::ZERO), None);
+        block(client.close(Timeout::CLOSE).unwrap());
+        block(changed);
+    }
+
+    #[test]
     fn armed_waker_suspends_the_poll_interval() {
         let interval = Duration::from_secs(2);
         let (cluster, client) = client(0, &[("max_poll_interval_ms", (interval.as_millis() as u64).into())]);

@@ -109,6 +109,12 @@ impl Driver {
         self.0.0.shared.delivery.lifecycle.changed()
     }
 
+    /// Like [`changed`](Self::changed), for [`Consumer::state`] alone, so that records do not wake its task.
+    #[doc(hidden)]
+    pub fn state_changed(&self) -> Changed {
+        self.0.0.shared.delivery.lifecycle.state_changed()
+    }
+
     /// Creates a [`WakeUp`] that invokes `call`, for event loops that cannot await a future.
     pub fn wake_up(&self, call: impl Fn() + Send + Sync + 'static) -> WakeUp {
         self.0.0.shared.delivery.notifications.wake_up(call)

@@ -19,6 +19,10 @@ impl Lifecycle {
         self.0.changed()
     }
 
+    pub(crate) fn state_changed(&self) -> Changed {
+        self.0.state_changed()
+    }
+
     pub(crate) fn fatal(&self) -> Option<Error> {
         self.0.lock_settling_leases().fatal.clone()
     }

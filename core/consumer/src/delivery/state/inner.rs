@@ -323,6 +323,7 @@ impl Inner {
             let remainders = self.buffer.iter().filter_map(|(name, state)| self.remainder(name, state)).collect();
             self.report_to_job(end_outcome::Event::Closing(remainders));
         }
+        self.effects.reports_state |= self.state != state;
         self.state = state;
         self.activity.on_state(state);
     }

@@ -25,6 +25,7 @@ pub(crate) struct Config {
 pub(crate) struct Monitor {
     inner: QuietMutex<Inner>,
     changed: Arc<Notify>,
+    state_changed: Arc<Notify>,
     /// Wakes the fetchers that have reached the end offset of `stop_at_end`.
     pub(crate) resumed: Notify,
     pub(crate) config: Config,
@@ -34,7 +35,7 @@ impl Monitor {
     pub(crate) fn new(config: Config, topic: Option<Topic>) -> Self {
         let inner =
             QuietMutex::new(Inner::new(topic, config.max_buffered, config.max_poll_records, config.commit_mode));
-        Self { inner, changed: Arc::default(), resumed: Notify::new(), config }
+        Self { inner, changed: Arc::default(), state_changed: Arc::default(), resumed: Notify::new(), config }
     }
 
     /// Locks and ends all leases, so that the partitions' progress includes the records taken or acknowledged through
@@ -69,6 +70,11 @@ impl Monitor {
         Changed::new(&self.changed)
     }
 
+    /// Like [`changed`](Self::changed), for the lifecycle state alone.
+    pub(crate) fn state_changed(&self) -> Changed {
+        Changed::new(&self.state_changed)
+    }
+
     /// Waits until a condition on the state holds.
     pub(crate) async fn until(&self, condition: impl Fn(&Inner) -> bool) {
         loop {
@@ -83,6 +89,9 @@ impl Monitor {
     fn carry_out(&self, effects: Effects) {
         // The log comes first, because a program may exit as soon as it is woken.
         effects.log.flush();
+        if effects.reports_state {
+            self.state_changed.notify_waiters();
+        }
         if effects.wakes_waiters {
             self.changed.notify_waiters();
         }
