@@ -4,12 +4,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use cursus_bindings_common::runtime;
 use cursus_consumer::Result;
 
 use super::platform;
 use super::signal_cell::SignalCell;
-use crate::dispatch::stop::StopSignal;
+use crate::runtime;
 
 /// Signals within this time of the first count as the same one, because wrappers forward a signal that the whole
 /// process group has already received.
@@ -26,8 +25,14 @@ pub(super) enum Signal {
     Terminate,
 }
 
+/// How a signal stops one consumer.
+pub trait StopRequest: Send + Sync {
+    /// Requests the stop. This must be async-signal-safe.
+    fn on_signal(&self, timeout_ms: u64);
+}
+
 struct Entry {
-    stop: Arc<StopSignal>,
+    stop: Arc<dyn StopRequest>,
     timeout_ms: AtomicU64,
     is_signalled: AtomicBool,
 }
@@ -51,7 +56,7 @@ impl Drop for ChangeLock {
 }
 
 /// Registers a consumer, or replaces its timeout.
-pub(super) fn add(stop: &Arc<StopSignal>, timeout_ms: u64) -> Result<()> {
+pub fn add(stop: &Arc<dyn StopRequest>, timeout_ms: u64) -> Result<()> {
     platform::prepare()?;
     CLOCK_START.get_or_init(Instant::now);
 
@@ -68,7 +73,8 @@ pub(super) fn add(stop: &Arc<StopSignal>, timeout_ms: u64) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn remove(stop: &Arc<StopSignal>) {
+/// Ends a consumer's registration. After the last one, the signals do what they did before.
+pub fn remove(stop: &Arc<dyn StopRequest>) {
     let lock = ChangeLock::acquire();
     let mut entries = CONSUMERS.read(Vec::clone).unwrap_or_default();
     entries.retain(|entry| !Arc::ptr_eq(&entry.stop, stop));
@@ -115,7 +121,7 @@ fn stop_unsignalled(entries: &[Arc<Entry>]) -> bool {
     for entry in entries {
         let was_signalled = entry.is_signalled.swap(true, SeqCst);
         if !was_signalled {
-            entry.stop.request(entry.timeout_ms.load(SeqCst));
+            entry.stop.on_signal(entry.timeout_ms.load(SeqCst));
         }
     }
     true

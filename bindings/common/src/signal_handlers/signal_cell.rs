@@ -3,7 +3,7 @@
 use std::ptr;
 use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering::SeqCst};
 
-use cursus_bindings_common::signals::with_signals_blocked;
+use crate::signals::with_signals_blocked;
 
 /// It is meant for statics, and never drops its last value.
 pub(super) struct SignalCell<T> {

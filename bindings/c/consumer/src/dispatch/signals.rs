@@ -1,25 +1,23 @@
-//! Stops consumers on SIGINT and SIGTERM, or on the console's events on Windows.
-//!
-//! `registry` decides what a signal means, and `platform` installs the handler. This file ends a consumer's
-//! registration when the consumer closes or is freed.
-
-#[cfg_attr(unix, path = "unix.rs")]
-#[cfg_attr(windows, path = "windows.rs")]
-mod platform;
-mod registry;
-mod signal_cell;
+//! Registers a consumer with the signal handlers, until it closes or is freed.
 
 use std::sync::{Arc, OnceLock, Weak};
 
+use cursus_bindings_common::signal_handlers::{self, StopRequest};
 use cursus_bindings_common::{Client, ForkGuard, runtime};
 use cursus_consumer::{Result, State};
 use tokio::task::JoinHandle;
 
 use super::stop::StopSignal;
 
+impl StopRequest for StopSignal {
+    fn on_signal(&self, timeout_ms: u64) {
+        self.request(timeout_ms);
+    }
+}
+
 /// One consumer's use of the signals. It does nothing until `begin`.
 pub(crate) struct SignalRegistration {
-    stop: Arc<StopSignal>,
+    stop: Arc<dyn StopRequest>,
     /// Ends the registration if the consumer closes by itself, as after a stop or a fatal error.
     watcher: OnceLock<ForkGuard<JoinHandle<()>>>,
 }
@@ -33,7 +31,7 @@ impl SignalRegistration {
         let consumer = client.open()?;
         let stopping = client.driver()?.stopping();
         let runtime = runtime::handle()?;
-        registry::add(&self.stop, timeout_ms)?;
+        signal_handlers::add(&self.stop, timeout_ms)?;
 
         let client = Arc::downgrade(client);
         let stop = Arc::clone(&self.stop);
@@ -42,7 +40,7 @@ impl SignalRegistration {
             while let Some(change) = next_change(&client) {
                 change.await;
             }
-            registry::remove(&stop);
+            signal_handlers::remove(&stop);
         };
         self.watcher.get_or_init(|| ForkGuard::new(runtime.spawn(watch)));
 
@@ -56,7 +54,7 @@ impl SignalRegistration {
     pub(crate) fn end(&self) {
         let Some(Ok(watcher)) = self.watcher.get().map(ForkGuard::get) else { return };
         watcher.abort();
-        registry::remove(&self.stop);
+        signal_handlers::remove(&self.stop);
     }
 }
 
