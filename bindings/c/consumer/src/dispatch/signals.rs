@@ -29,14 +29,12 @@ impl SignalRegistration {
 
     pub(crate) fn begin(&self, client: &Arc<Client>, timeout_ms: u64) -> Result<()> {
         let consumer = client.open()?;
-        let stopping = client.driver()?.stopping();
         let runtime = runtime::handle()?;
         signal_handlers::add(&self.stop, timeout_ms)?;
 
         let client = Arc::downgrade(client);
         let stop = Arc::clone(&self.stop);
         let watch = async move {
-            stopping.await;
             while let Some(change) = next_change(&client) {
                 change.await;
             }
@@ -68,6 +66,6 @@ impl Drop for SignalRegistration {
 fn next_change(client: &Weak<Client>) -> Option<impl Future<Output = ()> + use<>> {
     let client = client.upgrade()?;
     let driver = client.driver().ok()?;
-    let change = driver.changed();
+    let change = driver.state_changed();
     (driver.consumer().state() != State::Closed).then_some(change)
 }
