@@ -102,7 +102,7 @@ fn a_mistake_is_explained_without_echoing_a_token() {
         ("t -b '' -gg --skip 0:2", "--brokers is empty"),
         ("t -b '' --replay new --from 0 --dry-run", "--brokers is empty"),
         ("-X auth_token SECRET", "use NAME=VALUE"),
-        ("orders -X auth_token SECRET", "use NAME=VALUE"),
+        ("orders -X auth_token SECRET", "--set NAME=VALUE"),
         ("orders --set auth_token = SECRET", "use NAME=VALUE"),
         ("orders -X SECRET", "use NAME=VALUE"),
         ("orders -X tls", "use NAME=VALUE"),

@@ -309,7 +309,12 @@ async fn on_lost_replaces_on_revoked_in_a_classic_rebalance_and_its_retryable_er
 async fn a_cooperative_member_commits_in_the_callback_of_its_close() {
     let cluster = cooperative_cluster().await;
     let consumer = member(&cluster, &[]);
-    consumer.on_revoked(commit).unwrap();
+    // A close may have interrupted the application, so its callback must name the finished records.
+    let commit_finished = |consumer: Consumer, partitions: Vec<TopicPartition>| async move {
+        let offsets = partitions.into_iter().map(|partition| (partition, 10)).collect();
+        consumer.commit(Commit::Offsets(&offsets), None).await
+    };
+    consumer.on_revoked(commit_finished).unwrap();
     read(&consumer, &mut Seen::default(), 20).await;
     closed(&consumer).await;
     assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
