@@ -103,7 +103,7 @@ fn a_mistake_is_explained_without_echoing_a_token() {
         ("t -b '' --replay new --from 0 --dry-run", "--brokers is empty"),
         ("-X auth_token SECRET", "use NAME=VALUE"),
         ("orders -X auth_token SECRET", "--set NAME=VALUE"),
-        ("orders --set auth_token = SECRET", "use NAME=VALUE"),
+        ("orders --set auth_token = SECRET", "--set NAME=VALUE"),
         ("orders -X SECRET", "use NAME=VALUE"),
         ("orders -X tls", "use NAME=VALUE"),
         ("-X auth_token= SECRET", "remove the space"),
