@@ -73,9 +73,9 @@ pub fn parse(file: &str, content: &[u8], table: &str) -> Result<Vec<(&'static st
     let text = Zeroizing::new(decode(content).map_err(not_toml)?);
     // A multi-line string must not depend on the editor's line endings.
     let text = Zeroizing::new(text.replace("\r\n", "\n"));
-    let document = DeTable::parse(&text).map_err(|error| not_toml(describe_syntax_error(&error, &text)))?;
-    let found = find_table(document.get_ref(), table)
-        .map_err(|problem| invalid(format!("{file} has no table [{table}]: {problem}")))?;
+    let document = parse_document(&text).map_err(|error| not_toml(describe_syntax_error(&error, &text)))?;
+    let found =
+        find_table(&document, table).map_err(|problem| invalid(format!("{file} has no table [{table}]: {problem}")))?;
 
     let mut validator = Settings::builder().with_run_options();
     let mut settings = Vec::new();
@@ -128,6 +128,26 @@ fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String
 
 fn line_at(bytes: &[u8], position: usize) -> usize {
     bytes.iter().take(position).filter(|byte| **byte == b'\n').count() + 1
+}
+
+/// The parser skips a value that is nested beyond its limit. No setting is that deep, but another program's table may be.
+fn parse_document(text: &str) -> Result<DeTable<'_>, toml::de::Error> {
+    // Stop at the first error if possible, because a file in another format can have millions.
+    match DeTable::parse(text) {
+        Ok(document) => return Ok(document.into_inner()),
+        Err(error) if is_too_deep(&error) => {}
+        Err(error) => return Err(error),
+    }
+    let (document, errors) = DeTable::parse_recoverable(text);
+    match errors.into_iter().find(|error| !is_too_deep(error)) {
+        Some(error) => Err(error),
+        None => Ok(document.into_inner()),
+    }
+}
+
+/// The parser's errors have no kind. This excludes a key with too many parts, after which it skips the rest of the file.
+fn is_too_deep(error: &toml::de::Error) -> bool {
+    error.message().starts_with("cannot recurse further")
 }
 
 /// The error's own text would quote the line, which may have a token.
@@ -219,6 +239,32 @@ mod tests {
     fn line_endings_do_not_change_a_value() {
         let content = b"[cursus_consumer]\r\nbrokers = '''a:1,\r\nb:2'''\r\n";
         assert_eq!(parse("a.toml", content, DEFAULT_TABLE).unwrap(), [("brokers", "a:1,\nb:2".into())]);
+    }
+
+    #[test]
+    fn a_value_of_another_table_may_be_nested_to_any_depth() {
+        let load = |content: String| parse("a.toml", content.as_bytes(), DEFAULT_TABLE);
+        let settings = "[cursus_consumer]\ntopic = 'orders'\n";
+        for depth in [90, 10_000] {
+            let array = format!("{}1{}", "[".repeat(depth), "]".repeat(depth));
+            let inline_table = format!("{}1{}", "{a = ".repeat(depth), "}".repeat(depth));
+            for value in [&array, &inline_table] {
+                let other = format!("[other]\nvalue = {value}\n");
+                assert_eq!(load(format!("{other}{settings}")).unwrap(), [("topic", "orders".into())]);
+                assert_eq!(load(format!("{settings}{other}")).unwrap(), [("topic", "orders".into())]);
+                let error = load(format!("{other}{settings}group_id = unquoted")).unwrap_err();
+                assert!(error.message().ends_with("(at line 5)"), "{error}");
+            }
+            let error = load(format!("{settings}brokers = {array}")).unwrap_err();
+            assert!(error.message().contains("brokers in a.toml"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_key_with_too_many_parts_does_not_hide_later_settings() {
+        let content = format!("[cursus_consumer]\n{} = 1\ntopic = 'orders'", ["a"; 90].join("."));
+        let error = parse("a.toml", content.as_bytes(), DEFAULT_TABLE).unwrap_err();
+        assert!(error.message().contains("recursion limit"), "{error}");
     }
 
     #[test]
