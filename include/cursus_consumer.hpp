@@ -606,48 +606,6 @@ inline std::string metrics_text(const std::vector<std::reference_wrapper<const c
   return cursus_metrics_text(metrics.get());
 }
 
-/** The server that `serve_monitoring` returns. The destructor closes it. It may outlive its consumers. */
-class monitoring_server {
-public:
-  /** Takes ownership of `server`. */
-  explicit monitoring_server(cursus_monitoring_server_t *server) : server_(server) {}
-
-  /** The server's "host:port", with the real port after port 0. It is empty after a move. */
-  std::string address() const { return server_ ? cursus_monitoring_server_address(get()) : ""; }
-  /** Stops serving, and frees the port. This is idempotent. */
-  void close() noexcept { cursus_monitoring_server_close(get()); }
-
-  cursus_monitoring_server_t *get() const { return server_.get(); }
-
-private:
-  unique<cursus_monitoring_server_t, cursus_monitoring_server_free> server_;
-};
-
-// Argument-dependent lookup ignores using-directives, so it cannot redirect a call of a program's own function.
-namespace without_adl {
-
-/**
- * Serves health checks, metrics and a status page for as long as the result exists:
- * `auto server = cursus::serve_monitoring({orders, refunds}, "0.0.0.0:8000")`. See `cursus_serve_monitoring`.
- */
-[[nodiscard]] inline monitoring_server serve_monitoring(
-    const std::vector<std::reference_wrapper<const consumer>> &consumers, const std::string &address) {
-  std::vector<cursus_consumer_t *> handles;
-  for (const consumer &each : consumers) handles.push_back(each.get());
-  cursus_monitoring_server_t *server;
-  cursus::check(cursus_serve_monitoring(handles.data(), handles.size(), address.c_str(), &server));
-  return monitoring_server(server);
-}
-
-/** Serves the health checks, metrics and status page of one consumer, for as long as the result exists. */
-[[nodiscard]] inline monitoring_server serve_monitoring(const consumer &source, const std::string &address) {
-  return without_adl::serve_monitoring(std::vector{std::cref(source)}, address);
-}
-
-}  // namespace without_adl
-
-using namespace without_adl;
-
 inline iteration<record> consumer::records() & { return iteration<record>(get()); }
 inline iteration<batch> consumer::batches() & { return iteration<batch>(get()); }
 inline iteration<batch> consumer::batches(std::size_t max_records, timeout max_wait) & {

@@ -7,7 +7,7 @@
 #include <iostream>
 #include <mutex>
 
-#include <cursus_consumer.hpp>
+#include <cursus_service.hpp>
 
 static void process(const cursus::record &record) {
   if (record.value().empty()) throw cursus::permanent_error("the order is empty");

@@ -1,5 +1,7 @@
 // Histograms, the metrics text and the monitoring server. The shared cases cover health and the metrics' values.
 
+#include <cursus_service.hpp>
+
 #include "fork.hpp"
 #include "http.hpp"
 

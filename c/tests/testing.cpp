@@ -1,5 +1,7 @@
 // The records and calls that unit tests construct.
 
+#include <cursus_service.hpp>
+
 #include "test.hpp"
 
 TEST(a_test_call_has_its_record_attempt_and_cancellation) {

@@ -14,7 +14,6 @@
 #include <optional>
 #include <stdexcept>
 #include <string>
-#include <system_error>
 #include <thread>
 #include <type_traits>
 #include <utility>
@@ -97,49 +96,6 @@ private:
 template <class... Exceptions>
 inline constexpr auto is_any_of = [](const std::exception &exception) {
   return (... || dynamic_cast<const Exceptions *>(std::addressof(exception)));
-};
-
-namespace detail {
-
-inline bool is_network_code(const std::error_code &code) {
-  if (code.category() == std::system_category()) return cursus_is_network_error(code.value());
-#if defined(_WIN32)
-  // The numbers of the generic category are not the system's there.
-  return false;
-#else
-  // A library's own category can map its codes to those of `errno`.
-  const std::error_condition condition = code.default_error_condition();
-  return condition.category() == std::generic_category() && cursus_is_network_error(condition.value());
-#endif
-}
-
-inline bool is_network_link(const std::exception_ptr &link) {
-  try {
-    std::rethrow_exception(link);
-  } catch (const std::system_error &exception) {
-    return detail::is_network_code(exception.code());
-  } catch (...) {
-    return false;
-  }
-}
-
-}  // namespace detail
-
-/**
- * Matches the `std::system_error` of a failed connection or a timeout, also if it is nested in other exceptions:
- * `options.unavailable_on = cursus::is_network_error;`. See `cursus_is_network_error`. Like `is_any_of`, it needs RTTI.
- */
-inline constexpr auto is_network_error = [](const auto &exception) {
-  // The generic parameter lets a program that never uses this compile without RTTI.
-  const auto *outermost = dynamic_cast<const std::system_error *>(std::addressof(exception));
-  if (outermost && detail::is_network_code(outermost->code())) return true;
-
-  const auto *wrapper = dynamic_cast<const std::nested_exception *>(std::addressof(exception));
-  if (!wrapper) return false;
-  for (const auto &link : detail::cause_chain(wrapper->nested_ptr())) {
-    if (detail::is_network_link(link)) return true;
-  }
-  return false;
 };
 
 /** The optional last argument of a handler or failure callback. It is valid until that call returns. */

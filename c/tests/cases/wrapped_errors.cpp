@@ -4,6 +4,7 @@
 #include <system_error>
 
 #include <cursus_embedded.hpp>
+#include <cursus_service.hpp>
 
 #include "cases.hpp"
 
