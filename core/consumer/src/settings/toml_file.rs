@@ -3,6 +3,7 @@
 use std::{fs::File, io::Read, path::Path};
 
 use toml::de::{DeTable, DeValue};
+use toml_parser::{Source, lexer::TokenKind};
 use zeroize::Zeroizing;
 
 use super::{Settings, SettingsBuilder, Value, cut};
@@ -13,6 +14,9 @@ pub const DEFAULT_TABLE: &str = "cursus_consumer";
 
 /// The size of the largest file. The settings may be one table of a much larger file, such as `pyproject.toml`.
 pub const MAX_BYTES: usize = 8 << 20;
+
+/// The parser refuses a dotted key with more dots than this.
+const MAX_DOTS: usize = 79;
 
 impl SettingsBuilder {
     /// Applies the table `[cursus_consumer]` of a TOML file, including its [run options](Self::with_run_options). Its
@@ -73,6 +77,7 @@ pub fn parse(file: &str, content: &[u8], table: &str) -> Result<Vec<(&'static st
     let text = Zeroizing::new(decode(content).map_err(not_toml)?);
     // A multi-line string must not depend on the editor's line endings.
     let text = Zeroizing::new(text.replace("\r\n", "\n"));
+    let text = Zeroizing::new(shorten_keys(&text));
     let document = parse_document(&text).map_err(|error| not_toml(describe_syntax_error(&error, &text)))?;
     let found =
         find_table(&document, table).map_err(|problem| invalid(format!("{file} has no table [{table}]: {problem}")))?;
@@ -130,6 +135,26 @@ fn line_at(bytes: &[u8], position: usize) -> usize {
     bytes.iter().take(position).filter(|byte| **byte == b'\n').count() + 1
 }
 
+/// Replaces the end of each very long dotted key with one unique part. Only another program's table can have such a key.
+fn shorten_keys(text: &str) -> String {
+    let mut shortened = String::with_capacity(text.len());
+    let mut dots = 0;
+    for token in Source::new(text).lex() {
+        match token.kind() {
+            TokenKind::Dot => dots += 1,
+            TokenKind::Atom | TokenKind::BasicString | TokenKind::LiteralString | TokenKind::Whitespace => {}
+            _ => dots = 0,
+        }
+        let span = token.span();
+        if dots < MAX_DOTS {
+            shortened.push_str(&text[span.start()..span.end()]);
+        } else if dots == MAX_DOTS && token.kind() == TokenKind::Dot {
+            shortened.push_str(&format!(".at-{}", span.start()));
+        }
+    }
+    shortened
+}
+
 /// The parser skips a value that is nested beyond its limit. No setting is that deep, but another program's table may be.
 fn parse_document(text: &str) -> Result<DeTable<'_>, toml::de::Error> {
     // Stop at the first error if possible, because a file in another format can have millions.
@@ -145,7 +170,7 @@ fn parse_document(text: &str) -> Result<DeTable<'_>, toml::de::Error> {
     }
 }
 
-/// The parser's errors have no kind. This excludes a key with too many parts, after which it skips the rest of the file.
+/// The parser's errors have no kind.
 fn is_too_deep(error: &toml::de::Error) -> bool {
     error.message().starts_with("cannot recurse further")
 }
@@ -261,10 +286,29 @@ mod tests {
     }
 
     #[test]
-    fn a_key_with_too_many_parts_does_not_hide_later_settings() {
-        let content = format!("[cursus_consumer]\n{} = 1\ntopic = 'orders'", ["a"; 90].join("."));
-        let error = parse("a.toml", content.as_bytes(), DEFAULT_TABLE).unwrap_err();
-        assert!(error.message().contains("recursion limit"), "{error}");
+    fn a_key_of_another_table_may_have_any_number_of_parts() {
+        let load = |content: String| parse("a.toml", content.as_bytes(), DEFAULT_TABLE);
+        let settings = "[cursus_consumer]\ntopic = 'orders'\n";
+        for parts in [78, 79, 80, 81, 10_000] {
+            let key = vec!["a"; parts].join(".");
+            for other in [
+                format!("[other]\n{key}.x = 1.5\n{key} . 'é' = 2\n"),
+                format!("[other]\nvalue = {{ {key}.x = 1, {key}.y = 2 }}\n"),
+                format!("[[{key}]]\n[{key}.x]\n[[{key}]]\n[{key}.x]\ngroup_id = 'other'\n"),
+            ] {
+                assert_eq!(load(format!("{other}{settings}")).unwrap(), [("topic", "orders".into())]);
+                assert_eq!(load(format!("{settings}{other}")).unwrap(), [("topic", "orders".into())]);
+            }
+            let error = load(format!("{settings}{key} = 1")).unwrap_err();
+            assert!(error.message().contains("a in a.toml"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_value_with_many_dots_is_not_shortened() {
+        let brokers = (1..=50).map(|host| format!("127.0.0.{host}:1")).collect::<Vec<_>>().join(",");
+        let content = format!("[cursus_consumer]\nbrokers = '{brokers}'");
+        assert_eq!(parse("a.toml", content.as_bytes(), DEFAULT_TABLE).unwrap(), [("brokers", Value::Text(brokers))]);
     }
 
     #[test]
