@@ -2059,6 +2059,18 @@ void cursus_call_set_location(cursus_call_t *call,
                               const char *function);
 
 /**
+ * Name the type and the code of this call's error, which the monitoring server shows instead of its
+ * message: `cursus_call_set_error_type(call, "PostgreSQL", sqlstate);`. It has no effect if the
+ * call succeeds.
+ *
+ * The texts are copied, and either may be NULL. A code is shown only if it has at most 64 capital
+ * letters, digits, underscores and hyphens.
+ */
+void cursus_call_set_error_type(cursus_call_t *call,
+                                const char *name,
+                                const char *code);
+
+/**
  * Like `cursus_call_fail`, but also attach your own error object as `payload`. To get it back, call
  * `cursus_error_payload` on the cause that the failure callback receives or that
  * `cursus_error_cause` returns.

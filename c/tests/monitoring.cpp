@@ -62,6 +62,22 @@ TEST(monitoring_server_answers_each_route) {
   CONTAINS(page(server, "/other"), " 404 ");
 }
 
+TEST(monitoring_server_names_an_exception_without_its_message) {
+  cluster cluster;
+  cluster.fill(1);
+  cursus::consumer consumer(cluster.settings());
+  const auto server = cursus::serve_monitoring(consumer, "127.0.0.1:0");
+  const auto process = [](const cursus::record &) {
+    throw std::system_error(7, std::generic_category(), "https://api.test/?token=hunter2");
+  };
+  FAILS(CURSUS_ERR_HANDLER_FAILED, "the handler failed", consumer.run(process));
+  CONTAINS(consumer.health().reason, "hunter2");
+  for (const char *path : {"/readyz", "/stats"}) {
+    CONTAINS(page(server, path), "system_error (7)");
+    EQUAL(occurrences(page(server, path), "hunter2"), 0u);
+  }
+}
+
 TEST(monitoring_server_counts_a_freed_consumer_as_closed) {
   cluster cluster;
   cursus::consumer first(cluster.settings("other"));

@@ -8,6 +8,7 @@
 #include <memory>
 #include <string>
 #include <string_view>
+#include <system_error>
 #include <typeinfo>
 #include <vector>
 
@@ -120,6 +121,31 @@ inline std::string describe(const std::exception_ptr &thrown) {
     text += describe_link(link);
   }
   return text;
+}
+
+/** The type of an exception, or else empty. */
+inline std::string type_of(const std::exception_ptr &thrown) {
+  try {
+    std::rethrow_exception(thrown);
+  } catch (const std::exception &exception) {
+    return type_name(std::addressof(exception));
+  } catch (...) {
+    return type_name(nullptr);
+  }
+}
+
+/** The code of the first `std::system_error` among an exception and its causes, or else empty. */
+inline std::string code_of(const std::exception_ptr &thrown) {
+  for (const auto &link : cause_chain(thrown)) {
+    try {
+      std::rethrow_exception(link);
+    } catch (const std::system_error &exception) {
+      return std::to_string(exception.code().value());
+    } catch (...) {
+      continue;
+    }
+  }
+  return {};
 }
 
 }  // namespace detail

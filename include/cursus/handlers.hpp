@@ -244,6 +244,9 @@ template <class Body>
 bool fail_on_exception(cursus_call_t *context, const run_options &options, Body body) {
   const auto fail = [&] {
     const std::string cause = describe(std::current_exception());
+    const std::string type = detail::type_of(std::current_exception());
+    const std::string code = detail::code_of(std::current_exception());
+    cursus_call_set_error_type(context, type.c_str(), code.c_str());
     auto *thrown = new (std::nothrow) std::exception_ptr(std::current_exception());
     const auto free_thrown = [](void *payload) { delete static_cast<std::exception_ptr *>(payload); };
     return cursus_call_fail_with(context, cause.c_str(), thrown, free_thrown);

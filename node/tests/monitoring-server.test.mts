@@ -7,7 +7,7 @@ import { Worker } from 'node:worker_threads'
 
 import { InvalidArgumentError, serveMonitoring } from 'cursus-consumer'
 
-import { consume, PACKAGE, runNode, startCluster } from './support.mjs'
+import { consume, failureOf, PACKAGE, runNode, startCluster } from './support.mjs'
 
 const ANY_PORT = '127.0.0.1:0'
 
@@ -40,6 +40,19 @@ void test('the server has metrics, statistics and a status page, and is read-onl
   assert.deepEqual(await get(address, '/livez', 'HEAD'), { status: 200, text: '' })
   assert.equal((await get(address, '/livez', 'POST')).status, 405)
   assert.equal((await get(address, '/other')).status, 404)
+})
+
+void test("the routes name a handler's error without its message", async (t) => {
+  const consumer = consume(await startCluster(t, { records: 1 }))
+  using server = serveMonitoring(consumer, ANY_PORT)
+  const cause = Object.assign(new Error('https://api.test/?token=hunter2'), { code: 'ECONNREFUSED' })
+  await failureOf(consumer.run(() => Promise.reject(new TypeError('fetch failed', { cause }))))
+  assert.match(consumer.health().reason!, /hunter2/)
+  for (const path of ['/readyz', '/stats']) {
+    const { text } = await get(server.address, path)
+    assert.match(text, /TypeError \(ECONNREFUSED\) at monitoring-server\.test\.m[jt]s:\d+/)
+    assert.doesNotMatch(text, /hunter2/)
+  }
 })
 
 void test('bad arguments and a taken port fail at the call, and close frees the port', async (t) => {

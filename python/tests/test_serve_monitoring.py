@@ -1,14 +1,16 @@
 """`serve_monitoring`: its routes, its arguments, and what it does not keep alive."""
 
+import errno
 import gc
 import json
 import re
 import weakref
 from contextlib import closing
 from http.client import HTTPConnection
+from types import SimpleNamespace
 
 import pytest
-from cursus_consumer import AsyncConsumer, Consumer, InvalidArgumentError, serve_monitoring
+from cursus_consumer import AsyncConsumer, Consumer, HandlerFailedError, InvalidArgumentError, serve_monitoring
 from support import SETTINGS, TIMEOUT, line_of, poll_records, run_python, start_python, until
 
 ANY_PORT = "127.0.0.1:0"
@@ -49,6 +51,28 @@ def test_the_probes_cover_every_consumer_while_the_event_loop_is_blocked(cluster
             assert get(server.address, "/livez")[0] == 503
 
     run(main())
+
+
+class ApiError(Exception):
+    response = SimpleNamespace(status_code=503)
+
+
+@pytest.mark.parametrize(
+    ("cause", "code"),
+    [(OSError(errno.ECONNREFUSED, "hunter2"), " (ECONNREFUSED)"), (ApiError("hunter2"), " (503)"), (None, "")],
+)
+def test_the_routes_name_a_handlers_error_without_its_message(cluster, consumer, cause, code):
+    def process(record):
+        raise RuntimeError("cannot reach https://api.test/?token=hunter2") from cause
+
+    cluster.produce("orders", ["x"], partition=0)
+    with serve_monitoring(consumer, ANY_PORT) as server:
+        with pytest.raises(HandlerFailedError):
+            consumer.run(process)
+        assert "hunter2" in consumer.health().reason
+        for path in ("/readyz", "/stats"):
+            body = get(server.address, path)[1]
+            assert f"RuntimeError{code} at test_serve_monitoring.py:" in body and "hunter2" not in body
 
 
 def test_a_dropped_consumer_counts_as_closed(cluster):

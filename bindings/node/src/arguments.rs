@@ -107,10 +107,13 @@ pub struct FailureArg {
     pub retry_after_ms: Option<f64>,
     pub location: String,
     pub traceback: String,
+    pub error_type: String,
+    pub code: String,
 }
 
 impl From<FailureArg> for Failure {
-    fn from(FailureArg { cause, permanent, unavailable, retry_after_ms, location, traceback }: FailureArg) -> Self {
+    fn from(given: FailureArg) -> Self {
+        let FailureArg { cause, permanent, unavailable, retry_after_ms, location, traceback, error_type, code } = given;
         let failure = match retry_after_ms.map(duration) {
             Some(Ok(delay)) if unavailable == Some(true) => Self::unavailable_for(delay, cause),
             _ if unavailable == Some(true) => Self::unavailable(cause),
@@ -119,6 +122,6 @@ impl From<FailureArg> for Failure {
             Some(Err(_)) => Self::retry_after_backoff(cause),
             None => Self::new(cause),
         };
-        failure.with_location(location).with_traceback(&traceback)
+        failure.with_location(location).with_traceback(&traceback).with_error_type(&error_type, &code)
     }
 }

@@ -13,6 +13,7 @@ import { type native, registerError } from '../engine/engine.js'
 import type { Batch, Record } from '../records/records.js'
 import { causePredicates } from './caused-by.js'
 import { causesOf, describeError, orElse } from './causes.js'
+import { identifyError } from './error-type.js'
 
 /** The method by which an error classifies itself. Every copy of this package uses the same symbol. */
 const RETRY = Symbol.for('cursus-consumer.retry')
@@ -110,7 +111,7 @@ export interface ErrorPredicates {
 
 /** Describes and classifies whatever a handler threw. Throws if a predicate does. @internal */
 export function toFailure(error: unknown, predicates: ErrorPredicates): native.FailureArg {
-  return { ...describeError(error), ...classify(error, predicates) }
+  return { ...describeError(error), ...identifyError(error), ...classify(error, predicates) }
 }
 
 function classify(error: unknown, predicates: ErrorPredicates): Retry {

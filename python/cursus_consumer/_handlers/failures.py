@@ -10,6 +10,7 @@ from threading import Lock
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from cursus_consumer._delays import delay_seconds
+from cursus_consumer._handlers.error_codes import error_code
 from cursus_consumer._handlers.matching import Matcher
 from cursus_consumer._handlers.tracebacks import format_location, format_traceback, frames_of
 from cursus_consumer._native import Batch
@@ -40,6 +41,8 @@ class Failure(NamedTuple):
     delay: float | None
     location: str
     traceback: str
+    error_type: str
+    code: str
 
 
 class CallErrors(NamedTuple):
@@ -62,7 +65,8 @@ class Classifier:
         kind, delay, path = max(classified, key=lambda found: (found[0], found[1] or 0))
         frames = [frame for part in path for frame in frames_of(part)]
         location, traceback = format_location(frames), format_traceback(frames, path[-1])
-        return Failure(_describe(error), kind.name.lower(), delay, location, traceback)
+        error_type, code = type(path[-1]).__name__, error_code(path[-1])
+        return Failure(_describe(error), kind.name.lower(), delay, location, traceback, error_type, code)
 
     def _classify(self, path: tuple[Exception, ...]) -> tuple[_Kind, float | None]:
         """Return an error's kind and delay. Its causes count only if the error itself is unclassified."""

@@ -15,6 +15,8 @@ pub(crate) struct FailureArg<'py> {
     delay: Option<Seconds>,
     location: Bound<'py, PyString>,
     traceback: Bound<'py, PyString>,
+    error_type: Bound<'py, PyString>,
+    code: Bound<'py, PyString>,
 }
 
 impl From<FailureArg<'_>> for Failure {
@@ -29,6 +31,7 @@ impl From<FailureArg<'_>> for Failure {
             ("retry_after", None) => Self::retry_after_backoff(cause),
             (_, None) => Self::new(cause),
         };
+        let failure = failure.with_error_type(&given.error_type.to_string_lossy(), &given.code.to_string_lossy());
         failure.with_location(given.location.to_string_lossy()).with_traceback(&given.traceback.to_string_lossy())
     }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::Consumer;
 use crate::delivery::OldestWait;
 use crate::handler::thread_wait_message;
-use crate::{health::Operation, types::State};
+use crate::health::{Operation, Wording};
+use crate::types::State;
 
 /// How long an operation must have been failing before the consumer is not ready. This ignores brief failures, such as
 /// a leader change.
@@ -41,9 +42,13 @@ impl Consumer {
     /// # Ok(()) }
     /// ```
     pub fn health(&self) -> HealthReport {
+        self.health_report(Wording::Full)
+    }
+
+    pub(crate) fn health_report(&self, wording: Wording) -> HealthReport {
         let failure = self.liveness_failure();
         let live = failure.is_none();
-        let reason = failure.or_else(|| self.readiness_failure());
+        let reason = failure.or_else(|| self.readiness_failure(wording));
         HealthReport { live, ready: reason.is_none(), reason }
     }
 
@@ -80,7 +85,7 @@ impl Consumer {
         self.shared().delivery.notifications.overdue_callback(self.settings().max_poll_interval())
     }
 
-    fn readiness_failure(&self) -> Option<String> {
+    fn readiness_failure(&self, wording: Wording) -> Option<String> {
         let delivery = &self.shared().delivery;
         let state = self.state();
         if matches!(state, State::Closing | State::Closed) || delivery.stop.deadline().is_some() {
@@ -90,7 +95,7 @@ impl Consumer {
             return Some("the consumer has not started".to_owned());
         }
         if let Some(reason) = delivery.statistics.failed_run() {
-            return Some(format!("the last run failed: {reason}"));
+            return Some(format!("the last run failed: {}", reason.text(wording)));
         }
 
         if let Some(callback) = self.overdue_callback() {
@@ -98,7 +103,11 @@ impl Consumer {
         }
 
         if let Some(suspension) = delivery.flow.suspension() {
-            let cause = self.shared().health.status().last_error.clone();
+            let cause = match wording {
+                Wording::Full => self.shared().health.status().last_error.clone(),
+                // The last error may be a handler's.
+                Wording::Public => self.shared().health.coordinator_failure(),
+            };
             return Some(suspension + &cause.map(|cause| format!(" (last error: {cause})")).unwrap_or_default());
         }
         if let Some(cause) = self.shared().health.broker_outage.unreachable() {
@@ -109,7 +118,7 @@ impl Consumer {
         if activity.is_failing
             && let Some(OldestWait { reason, .. }) = activity.backoff
         {
-            return Some(reason);
+            return Some(reason.text(wording).to_owned());
         }
         if let Some(timeout) = activity.thread_wait {
             return Some(thread_wait_message(timeout));

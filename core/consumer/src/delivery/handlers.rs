@@ -13,6 +13,7 @@ use super::state::{
 };
 use crate::batch::{AssignmentEpoch, MemberInfo, Slice};
 use crate::error::Result;
+use crate::health::Reason;
 use crate::logging::{self, DeferredLog};
 use crate::types::{State, TopicPartition};
 
@@ -337,7 +338,7 @@ impl HandlerView<'_> {
 
     /// Switches delivery from handlers back to polls, which resume at the first unfinished record of each partition.
     /// `failure` says why the run failed, if it did.
-    pub(crate) fn detach(&mut self, failure: Option<String>) {
+    pub(crate) fn detach(&mut self, failure: Option<Reason>) {
         self.revoke_leases(None);
         self.requests.refetch.extend(rewind(self.inner));
         self.inner.buffer.release_from_handlers();

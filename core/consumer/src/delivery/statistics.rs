@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 use tokio::time::{Duration, Instant};
 
 use super::state::{Activity, Monitor};
+use crate::health::Reason;
 use crate::logging;
 use crate::statistics::PartitionStatistics;
 use crate::types::{State, TopicPartition};
@@ -141,7 +142,7 @@ impl Statistics {
     }
 
     /// Why the last run failed, unless the application has consumed since.
-    pub(crate) fn failed_run(&self) -> Option<String> {
+    pub(crate) fn failed_run(&self) -> Option<Reason> {
         self.0.lock_keeping_leases().polls.failed_run.clone()
     }
 

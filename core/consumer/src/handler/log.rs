@@ -9,8 +9,9 @@ use tracing::field::Empty;
 
 use super::call::{BRIEF, Ending, Item, messages, timeout_name};
 use super::{Ordering, RunOptions, errors::redaction, retry::MINUTE};
+use crate::health::{Health, Wording};
 use crate::logging::{self, DeferredLog};
-use crate::{health::Health, settings::Settings, types::TopicPartition};
+use crate::{settings::Settings, types::TopicPartition};
 
 /// The time that a summary covers. Other repeated messages are at least this far apart too.
 pub(super) const INTERVAL: Duration = Duration::from_secs(10);
@@ -137,7 +138,7 @@ struct Line {
 impl FailureLog {
     /// Notes that the handler or the failure callback has failed on this item.
     pub(super) fn failed(&mut self, item: &Item, now: Instant) {
-        let message = messages::failure_message(item);
+        let message = messages::failure_message(item, Wording::Full);
         let report = self.pending.get_or_insert_default();
         report.last_error = Some(message.clone());
         if self.kinds_period.restart_if_over(KIND_MEMORY, now) {
@@ -186,11 +187,11 @@ impl FailureLog {
     }
 
     /// Logs once a minute why records keep waiting, and then that they no longer do.
-    pub(super) fn waiting(&mut self, message: Option<&String>, now: Instant) {
+    pub(super) fn waiting(&mut self, message: Option<&str>, now: Instant) {
         if let Some(message) = message {
             if self.waiting_period.restart_if_over(MINUTE, now) {
                 self.has_logged_waiting = true;
-                self.warn(message.clone());
+                self.warn(message.to_owned());
             }
         } else if self.has_logged_waiting {
             self.has_logged_waiting = false;
@@ -396,9 +397,9 @@ mod tests {
     #[test]
     fn waiting_records_are_logged_once_a_minute_and_at_their_end() {
         let (mut log, now) = (FailureLog::default(), Instant::now());
-        (0..7).for_each(|review| log.waiting(Some(&"down".to_owned()), now + INTERVAL * review));
+        (0..7).for_each(|review| log.waiting(Some("down"), now + INTERVAL * review));
         (0..2).for_each(|_| log.waiting(None, now + MINUTE));
-        log.waiting(Some(&"again".to_owned()), now + MINUTE + INTERVAL);
+        log.waiting(Some("again"), now + MINUTE + INTERVAL);
         assert_eq!(lines(&mut log), ["down", "down", "records are no longer waiting", "again"]);
     }
 }

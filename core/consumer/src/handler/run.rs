@@ -21,6 +21,7 @@ use crate::dead_letters::{Letters, loop_error};
 use crate::delivery::{EngineRequests, HandlerView, Lease, PollGuard, RunOrder};
 use crate::engine::{Message, Query};
 use crate::error::{Error, ErrorKind, Result};
+use crate::health::{Reason, Wording};
 use crate::logging::{self, QuietMutex};
 use crate::shared::Shared;
 
@@ -327,9 +328,13 @@ impl Job {
         let batch = self.batch();
         let text = redaction::cause(text.unwrap_or("no message"), batch.iter().map(|record| record.value()));
         let caller = if self.action() == Action::Report { "the failure callback" } else { "the handler" };
-        let message = format!("{caller} panicked {}: {text}", messages::batch_position(&batch));
-        logging::error!(target: "cursus_consumer::handlers", "{message}");
-        self.pass_outcome(Outcome::Dropped(Some(message)));
+        let position = messages::batch_position(&batch);
+        let reason = Reason::new(|wording| match wording {
+            Wording::Full => format!("{caller} panicked {position}: {text}"),
+            Wording::Public => format!("{caller} panicked {position}. The message is in the log"),
+        });
+        logging::error!(target: "cursus_consumer::handlers", "{}", reason.text(Wording::Full));
+        self.pass_outcome(Outcome::Dropped(Some(Box::new(reason))));
     }
 
     /// Returns true if the call that has just failed waits for earlier records before it is reported.

@@ -2,6 +2,7 @@
 
 mod broker_outage;
 mod failures;
+mod reason;
 mod status;
 mod warnings;
 
@@ -13,6 +14,7 @@ use cursus_wire::{BrokerError, Group};
 use broker_outage::BrokerOutage;
 use failures::Cause;
 pub(crate) use failures::Operation;
+pub(crate) use reason::{Reason, Wording};
 pub(crate) use status::JoinedMember;
 use status::Status;
 pub(crate) use warnings::Repeats;

@@ -1,9 +1,9 @@
 //! The monitoring server, through plain sockets. Requests block the test's runtime, which the server must not need.
 
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
 
-use cursus_consumer::{ErrorKind, Failure, Handler, MonitoringServer, Record, RunOptions, serve_monitoring};
+use cursus_consumer::{Consumer, ErrorKind, Failure, Handler, MonitoringServer, Record, RunOptions, serve_monitoring};
 use serde_json::{Value, json};
 
 use crate::common::*;
@@ -43,10 +43,24 @@ fn stats(server: &MonitoringServer) -> Value {
     serde_json::from_str::<Value>(&get(server, "/stats").1).unwrap()["consumers"].take()
 }
 
+/// Returns the reason that the routes give, after checking that only `health` has the token.
+fn published_reason(server: &MonitoringServer, consumer: &Consumer) -> String {
+    assert!(consumer.health().reason.unwrap().contains("hunter2"));
+    for path in ["/", "/livez", "/readyz", "/metrics", "/stats"] {
+        let body = get(server, path).1;
+        assert!(!body.contains("hunter2"), "{path}: {body}");
+    }
+    get(server, "/readyz").1
+}
+
+fn error_with_token() -> io::Error {
+    io::Error::new(io::ErrorKind::ConnectionRefused, "cannot reach https://api.test/?token=hunter2")
+}
+
 /// Whether the server has neither answered nor closed a connection.
 fn is_pending(stream: &TcpStream) -> bool {
     stream.set_nonblocking(true).unwrap();
-    stream.peek(&mut [0]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
+    stream.peek(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
 }
 
 #[tokio::test]
@@ -128,6 +142,51 @@ async fn waiting_records_are_counted_and_no_path_shows_a_token_or_a_dead_letters
     };
     let _ = tokio::join!(consumer.run_with(RunOptions::default().dead_letter_topic("dead"), handler), checks);
     assert_eq!(stats(&server)[0]["waiting"], 0);
+}
+
+#[tokio::test]
+async fn the_routes_name_an_outages_error_without_its_message() {
+    let cluster = cluster_with(1, 1, 1).await;
+    let consumer = consumer(&cluster);
+    let server = serve_monitoring([&*consumer], ANY_PORT).unwrap();
+    let handler = Handler::each_record(|_: Record| async {
+        let outage = Failure::unavailable("the API is down").with_location("orders.rs:7");
+        Err::<(), _>(anyhow::Error::from(error_with_token()).context(outage))
+    });
+    let checks = async {
+        let is_waiting = |consumer: &Consumer| consumer.health().reason.is_some_and(|it| it.contains("are waiting"));
+        wait_until("a lasting wait", &consumer, is_waiting).await;
+        let reason = published_reason(&server, &consumer);
+        assert!(reason.contains("io::Error (ConnectionRefused) at orders.rs:7"), "{reason}");
+        closed(&consumer).await;
+    };
+    let _ = tokio::join!(consumer.run_with(RunOptions::default(), handler), checks);
+}
+
+#[tokio::test]
+async fn the_routes_name_the_errors_of_a_failed_run_without_their_messages() {
+    let cluster = cluster_with(1, 1, 1).await;
+    let consumer = consumer(&cluster);
+    let server = serve_monitoring([&*consumer], ANY_PORT).unwrap();
+    let handler = Handler::each_record(|_: Record| async { Err::<(), _>(error_with_token()) });
+    let handler = handler.on_failure(|_, _| async { Err(error_with_token().into()) });
+    consumer.run_with(RunOptions::default(), handler).await.unwrap_err();
+    let reason = published_reason(&server, &consumer);
+    assert_eq!(reason.matches("io::Error (ConnectionRefused)").count(), 2, "{reason}");
+}
+
+#[tokio::test]
+async fn the_routes_name_a_panic_without_its_message() {
+    async fn handle(_: Record) -> anyhow::Result<()> {
+        panic!("{}", error_with_token())
+    }
+    let cluster = cluster_with(1, 1, 1).await;
+    let consumer = consumer(&cluster);
+    let server = serve_monitoring([&*consumer], ANY_PORT).unwrap();
+    let own = consumer.clone();
+    let run = tokio::spawn(async move { own.run_with(RunOptions::default(), Handler::each_record(handle)).await });
+    assert!(within_timeout("the panic", run).await.unwrap_err().is_panic());
+    assert!(published_reason(&server, &consumer).contains("the handler panicked at offset 0"));
 }
 
 #[tokio::test]

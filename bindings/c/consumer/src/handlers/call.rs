@@ -27,6 +27,8 @@ pub(crate) struct GivenFailure {
     cause: Option<Box<cursus_error_t>>,
     retry: Retry,
     location: String,
+    error_type: String,
+    code: String,
 }
 
 /// The retry behaviour that the handler has requested for a failed call.
@@ -71,7 +73,7 @@ impl GivenFailure {
             Retry::WhenAvailable(Some(delay)) => Failure::unavailable_for(delay, message),
             Retry::WhenAvailable(None) => Failure::unavailable(message),
         };
-        (failure.with_location(self.location), cause)
+        (failure.with_location(self.location).with_error_type(&self.error_type, &self.code), cause)
     }
 }
 
@@ -227,6 +229,19 @@ pub extern "C" fn cursus_call_set_location(
         }
     });
     update(call, |given| given.location = location.unwrap_or_default());
+}
+
+/// Name the type and the code of this call's error, which the monitoring server shows instead of its message:
+/// `cursus_call_set_error_type(call, "PostgreSQL", sqlstate);`. It has no effect if the call succeeds.
+///
+/// The texts are copied, and either may be NULL. A code is shown only if it has at most 64 capital letters, digits,
+/// underscores and hyphens.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_call_set_error_type(call: Option<&cursus_call_t>, name: Text<'_>, code: Text<'_>) {
+    update(call, |given| {
+        given.error_type = name.lossy().map(String::from).unwrap_or_default();
+        given.code = code.lossy().map(String::from).unwrap_or_default();
+    });
 }
 
 /// Like `cursus_call_fail`, but also attach your own error object as `payload`. To get it back, call

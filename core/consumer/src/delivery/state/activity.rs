@@ -2,13 +2,13 @@
 
 use tokio::time::{Duration, Instant};
 
-use crate::{histogram::Histogram, types::State};
+use crate::{health::Reason, histogram::Histogram, types::State};
 
 /// Since when the oldest record of a run has been waiting, and why.
 #[derive(Clone)]
 pub(crate) struct OldestWait {
     pub(crate) since: Instant,
-    pub(crate) reason: String,
+    pub(crate) reason: Reason,
 }
 
 #[derive(Clone, Default)]

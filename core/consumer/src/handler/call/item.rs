@@ -7,7 +7,8 @@ use tokio::time::Duration;
 
 use super::wait::Wait;
 use crate::batch::{AssignmentEpoch, Slice};
-use crate::handler::errors::{Failure, Retry, redaction};
+use crate::handler::errors::{ErrorType, Failure, Retry, redaction};
+use crate::health::{Reason, Wording};
 use crate::{delivery::HandlerView, types::TopicPartition};
 
 /// The next action for the thread or task that executes a [`Job`](crate::handler::Job).
@@ -30,7 +31,7 @@ pub enum Action {
 pub(crate) enum Ending {
     NoRetryLeft,
     CallbackFailed {
-        handler_cause: Arc<str>,
+        handler_cause: Reason,
     },
     /// The partition has reached this limit of consecutive failures.
     Limit(u32),
@@ -41,6 +42,7 @@ pub(crate) enum Ending {
 pub(crate) struct Failed {
     pub(crate) cause: Arc<str>,
     pub(crate) location: Option<Arc<str>>,
+    pub(crate) error_type: Option<Arc<ErrorType>>,
     /// Not redacted yet, because few tracebacks are logged.
     pub(crate) traceback: Option<Arc<str>>,
     pub(crate) retry: Retry,
@@ -67,11 +69,20 @@ impl Failed {
         Self {
             cause: redaction::cause(&failure.cause, values).into(),
             location: (!failure.location.is_empty()).then(|| redaction::one_line(&failure.location).into()),
+            error_type: failure.error_type.clone(),
             traceback: failure.traceback.clone(),
             retry: failure.retry,
             is_timeout: false,
             kept: None,
         }
+    }
+
+    pub(crate) fn describe(&self, wording: Wording) -> String {
+        // The consumer has written the cause of a timeout itself.
+        if wording == Wording::Full || self.is_timeout {
+            return self.cause.to_string();
+        }
+        self.error_type.clone().unwrap_or_default().describe(self.location.as_deref())
     }
 }
 
@@ -125,6 +136,10 @@ impl Item {
 
     pub(crate) fn cause(&self) -> &str {
         self.failed.as_ref().map_or("", |failed| &failed.cause)
+    }
+
+    pub(crate) fn describe_cause(&self, wording: Wording) -> String {
+        self.failed.as_ref().map(|failed| failed.describe(wording)).unwrap_or_default()
     }
 
     /// Whether and when the failed call should be repeated.

@@ -7,12 +7,13 @@ use super::policy::{Policy, timeout_name};
 use super::wait::{Wait, WaitReason};
 use crate::batch::Batch;
 use crate::error::{Error, ErrorKind};
+use crate::health::{Reason, Wording};
 use crate::settings::Settings;
 use crate::types::TopicPartition;
 
-pub(crate) fn failure_message(item: &Item) -> String {
+pub(crate) fn failure_message(item: &Item, wording: Wording) -> String {
     let caller = if item.action == Action::Report { "the failure callback" } else { "the handler" };
-    format!("{caller} failed {}: {}", place(item), item.cause())
+    format!("{caller} failed {}: {}", place(item), item.describe_cause(wording))
 }
 
 /// Says why records wait, for the log and for health checks.
@@ -22,7 +23,7 @@ pub(crate) fn waiting_message(
     is_backing_off: bool,
     policy: &Policy,
     settings: &Settings,
-) -> String {
+) -> Reason {
     let topic = settings.spelled("dead_letter_topic");
     let ratio = settings.spelled("max_failure_ratio");
     let limit = settings.spelled("max_failures_per_minute");
@@ -37,8 +38,10 @@ pub(crate) fn waiting_message(
     };
     let state = if is_backing_off { " and the run is backing off" } else { "" };
     let time = oldest.since.elapsed().as_secs();
-    let last = &oldest.message;
-    format!("records are waiting ({count}){state}, because {explanation}. The oldest has waited {time} s: {last}")
+    Reason::new(|wording| {
+        let last = oldest.message.text(wording);
+        format!("records are waiting ({count}){state}, because {explanation}. The oldest has waited {time} s: {last}")
+    })
 }
 
 /// Says why a run is not ready while its calls wait for threads. Only Python's asyncio handlers report such waits.
@@ -85,25 +88,37 @@ fn place(item: &Item) -> String {
 
 /// The error of a run that ends because of this item.
 pub(crate) fn run_error(item: &Item, ending: &Ending, settings: &Settings) -> Error {
+    Error::new(ErrorKind::HandlerFailed, ending_message(item, ending, settings, Wording::Full))
+}
+
+/// Like [`run_error`] with the item's cause, for the log and for health checks.
+pub(crate) fn run_failure(item: &Item, ending: &Ending, settings: &Settings) -> Reason {
+    Reason::new(|wording| {
+        let message = ending_message(item, ending, settings, wording);
+        format!("{message}. Cause: {}", item.describe_cause(wording))
+    })
+}
+
+fn ending_message(item: &Item, ending: &Ending, settings: &Settings, wording: Wording) -> String {
     let place = place(item);
     let records = if item.len() == 1 { "The record" } else { "The batch" };
     let outcome = format!("{records} was not committed and will be redelivered");
-    let message = match ending {
+    match ending {
         Ending::NoRetryLeft => format!(
             "the handler failed {place}. {outcome}: acknowledge a record to skip it, or set a failure callback or {}",
             settings.spelled("dead_letter_topic")
         ),
         Ending::CallbackFailed { handler_cause } => format!(
             "the handler and the failure callback failed {place}. {outcome}: acknowledge a record to skip it. The \
-             handler's error: {handler_cause}"
+             handler's error: {}",
+            handler_cause.text(wording)
         ),
         Ending::Limit(limit) => format!(
             "the handler failed {place}, after {name}={limit} other failures in a row in that partition. {outcome}: fix \
              the handler, or raise {name}",
             name = settings.spelled("max_consecutive_failures")
         ),
-    };
-    Error::new(ErrorKind::HandlerFailed, message)
+    }
 }
 
 pub(crate) fn too_many_abandoned(count: usize) -> Error {

@@ -3,6 +3,8 @@
 
 use tokio::time::{Duration, Instant};
 
+use crate::health::Reason;
+
 /// Shorter waits do not show in the gauge or in health checks, and a stop or revocation completes them.
 pub(crate) const BRIEF: Duration = Duration::from_secs(3);
 
@@ -31,5 +33,5 @@ pub(crate) struct Wait {
     pub(crate) call_time: Duration,
     /// The last call exceeded `handler_timeout`.
     pub(crate) has_timed_out: bool,
-    pub(crate) message: String,
+    pub(crate) message: Reason,
 }

@@ -1,8 +1,8 @@
 //! Holds a Rust handler's error of any type, in a form that the consumer can read.
 
-use std::any::Any;
+use std::any::{Any, TypeId, type_name};
 use std::error::Error;
-use std::{fmt, ops::Deref};
+use std::{fmt, io, ops::Deref};
 
 use super::{Failure, error_chain, redaction};
 
@@ -29,7 +29,8 @@ pub struct AnyError(Original);
 enum Original {
     /// Boxing would hide its outermost error from `downcast_ref`.
     Anyhow(anyhow::Error),
-    Boxed(BoxedError),
+    /// With the name of the type that was boxed, if that says anything about the error.
+    Boxed(BoxedError, Option<&'static str>),
 }
 
 impl AnyError {
@@ -41,7 +42,8 @@ impl AnyError {
     pub(super) fn to_failure(&self) -> Failure {
         match &self.0 {
             Original::Anyhow(error) => Failure::of_anyhow(error),
-            Original::Boxed(error) => Failure::of_chain(&**error),
+            Original::Boxed(error, None) => Failure::of_chain(&**error),
+            Original::Boxed(error, Some(name)) => Failure::of_chain(&**error).with_type_name(name),
         }
     }
 }
@@ -54,8 +56,20 @@ impl<E: Into<Box<dyn Error + Send + Sync>> + 'static> From<E> for AnyError {
         {
             return Self(Original::Anyhow(error));
         }
-        Self(Original::Boxed(error.expect("it was not taken").into()))
+        Self(Original::Boxed(error.expect("it was not taken").into(), specific_type_name::<E>()))
     }
+}
+
+fn specific_type_name<E: 'static>() -> Option<&'static str> {
+    let general = [
+        TypeId::of::<BoxedError>(),
+        TypeId::of::<Failure>(),
+        TypeId::of::<String>(),
+        TypeId::of::<&str>(),
+        // `ErrorType::of_chain` names this one without its private module.
+        TypeId::of::<io::Error>(),
+    ];
+    (!general.contains(&TypeId::of::<E>())).then(type_name::<E>)
 }
 
 impl Deref for AnyError {
@@ -64,7 +78,7 @@ impl Deref for AnyError {
     fn deref(&self) -> &Self::Target {
         match &self.0 {
             Original::Anyhow(error) => &**error,
-            Original::Boxed(error) => &**error,
+            Original::Boxed(error, _) => &**error,
         }
     }
 }
@@ -79,7 +93,7 @@ impl fmt::Debug for AnyError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Original::Anyhow(error) => error.fmt(f),
-            Original::Boxed(error) => error.fmt(f),
+            Original::Boxed(error, _) => error.fmt(f),
         }
     }
 }

@@ -58,7 +58,7 @@ impl<E: 'static> Classifier<E> {
                  `Failure` in them: use `run_with` with `Handler::each_record` or `Handler::each_batch`"
             );
         }
-        Failure::unlocated(format_args!("an error of type {name}"))
+        Failure::unlocated(format_args!("an error of type {name}")).with_type_name(name)
     }
 }
 
@@ -149,6 +149,22 @@ mod tests {
         assert_eq!(classify(&io::Error::other("full")), Failure::new("full"));
         assert_eq!(classify(&"bad"), Failure::new("bad"));
         assert_eq!(classify(&7_u8), Failure::new("an error of type u8"));
+    }
+
+    #[test]
+    fn the_type_and_the_code_are_found_where_rust_keeps_them() {
+        let refused = || io::Error::new(io::ErrorKind::ConnectionRefused, "hunter2");
+        let cases: [(AnyError, &str); 5] = [
+            (refused().into(), "io::Error (ConnectionRefused)"),
+            (anyhow!(refused()).context(Failure::unavailable("hunter2")).into(), "io::Error (ConnectionRefused)"),
+            (Wrapper::Source(refused().into()).into(), "::Wrapper (ConnectionRefused)"),
+            (Failure::unavailable("hunter2").into(), "an error,"),
+            ("hunter2".into(), "an error,"),
+        ];
+        for (error, expected) in cases {
+            let text = classify(&error).error_type.unwrap_or_default().describe(None);
+            assert!(text.contains(expected) && !text.contains("hunter2"), "{text}");
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::{fmt, panic::Location, sync::Arc, time::Duration};
 
 use super::error_chain::{chain, message};
+use super::error_type::ErrorType;
 use crate::batch::MAX_DURATION;
 
 /// Whether and when a failed call is repeated.
@@ -51,6 +52,7 @@ pub struct Failure {
     pub(crate) retry: Retry,
     pub(crate) location: String,
     pub(crate) traceback: Option<Arc<str>>,
+    pub(crate) error_type: Option<Arc<ErrorType>>,
     /// The `source`: a copy that has none itself, and is therefore the root cause. `#[error(transparent)]` and the boxed
     /// errors of anyhow and eyre hide the error that they wrap from `downcast_ref`, but pass on its source.
     root: Option<Box<Self>>,
@@ -116,6 +118,14 @@ impl Failure {
         Self { traceback, ..self }.with_root()
     }
 
+    /// For the bindings: the error's type and code, which the monitoring server shows instead of the cause. Either may be
+    /// empty.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_error_type(self, name: &str, code: &str) -> Self {
+        self.with_type(ErrorType::new(name, code))
+    }
+
     /// Does nothing. It remains for programs that were written for 0.6.0.
     #[doc(hidden)]
     #[must_use]
@@ -127,9 +137,20 @@ impl Failure {
         Self { retry, ..self }.with_root()
     }
 
+    fn with_type(self, error_type: ErrorType) -> Self {
+        Self { error_type: Some(Arc::new(error_type)), ..self }.with_root()
+    }
+
+    /// Names the error's type, and keeps its code.
+    pub(super) fn with_type_name(self, name: &str) -> Self {
+        let error_type = self.error_type.as_deref().cloned().unwrap_or_default();
+        self.with_type(error_type.with_name(name))
+    }
+
     pub(crate) fn unlocated(cause: impl fmt::Display) -> Self {
         let cause = cause.to_string();
-        Self { cause, retry: Retry::WithBackoff, location: String::new(), traceback: None, root: None }.with_root()
+        let retry = Retry::WithBackoff;
+        Self { cause, retry, location: String::new(), traceback: None, error_type: None, root: None }.with_root()
     }
 
     /// Makes the root agree with the other fields. Call it after changing one.
@@ -145,16 +166,18 @@ impl Failure {
             retry: self.retry,
             location: self.location.clone(),
             traceback: self.traceback.clone(),
+            error_type: self.error_type.clone(),
             root: None,
         }
     }
 
     /// Describes an error by its message and causes. A `Failure` among them gives the classification and the location.
     pub(super) fn of_chain(error: &(dyn Error + 'static)) -> Self {
-        match chain(error).find_map(|cause| cause.downcast_ref::<Self>()) {
-            Some(failure) => failure.copy_with_cause(message(error)).with_root(),
+        let failure = match chain(error).find_map(|cause| cause.downcast_ref::<Self>()) {
+            Some(failure) => failure.copy_with_cause(message(error)),
             None => Self::unlocated(message(error)),
-        }
+        };
+        Self { error_type: ErrorType::of_chain(error).map(Arc::new), ..failure }.with_root()
     }
 
     /// Like [`of_chain`](Self::of_chain). It also finds a `Failure` that was attached as context, which is no source.
@@ -163,7 +186,10 @@ impl Failure {
         let is_outage = matches!(from_sources.retry, Retry::WhenAvailable(_));
         match error.downcast_ref::<Self>() {
             Some(context) if context.retry == Retry::WithBackoff && is_outage => from_sources,
-            Some(failure) => failure.copy_with_cause(from_sources.cause).with_root(),
+            Some(failure) => {
+                let failure = failure.copy_with_cause(from_sources.cause);
+                Self { error_type: from_sources.error_type, ..failure }.with_root()
+            }
             None => from_sources,
         }
     }
@@ -190,7 +216,7 @@ impl fmt::Display for Failure {
 
 impl fmt::Debug for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cause, retry, location, traceback, root: _ } = self;
+        let Self { cause, retry, location, traceback, error_type: _, root: _ } = self;
         let mut f = f.debug_struct("Failure");
         f.field("cause", cause).field("retry", retry).field("location", location).field("traceback", traceback).finish()
     }

@@ -3,12 +3,14 @@
 mod any_error;
 mod classifier;
 mod error_chain;
+mod error_type;
 mod failure;
 mod network_error;
 pub(crate) mod redaction;
 
 pub use any_error::AnyError;
 pub(crate) use classifier::Classifier;
+pub(super) use error_type::ErrorType;
 pub use failure::Failure;
 pub(super) use failure::Retry;
 pub use network_error::is_network_error;

@@ -13,6 +13,7 @@ use super::pacer::{PacedFailure, Pacer, PartitionHealth};
 use super::waiting::{WaitCount, WaitingRecords};
 use crate::handler::call::{Action, Ending, Failed, Item, Policy, Wait, WaitReason, messages};
 use crate::handler::errors::Retry;
+use crate::health::Reason;
 
 /// How often the recovery of other records gives an exhausted item another call.
 const MAX_EXTRA_CALLS: u8 = 3;
@@ -172,7 +173,8 @@ impl RetryController {
             return Verdict::Wait(reason);
         }
         if item.action == Action::Report {
-            let handler_cause = assessment.previous_failure.as_ref().map(|failed| failed.cause.clone());
+            let failure = assessment.previous_failure.as_ref();
+            let handler_cause = failure.map(|failed| Reason::new(|wording| failed.describe(wording)));
             return Verdict::EndRun(Ending::CallbackFailed { handler_cause: handler_cause.unwrap_or_default() });
         }
         if item.is_given_up {
@@ -229,7 +231,7 @@ impl RetryController {
             failed_retries,
             call_time,
             has_timed_out: item.has_timed_out(),
-            message: messages::failure_message(item),
+            message: Reason::new(|wording| messages::failure_message(item, wording)),
         };
         item.wait = Some(Arc::new(wait));
         item.is_waiting = true;

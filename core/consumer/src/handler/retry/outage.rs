@@ -210,7 +210,7 @@ mod tests {
             failed_retries: previous.map_or(0, |it| it.failed_retries + 1),
             call_time: Duration::ZERO,
             has_timed_out: false,
-            message: String::new(),
+            message: Default::default(),
         }
     }
 

@@ -277,7 +277,7 @@ mod tests {
             failed_retries,
             call_time: MS,
             has_timed_out: false,
-            message: String::new(),
+            message: Default::default(),
         }
     }
 

@@ -21,6 +21,7 @@ use crate::batch::AssignmentEpoch;
 use crate::dead_letters::loop_error;
 use crate::delivery::{Calls, HandlerView, Version};
 use crate::error::{Error, ErrorKind, Result};
+use crate::health::{Reason, Wording};
 use crate::shared::Shared;
 use work::WorkItem;
 pub(super) use work::{Event, Outcome, Work};
@@ -59,7 +60,7 @@ pub(super) struct Scheduler {
     /// exited.
     result: Option<Result<()>>,
     /// Why the run failed, for health checks.
-    failure: Option<String>,
+    failure: Option<Reason>,
     is_detached: bool,
     /// The requests for the dead-letter topic that the background task has yet to send.
     writes: Vec<Write>,
@@ -553,7 +554,9 @@ impl Scheduler {
             Outcome::Cancelled(_) => self.queues.put_back(item, None, view, self.now),
             Outcome::Dropped(panic) => {
                 let message = "a handler's worker was dropped before its end: its executor may have shut down";
-                self.fail(Error::new(ErrorKind::InvalidState, panic.as_deref().unwrap_or(message)), view);
+                let reason = panic.map_or_else(|| Reason::plain(message), |panic| *panic);
+                let error = Error::new(ErrorKind::InvalidState, reason.text(Wording::Full));
+                self.fail_because(reason, error, view);
                 self.queues.put_back(item, None, view, self.now);
             }
         }
@@ -654,7 +657,7 @@ impl Scheduler {
         if item.holds_topic()
             && let Some(wait) = &item.wait
         {
-            self.log.held(&item.partition().topic, delay, &wait.message, self.now);
+            self.log.held(&item.partition().topic, delay, wait.message.text(Wording::Full), self.now);
             self.queues.update_claims(&self.retries);
             view.revoke_leases(None);
             self.request_reconcile();
@@ -814,17 +817,22 @@ impl Scheduler {
         }
         let ending = item.ending.as_deref().unwrap_or(&Ending::NoRetryLeft);
         let error = messages::run_error(item, ending, &self.shared.settings);
-        let reason = format!("{error}. Cause: {}", item.cause());
-        self.log.ended_at_item(&reason, ending);
+        let reason = messages::run_failure(item, ending, &self.shared.settings);
+        self.log.ended_at_item(reason.text(Wording::Full), ending);
         self.failure = Some(reason);
         self.halt(Err(error), view);
     }
 
     /// Like [`halt`](Self::halt), for an error that health checks and `last_error` must show.
     fn fail(&mut self, error: Error, view: &mut HandlerView<'_>) {
+        self.fail_because(Reason::plain(&error.to_string()), error, view);
+    }
+
+    /// Like [`fail`](Self::fail), for an error that may quote the application.
+    fn fail_because(&mut self, reason: Reason, error: Error, view: &mut HandlerView<'_>) {
         if self.result.is_none() {
             self.log.ended(error.message());
-            self.failure = Some(error.to_string());
+            self.failure = Some(reason);
         }
         self.halt(Err(error), view);
     }

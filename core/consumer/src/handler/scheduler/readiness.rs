@@ -5,6 +5,7 @@ use tokio::time::Instant;
 use crate::delivery::{HandlerView, OldestWait};
 use crate::handler::call::{Policy, messages};
 use crate::handler::{log::FailureLog, queue::Queues, retry::RetryController};
+use crate::health::Wording;
 use crate::settings::Settings;
 
 /// Publishes the oldest lasting wait. The run is not ready if there is one and no call has succeeded recently.
@@ -26,7 +27,7 @@ pub(super) fn publish_waits(
     // Without a message, the log says that the wait is over. During a backoff or a rebalance, it may not be.
     let may_still_wait = is_backing_off || !view.is_settled();
     if message.is_some() || !may_still_wait {
-        log.waiting(message.as_ref(), now);
+        log.waiting(message.as_ref().map(|reason| reason.text(Wording::Full)), now);
     }
 
     let activity = view.activity();

@@ -10,6 +10,7 @@ use crate::error::Result;
 use crate::handler::call::{Action, Failed, Item, Wait};
 use crate::handler::dispatch::{CancelReason, Cancellation, SlotKey};
 use crate::handler::errors::Retry;
+use crate::health::Reason;
 use crate::types::TopicPartition;
 
 /// The record or batch that a worker is working on.
@@ -66,7 +67,7 @@ pub(crate) enum Outcome {
     Cancelled(CancelReason),
     NotStarted,
     /// The worker ended early. The text describes the panic that ended it, if one did.
-    Dropped(Option<String>),
+    Dropped(Option<Box<Reason>>),
 }
 
 impl Outcome {

@@ -6,7 +6,7 @@ use super::monitored::MonitoredConsumer;
 use crate::statistics::Measure;
 use crate::{Consumer, HealthReport};
 
-/// This statistic can quote part of any failed record, also of one that `health` never mentions.
+/// This statistic has the message of a handler's error, which can quote a secret or part of a record.
 const WITHHELD: &str = "last_error";
 
 pub(super) fn format(consumers: &[MonitoredConsumer]) -> String {

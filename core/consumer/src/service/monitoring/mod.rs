@@ -35,8 +35,8 @@ use routes::Routes;
 /// | `/` | A status page |
 ///
 /// `address` is `host:port`, and port 0 selects a free port. The call blocks while it looks up a host name.
-/// The server has its own threads and no authentication. It does not keep a consumer alive, and reports a dropped one as
-/// closed.
+/// The server has its own threads and no authentication. Its reasons therefore give the type, code and location of a
+/// handler's error instead of the message. It does not keep a consumer alive, and reports a dropped one as closed.
 ///
 /// # Errors
 ///

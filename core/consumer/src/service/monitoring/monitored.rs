@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::consumer::weak::WeakConsumer;
+use crate::health::Wording;
 use crate::metrics::MetricFamily;
 use crate::{Consumer, HealthReport};
 
@@ -33,9 +34,10 @@ impl MonitoredConsumer {
         self.consumer.upgrade()
     }
 
+    /// The reason never has the message of an application's error.
     pub(super) fn health(&self) -> HealthReport {
         match self.get() {
-            Some(consumer) => consumer.health(),
+            Some(consumer) => consumer.health_report(Wording::Public),
             None => HealthReport { live: false, ready: false, reason: Some("the consumer is closed".to_owned()) },
         }
     }

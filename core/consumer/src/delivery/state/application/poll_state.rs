@@ -7,6 +7,7 @@ use tokio::time::{Duration, Instant};
 use super::overlap::{self, Overlap};
 use crate::batch::Slice;
 use crate::error::{Error, ErrorKind, Result};
+use crate::health::Reason;
 use crate::settings::Spelling;
 use crate::types::TopicPartition;
 
@@ -45,7 +46,7 @@ pub(crate) struct PollState {
     last_activity: Instant,
     pause: Option<TimerPause>,
     /// Why the last run failed. The next poll, loop or run clears it.
-    pub(crate) failed_run: Option<String>,
+    pub(crate) failed_run: Option<Reason>,
     /// A poll has begun for which a revocation or a start offset was waiting.
     pub(in crate::delivery::state) wakes_waiters: bool,
 }

@@ -1,0 +1,29 @@
+/**
+ * Finds the type and the code of whatever a handler threw, which the monitoring server shows instead of the message.
+ *
+ * @module
+ */
+
+import { orElse } from './causes.js'
+import { withCauses } from './network-errors.js'
+
+const CODE_PROPERTIES = ['status', 'statusCode', 'responseCode', 'code', 'errorCode']
+
+/** Each text is empty if it is unknown. */
+export function identifyError(error: unknown): { errorType: string; code: string } {
+  const codes = withCauses(error).map((link) => orElse(() => codeOf(link), ''))
+  return { errorType: orElse(() => typeOf(error), ''), code: codes.find((code) => code !== '') ?? '' }
+}
+
+function typeOf(error: unknown): string {
+  if (Object(error) !== error) return ''
+  const { name, message, constructor } = error as { name?: unknown; message?: unknown; constructor: { name: unknown } }
+  // The `name` of another object may be part of a record.
+  const isOwnName = typeof message === 'string' && /^\w+(Error|Exception)$/.test(String(name))
+  return String(isOwnName ? name : constructor.name)
+}
+
+function codeOf(error: unknown): string {
+  const values = CODE_PROPERTIES.map((name) => (Object(error) as Record<string, unknown>)[name])
+  return String(values.find((value) => typeof value === 'string' || typeof value === 'number') ?? '')
+}

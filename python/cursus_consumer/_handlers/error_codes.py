@@ -1,0 +1,34 @@
+"""Finds the code of a handler's error, which the monitoring server shows instead of the message."""
+
+import errno
+from contextlib import suppress
+
+from cursus_consumer._network_errors import with_causes
+
+_ATTRIBUTES = ("sqlstate", "pgcode", "smtp_code", "status_code", "status", "errno", "code")
+
+
+def error_code(error: BaseException) -> str:
+    """Return the first code among an error and its causes, or else an empty text."""
+    # Any attribute may be a property that raises.
+    with suppress(Exception):
+        for link in with_causes(error):
+            if code := _own_code(link):
+                return code
+    return ""
+
+
+def _own_code(error: BaseException) -> str:
+    # The subclasses in other modules, such as `ssl`, have numbers of their own.
+    if isinstance(error, OSError) and type(error).__module__ == "builtins" and isinstance(error.errno, int):
+        return errno.errorcode.get(error.errno, str(error.errno))
+    # httpx and requests keep the status in the response.
+    for holder in (error, getattr(error, "response", None)):
+        for name in _ATTRIBUTES:
+            value = getattr(holder, name, None)
+            if isinstance(value, int) and value:
+                return str(int(value))
+            # SQLAlchemy's `code` is in lower case. It names a page of its manual, and would hide the driver's code.
+            if isinstance(value, str) and value and value == value.upper():
+                return value
+    return ""
