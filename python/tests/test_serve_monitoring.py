@@ -4,6 +4,8 @@ import errno
 import gc
 import json
 import re
+import socket
+import sys
 import weakref
 from contextlib import closing
 from http.client import HTTPConnection
@@ -124,6 +126,33 @@ def test_a_discarded_server_answers_without_the_gil_and_lets_the_process_exit(cl
             address = line_of(process)
             assert [get(address, path)[0] for path in ("/livez", "/metrics", "/stats", "/")] == [200] * 4
             assert (process.communicate(timeout=TIMEOUT), process.returncode) == (("", ""), 0)
+        finally:
+            process.kill()
+
+
+def test_one_free_descriptor_is_enough_for_probes(cluster):
+    program = """
+        import contextlib, resource
+        consumer = Consumer(brokers=sys.argv[1], **SETTINGS)
+        server = serve_monitoring(consumer, "127.0.0.1:0")
+        resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
+        taken = []
+        with contextlib.suppress(OSError):
+            while True:
+                taken.append(os.dup(0))
+        os.close(taken.pop())
+        print(server.address, flush=True)
+        sys.stdin.read()
+        """
+    with start_python(program, cluster.brokers[0]) as process:
+        try:
+            address = line_of(process)
+            assert [get(address, path)[0] for path in ("/livez", "/metrics", "/livez")] == [200] * 3
+            # macOS drops a connection that it has no descriptor for.
+            if sys.platform == "linux":
+                with socket.create_connection(address.split(":"), TIMEOUT) as idle:
+                    assert get(address, "/livez") == (200, "ok")
+                    assert idle.recv(1) == b""
         finally:
             process.kill()
 

@@ -11,7 +11,7 @@ use hyper_util::rt::TokioIo;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{self, JoinHandle};
-use tokio::time::{Duration, sleep, timeout};
+use tokio::time::{Duration, Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::routes::Routes;
@@ -22,6 +22,13 @@ const MAX_HEADER_BYTES: usize = 32 * 1024;
 /// The time for a connection's only request and its response.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(10);
+/// How long a connection may keep its descriptor while the process has no other. Kubernetes gives a probe one second.
+const DESCRIPTOR_GRACE: Duration = Duration::from_millis(500);
+
+struct Connection {
+    task: JoinHandle<()>,
+    accepted: Instant,
+}
 
 pub(super) async fn serve(listener: TcpListener, routes: Routes, closing: CancellationToken) {
     closing.run_until_cancelled(accept(&listener, Arc::new(routes))).await;
@@ -30,22 +37,26 @@ pub(super) async fn serve(listener: TcpListener, routes: Routes, closing: Cancel
 }
 
 async fn accept(listener: &TcpListener, routes: Arc<Routes>) {
-    let mut connections: VecDeque<JoinHandle<()>> = VecDeque::new();
+    let mut connections: VecDeque<Connection> = VecDeque::new();
     loop {
         let accepted = listener.accept().await;
-        connections.retain(|connection| !connection.is_finished());
+        connections.retain(|connection| !connection.task.is_finished());
 
-        // The oldest connection makes room, so that idle ones cannot keep a probe out. An error usually means that the
-        // process has no descriptor left.
-        let needs_room = accepted.is_err() || connections.len() >= MAX_CONNECTIONS;
+        // The oldest connection makes room, so that idle ones cannot keep a probe out.
+        let needs_room = match accepted {
+            Ok(_) => connections.len() >= MAX_CONNECTIONS,
+            // The process usually has no descriptor left. Linux reports that even if no client is waiting, so the error
+            // directly follows the probe that has taken the last one.
+            Err(_) => connections.front().is_some_and(|oldest| oldest.accepted.elapsed() >= DESCRIPTOR_GRACE),
+        };
         if needs_room && let Some(oldest) = connections.pop_front() {
-            oldest.abort();
+            oldest.task.abort();
         }
 
         match accepted {
             Ok((stream, _)) => {
-                let connection = tokio::spawn(answer(stream, Arc::clone(&routes)));
-                connections.push_back(connection);
+                let task = tokio::spawn(answer(stream, Arc::clone(&routes)));
+                connections.push_back(Connection { task, accepted: Instant::now() });
                 // In a burst, a request that has arrived is answered before later connections can displace it.
                 task::yield_now().await;
             }
