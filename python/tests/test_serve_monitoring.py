@@ -55,6 +55,17 @@ def test_the_probes_cover_every_consumer_while_the_event_loop_is_blocked(cluster
     run(main())
 
 
+def test_a_stopped_consumer_fails_no_probe_while_another_is_open(cluster, consumer):
+    consumer.start(TIMEOUT)
+    other = Consumer(brokers=cluster.brokers, **SETTINGS)
+    with serve_monitoring([consumer, other], ANY_PORT) as server:
+        with other:
+            other.stop()
+        assert get(server.address, "/livez") == get(server.address, "/readyz") == (200, "ok")
+        consumer.close()
+        assert get(server.address, "/livez")[0] == 503
+
+
 class ApiError(Exception):
     response = SimpleNamespace(status_code=503)
 

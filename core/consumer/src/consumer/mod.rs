@@ -63,6 +63,8 @@ struct Handle {
     has_source: AtomicBool,
     /// The timeout of the stop, if it closed the consumer before the application had finished.
     expired_stop: OnceLock<Duration>,
+    /// Whether a stop or the end of a job has begun the close. The monitoring server also reads it after the drop.
+    was_stopped: Arc<AtomicBool>,
     /// Shared by polls and iterators, because an application may create a new one for each record.
     time_slice: time_slice::TimeSlice,
     /// How many `RecordStream`s exist. A new one may be created before the old one is dropped.
@@ -96,6 +98,7 @@ impl Consumer {
             idle: Mutex::new(Some(idle)),
             has_source,
             expired_stop: OnceLock::new(),
+            was_stopped: Arc::default(),
             time_slice: time_slice::TimeSlice::default(),
             streams: Mutex::new(0),
             assigning: Mutex::new(()),

@@ -1,5 +1,6 @@
 //! The graceful stop.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
@@ -105,6 +106,9 @@ pub(super) fn late_commit_error(consumer: &Consumer) -> Error {
 
 /// Completes, in the background, a stop that has begun. `timeout` is the one that gave its deadline.
 pub(super) fn close_when_settled(consumer: &Consumer, deadline: Instant, timeout: Option<Duration>, wait_for: WaitFor) {
+    if wait_for == WaitFor::RecordsAndCallback {
+        consumer.0.was_stopped.store(true, Ordering::Release);
+    }
     let runtime = &consumer.shared().environment.runtime;
     let consumer = consumer.clone();
     let close_at = stop_work_at(deadline, Instant::now());

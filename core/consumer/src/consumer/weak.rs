@@ -1,5 +1,7 @@
 //! A weak consumer handle for exporters and background tasks, which must not keep a dropped consumer alive and in its group.
 
+#[cfg(feature = "monitoring")]
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use super::{Consumer, Handle};
@@ -26,5 +28,11 @@ impl WeakConsumer {
 impl Consumer {
     pub(crate) fn downgrade(&self) -> WeakConsumer {
         WeakConsumer(Arc::downgrade(&self.0))
+    }
+
+    /// Returns a flag that outlives the consumer. A stop or the end of a job sets it, and a plain close does not.
+    #[cfg(feature = "monitoring")]
+    pub(crate) fn stopped_flag(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.0.was_stopped)
     }
 }

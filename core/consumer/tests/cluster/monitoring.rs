@@ -102,6 +102,39 @@ async fn several_consumers_share_a_server() {
 }
 
 #[tokio::test]
+async fn a_finished_job_fails_no_probe_while_another_consumer_is_open() {
+    let cluster = cluster_with(1, 1, 3).await;
+    let service = consumer(&cluster);
+    let job = consumer_with(&cluster, &[("group_id", "job".into()), ("stop_at_end", true.into())]);
+    let server = serve_monitoring([&*service, &*job], ANY_PORT).unwrap();
+    started(&service).await;
+    let handler = Handler::each_record(|_: Record| async { anyhow::Ok(()) });
+    within_timeout("the job", job.run_with(RunOptions::default(), handler)).await.unwrap();
+    closed(&job).await;
+    assert_eq!((get(&server, "/livez").0, get(&server, "/readyz").0), (200, 200));
+    drop(job);
+    assert_eq!(get(&server, "/livez").0, 200);
+
+    service.stop(None);
+    closed(&service).await;
+    assert_eq!(get(&server, "/livez").0, 503);
+}
+
+#[tokio::test]
+async fn a_closed_consumer_fails_the_liveness_probe_unless_the_other_is_stopping() {
+    let cluster = cluster_with(1, 1, 3).await;
+    let first = consumer_with(&cluster, &[("group_id", "other".into())]);
+    let second = consumer(&cluster);
+    let server = serve_monitoring([&*first, &*second], ANY_PORT).unwrap();
+    // The stop waits for the next poll.
+    read(&second, &mut Seen::default(), 3).await;
+    closed(&first).await;
+    assert_eq!(get(&server, "/livez").0, 503);
+    second.stop(Some(TIMEOUT));
+    assert_eq!((get(&server, "/livez").0, get(&server, "/readyz").0), (200, 503));
+}
+
+#[tokio::test]
 async fn a_dropped_consumer_leaves_its_group_and_counts_as_closed() {
     let cluster = cluster_with(1, 1, 0).await;
     let consumer = consumer(&cluster);

@@ -34,6 +34,8 @@ use routes::Routes;
 /// | `/stats` | The health and statistics as JSON |
 /// | `/` | A status page |
 ///
+/// While another consumer is open, the probes ignore one that a [stop](Consumer::stop) or the end of its job has closed.
+///
 /// `address` is `host:port`, and port 0 selects a free port. The call blocks while it looks up a host name.
 /// The server has its own threads and no authentication. Its reasons therefore give the type, code and location of a
 /// handler's error instead of the message. It does not keep a consumer alive, and reports a dropped one as closed.

@@ -1,11 +1,13 @@
 //! The server's view of a consumer, which the application may drop at any time.
 
 use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::consumer::weak::WeakConsumer;
 use crate::health::Wording;
 use crate::metrics::MetricFamily;
-use crate::{Consumer, HealthReport};
+use crate::{Consumer, HealthReport, State};
 
 pub(super) struct MonitoredConsumer {
     consumer: WeakConsumer,
@@ -13,6 +15,7 @@ pub(super) struct MonitoredConsumer {
     pub(super) number: u64,
     pub(super) group: Option<String>,
     metrics_when_dropped: Vec<MetricFamily>,
+    was_stopped: Arc<AtomicBool>,
 }
 
 impl MonitoredConsumer {
@@ -22,6 +25,7 @@ impl MonitoredConsumer {
             number: consumer.shared().series.number,
             group: consumer.settings().group_id().map(str::to_owned),
             metrics_when_dropped: consumer.metrics_when_dropped(),
+            was_stopped: consumer.stopped_flag(),
         }
     }
 
@@ -32,6 +36,25 @@ impl MonitoredConsumer {
     /// Returns `None` once the application has dropped the consumer.
     pub(super) fn get(&self) -> Option<Consumer> {
         self.consumer.upgrade()
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.get().is_none_or(|consumer| consumer.state() == State::Closed)
+    }
+
+    /// Whether the consumer's stop or close has begun, or is over.
+    pub(super) fn is_ending(&self) -> bool {
+        let Some(consumer) = self.get() else { return true };
+        let is_stopping = consumer.shared().delivery.stop.deadline().is_some();
+        is_stopping || matches!(consumer.state(), State::Closing | State::Closed)
+    }
+
+    pub(super) fn was_stopped(&self) -> bool {
+        self.was_stopped.load(Ordering::Acquire)
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.get().is_some_and(|consumer| consumer.fatal_error().is_some())
     }
 
     /// The reason never has the message of an application's error.
