@@ -2624,7 +2624,8 @@ void cursus_metrics_free(cursus_metrics_t *metrics);
  *
  * `address` is "host:port", such as "127.0.0.1:8000", or "0.0.0.0:8000" for every interface. Port 0
  * selects a free port. A consumer may be freed before the server, and then counts as closed. A
- * forked child does not keep the port.
+ * forked child does not keep the port. If a server of this process has the address, and all its
+ * consumers have closed, this call closes that server.
  *
  * Fails with `CURSUS_ERR_INVALID_ARGUMENT` if the address is invalid or taken, or if `count` is 0.
  * On failure, `*server` is NULL.

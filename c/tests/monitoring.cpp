@@ -109,6 +109,16 @@ TEST(monitoring_server_holds_its_port_until_it_is_closed_or_destroyed) {
   EQUAL(occurrences(page(server, "/metrics"), "\ncursus_consumer_live{"), 2u);
 }
 
+TEST(monitoring_server_takes_the_address_of_one_whose_consumer_has_closed) {
+  cluster cluster;
+  cursus::consumer first(cluster.settings()), second(cluster.settings());
+  auto old = cursus::serve_monitoring(first, "127.0.0.1:0");
+  first.close();
+  const auto server = cursus::serve_monitoring(second, old.address());
+  old.close();
+  CONTAINS(page(server, "/livez"), " 200 OK");
+}
+
 TEST(monitoring_server_keeps_no_port_in_a_fork) {
   cluster cluster;
   cursus::consumer consumer(cluster.settings());

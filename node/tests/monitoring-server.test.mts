@@ -68,6 +68,16 @@ void test('bad arguments and a taken port fail at the call, and close frees the 
   serveMonitoring(consumer, server.address).close()
 })
 
+void test('a new server takes the address of one whose consumer has closed', async (t) => {
+  const cluster = await startCluster(t)
+  const consumer = consume(cluster)
+  using old = serveMonitoring(consumer, ANY_PORT)
+  await consumer.close()
+  using server = serveMonitoring(consume(cluster), old.address)
+  old.close()
+  assert.equal((await get(server.address, '/livez')).status, 200)
+})
+
 void test('an ignored server keeps serving, and keeps neither its consumer nor the process alive', async (t) => {
   const source = `import { Consumer, serveMonitoring } from 'cursus-consumer'
     let consumer = new Consumer({ brokers: process.argv[1], topic: 't' })

@@ -110,6 +110,20 @@ def test_a_port_is_taken_until_its_server_closes(consumer):
         assert get(second.address, "/livez") == (200, "ok")
 
 
+def test_a_new_server_takes_the_address_once_every_consumer_of_the_old_one_has_closed(cluster, consumer):
+    first, second = (Consumer(brokers=cluster.brokers, **SETTINGS) for _ in range(2))
+    with serve_monitoring([first, second], ANY_PORT) as old:
+        first.close()
+        with pytest.raises(InvalidArgumentError, match="already in use"):
+            serve_monitoring(consumer, old.address)
+        second.close()
+        serve_monitoring(consumer, ANY_PORT).close()
+        assert get(old.address, "/livez")[0] == 503
+        with serve_monitoring(consumer, old.address.replace("127.0.0.1", "localhost")):
+            old.close()
+            assert get(old.address, "/livez") == (200, "ok")
+
+
 def test_bad_arguments_fail_at_the_call(consumer):
     with pytest.raises(InvalidArgumentError, match="99999"):
         serve_monitoring(consumer, "127.0.0.1:99999")

@@ -26,7 +26,8 @@ pub struct MonitoringServer {
 }
 
 impl MonitoringServer {
-    /// Serves the consumers' probes, metrics, statistics and status page on `address`.
+    /// Serves the consumers' probes, metrics, statistics and status page on `address`. It first closes a server that
+    /// holds the address for closed consumers, such as that of a retry loop's last attempt.
     pub fn start(clients: &[&Client], address: &str) -> Result<Self> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         guard(|| {
@@ -35,6 +36,7 @@ impl MonitoringServer {
             forks::install_handlers();
             with_signals_blocked(|| {
                 let mut servers = lock_servers();
+                servers.retain(|_, server| !server.yields_to(address));
                 let server = serve_monitoring(consumers, address)?;
                 let address = server.address().to_string();
                 let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);

@@ -15,7 +15,8 @@ use crate::interop::runtime::detached;
 /// has the Prometheus text, `/stats` the statistics and health as JSON, and `/` a status page.
 ///
 /// The server needs neither the GIL nor an event loop, and keeps neither the process nor a consumer alive. It serves
-/// until you close it, even if you discard the result. A forked child does not keep its port.
+/// until you close it, even if you discard the result. Once all its consumers have closed, a new server of this process
+/// may take its address. A forked child does not keep its port.
 ///
 /// Raises `InvalidArgumentError` if the address is invalid, its port is taken, or there is no consumer.
 #[pyfunction]

@@ -27,7 +27,7 @@ export interface MonitoringServer extends Disposable {
  *
  * It listens when this returns, and answers even while the event loop is blocked. It runs until it is closed, or until
  * the process or worker thread ends. It keeps neither the process nor a consumer alive: a consumer that was garbage
- * collected counts as closed.
+ * collected counts as closed. Once all its consumers have closed, a new server of this process may take its address.
  *
  * @throws {InvalidArgumentError} for an invalid address, a port that is taken, or an empty list of consumers.
  */

@@ -20,6 +20,13 @@ pub(super) fn bind(address: &str) -> Result<TcpListener> {
     TcpListener::bind(resolved).map_err(|error| invalid(explain(&error)))
 }
 
+/// Whether a listener on `bound` keeps another from listening on `address`.
+pub(super) fn occupies(bound: SocketAddr, address: &str) -> bool {
+    let Ok(wanted) = resolve(address.trim()) else { return false };
+    let shares_interface = wanted.ip() == bound.ip() || wanted.ip().is_unspecified() || bound.ip().is_unspecified();
+    wanted.port() == bound.port() && shares_interface
+}
+
 fn resolve(address: &str) -> Result<SocketAddr, String> {
     if let Ok(literal) = address.parse() {
         return Ok(literal);

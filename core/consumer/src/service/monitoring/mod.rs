@@ -13,6 +13,7 @@ mod routes;
 use std::net::SocketAddr;
 #[cfg(unix)]
 use std::os::fd::{AsRawFd, RawFd};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::{io, mem, process};
 
@@ -68,7 +69,7 @@ pub fn serve_monitoring<'a>(
     }
 
     let listener = listener::bind(address)?;
-    MonitoringServer::start(listener, Routes::new(monitored)).map_err(|error| {
+    MonitoringServer::start(listener, monitored.into()).map_err(|error| {
         let remedy = "Raise the process's limits on threads and files";
         Error::new(ErrorKind::Internal, format!("cannot start the monitoring server: {error}. {remedy}"))
     })
@@ -79,6 +80,7 @@ pub fn serve_monitoring<'a>(
 #[must_use = "the server stops when it is dropped"]
 pub struct MonitoringServer {
     address: SocketAddr,
+    consumers: Arc<[MonitoredConsumer]>,
     closing: CancellationToken,
     thread: Option<JoinHandle<()>>,
     process: u32,
@@ -87,18 +89,20 @@ pub struct MonitoringServer {
 }
 
 impl MonitoringServer {
-    fn start(listener: std::net::TcpListener, routes: Routes) -> io::Result<Self> {
+    fn start(listener: std::net::TcpListener, consumers: Arc<[MonitoredConsumer]>) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
         #[cfg(unix)]
         let descriptor = listener.as_raw_fd();
         let closing = CancellationToken::new();
+        let routes = Routes::new(Arc::clone(&consumers));
         let thread = own_thread::spawn("cursus-monitor", || {
             let listener = TcpListener::from_std(listener)?;
             Ok(connections::serve(listener, routes, closing.clone()))
         })?;
         Ok(Self {
             address,
+            consumers,
             closing,
             thread: Some(thread),
             process: process::id(),
@@ -110,6 +114,13 @@ impl MonitoringServer {
     /// Returns the address that the server listens on, with the real port if port 0 was requested.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// For the bindings, whose servers outlive their handles: whether this one must make way for a new server on
+    /// `address`, because all its consumers have closed.
+    #[doc(hidden)]
+    pub fn yields_to(&self, address: &str) -> bool {
+        self.consumers.iter().all(MonitoredConsumer::is_closed) && listener::occupies(self.address, address)
     }
 
     /// Ends the connections and frees the port, as dropping the server does. It waits for no client.

@@ -73,6 +73,12 @@ impl MonitoredConsumer {
     }
 }
 
+impl fmt::Debug for MonitoredConsumer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
 impl fmt::Display for MonitoredConsumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.group {

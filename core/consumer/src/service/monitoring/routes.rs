@@ -20,8 +20,8 @@ pub(super) struct Routes {
 }
 
 impl Routes {
-    pub(super) fn new(consumers: Vec<MonitoredConsumer>) -> Self {
-        Self { consumers: consumers.into(), page: Page::new(), formatting: Arc::default() }
+    pub(super) fn new(consumers: Arc<[MonitoredConsumer]>) -> Self {
+        Self { consumers, page: Page::new(), formatting: Arc::default() }
     }
 
     /// Treats HEAD like GET, because hyper omits the body.
