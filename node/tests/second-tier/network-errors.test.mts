@@ -283,6 +283,36 @@ void test("Prisma's codes count without an adapter, but not in the errors of oth
   assert.deepEqual([...outages, ...others].filter(isNetworkError), outages)
 })
 
+void test("Prisma 6's errors without a code count by their words, unless the login or the setup is wrong", () => {
+  const failed = (reason: string, name = 'PrismaClientInitializationError') => {
+    const call =
+      '\nInvalid `prisma.order.create()` invocation in\n/app/work.js:3:22\n\n→ 3 await prisma.order.create(\n'
+    return { name, errorCode: undefined, message: call + reason }
+  }
+  const unreachable = "Can't reach database server at `db:5432`\n\nPlease make sure your database server is running"
+  const starting = 'Error querying the database: FATAL: the database system is starting up'
+  const outages = [
+    failed(unreachable),
+    failed('The database server was reached but timed out.'),
+    failed('The database server at `db:5432` was reached but timed out.'),
+    failed('Error opening a TLS connection: unexpected EOF'),
+    failed('Server has closed the connection.'),
+    failed('Timed out fetching a new connection from the connection pool. More info:'),
+    failed('Too many database connections opened: FATAL: sorry, too many clients already'),
+    failed(starting),
+    failed(`Error in connector: ${starting}`, 'PrismaClientUnknownRequestError'),
+  ]
+  const others = [
+    failed('Authentication failed against database server, the provided database credentials for `app` are not valid.'),
+    failed('Error querying the database: FATAL: password authentication failed for user "app"'),
+    failed('Database `orders` does not exist'),
+    failed('error: Environment variable not found: DATABASE_URL.'),
+    failed(`Error occurred during query execution: invalid note "${unreachable}"`, 'PrismaClientUnknownRequestError'),
+    failed(unreachable, 'PrismaClientValidationError'),
+  ]
+  assert.deepEqual([...outages, ...others].filter(isNetworkError), outages)
+})
+
 // The outages were recorded from mongoose 9.14, @elastic/elasticsearch 9.4 and nodemailer 11.4.
 void test('the errors of mongoose, Elasticsearch and nodemailer count by class or code, whatever they quote', () => {
   const message = 'connect ECONNREFUSED 127.0.0.1:40331'
