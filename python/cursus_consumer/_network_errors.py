@@ -37,8 +37,17 @@ _NETWORK_SQL_STATES = ("08", "57P0", "53300")
 _PROTOCOL_VIOLATION = "08P01"
 # The messages of an `InterfaceError` for a lost connection. asyncpg may prefix them with "cannot call METHOD(): ".
 _CLOSED_MESSAGES = ("connection already closed", "connection is closed", "the underlying connection is closed")
-# ShutdownInProgress and InterruptedAtShutdown.
-_MONGO_SHUTDOWN_CODES = (91, 11600)
+# The codes by which MongoDB's drivers know that a server is stopping, or is no longer the primary.
+_MONGO_STATE_CHANGE_CODES = (
+    91,  # ShutdownInProgress
+    189,  # PrimarySteppedDown
+    10058,  # LegacyNotPrimary
+    10107,  # NotWritablePrimary
+    11600,  # InterruptedAtShutdown
+    11602,  # InterruptedDueToReplStateChange
+    13435,  # NotPrimaryNoSecondaryOk
+    13436,  # NotPrimaryOrSecondary
+)
 # The reply with which a mail server closes a connection, because it is stopping or has too many.
 _SMTP_CLOSING = 421
 _MYSQL_CODES = (
@@ -127,7 +136,7 @@ def _is_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
     if any(name in _NETWORK_CLASSES.get(package, ()) for package, name in classes):
         return True
     if ("pymongo", "OperationFailure") in classes:
-        return _is_mongo_shutdown(error)
+        return _is_mongo_state_change(error)
     if ("smtplib", "SMTPException") in classes:
         return _is_smtp_closing(error)
     if isinstance(error, OSError):
@@ -162,11 +171,12 @@ def _is_mysql_outage(error: BaseException, classes: set[tuple[str, str]]) -> boo
     return is_connection_closed or next(iter(error.args), None) in _MYSQL_CODES
 
 
-def _is_mongo_shutdown(error: BaseException) -> bool:
-    """Recognise a shutdown during a write's replication. pymongo reports any other as a `ConnectionFailure`."""
+def _is_mongo_state_change(error: BaseException) -> bool:
+    """Recognise a shutdown or step-down during a write. pymongo reports any other as a `ConnectionFailure`."""
     details: dict[str, list[dict[str, object]]] = getattr(error, "details", None) or {}
-    codes = [getattr(error, "code", None), *(part.get("code") for part in details.get("writeConcernErrors", ()))]
-    return any(code in _MONGO_SHUTDOWN_CODES for code in codes)
+    parts = [*details.get("writeErrors", ()), *details.get("writeConcernErrors", ())]
+    codes = [getattr(error, "code", None), *(part.get("code") for part in parts)]
+    return any(code in _MONGO_STATE_CHANGE_CODES for code in codes)
 
 
 def _is_smtp_closing(error: BaseException) -> bool:

@@ -386,6 +386,13 @@ def test_a_connection_that_closes_between_the_statements_of_a_transaction_is_an_
         ("pymongo.errors", "DuplicateKeyError", {}, False),
         ("pymongo.errors", "OperationFailure", {"code": 11600}, True),
         ("pymongo.errors", "OperationFailure", {"code": 65, "details": {"writeConcernErrors": [{"code": 91}]}}, True),
+        *(
+            ("pymongo.errors", "OperationFailure", {"code": it}, True)
+            for it in (189, 10058, 10107, 11602, 13435, 13436)
+        ),
+        ("pymongo.errors", "OperationFailure", {"code": 65, "details": {"writeConcernErrors": [{"code": 189}]}}, True),
+        ("pymongo.errors", "OperationFailure", {"code": 65, "details": {"writeErrors": [{"code": 11602}]}}, True),
+        ("pymongo.errors", "OperationFailure", {"code": 65, "details": {"writeErrors": [{"code": 11000}]}}, False),
         ("pymongo.errors", "OperationFailure", {"code": 11000, "details": None}, False),
         ("elastic_transport", "ConnectionError", {}, True),
         ("elastic_transport", "ConnectionTimeout", {}, True),

@@ -77,7 +77,9 @@ const NAMES = new Set<unknown>([
   'MongoNetworkTimeoutError',
   'MongoPoolClearedError',
   'MongoServerSelectionError',
+  'MongoWaitQueueTimeoutError',
   'MongooseServerSelectionError',
+  'PoolClearedOnNetworkError',
   // Sequelize's own timeouts, which wrap no error of the driver.
   'SequelizeConnectionAcquireTimeoutError',
   'SequelizeConnectionTimedOutError',
@@ -117,6 +119,9 @@ const MESSAGES = new Set<unknown>([
   'The client is offline',
   // mysql2.
   "Can't add new command when connection is in closed state",
+  // nodemailer 6.
+  'Reached maximum number of retries after connection was closed',
+  'Unexpected socket close',
   // Prisma. The code P2028 also covers slow transactions.
   'Transaction API error: Unable to start a transaction in the given time.',
 ])
@@ -180,8 +185,17 @@ const MARIADB_CONNECTION_KILLED = 1927
 /** ER_NET_PACKET_TOO_LARGE. The server then closes the connection, so the rollback fails too. */
 const MYSQL_PACKET_TOO_LARGE = 1153
 
-/** ShutdownInProgress and InterruptedAtShutdown. */
-const MONGO_SHUTDOWN_CODES = new Set<unknown>([91, 11600])
+/** The codes by which MongoDB's drivers know that a server is stopping, or is no longer the primary. */
+const MONGO_STATE_CHANGE_CODES = new Set<unknown>([
+  91, // ShutdownInProgress
+  189, // PrimarySteppedDown
+  10058, // LegacyNotPrimary
+  10107, // NotWritablePrimary
+  11600, // InterruptedAtShutdown
+  11602, // InterruptedDueToReplStateChange
+  13435, // NotPrimaryNoSecondaryOk
+  13436, // NotPrimaryOrSecondary
+])
 
 const RULES = [
   matches,
@@ -191,6 +205,7 @@ const RULES = [
   isKnexQueryFailure,
   isRedisLoading,
   isPrismaOutage,
+  isMongoStateChange,
   isMongooseDisconnected,
   isElasticsearchOutage,
   isSmtpOutage,
@@ -216,6 +231,8 @@ interface ErrorFields {
   readonly cause?: unknown
   readonly errors?: unknown
   readonly errorResponse?: unknown
+  readonly writeErrors?: unknown
+  readonly writeConcernErrors?: unknown
   readonly original?: unknown
   readonly previousErrors?: unknown
   readonly meta?: { readonly driverAdapterError?: unknown; readonly meta?: { readonly attempts?: unknown } }
@@ -255,9 +272,8 @@ function matches({ name, message, code, syscall, severity }: ErrorFields): boole
   const isMissingUnixSocket = code === 'ENOENT' && syscall === 'connect'
   const isGrpcUnavailable = code === GRPC_UNAVAILABLE && String(message).startsWith('14 UNAVAILABLE')
   const isPgBouncerOutage = code === '08P01' && severity === 'FATAL'
-  const isMongoShutdown = MONGO_SHUTDOWN_CODES.has(code) && String(name).startsWith('Mongo')
   const isListed = CODES.has(code) || NAMES.has(name) || MESSAGES.has(String(message).replace(/ \d+ms /, ' Nms '))
-  return isListed || isSignalTimeout || isMissingUnixSocket || isGrpcUnavailable || isPgBouncerOutage || isMongoShutdown
+  return isListed || isSignalTimeout || isMissingUnixSocket || isGrpcUnavailable || isPgBouncerOutage
 }
 
 /** A child process that rejects its input gives the same `EPIPE` as a socket, so a network client must report it. */
@@ -310,6 +326,13 @@ function isPrismaOutage({ name, message, code, errorCode, cause }: ErrorFields):
   return String(name).startsWith('PrismaClient') && PRISMA_CODES.has(code ?? errorCode)
 }
 
+/** A bulk write has an error for each failed document and each unconfirmed batch. */
+function isMongoStateChange(error: ErrorFields): boolean {
+  if (!String(error.name).startsWith('Mongo')) return false
+  const parts = [error, ...membersOf(error.writeErrors), ...membersOf(error.writeConcernErrors)]
+  return parts.some(({ code }) => MONGO_STATE_CHANGE_CODES.has(code))
+}
+
 /** mongoose buffers operations while it has no connection. Their timeout has no class or code of its own. */
 function isMongooseDisconnected({ name, message }: ErrorFields): boolean {
   const timeout = /^(Operation `.*`|Connection operation) buffering timed out after \d+ms$/
@@ -328,6 +351,11 @@ function isElasticsearchOutage({ name, message, meta }: ErrorFields): boolean {
 function isSmtpOutage({ code, command, responseCode }: ErrorFields): boolean {
   if (responseCode === undefined) return NODEMAILER_CODES.has(code)
   return responseCode === SMTP_CLOSING && typeof command === 'string'
+}
+
+function membersOf(errors: unknown): ErrorFields[] {
+  if (!Array.isArray(errors) && !(errors instanceof Map)) return []
+  return Array.from(errors.values(), (member) => Object(member) as ErrorFields)
 }
 
 function causesOf(error: ErrorFields): unknown[] {

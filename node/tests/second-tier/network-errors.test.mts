@@ -341,6 +341,37 @@ void test('the errors of mongoose, Elasticsearch and nodemailer count by class o
   assert.deepEqual([...outages, ...others].filter(isNetworkError), outages)
 })
 
+void test("MongoDB's step-downs and pool timeouts are outages, also in bulk writes", () => {
+  const stepDowns = [189, 10058, 10107, 11602, 13435, 13436]
+  const outages = [
+    ...stepDowns.map((code) => ({ name: 'MongoServerError', code })),
+    { name: 'MongoWriteConcernError', code: 11602 },
+    { name: 'MongoBulkWriteError', code: 11000, writeErrors: [{ code: 11000 }, { code: 11602 }] },
+    { name: 'MongoClientBulkWriteError', writeErrors: new Map(), writeConcernErrors: [{ code: 189 }] },
+    { name: 'MongoClientBulkWriteError', writeErrors: new Map([[0, { code: 11602 }]]), writeConcernErrors: [] },
+    { name: 'MongoWaitQueueTimeoutError' },
+    { name: 'MongoOperationTimeoutError', cause: { name: 'MongoWaitQueueTimeoutError' } },
+    { name: 'PoolClearedOnNetworkError' },
+  ]
+  const others = [
+    { name: 'MongoServerError', code: 18 },
+    { name: 'MongoServerError', code: 50 },
+    { name: 'MongoBulkWriteError', code: 11000, writeErrors: [{ code: 11000 }] },
+    { name: 'MongoPoolClosedError' },
+    { name: 'OrderError', code: 11602 },
+  ]
+  assert.deepEqual([...outages, ...others].filter(isNetworkError), outages)
+})
+
+// Recorded from nodemailer 6.10.
+void test("nodemailer 6's closed connections are outages, although they have no code", () => {
+  const messages = ['Unexpected socket close', 'Reached maximum number of retries after connection was closed']
+  for (const message of messages) {
+    assert.equal(isNetworkError(new Error(message)), true)
+    assert.equal(isNetworkError(new Error(`invalid subject: ${message}`)), false)
+  }
+})
+
 void test('an oversized packet is not an outage, although the rollback then fails', () => {
   const tooLarge = { code: 'ER_NET_PACKET_TOO_LARGE', errno: 1153, sqlState: '08S01' }
   const lost = { code: 'PROTOCOL_CONNECTION_LOST' }
