@@ -50,6 +50,7 @@ _MONGO_STATE_CHANGE_CODES = (
 )
 # The reply with which a mail server closes a connection, because it is stopping or has too many.
 _SMTP_CLOSING = 421
+_SMTP_REJECTIONS = range(500, 600)
 _MYSQL_CODES = (
     1040,  # ER_CON_COUNT_ERROR
     1053,  # ER_SERVER_SHUTDOWN
@@ -106,7 +107,9 @@ def with_causes(error: BaseException) -> Iterator[BaseException]:
         seen.add(id(current))
         yield current
         classes = _classes(current)
-        if not _follows_large_packet(current, classes):
+        if (rejection := _smtp_rejection(current, classes)) is not None:
+            pending.append(rejection)
+        elif not _follows_large_packet(current, classes):
             pending += _causes(current, {name for _, name in classes})
 
 
@@ -118,14 +121,24 @@ def _follows_large_packet(error: BaseException, classes: set[tuple[str, str]]) -
     """Recognise the database errors of an oversized record. MySQL closes the connection, so the rollback fails too."""
     if not (_is_from_mysql(classes) or ("sqlalchemy", "DBAPIError") in classes):
         return False
+    return any(_is_from_mysql(_classes(it)) and _mysql_code(it) == _MYSQL_PACKET_TOO_LARGE for it in _history(error))
+
+
+def _smtp_rejection(error: BaseException, classes: set[tuple[str, str]]) -> BaseException | None:
+    """Return the 5xx reply that an smtplib error is or follows. The server may then hang up, so `quit` fails too."""
+    if ("smtplib", "SMTPException") not in classes:
+        return None
+    return next((it for it in _history(error) if any(code in _SMTP_REJECTIONS for code in _smtp_codes(it))), None)
+
+
+def _history(error: BaseException) -> Iterator[BaseException]:
+    """Yield an error, and then each error that was being handled when it was raised."""
     pending, seen = [error], set()
     while pending:
         current = pending.pop()
         seen.add(id(current))
-        if _is_from_mysql(_classes(current)) and _mysql_code(current) == _MYSQL_PACKET_TOO_LARGE:
-            return True
+        yield current
         pending += (it for it in (current.__cause__, current.__context__) if it is not None and id(it) not in seen)
-    return False
 
 
 def _is_from_mysql(classes: set[tuple[str, str]]) -> bool:
@@ -133,12 +146,14 @@ def _is_from_mysql(classes: set[tuple[str, str]]) -> bool:
 
 
 def _is_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
+    if _smtp_rejection(error, classes) is not None or _is_malformed_request(error, classes):
+        return False
     if any(name in _NETWORK_CLASSES.get(package, ()) for package, name in classes):
         return True
     if ("pymongo", "OperationFailure") in classes:
         return _is_mongo_state_change(error)
     if ("smtplib", "SMTPException") in classes:
-        return _is_smtp_closing(error)
+        return _SMTP_CLOSING in _smtp_codes(error)
     if isinstance(error, OSError):
         return error.errno in _NETWORK_ERRNOS or _is_failure_of_every_address(error)
     if _is_mysql_outage(error, classes):
@@ -179,13 +194,22 @@ def _is_mongo_state_change(error: BaseException) -> bool:
     return any(code in _MONGO_STATE_CHANGE_CODES for code in codes)
 
 
-def _is_smtp_closing(error: BaseException) -> bool:
-    if getattr(error, "smtp_code", None) == _SMTP_CLOSING:
-        return True
+def _is_malformed_request(error: BaseException, classes: set[tuple[str, str]]) -> bool:
+    """Recognise a header or URL that httpx refuses to send. Elasticsearch reports it as a failed connection."""
+    if ("elastic_transport", "ConnectionError") not in classes or error.__cause__ is None:
+        return False
+    return bool(_classes(error.__cause__) & {("httpx", "InvalidURL"), ("httpx", "LocalProtocolError")})
+
+
+def _smtp_codes(error: BaseException) -> list[object]:
+    """Return the codes of the replies that an error reports: its own, and one for each refused recipient."""
+    if ("smtplib", "SMTPException") not in _classes(error):
+        return []
     # Applications and mocks raise this error with recipients of any type.
     recipients = getattr(error, "recipients", None)
     replies = recipients.values() if isinstance(recipients, dict) else ()
-    return any(isinstance(reply, tuple) and reply[:1] == (_SMTP_CLOSING,) for reply in replies)
+    codes = [reply[0] for reply in replies if isinstance(reply, tuple) and reply]
+    return [getattr(error, "smtp_code", None), *codes]
 
 
 def _sql_state(error: BaseException) -> str:

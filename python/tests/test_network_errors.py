@@ -6,16 +6,16 @@ import errno
 import json
 import smtplib
 import socket
-from contextlib import closing
+from contextlib import closing, suppress
 from itertools import pairwise
 from types import SimpleNamespace
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
-from cursus_consumer import is_network_error
+from cursus_consumer import caused_by, is_network_error
 from servers import http_reply, running_postgresql, scripted_server
-from support import TIMEOUT
+from support import TIMEOUT, Background
 
 pytestmark = pytest.mark.xdist_group("client libraries")
 
@@ -424,6 +424,81 @@ def test_a_mail_server_that_closes_the_connection_is_an_outage_and_a_rejected_me
     assert not is_network_error(smtplib.SMTPDataError(552, b"too large"))
     for recipients in (["a@example.com"], "refused", {"a@example.com": "no such user"}):
         assert not is_network_error(smtplib.SMTPRecipientsRefused(recipients))
+
+
+def failed_mail(*replies):
+    """Return the error of a mail to a server that gives these replies after its greeting, and then hangs up."""
+
+    def serve():
+        with listener.accept()[0] as client, suppress(OSError):
+            client.sendall(b"220 ready\r\n250 hello\r\n" + "".join(f"{code} x\r\n" for code in replies).encode())
+            client.shutdown(socket.SHUT_WR)
+            while client.recv(65536):
+                pass
+
+    def send():
+        session = smtplib.SMTP(*listener.getsockname(), local_hostname="test", timeout=TIMEOUT)
+        try:
+            session.sendmail("shop@example.com", ["a@example.com", "b@example.com"], "paid")
+        finally:
+            session.quit()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        server = Background(serve)
+        error = error_of(send)
+        server.result()
+    return error
+
+
+@pytest.mark.parametrize(
+    ("replies", "expected"),
+    [
+        ((553,), False),
+        ((250, 550, 550), False),
+        ((250, 550, 421), False),
+        ((250, 250, 250, 354, 554), False),
+        ((250, 421), True),
+        ((250, 250, 250, 354, 451), True),
+        ((250, 250, 250, 354), True),
+    ],
+)
+def test_a_rejected_mail_is_no_outage_although_quit_then_fails(replies, expected):
+    error = failed_mail(*replies)
+    assert isinstance(error, smtplib.SMTPServerDisconnected)
+    assert is_network_error(error) is is_network_error(RuntimeError(error)) is expected
+
+
+def test_a_rejected_mail_hides_only_the_errors_of_its_session():
+    def chain(*errors):
+        for later, earlier in pairwise(errors):
+            later.__context__ = earlier
+        return errors[0]
+
+    def rejection():
+        return smtplib.SMTPDataError(554, b"spam")
+
+    broken = chain(smtplib.SMTPServerDisconnected(), BrokenPipeError(), rejection())
+    assert not is_network_error(broken) and caused_by(smtplib.SMTPDataError)(broken)
+    # The handler has reconnected after an idle connection was closed.
+    assert not is_network_error(chain(rejection(), smtplib.SMTPServerDisconnected()))
+    # The handler notes the rejection in a database, and that is down.
+    assert is_network_error(chain(ConnectionRefusedError(), rejection()))
+
+
+@pytest.mark.second_tier
+def test_a_header_that_httpx_refuses_is_no_outage_of_elasticsearch():
+    import httpx
+
+    def request(port, path="", header="a"):
+        try:
+            httpx.get(f"http://127.0.0.1:{port}/{path}", headers={"x-opaque-id": header}, trust_env=False)
+        except Exception as cause:
+            raise type("ConnectionError", (Exception,), {"__module__": "elastic_transport"}) from cause
+
+    with scripted_server("close") as port:
+        assert is_network_error(error_of(request, port))
+        assert not is_network_error(error_of(request, port, "", "a\r\nb"))
+        assert not is_network_error(error_of(request, port, "a" * 70_000))
 
 
 def test_system_errors(tmp_path):

@@ -157,6 +157,7 @@ const NODEMAILER_CODES = new Set<unknown>(['ECONNECTION', 'EDNS', 'ESOCKET', 'ET
 
 /** The reply with which a mail server closes a connection, because it is stopping or has too many. */
 const SMTP_CLOSING = 421
+const SMTP_FIRST_REJECTION = 500
 
 /** The classes of a server's error reply in ioredis and node-redis. */
 const REDIS_REPLIES = new Set(['ErrorReply', 'ReplyError', 'SimpleError'])
@@ -233,6 +234,7 @@ interface ErrorFields {
   readonly errorResponse?: unknown
   readonly writeErrors?: unknown
   readonly writeConcernErrors?: unknown
+  readonly rejectedErrors?: unknown
   readonly original?: unknown
   readonly previousErrors?: unknown
   readonly meta?: { readonly driverAdapterError?: unknown; readonly meta?: { readonly attempts?: unknown } }
@@ -348,7 +350,9 @@ function isElasticsearchOutage({ name, message, meta }: ErrorFields): boolean {
 }
 
 /** A server may reject a message and then close the connection, so its reply takes precedence over the code. */
-function isSmtpOutage({ code, command, responseCode }: ErrorFields): boolean {
+function isSmtpOutage({ code, command, responseCode, rejectedErrors }: ErrorFields): boolean {
+  // The error has only the reply to the last recipient, which may be "too many errors".
+  if (membersOf(rejectedErrors).some((rejected) => Number(rejected.responseCode) >= SMTP_FIRST_REJECTION)) return false
   if (responseCode === undefined) return NODEMAILER_CODES.has(code)
   return responseCode === SMTP_CLOSING && typeof command === 'string'
 }

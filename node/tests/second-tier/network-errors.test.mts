@@ -372,6 +372,14 @@ void test("nodemailer 6's closed connections are outages, although they have no 
   }
 })
 
+void test('a rejected recipient is no outage, although the mail server then closes the connection', () => {
+  const refused = (...codes: number[]) => {
+    const rejectedErrors = codes.map((responseCode) => ({ code: 'EENVELOPE', command: 'RCPT TO', responseCode }))
+    return { ...rejectedErrors.at(-1), rejectedErrors }
+  }
+  assert.deepEqual([refused(550, 421), refused(450, 421), refused(421)].map(isNetworkError), [false, true, true])
+})
+
 void test('an oversized packet is not an outage, although the rollback then fails', () => {
   const tooLarge = { code: 'ER_NET_PACKET_TOO_LARGE', errno: 1153, sqlState: '08S01' }
   const lost = { code: 'PROTOCOL_CONNECTION_LOST' }
