@@ -35,8 +35,10 @@ def process(record: cursus.Record) -> None:
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO, stream=sys.stdout)
     settings = DEFAULTS | cursus.load_settings()
-    with cursus.Consumer(**settings) as consumer:
+    consumer = cursus.Consumer(**settings)
+    # Listen before `with` joins the group, so that a port that is taken causes no rebalance.
+    server = cursus.serve_monitoring(consumer, os.environ.get("MONITORING_ADDRESS") or "127.0.0.1:8000")
+    with consumer:
         consumer.stop_on_signals()
-        server = cursus.serve_monitoring(consumer, os.environ.get("MONITORING_ADDRESS") or "127.0.0.1:8000")
         logging.getLogger("orders").info("listening on http://%s", server.address)
         consumer.run(process, unavailable_on=cursus.is_network_error)

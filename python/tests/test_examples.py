@@ -6,6 +6,7 @@ import json
 import os
 import re
 import signal
+import socket
 import sqlite3
 import subprocess
 import sys
@@ -286,3 +287,19 @@ def test_service_reports_dead_letters_and_stops_on_sigterm(cluster, service, gro
     service.terminate()
     assert (service.communicate(timeout=TIMEOUT)[1], service.returncode) == ("", 0)
     assert (cluster.committed(group, "orders"), cluster.end_offsets("dead")) == ({0: 3}, {0: 1})
+
+
+def test_a_service_whose_port_is_taken_does_not_join_its_group(cluster, group):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        variables = {"CURSUS_CONSUMER_BROKERS": cluster.brokers[0], "CURSUS_CONSUMER_GROUP_ID": group}
+        environment = os.environ | variables | {"MONITORING_ADDRESS": f"127.0.0.1:{taken.getsockname()[1]}"}
+        # The delay gives a consumer that has started the time to join.
+        program = (
+            "import runpy, sys, time, cursus_consumer as cursus; serve = cursus.serve_monitoring\n"
+            "cursus.serve_monitoring = lambda *given: time.sleep(0.5) or serve(*given)\n"
+            "runpy.run_path(sys.argv[1], run_name='__main__')"
+        )
+        command = [sys.executable, "-c", program, EXAMPLES / "service.py"]
+        result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    assert result.returncode == 1 and "already in use" in result.stderr
+    assert cluster.group(group) is None
