@@ -16,6 +16,11 @@ import {
 const write = promisify(process.stdout.write.bind(process.stdout))
 process.stdout.on('error', () => {})
 
+// pm2 only logs a rejection, so a service that has failed would stay "online" instead of being restarted.
+process.on('unhandledRejection', (error) => {
+  throw error
+})
+
 async function work({ partition, offset, value }) {
   if (value.length === 0) throw new PermanentError('the order is empty')
   // Standard output stands in for a database. The run waits for it, and gives up on no record.

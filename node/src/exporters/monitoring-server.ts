@@ -4,6 +4,9 @@
  * @module
  */
 
+import cluster from 'node:cluster'
+
+import { InvalidArgumentError } from '../base/base-errors.js'
 import { typeName } from '../base/partition.js'
 import { Consumer } from '../consumer/consumer.js'
 import { native } from '../engine/engine.js'
@@ -39,9 +42,23 @@ export function serveMonitoring(
     throw new TypeError(`the address must be a string such as '127.0.0.1:8000', not ${typeName(address)}`)
   }
   const list = Symbol.iterator in Object(consumers) ? [...(consumers as Iterable<unknown>)] : [consumers]
-  const server = new native.MonitoringServer(list.map(nativeOf), address)
+  const server = listen(list.map(nativeOf), address)
   const close = server.close.bind(server)
   return { address: server.address, close, [Symbol.dispose]: close }
+}
+
+function listen(consumers: native.Consumer[], address: string): native.MonitoringServer {
+  try {
+    return new native.MonitoringServer(consumers, address)
+  } catch (error) {
+    const isTaken = error instanceof InvalidArgumentError && error.message.includes('the port is already in use')
+    if (!isTaken || !cluster.isWorker) throw error
+    throw new InvalidArgumentError(
+      `cannot listen on ${JSON.stringify(address)}: the port is already in use, probably by another worker of this ` +
+        "cluster. Unlike Node's own servers, monitoring servers cannot share a port. Give each worker its own, or stop " +
+        'the old worker before the new one starts, with `pm2 restart` instead of `pm2 reload`',
+    )
+  }
 }
 
 function nativeOf(consumer: unknown): native.Consumer {

@@ -2,8 +2,11 @@
 
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
+import nodeCluster from 'node:cluster'
 import { once } from 'node:events'
+import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { finished } from 'node:stream/promises'
 import { test, type TestContext } from 'node:test'
 
@@ -28,7 +31,7 @@ function launch(t: TestContext, name: string, cluster: EmbeddedCluster, flags: s
   if (name !== 'service.mjs') command.push(String(cluster.brokers), ...given)
   const program = spawn(process.execPath, command, { env: serviceEnvironment(cluster) })
   t.after(() => program.kill('SIGKILL'))
-  const text = (stream: NodeJS.ReadableStream) => {
+  const linesOf = (stream: NodeJS.ReadableStream) => {
     const lines: string[] = []
     let rest = ''
     stream.setEncoding('utf8').on('data', (more: string) => {
@@ -38,7 +41,7 @@ function launch(t: TestContext, name: string, cluster: EmbeddedCluster, flags: s
     })
     return lines
   }
-  return { process: program, lines: text(program.stdout), errorOutput: text(program.stderr) }
+  return { process: program, lines: linesOf(program.stdout), errorOutput: linesOf(program.stderr) }
 }
 
 /** Waits for a program's end. */
@@ -104,6 +107,24 @@ void test('the service writes dead letters, serves metrics and probes, and commi
     String(letter.details().metadata),
     /"attempts":1,"cause":"PermanentError: the order is empty".*"offset":1,/,
   )
+})
+
+void test('in a cluster worker, the service exits if its port is taken', { timeout: TIMEOUT }, async (t) => {
+  const cluster = await startCluster(t)
+  const taken = createServer().listen(0, '127.0.0.1')
+  t.after(() => taken.close())
+  await once(taken, 'listening')
+  // Like pm2, this keeps a rejection from ending the worker.
+  const execArgv = ["--import=data:text/javascript,process.on('unhandledRejection', () => {})"]
+  const exec = join(PACKAGE, 'examples/service.mjs')
+  const args: string[] = []
+  nodeCluster.setupPrimary({ exec, execArgv, args, silent: true })
+  const address = `127.0.0.1:${(taken.address() as AddressInfo).port}`
+  const worker = nodeCluster.fork({ ...serviceEnvironment(cluster), MONITORING_ADDRESS: address })
+  t.after(() => worker.process.kill('SIGKILL'))
+  const [errorOutput] = await Promise.all([text(worker.process.stderr!), once(worker, 'exit')])
+  assert.equal(worker.process.exitCode, 1)
+  assert.match(errorOutput, /another worker of this cluster.*Give each worker its own/)
 })
 
 void test('the streams example reads on demand', async (t) => {
