@@ -103,7 +103,7 @@ impl Session {
             }
             Event::Evicted => self.revocations.clear(),
             Event::Resumed => self.refresh_committed(),
-            Event::Uncommitted(offsets) => self.report_abandoned(offsets, "a rebalance came first"),
+            Event::Uncommitted(offsets) => self.report_abandoned(offsets, committer::REBALANCE_CAME_FIRST),
             Event::Failed(error) => _ = self.fatal.get_or_insert(error),
         }
     }
@@ -367,7 +367,7 @@ impl Session {
     /// Abandons the remaining commits and leaves the group.
     pub(super) fn close(&mut self) {
         let mut pending = self.committer.abandon();
-        let mut carried = self.member.handover.take_carried();
+        let mut carried = self.member.take_uncommitted();
         carried.retain(|partition, _| !pending.contains_key(partition));
 
         let coordinator_failure = self.member.coordinator().last_failure();
@@ -383,7 +383,7 @@ impl Session {
             self.report_abandoned(OffsetMap::from([(partition, offset)]), reason);
         }
         self.report_abandoned(pending, coordinator_failure.as_deref().unwrap_or("timed out waiting for a response"));
-        self.report_abandoned(carried, "a rebalance came first");
+        self.report_abandoned(carried, committer::REBALANCE_CAME_FIRST);
         self.member.handle(Input::Close);
     }
 

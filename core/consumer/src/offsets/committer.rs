@@ -52,6 +52,9 @@ use crate::transport::{Precondition, RequestError, is_retryable};
 use crate::types::{OffsetMap, State, TopicPartition, listed};
 use crate::{backoff::Backoff, delivery::Refetch, protocol::CommitOutcome};
 
+/// Why a close has not committed the offsets of a partition that the member has lost.
+pub(crate) const REBALANCE_CAME_FIRST: &str = "a rebalance came first";
+
 /// How many consecutive responses may confirm fewer offsets than were sent before the commits fail.
 const MAX_PARTIAL_RESPONSES: u32 = 5;
 
@@ -370,6 +373,10 @@ impl Committer {
         // rejection is final.
         let is_final = !is_incremental || sent.offsets.keys().any(|partition| self.is_ending(partition));
         if is_not_owner && is_final {
+            // No later assignment will commit these offsets, so the close must report them.
+            if is_incremental && self.cx.delivery.lifecycle.state() == State::Closing {
+                self.refusals.record(&self.cx, &sent.offsets, REBALANCE_CAME_FIRST);
+            }
             self.rejected_as_stale.extend(self.queue.take(sent));
             return Some(Event::NotOwner(sender));
         }

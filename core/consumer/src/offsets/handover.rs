@@ -17,6 +17,8 @@ pub(crate) enum GroupFate {
 pub(crate) struct Handover {
     /// Offsets that were processed under an ended assignment. They are committed if the partition is assigned again.
     carried: OffsetMap,
+    /// Carried offsets that must never be committed. A close before the next assignment reports them.
+    discarded: OffsetMap,
     /// The group no longer exists, so the offsets of the assignment that is ending must not be kept for the next one
     /// either.
     is_group_gone: bool,
@@ -57,11 +59,12 @@ impl Handover {
         }
     }
 
-    /// Records the committed offsets found for a new assignment. Returns the processed but uncommitted offsets of the
-    /// partitions that were not assigned again.
+    /// Records the committed offsets found for a new assignment. Returns the processed offsets that remain uncommitted,
+    /// because they were discarded or their partitions were not assigned again.
     pub(crate) fn complete(&mut self, starts: &Starts) -> OffsetMap {
         let mut carried = self.take_carried();
         carried.retain(|partition, _| !starts.contains_key(partition));
+        carried.append(&mut self.discarded);
         for (partition, start) in starts {
             match start.committed {
                 Some(committed) => self.known.insert(partition.clone(), committed),
@@ -80,6 +83,13 @@ impl Handover {
         carried
     }
 
+    /// Like [`take_carried`](Self::take_carried), but includes the discarded offsets, so the result must not be committed.
+    pub(crate) fn take_uncommitted(&mut self) -> OffsetMap {
+        let mut uncommitted = std::mem::take(&mut self.discarded);
+        uncommitted.extend(self.take_carried());
+        uncommitted
+    }
+
     pub(crate) fn note_committed(&mut self, partition: &TopicPartition, offset: u64) {
         let known = self.known.entry(partition.clone()).or_insert(offset);
         *known = (*known).max(offset);
@@ -87,8 +97,8 @@ impl Handover {
 
     /// Discards all offsets, because the group no longer exists.
     pub(crate) fn forget(&mut self) {
+        self.discarded = self.take_uncommitted();
         self.known.clear();
-        self.carried.clear();
         self.is_group_gone = true;
     }
 
@@ -126,5 +136,23 @@ mod tests {
         assert!(!handover.is_carrying(), "the group is gone");
         handover.carry([(a.clone(), 4)].into());
         assert_eq!(handover.take_carried(), [(a, 4)].into(), "its committed offsets are forgotten too");
+    }
+
+    #[test]
+    fn discarded_offsets_are_reported_until_the_next_assignment_but_never_carried() {
+        let processed = OffsetMap::from([(TopicPartition::new(Topic::new("t").unwrap(), 0), 5)]);
+        let after_expiry = || {
+            let mut handover = Handover::default();
+            handover.carry(processed.clone());
+            handover.end_membership(GroupFate::MayBeRecreated);
+            handover.end_membership(GroupFate::MayBeRecreated);
+            assert!(handover.take_carried().is_empty());
+            handover
+        };
+        assert_eq!(after_expiry().take_uncommitted(), processed);
+
+        let mut reassigned = after_expiry();
+        assert_eq!(reassigned.complete(&Starts::new()), processed);
+        assert!(reassigned.take_uncommitted().is_empty());
     }
 }

@@ -15,11 +15,29 @@ const SECOND: Option<Duration> = Some(Duration::from_secs(1));
 /// Returns a consumer that has processed one record, and will commit it when it closes.
 async fn with_uncommitted_record() -> (Cluster, Arc<Consumer>) {
     let cluster = cluster_with(1, 1, 1).await;
-    let auto = [("enable_auto_commit", true.into()), ("auto_commit_interval_ms", 3_600_000u64.into())];
-    let consumer = consumer_with(&cluster, &auto);
+    let consumer = process_record(&cluster, "auto").await;
+    (cluster, consumer)
+}
+
+async fn cooperative_cluster() -> Cluster {
+    let mut options = cluster_options(1).with_wire_version(V2);
+    options.cooperative_groups = true;
+    let cluster = Cluster::start_with(options).await.unwrap();
+    cluster.create_topic("t", 1).unwrap();
+    cluster.fill("t", 1, 10).unwrap();
+    cluster
+}
+
+async fn process_record(cluster: &Cluster, protocol: &str) -> Arc<Consumer> {
+    let settings = [
+        ("group_protocol", protocol.into()),
+        ("enable_auto_commit", true.into()),
+        ("auto_commit_interval_ms", 3_600_000u64.into()),
+    ];
+    let consumer = consumer_with(cluster, &settings);
     read(&consumer, &mut Seen::default(), 1).await;
     assert!(consumer.poll(Some(Duration::ZERO)).await.unwrap().is_empty());
-    (cluster, consumer)
+    consumer
 }
 
 #[tokio::test]
@@ -40,6 +58,47 @@ async fn a_close_warns_if_its_last_commit_gets_no_answer() {
     let (cluster, consumer) = with_uncommitted_record().await;
     let _hold = cluster.hold("BATCH_COMMIT");
     consumer.close(Some(SHORT_TIMEOUT)).await;
+    assert_eq!(log.count(INCOMPLETE), 1);
+}
+
+#[tokio::test]
+async fn a_close_warns_if_its_member_has_expired() {
+    for protocol in ["classic", "cooperative", "multi_topic"] {
+        let log = Log::capture();
+        let cluster = cooperative_cluster().await;
+        let consumer = process_record(&cluster, protocol).await;
+        let member = consumer.statistics().member.unwrap();
+        let commit = cluster.hold("BATCH_COMMIT");
+        tokio::join!(closed(&consumer), async {
+            commit.reached().await;
+            cluster.expire_member("g", &member).unwrap();
+            commit.release();
+        });
+        assert!(cluster.committed("g", "t").is_empty(), "{protocol}");
+        assert_eq!(consumer.statistics().given_up, ["committing t-0 at 1: a rebalance came first"], "{protocol}");
+        assert_eq!(log.count(INCOMPLETE), 1, "{protocol}");
+    }
+}
+
+#[tokio::test]
+async fn a_close_warns_if_its_member_has_expired_and_is_joining_again() {
+    let log = Log::capture();
+    let (cluster, consumer) = with_uncommitted_record().await;
+    let join = cluster.hold("JOIN_GROUP");
+    cluster.expire_member("g", &consumer.statistics().member.unwrap()).unwrap();
+    within_timeout("the join", join.reached()).await;
+    consumer.close(SECOND).await;
+    assert_eq!(log.count("left unfinished: committing t-0 at 1: a rebalance came first"), 1);
+}
+
+#[tokio::test]
+async fn a_close_warns_if_its_cooperative_member_no_longer_owns_the_partition() {
+    let log = Log::capture();
+    let cluster = cooperative_cluster().await;
+    let consumer = process_record(&cluster, "cooperative").await;
+    cluster.fail_next("BATCH_COMMIT", 1, "NOT_OWNER").unwrap();
+    closed(&consumer).await;
+    assert_eq!(consumer.statistics().given_up, ["committing t-0 at 1: a rebalance came first"]);
     assert_eq!(log.count(INCOMPLETE), 1);
 }
 

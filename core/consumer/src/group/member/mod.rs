@@ -419,6 +419,16 @@ impl TopicMember {
         self.handover.take_carried()
     }
 
+    /// Removes and returns the processed offsets of ended assignments, for a close to report. They include those of a
+    /// fenced member, because the group protocol may no longer collect them during a close.
+    pub(crate) fn take_uncommitted(&mut self) -> OffsetMap {
+        let mut uncommitted = self.handover.take_uncommitted();
+        if let Some(fenced) = &mut self.pending.fenced {
+            uncommitted.append(fenced);
+        }
+        uncommitted
+    }
+
     /// Whether this `TopicMember` can be removed: its topic was unsubscribed, and the group protocol needs nothing more
     /// from it.
     pub(crate) fn is_finished(&self) -> bool {
