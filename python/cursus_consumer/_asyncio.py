@@ -335,6 +335,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
             self._failures.append(error)
         except BaseException:
             # The task was cancelled, for example at loop shutdown. The next poll delivers the event again.
+            event.set_failed()
             event.requeue()
             raise
         finally:
@@ -370,6 +371,7 @@ def _requeue_orphaned_events() -> bool:
     for task in dead:
         # Another thread may have requeued the rebalance event already.
         if event := _callbacks.pop(task, None):
+            event.set_failed()
             event.requeue()
     return bool(dead)
 

@@ -936,7 +936,7 @@ class RebalanceEvent:
         """Put the event back after its callback was cancelled, so that a later poll runs the callback again."""
 
     def set_failed(self) -> None:
-        """Note that the callback raised, so that a job whose final flush failed does not look complete."""
+        """Note that the callback did not finish, so that neither a commit nor a job's verdict trusts its flush."""
 
     def done(self) -> None:
         """Mark the event as delivered. Call this even if the callback failed."""

@@ -102,7 +102,8 @@ impl RebalanceEvent {
         self.0.get().is_ok_and(|active| active.event.as_ref().is_some_and(driver::RebalanceEvent::is_lost))
     }
 
-    /// Notes that the callback failed, so that a job whose final flush failed does not look complete.
+    /// Notes that the callback failed, so that the records of a failed flush are not committed, and a job does not look
+    /// complete.
     pub fn set_failed(&self) {
         if let Ok(ActiveCallback { event: Some(event), .. }) = self.0.get() {
             event.set_failed();

@@ -159,7 +159,7 @@ impl RebalanceEvent {
         drop(event);
     }
 
-    /// Note that the callback raised, so that a job whose final flush failed does not look complete.
+    /// Note that the callback did not finish, so that neither a commit nor a job's verdict trusts its flush.
     fn set_failed(&self) {
         if let Some(event) = &*lock(&self.event) {
             event.set_failed();

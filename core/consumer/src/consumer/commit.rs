@@ -20,6 +20,9 @@ use crate::types::{State, TopicPartition};
 pub enum Commit<'a> {
     /// All records that poll has returned. With acknowledgements or handlers, only those before each partition's first
     /// unfinished record.
+    ///
+    /// After a [revocation callback](Consumer::on_revoked) has failed, it covers only processed records, until a poll has
+    /// returned that error and the next one begins.
     #[default]
     All,
     /// All records of a batch.

@@ -153,11 +153,16 @@ impl RebalanceEvent {
         self.is_lost
     }
 
-    /// Notes that the callback failed. At the end of a job, that leaves the job incomplete even if every offset is
-    /// committed, because the callback may have had records to write.
+    /// Notes that the callback failed, although it may have had records to write. At the end of a job, that leaves the
+    /// job incomplete even if every offset is committed.
+    ///
+    /// After a revocation, a commit without arguments covers only processed records until the next poll begins. Report
+    /// the error to the application before that poll.
     #[doc(hidden)]
     pub fn set_failed(&self) {
-        self.monitor.lock_keeping_leases().report_to_job(end_outcome::Event::CallbackFailed);
+        let mut inner = self.monitor.lock_keeping_leases();
+        inner.polls.has_failed_revocation |= matches!(self.rebalance, Some(Rebalance::Revoked(_)));
+        inner.report_to_job(end_outcome::Event::CallbackFailed);
     }
 
     /// Marks the event as handled, so that delivery continues.

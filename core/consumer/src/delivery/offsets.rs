@@ -261,7 +261,9 @@ fn offset_of_all(
     // The application may be closing because it failed in the middle of its last batch. A commit from the revocation
     // callback must therefore not cover that batch.
     let is_interrupted = inner.stop_deadline.is_some() && state.is_reported && inner.polls.is_awaited_for(partition);
-    let covers_open_records = !inner.rule().reports_each_record() && !is_interrupted;
+    // A failed flush may have emptied the application's buffer without writing it.
+    let may_be_lost = inner.polls.has_failed_revocation;
+    let covers_open_records = !inner.rule().reports_each_record() && !is_interrupted && !may_be_lost;
     let returned = if covers_open_records { progress.returned() } else { None };
 
     let mut offset = returned.max(progress.processed())?;

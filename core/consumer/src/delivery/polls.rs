@@ -37,6 +37,8 @@ impl Polls {
             inner.polls.overlap.report(self.0.config.spelling, &mut inner.effects.log);
         }
 
+        // A waiting event loop also counts as a poll in `on_poll`, but it may not have received the callback's error yet.
+        inner.polls.has_failed_revocation = false;
         inner.polls.begin_responsive_wait();
         Ok(PollGuard { monitor: self.0.clone(), waiter: Waiter::Poll })
     }
@@ -284,6 +286,7 @@ impl Polls {
         inner.events.take_stale();
         let may_deliver = may_deliver(&mut inner)?;
         inner.polls.on_poll();
+        inner.polls.has_failed_revocation = false;
 
         let item = if may_deliver { dequeue(&mut inner, now) } else { None };
         inner.polls.found_nothing = item.is_none();

@@ -85,12 +85,24 @@ impl Call {
 
     async fn run(mut self, function: Function) {
         let called = async { function(self.consumer.clone(), self.partitions.clone()).await };
-        let fault = match AssertUnwindSafe(called).catch_unwind().await {
+        let outcome = AssertUnwindSafe(called).catch_unwind().await;
+        // The callback has released its locks, so another task may be about to commit. Logging must not delay this.
+        if !matches!(outcome, Ok(Ok(()))) {
+            self.set_failed();
+        }
+
+        let fault = match outcome {
             Ok(Ok(())) => None,
             Ok(Err(cause)) => Some(Fault::Error(self.report(cause))),
             Err(payload) => Some(Fault::Panic(payload)),
         };
         self.end(fault);
+    }
+
+    fn set_failed(&self) {
+        if let Some(event) = &self.event {
+            event.set_failed();
+        }
     }
 
     /// Logs a failure, because no poll may follow. Returns the error for the poll that does.
@@ -113,7 +125,6 @@ impl Call {
         if let Some(fault) = fault
             && let Some(dispatcher) = self.consumer.dispatcher()
         {
-            event.set_failed();
             dispatcher.keep(fault);
         }
         event.done();
@@ -124,6 +135,7 @@ impl Drop for Call {
     fn drop(&mut self) {
         // A dropped event would be queued again, and its callback would start twice.
         if self.event.is_some() {
+            self.set_failed();
             let error = self.report("its runtime was shut down: close the consumer before that".into());
             self.end(Some(Fault::Error(error)));
         }

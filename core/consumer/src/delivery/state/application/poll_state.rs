@@ -47,6 +47,8 @@ pub(crate) struct PollState {
     pause: Option<TimerPause>,
     /// Why the last run failed. The next poll, loop or run clears it.
     pub(crate) failed_run: Option<Reason>,
+    /// A revocation callback has failed, and the application has not asked for records since.
+    pub(crate) has_failed_revocation: bool,
     /// A poll has begun for which a revocation or a start offset was waiting.
     pub(in crate::delivery::state) wakes_waiters: bool,
 }
@@ -77,6 +79,7 @@ impl PollState {
             last_activity: Instant::now(),
             pause: None,
             failed_run: None,
+            has_failed_revocation: false,
             wakes_waiters: false,
         }
     }
