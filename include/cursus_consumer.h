@@ -968,6 +968,17 @@ cursus_error_t *cursus_consumer_close(cursus_consumer_t *consumer,
                                       int64_t timeout_ms);
 
 /**
+ * Like `cursus_consumer_close`, for a program that closes because of an error of its own, such as a
+ * failed write.
+ *
+ * If the revocation callback calls `cursus_consumer_commit_all`, that covers only the records that
+ * are marked as processed, because the program may have lost the others. The C++ wrapper calls this
+ * while an exception unwinds the stack.
+ */
+cursus_error_t *cursus_consumer_close_after_error(cursus_consumer_t *consumer,
+                                                  int64_t timeout_ms);
+
+/**
  * Free a consumer. No other thread may be using it. NULL is allowed.
  *
  * A consumer that is still open stops immediately, without committing or running pending callbacks.

@@ -13,6 +13,7 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
+#include <exception>
 #include <functional>
 #include <initializer_list>
 #include <iterator>
@@ -334,9 +335,8 @@ public:
   void stop_on_signals(timeout limit = std::chrono::seconds(10)) {
     cursus::check(cursus_consumer_stop_on_signals(get(), detail::wait_ms(limit)));
   }
-  void close(timeout limit = std::chrono::seconds(10)) {
-    check_with_callbacks(cursus_consumer_close(get(), detail::wait_ms(limit)));
-  }
+  /** While an exception unwinds the stack, this and the destructor call `cursus_consumer_close_after_error`. */
+  void close(timeout limit = std::chrono::seconds(10)) { check_with_callbacks(close_handle(detail::wait_ms(limit))); }
 
   cursus_consumer_t *get() const { return consumer_.get(); }
 
@@ -377,9 +377,14 @@ private:
    */
   void close_quietly() noexcept {
     if (!consumer_) return;
-    cursus_error_free(cursus_consumer_close(get(), 10'000));
+    cursus_error_free(close_handle(10'000));
     // A destructor cannot throw, so discard any exception from a callback.
     detail::pending_exception() = nullptr;
+  }
+
+  cursus_error_t *close_handle(std::int64_t timeout_ms) noexcept {
+    if (std::uncaught_exceptions() > 0) return cursus_consumer_close_after_error(get(), timeout_ms);
+    return cursus_consumer_close(get(), timeout_ms);
   }
 
   static void check_with_callbacks(cursus_error_t *error) {

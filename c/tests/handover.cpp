@@ -1,4 +1,4 @@
-// A cooperative handover while an event loop still works on the records.
+// Cooperative handovers while the application still has the records, and flushes that fail.
 
 #include <poll.h>
 
@@ -42,4 +42,74 @@ TEST(a_handover_waits_for_the_acks_of_an_event_loop) {
   EQUAL(next.size(), 1u);
   EQUAL(next[0].offset(), 50u);
   first.close();
+}
+
+namespace {
+
+/** A cooperative group's topic with ten records in each of two partitions. */
+class sink_cluster : public cursus::embedded_cluster {
+public:
+  sink_cluster() : embedded_cluster({}, {{"wire_version", 2}, {"cooperative_groups", 1}}) {
+    cursus::check(cursus_embedded_create_topic(*this, "t", 2));
+    cursus::check(cursus_embedded_fill(*this, "t", 20, 10));
+  }
+
+  cursus::settings settings() const {
+    return {{"brokers", brokers()},    {"topic", "t"},
+            {"group_id", "g"},         {"group_protocol", "cooperative"},
+            {"commit_mode", "manual"}, {"heartbeat_interval_ms", 50}};
+  }
+
+  std::uint64_t committed() const {
+    std::uint64_t total = 0;
+    for (unsigned partition : {0u, 1u}) {
+      std::uint64_t offset = 0;
+      cursus::check(cursus_embedded_committed(*this, "g", "t", partition, &offset));
+      total += offset;
+    }
+    return total;
+  }
+};
+
+struct failed_write {};
+
+void poll_until_empty(cursus::consumer &sink) {
+  for (std::size_t count = 0; count < 20;) count += polled(sink).size();
+  CHECK(sink.poll(0s).empty());
+}
+
+}  // namespace
+
+TEST(the_last_callback_commits_polled_records_unless_an_exception_causes_the_close) {
+  for (const bool throws : {false, true}) {
+    const sink_cluster cluster;
+    try {
+      cursus::consumer sink(cluster.settings());
+      sink.on_revoked([&](auto &) { sink.commit_all(); });
+      poll_until_empty(sink);
+      if (throws) throw failed_write();
+    } catch (const failed_write &) {
+    }
+    EQUAL(cluster.committed(), throws ? 0u : 20u);
+  }
+}
+
+TEST(the_records_of_a_failed_handover_are_not_committed_before_the_next_poll) {
+  const sink_cluster cluster;
+  cursus::consumer sink(cluster.settings()), other(cluster.settings());
+  sink.on_revoked([](auto &) { throw failed_write(); });
+  // With a descriptor, the failed poll waits for the next event before it throws. That must not count as a poll.
+  sink.event_fd();
+  poll_until_empty(sink);
+  other.start(time_limit);
+  try {
+    sink.poll(time_limit);
+    CHECK(false);
+  } catch (const failed_write &) {
+  }
+  try {
+    sink.commit_all();
+  } catch (const cursus::rebalancing_error &) {
+  }
+  EQUAL(cluster.committed(), 0u);
 }

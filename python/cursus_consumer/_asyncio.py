@@ -247,6 +247,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
     async def __aexit__(self, *exception: type[BaseException] | BaseException | TracebackType | None) -> None:
         # A forked child must not close the parent's consumer.
         with suppress(ForkedError):
+            self._async_calls.note_exit(exception)
             await self.close()
 
     async def _run(self, run: TaskRun) -> None:

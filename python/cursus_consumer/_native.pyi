@@ -751,6 +751,9 @@ class AsyncCalls(Generic[_K, _V]):
     def partitions_for(self, topic: str, timeout: Timeout) -> AsyncResult[list[TopicPartition]]: ...
     def lag(self, timeout: Timeout) -> AsyncResult[dict[TopicPartition, int]]: ...
     def describe_group(self, timeout: Timeout) -> AsyncResult[GroupDescription]: ...
+    def note_exit(self, exception: tuple[object, ...]) -> None:
+        """Tell the consumer if an error ends an `async with` block. `exception` has the arguments of `__aexit__`."""
+
     def revoke_before_close(self, timeout: Timeout) -> Poller[None] | None:
         """Return a poller for the rebalance callbacks that must run before `close`, if there are any."""
 

@@ -7,7 +7,9 @@ use cursus_bindings_common::poll::source::PollSource;
 use cursus_bindings_common::timeout::Deadline;
 use cursus_bindings_common::{Caller, Client, PollState, SharedFuture, Step, Timeout};
 use cursus_consumer::{Batching, Rebalance, Result, TopicPartition as Partition};
+use pyo3::exceptions::PyException;
 use pyo3::prelude::*;
+use pyo3::types::PyTuple;
 
 use super::callbacks::Callback;
 use super::time_slice::TimeSlice;
@@ -58,6 +60,16 @@ impl Shared {
     /// Tells this consumer from the others that exist.
     pub(crate) fn id(&self) -> usize {
         std::ptr::from_ref(self).addr()
+    }
+
+    /// Tells the consumer if an error ends a `with` block. `exception` has the arguments of `__exit__`.
+    pub(crate) fn note_exit(&self, exception: &Bound<'_, PyTuple>) -> PyResult<()> {
+        // `KeyboardInterrupt`, `SystemExit` and a cancellation are ordinary ways to stop, and none is an `Exception`.
+        let has_failed = exception.iter().any(|argument| argument.is_instance_of::<PyException>());
+        if has_failed {
+            self.client.driver().or_raise(exception.py())?.set_closing_after_error();
+        }
+        Ok(())
     }
 
     /// See [`Client::revoke_before_close`].

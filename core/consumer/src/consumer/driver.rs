@@ -289,6 +289,13 @@ impl Driver {
         self.0.close_now(timeout).await;
     }
 
+    /// Call this before a close that an error of the application causes. From then on, a commit without arguments covers
+    /// only processed records, because the application may have lost the others.
+    #[doc(hidden)]
+    pub fn set_closing_after_error(&self) {
+        self.0.shared().delivery.stop.set_closing_after_error();
+    }
+
     /// Prepares a close in a cooperative group with rebalance callbacks: ends delivery and queues the revocation event
     /// while commits still succeed. The consumer then closes within `timeout` even if the event is never handled.
     /// Returns false, and does nothing, in other groups, without callbacks, or if the consumer is closing or has

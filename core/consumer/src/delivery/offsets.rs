@@ -262,7 +262,7 @@ fn offset_of_all(
     // callback must therefore not cover that batch.
     let is_interrupted = inner.stop_deadline.is_some() && state.is_reported && inner.polls.is_awaited_for(partition);
     // A failed flush may have emptied the application's buffer without writing it.
-    let may_be_lost = inner.polls.has_failed_revocation;
+    let may_be_lost = inner.polls.has_failed_revocation || inner.polls.is_closing_after_error;
     let covers_open_records = !inner.rule().reports_each_record() && !is_interrupted && !may_be_lost;
     let returned = if covers_open_records { progress.returned() } else { None };
 

@@ -34,6 +34,10 @@ impl Stop {
         })
     }
 
+    pub(crate) fn set_closing_after_error(&self) {
+        self.0.lock_keeping_leases().polls.is_closing_after_error = true;
+    }
+
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.0.lock_settling_leases().stop_deadline
     }

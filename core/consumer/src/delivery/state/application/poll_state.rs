@@ -49,6 +49,8 @@ pub(crate) struct PollState {
     pub(crate) failed_run: Option<Reason>,
     /// A revocation callback has failed, and the application has not asked for records since.
     pub(crate) has_failed_revocation: bool,
+    /// An error of the application causes the close.
+    pub(crate) is_closing_after_error: bool,
     /// A poll has begun for which a revocation or a start offset was waiting.
     pub(in crate::delivery::state) wakes_waiters: bool,
 }
@@ -80,6 +82,7 @@ impl PollState {
             pause: None,
             failed_run: None,
             has_failed_revocation: false,
+            is_closing_after_error: false,
             wakes_waiters: false,
         }
     }
