@@ -331,6 +331,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
             await self._run_callback(event)
         except Exception as error:
             event.set_failed()
+            event.set_ending_run()
             if not context.abandoned:
                 raise
             self._failures.append(error)

@@ -941,6 +941,9 @@ class RebalanceEvent:
     def set_failed(self) -> None:
         """Note that the callback did not finish, so that neither a commit nor a job's verdict trusts its flush."""
 
+    def set_ending_run(self) -> None:
+        """Keep the current run from taking further partitions, because the callback's error will end it."""
+
     def done(self) -> None:
         """Mark the event as delivered. Call this even if the callback failed."""
 

@@ -110,6 +110,13 @@ impl RebalanceEvent {
         }
     }
 
+    /// Keeps the current run from taking further partitions, for a binding that aborts it only after `done`.
+    pub fn set_ending_run(&self) {
+        if let Ok(ActiveCallback { event: Some(event), .. }) = self.0.get() {
+            event.set_ending_run();
+        }
+    }
+
     /// Marks the event as delivered. Call this even if the callback failed: a dropped event is delivered again.
     pub fn done(self) {
         let Ok(mut active) = self.0.into_inner() else { return };

@@ -166,6 +166,13 @@ impl RebalanceEvent {
         }
     }
 
+    /// Keep the current run from taking further partitions, because the callback's error will end it.
+    fn set_ending_run(&self) {
+        if let Some(event) = &*lock(&self.event) {
+            event.set_ending_run();
+        }
+    }
+
     /// Mark the event as delivered. Call this even if the callback failed.
     fn done(&self) {
         let event = lock(&self.event).take();

@@ -110,6 +110,7 @@ impl Shared {
         let result = self.run_callback(consumer, &event);
         if result.is_err() {
             event.set_failed();
+            event.set_ending_run();
         }
         event.done();
         result

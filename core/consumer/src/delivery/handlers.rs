@@ -45,6 +45,7 @@ impl Handlers {
                 }
             }
 
+            inner.events.is_ending_run = false;
             inner.run = Some(order);
             inner.dead_letter_topic = dead_letter_topic;
             Ok(rewind(inner))
@@ -199,7 +200,8 @@ impl HandlerView<'_> {
     /// Gives newly assigned partitions to the handlers once the assignment callback has returned. Returns all
     /// partitions that the handlers hold.
     pub(crate) fn hold_partitions(&mut self) -> BTreeMap<AssignmentEpoch, HeldPartition> {
-        let may_take = !self.inner.events.has_callback() && self.inner.stop_deadline.is_none();
+        let events = &self.inner.events;
+        let may_take = !events.has_callback() && !events.is_ending_run && self.inner.stop_deadline.is_none();
         let mut held = BTreeMap::new();
         for (name, state) in self.inner.buffer.iter_mut(None) {
             state.is_held |= may_take && !state.revoking;

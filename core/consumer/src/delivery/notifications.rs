@@ -165,6 +165,13 @@ impl RebalanceEvent {
         inner.report_to_job(end_outcome::Event::CallbackFailed);
     }
 
+    /// Keeps the current run from taking further partitions, because the callback's error will end it. Otherwise its busy
+    /// handlers would start on them between [`done`](Self::done) and that end.
+    #[doc(hidden)]
+    pub fn set_ending_run(&self) {
+        self.monitor.lock_keeping_leases().events.is_ending_run = true;
+    }
+
     /// Marks the event as handled, so that delivery continues.
     pub fn done(mut self) -> Rebalance {
         self.rebalance.take().expect("only done() takes the event")

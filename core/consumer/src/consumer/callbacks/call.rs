@@ -102,6 +102,7 @@ impl Call {
     fn set_failed(&self) {
         if let Some(event) = &self.event {
             event.set_failed();
+            event.set_ending_run();
         }
     }
 

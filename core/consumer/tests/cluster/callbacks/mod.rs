@@ -2,6 +2,7 @@
 
 mod sink;
 
+use std::collections::BTreeSet;
 use std::error::Error as _;
 use std::future::pending;
 use std::io;
@@ -9,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cursus_consumer::{
-    Commit, Consumer, Error, ErrorKind, Handler, HandlerError, Result, RunOptions, State, TopicPartition, Value,
+    Commit, Consumer, Error, ErrorKind, Handler, HandlerError, Record, Result, RunOptions, State, TopicPartition, Value,
 };
 use cursus_embedded::Cluster;
 use futures_util::{FutureExt, TryStreamExt, future::BoxFuture};
@@ -147,6 +148,54 @@ async fn every_way_reports_a_failed_callback_once_and_lets_the_last_one_commit()
         closed(&job).await;
         assert_eq!((calls.all(), job.reached_end()), (vec!["revoked"], true), "{way:?}");
     }
+}
+
+#[tokio::test]
+async fn a_busy_run_handles_no_record_of_the_partitions_whose_callback_has_failed() {
+    let cluster = cooperative_cluster().await;
+    cluster.fill("t", 2_000, 10).unwrap();
+    let other = member(&cluster, &[]);
+    started(&other).await;
+    let consumer = member(&cluster, &[]);
+    started(&consumer).await;
+    while consumer.assignment().is_empty() {
+        let _ = other.poll(Some(MOMENT)).await;
+    }
+    let first = consumer.assignment().remove(0);
+
+    let handled = Arc::new(Mutex::new(BTreeSet::new()));
+    let shared = handled.clone();
+    let handler = Handler::each_record(move |record: Record| {
+        shared.lock().unwrap().insert(record.partition().clone());
+        sleep(MOMENT).map(anyhow::Ok)
+    });
+    let mut run = Box::pin(consumer.run_with(RunOptions::default().concurrency(1), handler));
+    tokio::select! {
+        result = &mut run => panic!("the run has ended: {result:?}"),
+        () = wait_until("a call", &consumer, |_| !handled.lock().unwrap().is_empty()) => {}
+    }
+
+    let has_started = Arc::new(Notify::new());
+    let shared = has_started.clone();
+    let assigned = move |consumer, partitions| {
+        shared.notify_one();
+        fail(consumer, partitions)
+    };
+    consumer.on_assigned(assigned).unwrap();
+    closed(&other).await;
+    tokio::select! {
+        result = &mut run => panic!("the run has ended: {result:?}"),
+        () = within_timeout("the callback", has_started.notified()) => {}
+    }
+
+    // The run's own task is not polled meanwhile, so only its busy worker sees the end of the callback.
+    let later = consumer.position(&first).unwrap() + 50;
+    wait_until("more calls", &consumer, |consumer| consumer.position(&first) > Some(later)).await;
+    let error = within_timeout("the failure", run).await.unwrap_err();
+    assert!(error.to_string().contains("on_assigned failed"), "{error}");
+    assert_eq!(*handled.lock().unwrap(), BTreeSet::from([first.clone()]));
+    closed(&consumer).await;
+    assert_eq!(Vec::from_iter(cluster.committed("g", "t").into_keys()), [first.partition]);
 }
 
 #[tokio::test]

@@ -41,6 +41,8 @@ pub(crate) struct PendingEvents {
     running: Option<RunningCallback>,
     /// The partitions of the assignment callback that is running.
     assigning: BTreeSet<TopicPartition>,
+    /// The error of a callback is about to end the run, whose handlers must take no further partitions meanwhile.
+    pub(crate) is_ending_run: bool,
     /// An error has become urgent, so a waiting poll must return it, or has been taken, so an assignment callback may start.
     pub(in crate::delivery::state) wakes_waiters: bool,
 }
