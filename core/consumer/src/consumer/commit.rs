@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::{Consumer, deadline, stop::late_commit_error};
+use super::{Consumer, callbacks::Dispatcher, deadline, stop::late_commit_error};
 use crate::batch::{BY_HAND, Batch, FencedOffsets, FramePart, Record, Slice};
 use crate::end_outcome;
 use crate::engine::{CommitRequest, Message};
@@ -181,6 +181,10 @@ impl Consumer {
 
         self.check_can_commit()?;
         match what {
+            // The callback may have taken the polled records from the application's buffer, and not written them yet.
+            Commit::All if self.dispatcher().is_some_and(Dispatcher::has_overtaken_revocation) => {
+                Ok((offsets.of_processed()?, MayLag::All))
+            }
             Commit::All => Ok((offsets.of_all(&[])?, MayLag::All)),
             Commit::Offsets(explicit) => Ok((offsets.of_explicit(explicit)?, MayLag::Only(BTreeSet::new()))),
             Commit::Batch(batch) => {

@@ -92,6 +92,19 @@ impl Notifications {
         inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 
+    /// Notes that a poll returns although its callback has run for `limit`, the revocation timeout, and warns of that.
+    pub(crate) fn overtake_callback(&self, limit: Duration) {
+        let mut inner = self.0.lock_keeping_leases();
+        let Some(callback) = inner.events.overdue_callback(limit) else { return };
+        callback.is_overtaken = true;
+        let message = describe_overtaken(&callback.event, limit, self.0.config.spelling);
+        inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
+    }
+
+    pub(crate) fn is_revocation_overtaken(&self) -> bool {
+        self.0.lock_keeping_leases().events.is_revocation_overtaken()
+    }
+
     pub(crate) fn is_listening(&self) -> bool {
         self.0.lock_settling_leases().events.are_enabled()
     }
@@ -113,7 +126,7 @@ impl Notifications {
     }
 }
 
-fn describe_overdue(event: &CallbackEvent, limit: Duration, spelling: Spelling) -> String {
+fn describe_callback(event: &CallbackEvent, spelling: Spelling) -> String {
     let (name, listener, partitions) = match &event.rebalance {
         Rebalance::Assigned(partitions) => ("on_assigned", "'assigned'", partitions),
         Rebalance::Revoked(partitions) if event.is_lost => ("on_lost or on_revoked", "'lost' or 'revoked'", partitions),
@@ -121,11 +134,27 @@ fn describe_overdue(event: &CallbackEvent, limit: Duration, spelling: Spelling) 
     };
     let name = if spelling == Spelling::Camel { listener } else { name };
     let partitions = if partitions.is_empty() { "no partitions".to_owned() } else { listed(partitions) };
+    format!("the rebalance callback {name}, called for {partitions}")
+}
+
+fn describe_overdue(event: &CallbackEvent, limit: Duration, spelling: Spelling) -> String {
+    let callback = describe_callback(event, spelling);
     let setting = spelling.spell("max_poll_interval_ms");
     let limit = limit.as_millis();
     format!(
-        "the rebalance callback {name}, called for {partitions}, has not returned within {setting}={limit}, so no newly \
-         assigned partition is read: make the callback return, for example by giving its requests a timeout"
+        "{callback}, has not returned within {setting}={limit}, so no newly assigned partition is read: make the \
+         callback return, for example by giving its requests a timeout"
+    )
+}
+
+fn describe_overtaken(event: &CallbackEvent, limit: Duration, spelling: Spelling) -> String {
+    let callback = describe_callback(event, spelling);
+    let setting = spelling.spell("revocation_timeout_ms");
+    let limit = limit.as_millis();
+    format!(
+        "{callback}, has not returned within {setting}={limit}, so the poll returns an empty batch. The callback may \
+         need a lock that the poll's caller holds, as in `buffer.lock().await.push(consumer.poll(timeout).await?)`: \
+         take the lock after the poll has returned. If the callback is only slow, raise that setting"
     )
 }
 

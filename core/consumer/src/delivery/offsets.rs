@@ -94,6 +94,18 @@ impl Offsets {
     /// before the first unfinished one. They stop before `undelivered` records, which a binding has not passed to the
     /// application yet, and before a record that an ended iterator left unprocessed.
     pub(crate) fn of_all(&self, undelivered: &[FramePart]) -> Result<FencedOffsets> {
+        self.of_assignment(|inner, partition, state| offset_of_all(inner, partition, state, undelivered))
+    }
+
+    /// Like [`of_all`](Self::of_all), but covers only the records that are marked as processed.
+    pub(crate) fn of_processed(&self) -> Result<FencedOffsets> {
+        self.of_assignment(|_, _, state| state.uncommitted())
+    }
+
+    fn of_assignment(
+        &self,
+        offset_of: impl Fn(&Inner, &TopicPartition, &PartitionState) -> Option<u64>,
+    ) -> Result<FencedOffsets> {
         let mut inner = self.0.lock_settling_leases();
         inner.check_open()?;
 
@@ -113,7 +125,7 @@ impl Offsets {
 
         let mut fenced = FencedOffsets::new();
         for (partition, state) in inner.buffer.iter() {
-            if let Some(offset) = offset_of_all(&inner, partition, state, undelivered) {
+            if let Some(offset) = offset_of(&inner, partition, state) {
                 fenced.insert(partition.clone(), FencedOffset { epoch: state.epoch, offset });
             }
         }

@@ -119,13 +119,18 @@ impl<'a> Dispatcher<'a> {
     }
 
     /// Runs callbacks until none is due, or a stop or close is out of time. Returns false if `deadline` passes during a
-    /// callback that another call has started.
+    /// callback. One that this call has started also gets the revocation timeout.
     pub(in crate::consumer) async fn run_due(self, mut deadline: Option<Instant>) -> Result<bool> {
+        let delivery = &self.consumer.shared().delivery;
+        let patience = self.consumer.settings().revocation_timeout();
+        let mut has_started = false;
         loop {
-            let changed = self.consumer.shared().delivery.lifecycle.changed();
+            let changed = delivery.lifecycle.changed();
             if self.start_due()? {
-                // Returning at the deadline would let the body of the caller's loop overlap the callback.
-                deadline = None;
+                // Returning at the deadline would let the body of the caller's loop overlap the callback. Waiting without
+                // a limit would hang if the caller holds a lock that the callback needs.
+                deadline = deadline.map(|deadline| deadline.max(Instant::now() + patience));
+                has_started = true;
             }
             if !self.has_work() {
                 return Ok(true);
@@ -133,10 +138,22 @@ impl<'a> Dispatcher<'a> {
 
             let shutdown = self.shutdown_deadline();
             let limit = earliest(deadline, shutdown);
-            if !self.consumer.wait(changed, limit).await {
-                return Ok(limit == shutdown);
+            if self.consumer.wait(changed, limit).await {
+                continue;
             }
+            if limit == shutdown {
+                return Ok(true);
+            }
+            if has_started {
+                delivery.notifications.overtake_callback(patience);
+            }
+            return Ok(false);
         }
+    }
+
+    /// Whether the caller runs beside a revocation callback whose poll has stopped waiting for it.
+    pub(in crate::consumer) fn has_overtaken_revocation(self) -> bool {
+        self.consumer.shared().delivery.notifications.is_revocation_overtaken() && !is_inside_callback(self.consumer)
     }
 
     /// Like [`run_due`](Self::run_due) for a close, which continues after a failure and leaves it to a loop or run.

@@ -23,7 +23,9 @@ impl Consumer {
     /// These rules also apply to [`on_revoked`](Self::on_revoked) and [`on_lost`](Self::on_lost):
     ///
     /// - Callbacks run one at a time. A poll, an iterator, a stream, a run or [`close`](Self::close) starts them and
-    ///   waits for them. A poll does so even beyond its timeout. The timeout of a stop or close ends the wait.
+    ///   waits for them. A poll does so until both its timeout and `revocation_timeout_ms` have passed, and then warns
+    ///   and returns an empty batch. The timeout of a stop or close also ends the wait.
+    /// - Do not hold a lock that a callback needs while you poll or iterate.
     /// - A callback may call any method, but may not poll, iterate or run. Use the consumer that it receives, because a
     ///   captured clone would keep the consumer alive.
     /// - A callback's error is logged, and the poll, iterator or run fails with [`ErrorKind::HandlerFailed`], whose

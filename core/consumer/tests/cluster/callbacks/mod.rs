@@ -270,6 +270,34 @@ async fn a_callback_starts_only_in_a_poll_which_outlasts_its_own_timeout() {
 }
 
 #[tokio::test]
+async fn a_poll_whose_caller_holds_the_lock_of_its_callback_returns_and_commits_nothing_unwritten() {
+    let log = Log::capture();
+    let cluster = cooperative_cluster().await;
+    let job = member(&cluster, &[("stop_at_end", true.into()), ("revocation_timeout_ms", 200u64.into())]);
+    let buffer = Arc::new(tokio::sync::Mutex::new(Seen::default()));
+    let shared = buffer.clone();
+    let flush = move |consumer, partitions| shared.clone().lock_owned().then(|_| commit(consumer, partitions));
+    job.on_revoked(flush).unwrap();
+
+    let mut held = buffer.lock().await;
+    read(&job, &mut held, 20).await;
+    let overtake = async {
+        while log.count("take the lock after the poll has returned") == 0 {
+            assert!(job.poll(Some(MOMENT)).await.unwrap().is_empty());
+        }
+    };
+    within_timeout("the poll", overtake).await;
+    assert_eq!(log.count("on_revoked, called for t-0, t-1, has not returned within revocation_timeout_ms=200"), 1);
+    job.commit(Commit::All, None).await.unwrap();
+    assert!(cluster.committed("g", "t").is_empty());
+
+    drop(held);
+    assert_eq!(job.poll(Some(TIMEOUT)).await.unwrap_err().kind(), ErrorKind::Closed);
+    assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
+    assert!(job.reached_end());
+}
+
+#[tokio::test]
 async fn an_interrupted_callback_holds_back_the_records_of_every_task() {
     let cluster = cluster_with(1, 1, 5).await;
     let consumer = consumer(&cluster);
