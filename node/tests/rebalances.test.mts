@@ -2,10 +2,11 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { scheduler } from 'node:timers/promises'
 
 import { InvalidStateError, RebalancingError, TopicPartition } from 'cursus-consumer'
 
-import { consume, produce, startCluster } from './support.mjs'
+import { consume, deferred, produce, startCluster, TIMEOUT } from './support.mjs'
 
 void test('a rebalance rejects one poll, and earlier records cannot be committed', async (t) => {
   const cluster = await startCluster(t, { partitions: 2, records: 10 })
@@ -86,6 +87,71 @@ void test('aborting a poll during a listener loses neither a record nor its erro
     { type: 'CursusWarning', code: 'CURSUS_LISTENER_FAILED' },
   ])
 })
+
+const HONOURING_LISTENERS: Record<string, (signal: AbortSignal) => Promise<unknown>> = {
+  'an AbortError': (signal) => scheduler.wait(TIMEOUT, { signal }),
+  'the reason': (signal) => scheduler.wait(TIMEOUT, { signal }).catch(signal.throwIfAborted.bind(signal)),
+  'a wrapped error': (signal) =>
+    scheduler.wait(TIMEOUT, { signal }).catch(() => {
+      throw new Error('the query failed', { cause: signal.reason })
+    }),
+}
+
+for (const [error, listener] of Object.entries(HONOURING_LISTENERS)) {
+  for (const timesOut of [false, true]) {
+    const poll = timesOut ? 'a poll that has timed out' : 'its poll'
+    void test(`a shutdown is silent if a listener honours the signal of ${poll} with ${error}`, async (t) => {
+      const warn = t.mock.method(process, 'emitWarning')
+      const cluster = await startCluster(t, { records: 3 })
+      const consumer = consume(cluster)
+      const shutdown = new AbortController()
+      const { signal } = shutdown
+      const started = deferred()
+      consumer.on('assigned', () => {
+        started.resolve()
+        return listener(signal)
+      })
+      await consumer.start()
+
+      const polled = consumer.poll({ signal, timeoutMs: timesOut ? 0 : TIMEOUT })
+      await (timesOut ? polled : started.promise)
+      shutdown.abort(new Error('enough'))
+      if (!timesOut) await assert.rejects(polled, /enough/)
+      await consumer.close()
+      await scheduler.yield()
+      assert.equal(warn.mock.callCount(), 0)
+    })
+  }
+}
+
+for (const next of ['poll', 'close']) {
+  void test(`a flush that fails after its poll was aborted is not committed by the next ${next}`, async (t) => {
+    const warn = t.mock.method(process, 'emitWarning', () => {})
+    const cluster = await startCluster(t, { cooperativeGroups: true, partitions: 2, records: 10 })
+    const settings = { groupProtocol: 'cooperative', heartbeatIntervalMs: 50 } as const
+    const consumer = consume(cluster, settings)
+    const abort = new AbortController()
+    const mayFail = deferred()
+    consumer.on('revoked', async () => {
+      if (abort.signal.aborted) return consumer.commit()
+      abort.abort(new Error('enough'))
+      await mayFail.promise
+      throw new Error('the disk is full')
+    })
+    for (let count = 0; count < 10;) count += (await consumer.poll()).length
+    const aborted = assert.rejects(consumer.poll({ signal: abort.signal }), /enough/)
+    await consume(cluster, settings).start()
+    await aborted
+
+    mayFail.resolve()
+    if (next === 'poll') await assert.rejects(consumer.poll(), /the disk is full/)
+    await consumer.close().catch((error: unknown) => {
+      assert.ok(error instanceof RebalancingError, String(error))
+    })
+    assert.equal((await cluster.committed('g', 't')).size, 0)
+    assert.equal(warn.mock.callCount(), 1)
+  })
+}
 
 void test('a listener error rejects the poll and loses no record', async (t) => {
   const cluster = await startCluster(t, { records: 3 })

@@ -273,7 +273,8 @@ export class Consumer<K = Buffer, V = Buffer>
    *
    * A rebalance listener that is still running at the timeout continues in the background. Later polls return no
    * records until it has finished. If it fails, the next poll rejects with its error. If `signal` aborted the
-   * listener's poll, the error becomes the process warning `CURSUS_LISTENER_FAILED` instead.
+   * listener's poll, the error becomes the process warning `CURSUS_LISTENER_FAILED`, and the next poll rejects only for
+   * a `revoked` or `lost` listener. A listener that honours the signal causes no warning, and no error in `close`.
    *
    * Aborting with `signal` loses no records. Abandoning the promise in `Promise.race` can lose records, because the
    * poll keeps running and nothing receives its batch.

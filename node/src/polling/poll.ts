@@ -13,6 +13,7 @@ import type { native } from '../engine/engine.js'
 import { type KeepAlive, noop, settlesBy, shouldYield, yieldToEventLoop } from '../engine/eventloop.js'
 import type { Deserializers } from '../records/deserializers.js'
 import { Batch, type BatchOwner, Chunk, type Record } from '../records/records.js'
+import { isCausedByAbort } from './aborts.js'
 import { DeferredWorkError, isLazy, mayHoldWork } from './results.js'
 
 /** The properties and methods of `Consumer` that the poll loop uses. */
@@ -23,6 +24,16 @@ interface Consumer extends BatchOwner {
 
 /** A poll, iteration or handler run in the addon, which advances by one step with each call of its `next` method. */
 type Operation = native.Poller | native.Runner
+
+/** The kind of a rebalance event, and its partitions. */
+type Rebalance = ReturnType<Operation['rebalance']>
+
+/** A poll that has timed out or was aborted while its listeners were running. */
+interface EndedPoll {
+  signal: AbortSignal | undefined
+  wasAborted: boolean
+  isRevocation: boolean
+}
 
 /** The async context of running listeners. It identifies their poller, so that reentrant polls can be rejected. */
 interface ListenerContext {
@@ -45,6 +56,9 @@ export class PollDriver {
   readonly #begin: () => void
   /** Errors of rebalance listeners that failed after their poll had timed out. Later polls or `close` throw them. */
   readonly #lateErrors: unknown[] = []
+  /** The error of a background listener that only a program that keeps polling must get. `close` does not throw it. */
+  #pollError: { error: unknown } | undefined
+  #isClosing = false
   /**
    * Creates a poller for the rebalance events that `close` did not deliver before its timeout. Undefined until `close`
    * has returned.
@@ -99,7 +113,7 @@ export class PollDriver {
    * a deferred error. Call `next` in that case.
    */
   tryNext<T>(poller: native.Poller, build: Build<T>): IteratorYieldResult<T> | undefined {
-    if (this.#lateErrors.length > 0) return undefined
+    if (this.#lateErrors.length > 0 || this.#pollError !== undefined) return undefined
     const found = poller.next()
     this.#begin()
     return typeof found === 'number' || found === 'records' ? { done: false, value: build(found) } : undefined
@@ -123,6 +137,7 @@ export class PollDriver {
         // Throw the deferred error of an earlier listener, unless the consumer is closed. A closed consumer must first
         // deliver its remaining rebalance events, and `close` throws the error afterwards.
         if (this.#lateErrors.length > 0 && this.#consumer.state !== 'closed') this.#throwLateError()
+        if (this.#pollError !== undefined) this.#throwPollError(this.#pollError.error)
         const found = poller.next()
         this.#begin()
         if (found === 'rebalance') {
@@ -154,7 +169,7 @@ export class PollDriver {
       const found = runner.next()
       if (found === 'end') return
       if (found === 'wait') await this.#keepAlive.wait(runner.wait())
-      else if (found === 'rebalance') this.#dispatch(runner, onError).catch(onError)
+      else if (found === 'rebalance') this.#dispatch(runner, runner.rebalance(), onError).catch(onError)
       else onEvent(found)
     }
   }
@@ -169,6 +184,7 @@ export class PollDriver {
    * errors are thrown later, so that the close continues.
    */
   async revokeBeforeClose(poller: native.Poller, deadline: number): Promise<void> {
+    this.#isClosing = true
     const errors = this.#lateErrors.splice(0)
     await this.next(poller, noop, undefined, deadline).catch((error: unknown) => errors.push(error))
     this.#lateErrors.unshift(...errors)
@@ -184,6 +200,7 @@ export class PollDriver {
    * remaining events are delivered in the background after it ends.
    */
   async close(poller: native.Poller, deadline: number, remainingEvents: () => native.Poller): Promise<void> {
+    this.#isClosing = true
     await this.next(poller, noop, undefined, deadline)
     this.#remainingEvents = remainingEvents
     this.#throwLateError()
@@ -193,27 +210,33 @@ export class PollDriver {
     if (this.#lateErrors.length > 0) throw this.#lateErrors.shift()
   }
 
+  #throwPollError(error: unknown): void {
+    this.#pollError = undefined
+    if (!this.#isClosing) throw error
+  }
+
   /**
-   * Calls the rebalance listeners and returns whether they finished by the deadline. If `signal` aborts first, they
-   * continue in the background and their errors become warnings.
+   * Calls the rebalance listeners and returns whether they finished by the deadline. If not, or if `signal` aborts
+   * first, they continue in the background.
    */
   async #dispatchUntil(poller: native.Poller, signal: AbortSignal | undefined, deadline: number): Promise<boolean> {
-    const listeners = this.#dispatch(poller)
+    const rebalance = poller.rebalance()
+    const listeners = this.#dispatch(poller, rebalance)
     if (await settlesBy(listeners, deadline, signal)) {
       await listeners
       return true
     }
-    void this.#finishInBackground(listeners, signal?.aborted === true)
+    const poll = { signal, wasAborted: signal?.aborted === true, isRevocation: rebalance[0] !== 'assigned' }
+    void this.#finishInBackground(listeners, poll)
     signal?.throwIfAborted()
     return false
   }
 
-  async #finishInBackground(listeners: Promise<void>, aborted: boolean): Promise<void> {
+  async #finishInBackground(listeners: Promise<void>, poll: EndedPoll): Promise<void> {
     try {
       await listeners
     } catch (error) {
-      if (aborted) warnOfFailedListener('its poll was aborted', error)
-      else this.#lateErrors.push(error)
+      this.#reportLateFailure(error, poll)
     }
     if (this.#remainingEvents === undefined) return
     try {
@@ -223,12 +246,24 @@ export class PollDriver {
     }
   }
 
+  #reportLateFailure(error: unknown, { signal, wasAborted, isRevocation }: EndedPoll): void {
+    if (isCausedByAbort(error, signal)) {
+      // An aborted poll has already rejected with the signal's reason.
+      if (!wasAborted) this.#pollError ??= { error }
+    } else if (wasAborted) {
+      warnOfFailedListener('its poll was aborted', error)
+      // Unless the program learns that its flush has failed, its next commit covers the records that were not written.
+      if (isRevocation) this.#pollError ??= { error }
+    } else {
+      this.#lateErrors.push(error)
+    }
+  }
+
   /**
    * Calls the listeners for a rebalance, and waits for them. A listener's error is thrown or, if `onError` is given,
    * passed to it before the engine can deliver records again.
    */
-  async #dispatch(poller: Operation, onError?: (error: unknown) => void): Promise<void> {
-    const [kind, entries] = poller.rebalance()
+  async #dispatch(poller: Operation, [kind, entries]: Rebalance, onError?: (error: unknown) => void): Promise<void> {
     const event = kind === 'lost' && this.#consumer.rawListeners(kind).length === 0 ? 'revoked' : kind
     const call: ListenerContext = { poller }
     let hasFailed = false
