@@ -1,4 +1,4 @@
-"""The manual's sinks lose nothing. Only their address, group protocol and heartbeat interval are replaced."""
+"""The manual's sinks lose nothing, through restarts and when a write fails."""
 
 import re
 import subprocess
@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 from cursus_consumer import RebalancingError
-from support import TIMEOUT, poll_records, until
+from support import TIMEOUT, line_of, poll_records, until
 from test_readme_programs import ADDRESS, ROOT, command
 
 pytestmark = pytest.mark.second_tier
@@ -25,6 +25,69 @@ def cluster(make_cluster):
     return cluster
 
 
+def recipe(language, kind):
+    blocks = re.findall(rf"```{language}\n(.*?)```", (ROOT / "docs/sinks.md").read_text("utf-8"), re.DOTALL)
+    [source] = [block for block in blocks if "warehouse" in block and kind in block]
+    return source
+
+
+def replaced(source, pattern, replacement):
+    changed, count = re.subn(pattern, replacement, source, flags=re.MULTILINE)
+    assert count == 1, pattern
+    return changed
+
+
+def failing_recipe(language, order):
+    """Return the sink with its own buffer. Its writes fail, and it prints the buffer's size after each poll."""
+    source = recipe(language, "buffer")
+    if language == "python":
+        source = replaced(source, r"print\(record.*", "raise OSError('the disk is full')")
+        source = replaced(source, r"^( +)(if len\(buffer)", r"\1print(len(buffer), flush=True)\n\1\2")
+        lines = r"^(    for record in batch.*\n.*\n)(    buffer.clear.*\n)"
+    else:
+        source = replaced(source, r"await write\(.*", "throw new Error('the disk is full')")
+        source = replaced(source, r"^( +)(if \(buffer.length)", r"\1await write(buffer.length + '\\n')\n\1\2")
+        # Python's `with` closes the consumer after an error too.
+        source = replaced(source, r"^(while \(true[\s\S]*)(await consumer.close.*)", r"try {\n\1} finally { \2 }")
+        lines = r"^(  buffer.length = 0.*\n)(  for .*\n)"
+    return replaced(source, lines, r"\2\1" if order == "swapped" else r"\1\2")
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="needs SIGTERM")
+@pytest.mark.parametrize("trigger", ["size", "time", "handover", "stop"])
+@pytest.mark.parametrize("order", ["as printed", "swapped"])
+@pytest.mark.parametrize("language", SETTINGS)
+def test_a_failed_flush_commits_nothing(cluster, make_consumer, tmp_path, language, order, trigger):
+    call, settings, _ = SETTINGS[language]
+    source = failing_recipe(language, order).replace(ADDRESS, cluster.brokers[0])
+    source = source.replace(call, call + settings.format("cooperative"))
+    # The timer is due only after a poll that found nothing, which a close cannot tell from finished work.
+    is_due = {
+        "python": "len(buffer) == 400 and not consumer.poll(0)",
+        "js": "buffer.length === 400 && !(await consumer.poll({ timeoutMs: 0 })).length",
+    }[language]
+    source = replaced(source, r"\S+\(\) - flushed >= [\d.]+", is_due if trigger == "time" else "0")
+
+    cluster.fill("orders", 400, 10)
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+    with ExitStack() as programs:
+        program = programs.enter_context(
+            subprocess.Popen(command(language, source, tmp_path), cwd=ROOT / "node", **pipes)
+        )
+        programs.callback(program.kill)
+        while line_of(program) != "400":
+            pass
+        if trigger == "size":
+            cluster.fill("orders", 600, 10)
+        elif trigger == "handover":
+            make_consumer(group_id="warehouse", group_protocol="cooperative", commit_mode="manual").start(TIMEOUT)
+        elif trigger == "stop":
+            program.terminate()
+        _, errors = program.communicate(timeout=TIMEOUT)
+    assert program.returncode == 1 and "the disk is full" in errors, errors
+    assert cluster.committed("warehouse", "orders") == {}
+
+
 @pytest.mark.skipif(sys.platform == "win32", reason="needs SIGTERM")
 @pytest.mark.parametrize("protocol", ["classic", "cooperative"])
 @pytest.mark.parametrize("kind", ["batches", "buffer"])
@@ -32,8 +95,7 @@ def cluster(make_cluster):
 def test_a_sink_survives_a_lost_reply_and_rolling_restarts_and_finishes_as_a_job(
     cluster, tmp_path, language, kind, protocol
 ):
-    blocks = re.findall(rf"```{language}\n(.*?)```", (ROOT / "docs/sinks.md").read_text("utf-8"), re.DOTALL)
-    [source] = [block for block in blocks if "warehouse" in block and kind in block]
+    source = recipe(language, kind)
     call, settings, as_job = SETTINGS[language]
     outputs = []
 

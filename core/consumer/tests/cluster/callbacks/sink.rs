@@ -3,12 +3,35 @@
 use std::cell::{Cell, RefCell};
 use std::hash::{BuildHasher, RandomState};
 
+use cursus_consumer::Commit;
+use cursus_embedded::Cluster;
+use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
 
 use super::{cooperative_cluster, member};
 use crate::common::*;
 
-include!("sink_program.rs");
+include!("sink_flush.rs");
+include!("sink_loop.rs");
+
+/// The same sink, but it empties its buffer before the write.
+mod clearing_first {
+    use super::*;
+
+    async fn flush(consumer: Consumer, buffer: Buffer) -> anyhow::Result<()> {
+        let mut records = buffer.lock().await;
+        let batch = Batch::from_records(&std::mem::take(&mut *records))?;
+        insert(&batch).await?;
+        let _ = consumer.commit(&consumer.owned(&batch), None).await;
+        Ok(())
+    }
+
+    include!("sink_loop.rs");
+
+    pub(super) async fn run(consumer: &Consumer) -> anyhow::Result<()> {
+        consume(consumer).await
+    }
+}
 
 // Each test has a thread of its own, on which all its tasks run.
 thread_local! {
@@ -16,13 +39,11 @@ thread_local! {
     static IS_FULL: Cell<bool> = const { Cell::new(false) };
 }
 
-async fn insert(batches: &[Batch]) -> anyhow::Result<()> {
+async fn insert(batch: &Batch) -> anyhow::Result<()> {
     // This outlasts several of the cancelled polls.
     sleep(Duration::from_millis(20)).await;
-    anyhow::ensure!(!IS_FULL.get(), "the disk is full");
-    for batch in batches {
-        WRITTEN.with_borrow_mut(|written| written.add(batch));
-    }
+    anyhow::ensure!(batch.is_empty() || !IS_FULL.get(), "the disk is full");
+    WRITTEN.with_borrow_mut(|written| written.add(batch));
     Ok(())
 }
 
@@ -36,7 +57,10 @@ async fn consume_with_cancellations(consumer: Arc<Consumer>) -> anyhow::Result<(
         match timeout(limit, consumer.poll_at_most(7, None)).await {
             Ok(Err(error)) if error.kind() == ErrorKind::Closed => return Ok(()),
             Ok(Err(error)) if error.is_retryable() => {}
-            Ok(result) => buffer.lock().await.push(result?),
+            Ok(result) => {
+                let batch = result?;
+                buffer.lock().await.extend((0..batch.len()).filter_map(|i| batch.get(i)));
+            }
             // A loop body may need the lock that the interrupted callback holds.
             Err(_) if limit.is_zero() => drop(buffer.lock().await),
             Err(_) => {}
@@ -50,7 +74,92 @@ async fn wait_for_position(consumer: &Consumer, partition: u32, offset: u64) {
 
 #[test]
 fn program_matches_the_manual() {
-    assert!(include_str!("../../../../../docs/sinks.md").contains(include_str!("sink_program.rs")));
+    let program = [include_str!("sink_flush.rs"), include_str!("sink_loop.rs")].join("\n");
+    assert!(include_str!("../../../../../docs/sinks.md").contains(&program));
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Trigger {
+    Size,
+    Time,
+    Handover,
+    Stop,
+}
+
+impl Trigger {
+    /// Makes the sink flush once it has buffered the first records. Returns the member that it has added, if any.
+    async fn fire(self, cluster: &Cluster, sink: &Consumer) -> Option<Arc<Consumer>> {
+        wait_for_position(sink, 0, 10).await;
+        wait_for_position(sink, 1, 10).await;
+        match self {
+            Self::Size => cluster.fill("t", 1000, 10).unwrap(),
+            Self::Time => skip_time(Duration::from_secs(5)).await,
+            Self::Stop => sink.stop(None),
+            Self::Handover => {
+                let other = member(cluster, &[]);
+                started(&other).await;
+                return Some(other);
+            }
+        }
+        None
+    }
+}
+
+#[tokio::test]
+async fn a_failed_flush_commits_nothing_in_either_order_of_its_lines() {
+    IS_FULL.set(true);
+    for trigger in [Trigger::Size, Trigger::Time, Trigger::Handover, Trigger::Stop] {
+        for clears_first in [false, true] {
+            let cluster = cooperative_cluster().await;
+            let sink = member(&cluster, &[]);
+            let program = async {
+                let result = if clears_first { clearing_first::run(&sink).await } else { consume(&sink).await };
+                closed(&sink).await;
+                result
+            };
+            let (result, _other) = tokio::join!(within_timeout("the sink", program), trigger.fire(&cluster, &sink));
+            assert_eq!(result.unwrap_err().root_cause().to_string(), "the disk is full", "{trigger:?}");
+            assert!(cluster.committed("g", "t").is_empty(), "{trigger:?}, clears first: {clears_first}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_commit_of_all_records_leaves_out_those_of_a_flush_that_failed_behind_a_cancelled_poll() {
+    let cluster = cooperative_cluster().await;
+    let sink = member(&cluster, &[]);
+    let buffer = Buffer::default();
+    let shared = buffer.clone();
+    let (starting, mut started) = tokio::sync::mpsc::unbounded_channel();
+    let flush = move |consumer, partitions| {
+        let held = shared.clone().try_lock_owned().unwrap();
+        let _ = starting.send(());
+        super::fail(consumer, partitions).inspect(move |_| drop(held))
+    };
+    sink.on_revoked(flush).unwrap();
+    read(&sink, &mut Seen::default(), 20).await;
+    let other = member(&cluster, &[]);
+    other.start_nowait().unwrap();
+    tokio::select! {
+        biased;
+        _ = started.recv() => {}
+        result = sink.poll(Some(TIMEOUT)) => panic!("the poll has returned: {result:?}"),
+    }
+
+    let clone = sink.clone();
+    let timer = tokio::spawn(async move {
+        let _held = buffer.lock().await;
+        clone.commit(Commit::All, None).await
+    });
+    let _ = within_timeout("the timer's flush", timer).await.unwrap();
+    assert!(cluster.committed("g", "t").is_empty());
+
+    // A program that polls again after the error has dealt with it.
+    for kind in [ErrorKind::HandlerFailed, ErrorKind::Rebalancing] {
+        assert_eq!(sink.poll(Some(TIMEOUT)).await.unwrap_err().kind(), kind);
+    }
+    sink.commit(Commit::All, None).await.unwrap();
+    assert_eq!(Vec::from_iter(cluster.committed("g", "t").into_values()), [10]);
 }
 
 #[tokio::test]

@@ -1,21 +1,3 @@
-use std::{sync::Arc, time::Duration};
-
-use cursus_consumer::{Batch, Commit, Consumer, ErrorKind};
-use tokio::{sync::Mutex, time::Instant};
-
-type Buffer = Arc<Mutex<Vec<Batch>>>;
-
-async fn flush(consumer: Consumer, buffer: Buffer) -> anyhow::Result<()> {
-    let mut batches = buffer.lock().await;
-    insert(&batches).await?; // your bulk insert
-    batches.clear();
-    match consumer.commit(Commit::All, None).await {
-        // At worst, the records are written again.
-        Err(error) if error.is_retryable() || error.kind() == ErrorKind::Closed => Ok(()),
-        result => Ok(result?),
-    }
-}
-
 /// Close the consumer afterwards.
 async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
     anyhow::ensure!(!consumer.settings().enable_auto_commit(), "this sink needs commit_mode=manual");
@@ -29,8 +11,8 @@ async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
             Err(error) if error.is_retryable() => continue,
             result => result?,
         };
-        buffer.lock().await.push(batch);
-        let count: usize = buffer.lock().await.iter().map(Batch::len).sum();
+        buffer.lock().await.extend((0..batch.len()).filter_map(|i| batch.get(i)));
+        let count = buffer.lock().await.len();
         if count >= 1000 || flushed.elapsed() >= Duration::from_secs(5) {
             flush(consumer.clone(), buffer.clone()).await?;
             flushed = Instant::now();
