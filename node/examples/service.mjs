@@ -17,8 +17,11 @@ const write = promisify(process.stdout.write.bind(process.stdout))
 process.stdout.on('error', () => {})
 
 // pm2 only logs a rejection, so a service that has failed would stay "online" instead of being restarted.
+// It also gives up on one that keeps exiting within a second, hence the delay.
 process.on('unhandledRejection', (error) => {
-  throw error
+  setTimeout(() => {
+    throw error
+  }, 1000)
 })
 
 async function work({ partition, offset, value }) {

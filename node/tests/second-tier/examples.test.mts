@@ -114,8 +114,9 @@ void test('in a cluster worker, the service exits if its port is taken', { timeo
   const taken = createServer().listen(0, '127.0.0.1')
   t.after(() => taken.close())
   await once(taken, 'listening')
-  // Like pm2, this keeps a rejection from ending the worker.
-  const execArgv = ["--import=data:text/javascript,process.on('unhandledRejection', () => {})"]
+  // Like pm2, this imports the service, and keeps a rejection from ending the worker.
+  const loader = "process.on('unhandledRejection', () => {}); import(url.pathToFileURL(process.argv[1]))"
+  const execArgv = ['--eval', loader]
   const exec = join(PACKAGE, 'examples/service.mjs')
   const args: string[] = []
   nodeCluster.setupPrimary({ exec, execArgv, args, silent: true })
