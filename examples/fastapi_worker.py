@@ -9,6 +9,7 @@
 - `/livez` fails if the service needs a restart. `/readyz` also fails during a broker outage, and while a record keeps
   failing. Set `CURSUS_CONSUMER_DEAD_LETTER_TOPIC` to move such records aside.
 - `/metrics` serves Prometheus, and `/health` summarises a live worker.
+- Keep the probes and `/health` private. They quote the handler's errors, which may contain a URL with a token.
 """
 
 import asyncio
