@@ -93,7 +93,7 @@ def main(*arguments: str) -> None:
 if __name__ == "__main__":
     if len(sys.argv) != 6:
         sys.exit("usage: exactly_once.py BROKERS INPUT OUTPUT GROUP TRANSACTIONAL_ID")
-    # Unlike stop_on_signals, an exception also ends a wait of the writer, and keeps `main` from starting over.
+    # Unlike stop_on_signals, an exception also ends a wait of the writer.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with suppress(KeyboardInterrupt):
         main(*sys.argv[1:])

@@ -118,6 +118,8 @@ public:
   cursus_state_t state() const { return cursus_consumer_state(get()); }
   /** True if "stop_at_end" stopped the consumer, rather than `stop`, `close` or an error. Final after close. */
   bool reached_end() const { return cursus_consumer_reached_end(get()); }
+  /** The first signal that `stop_on_signals` has passed to this consumer: `SIGINT`, `SIGTERM` or 0. */
+  int stop_signal() const { return cursus_consumer_stop_signal(get()); }
   /** The fatal error that closed the consumer, if any. */
   std::optional<error> fatal_error() const {
     cursus_error_t *error = cursus_consumer_fatal_error(get());

@@ -5,6 +5,7 @@
 
 #include <atomic>
 #include <cerrno>
+#include <fstream>
 #include <thread>
 
 #include "fork.hpp"
@@ -67,6 +68,66 @@ TEST(signals_stop_every_consumer_that_asked_and_no_other) {
   expect_stopped(second);
   cluster.fill(1);
   EQUAL(polled(other).size(), 1u);
+}
+
+/** Performs the steps of `tests/signals/cases.txt`. */
+struct signal_steps {
+  cluster &brokers;
+  std::map<std::string, cursus::consumer> consumers = {};
+  int groups = 0;
+  int stops = 0;
+
+  static int number_of(const std::string &name) { return name == "SIGINT" ? SIGINT : SIGTERM; }
+
+  void perform(const std::string &step) {
+    std::string action, name, signal_name;
+    std::istringstream(step) >> action >> name >> signal_name;
+    if (action == "register") {
+      const std::string group = "g" + std::to_string(groups++);
+      consumers.insert_or_assign(name, cursus::consumer(brokers.settings(group.c_str())));
+      consumers.at(name).stop_on_signals(600s);
+    } else if (action == "hold") {
+      polled(consumers.at(name));
+    } else if (action == "stop") {
+      consumers.at(name).stop(600s);
+    } else if (action == "close") {
+      consumers.at(name).close();
+    } else if (action == "raise") {
+      raise(number_of(name));
+    } else if (action == "stopped") {
+      EQUAL(consumers.at(name).stop_signal(), number_of(signal_name));
+      stops++;
+    } else if (action == "running") {
+      EQUAL(consumers.at(name).stop_signal(), 0);
+    } else {
+      EQUAL(action, "ends");
+      consumers.at(name).run([](const cursus::record &) { fail(__FILE__, __LINE__, "the handler was called"); });
+    }
+  }
+};
+
+TEST(signals_follow_the_shared_cases_of_several_consumers) {
+  static std::atomic<int> logged;
+  const auto count = [](const char *level, const char *message, void *) {
+    if (std::string(message).find("process received SIG") == std::string::npos) return;
+    EQUAL(std::string(level), "info");
+    logged++;
+  };
+  cursus::check(cursus_log("info", count, nullptr));
+  cluster cluster(1);
+  cluster.fill(1);
+  signal_steps steps{cluster};
+  std::ifstream cases(SIGNAL_CASES);
+  for (std::string line; std::getline(cases, line);) {
+    if (line.empty() || line[0] == '#') continue;
+    current_row = line.c_str();
+    std::istringstream row(line);
+    for (std::string step; std::getline(row, step, ',');) steps.perform(step);
+  }
+  current_row = nullptr;
+  CHECK(steps.stops > 0);
+  EQUAL(logged.load(), steps.stops);
+  EQUAL(cursus_consumer_stop_signal(nullptr), 0);
 }
 
 TEST(signals_use_the_last_timeout_and_shorten_a_stop_begun_by_a_call) {

@@ -50,17 +50,8 @@ async function consume(consumer) {
   }
 }
 
-// A signal must also end the loop that replaces a failed consumer, which `stopOnSignals` would not do.
 let consumer
-let isStopping = false
-for (const signal of ['SIGINT', 'SIGTERM']) {
-  process.on(signal, () => {
-    isStopping = true
-    consumer.stop()
-  })
-}
-
-while (!isStopping) {
+do {
   consumer = new Consumer({
     brokers,
     topic,
@@ -69,6 +60,7 @@ while (!isStopping) {
     maxPollRecords: 50, // Each batch becomes one transaction.
     heartbeatIntervalMs: 500, // Detect rebalances quickly, because transactions fail until then.
   })
+  consumer.stopOnSignals()
   try {
     await consume(consumer)
   } catch (error) {
@@ -78,4 +70,4 @@ while (!isStopping) {
   } finally {
     await consumer.close()
   }
-}
+} while (!consumer.stopSignal)

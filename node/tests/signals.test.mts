@@ -114,6 +114,50 @@ const PROGRAMS: [name: string, source: string, code: number | string, out: strin
     '',
     3,
   ],
+  [
+    'the shared cases of several consumers',
+    `import assert from 'node:assert/strict'
+    import { randomUUID } from 'node:crypto'
+    import { readFileSync } from 'node:fs'
+    import { setLogger } from 'cursus-consumer'
+    const [consumers, logged, expectedLog] = [{}, [], []]
+    const info = (line) => logged.push(...(line.match(/process received \\w+/) ?? []))
+    setLogger({ info, error() {}, warn() {}, debug() {} })
+    const steps = {
+      register: (name) => (consumers[name] = create({ groupId: randomUUID() })).stopOnSignals({ timeoutMs: 600_000 }),
+      hold: async (name) => assert.ok((await consumers[name].poll()).length > 0),
+      stop: (name) => consumers[name].stop({ timeoutMs: 600_000 }),
+      close: (name) => consumers[name].close(),
+      raise: deliver,
+      stopped(name, signal) {
+        assert.equal(consumers[name].stopSignal, signal)
+        expectedLog.push('process received ' + signal)
+      },
+      running: (name) => assert.equal(consumers[name].stopSignal, undefined),
+      ends: (name) => consumers[name].run(() => print('the handler was called')),
+    }
+    for (const line of readFileSync('../tests/signals/cases.txt', 'utf8').match(/^\\w.*/gm)) {
+      for (const [action, ...words] of line.split(', ').map((step) => step.split(' '))) await steps[action](...words)
+    }
+    await until(() => logged.length >= expectedLog.length)
+    assert.deepEqual(logged, expectedLog)`,
+    0,
+    '',
+    0,
+  ],
+  [
+    'a subclass keeps its own stopSignal',
+    `class Worker extends Consumer {
+      constructor(settings) { super(settings); this.stopSignal = 'own' }
+    }
+    consumer = new Worker({ brokers: process.argv[1], topic: 't', groupId: 'g' })
+    consumer.stopOnSignals()
+    await consumer.run(() => deliver('SIGTERM'))
+    print(consumer.stopSignal)`,
+    0,
+    'own\n',
+    1,
+  ],
   ['the call does not keep the process alive', 'consumer.stopOnSignals()', 0, '', 0],
   [
     'a dropped consumer is collected, which restores the signals',

@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Awaitable, Callable, Collection, Generator, Iterable, Iterator, Mapping, Sequence
+from signal import Signals
 from types import EllipsisType, TracebackType
 from typing import Any, BinaryIO, Generic, Literal, SupportsIndex, final, overload
 
@@ -304,6 +305,10 @@ class BaseConsumer(Generic[_K, _V]):
         """True if `stop_at_end` stopped the consumer, rather than `stop`, `close` or an error. Valid after close."""
 
     @property
+    def stop_signal(self) -> Signals | None:
+        """"""
+
+    @property
     def fatal_error(self) -> CursusError | None:
         """The fatal error that closed the consumer, or None."""
 
@@ -351,6 +356,9 @@ class BaseConsumer(Generic[_K, _V]):
 
         Raises `InvalidStateError` outside the main thread.
         """
+
+    def _note_stop_signal(self, number: int) -> None:
+        """"""
 
     def _restore_signals(self) -> None:
         """Remove the handlers of `stop_on_signals`, if this consumer was the last to need them."""

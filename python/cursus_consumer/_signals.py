@@ -31,7 +31,7 @@ if sys.platform == "win32":
 @dataclass
 class _Registration:
     timeout: float | None = None
-    is_signalled: bool = False
+    signal: int | None = None
 
 
 class _Registry:
@@ -47,6 +47,12 @@ class _Registry:
             finalize(consumer, restore_if_unused).atexit = False
         self._consumers[consumer].timeout = timeout
 
+    def join_stop(self, consumer: BaseConsumer[Any, Any]) -> None:
+        """Stop a new consumer if a signal has stopped another that is still open."""
+        for other in self.open_consumers():
+            if (number := self._consumers[other].signal) is not None:
+                self._stop_unless_signalled(consumer, number)
+
     def clear(self) -> None:
         self._consumers.clear()
         self._stopped_at = -math.inf
@@ -55,16 +61,21 @@ class _Registry:
         consumers = [reference() for reference in self._consumers.keyrefs()]
         return [consumer for consumer in consumers if consumer is not None and _is_open(consumer)]
 
-    def stop_consumers(self) -> bool:
+    def stop_consumers(self, number: int) -> bool:
         """Stop the consumers that no signal has stopped yet. Return whether there were any."""
-        running = [consumer for consumer in self.open_consumers() if not self._consumers[consumer].is_signalled]
+        running = [consumer for consumer in self.open_consumers() if self._consumers[consumer].signal is None]
         for consumer in running:
             # Note the time first, because the handler of a repeated signal can interrupt this one.
             self._stopped_at = time.monotonic()
-            registration = self._consumers[consumer]
-            registration.is_signalled = True
-            consumer.stop(registration.timeout)
+            self._stop_unless_signalled(consumer, number)
         return bool(running)
+
+    def _stop_unless_signalled(self, consumer: BaseConsumer[Any, Any], number: int) -> None:
+        registration = self._consumers[consumer]
+        if registration.signal is None:
+            registration.signal = number
+            consumer._note_stop_signal(number)
+            consumer.stop(registration.timeout)
 
     def expects_repeats(self) -> bool:
         return time.monotonic() - self._stopped_at < REPEAT_WINDOW
@@ -82,7 +93,7 @@ class _Handler:
         self.previous = signal.getsignal(number) or signal.SIG_DFL
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
-        if _registry.stop_consumers() or _registry.expects_repeats():
+        if _registry.stop_consumers(number) or _registry.expects_repeats():
             return
         if number == signal.SIGTERM and _registry.open_consumers():
             return
@@ -104,6 +115,7 @@ def stop_on_signals(consumer: BaseConsumer[Any, Any], timeout: float | None) -> 
     for number in _SIGNALS:
         if not isinstance(signal.getsignal(number), _Handler):
             signal.signal(number, _Handler(number))
+    _registry.join_stop(consumer)
 
 
 def restore_if_unused() -> None:

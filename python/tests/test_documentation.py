@@ -118,7 +118,7 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
 TESTED_SEPARATELY = re.compile(
     "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|executor.map|commit_revoked"
     "|register_metrics|serve_monitoring|health|def test_|multi_topic|fail_next|show_letter"
-    "|logged_exception|def find|def redrive|source_offset|del record.value"
+    "|logged_exception|def find|def redrive|source_offset|del record.value|stop_signal"
     "|Retry-After|database_url|django|waited"  # in test_error_recipes.py
 )
 
@@ -165,6 +165,17 @@ def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, gro
     if "offset_in_my_database" in example:
         assert poll_records(consumer, 1)[0].offset == 7
     names["consumer"].close()
+
+
+def test_jobs_example_starts_no_job_after_a_signal(cluster: EmbeddedCluster) -> None:
+    cluster.produce("orders", ["a", "b"], partition=0)
+    setup = "brokers = sys.argv[1]\nprocess = lambda _: os.kill(os.getpid(), signal.SIGTERM)\n"
+    with start_python(setup + example_with("stop_signal"), cluster.brokers[0]) as program:
+        try:
+            _, errors = program.communicate(timeout=TIMEOUT)
+        finally:
+            program.kill()
+    assert (program.returncode, errors) == (1, "stopped by SIGTERM\n")
 
 
 def test_retry_example_redelivers_the_failed_record_in_order(

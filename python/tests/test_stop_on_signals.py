@@ -1,7 +1,10 @@
 """The rules of `stop_on_signals`, each in a process of its own."""
 
 import signal
+import subprocess
+import sys
 import textwrap
+from pathlib import Path
 
 import pytest
 from cursus_consumer import InvalidArgumentError, InvalidStateError
@@ -96,6 +99,29 @@ def test_a_signal_commits_and_leaves_the_group(cluster, broker, way, number):
     assert ending_of(program, broker, number) == (0, "")
     assert cluster.committed("children", "orders") == {0: 3}
     assert not cluster.group("children").members
+
+
+@pytest.mark.parametrize("kind", ["Consumer", "AsyncConsumer"])
+def test_shared_cases_of_several_consumers(broker, kind):
+    command = [sys.executable, Path(__file__).with_name("signal_cases.py"), broker, kind]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=2 * TIMEOUT, check=False)
+    assert ended.returncode == 0, ended.stdout + ended.stderr
+
+
+def test_a_subclass_keeps_its_own_stop_signal_and_stop(broker):
+    program = """
+        class Worker(AsyncConsumer):
+            def stop(self, timeout):
+                self.stop_signal = "own"
+                super().stop(timeout)
+
+        consumer = make(Worker)
+        print(consumer.stop_signal)
+        raise_signal(SIGTERM)
+        wait_until_closed(consumer)
+        print(consumer.stop_signal)
+        """
+    assert words_of(program, broker) == ["None", "own"]
 
 
 def test_a_signal_stops_only_the_consumers_that_made_the_call(broker):

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cursus_bindings_common::client::{CommitTarget, Offsets};
 use cursus_bindings_common::{Client, Poller as CommonPoller, Timeout};
-use cursus_consumer::{Batch, Error, Result, State};
+use cursus_consumer::{Batch, Error, Result, State, StopSignal};
 use futures_util::FutureExt as _;
 use futures_util::future::{Either, select};
 use napi::Env;
@@ -165,6 +165,22 @@ impl Consumer {
     #[napi(getter)]
     pub fn reached_end(&self, env: &Env) -> napi::Result<bool> {
         enter(env, || Ok(self.client.consumer()?.reached_end()))
+    }
+
+    #[napi(getter, ts_return_type = "'SIGINT' | 'SIGTERM' | null")]
+    pub fn stop_signal(&self, env: &Env) -> napi::Result<Option<String>> {
+        enter(env, || Ok(self.client.consumer()?.stop_signal().map(|signal| signal.to_string())))
+    }
+
+    /// Sets `stopSignal` and logs it, unless it is set already.
+    #[napi]
+    pub fn note_stop_signal(&self, env: &Env, number: i32) -> napi::Result<()> {
+        enter(env, || {
+            if let Some(signal) = StopSignal::from_number(number) {
+                self.client.driver()?.note_stop_signal(signal);
+            }
+            Ok(())
+        })
     }
 
     /// Tells `stopAtEnd` whether to stop without waiting for acknowledgements first.

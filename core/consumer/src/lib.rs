@@ -114,7 +114,7 @@ pub use batch::{Batch, Batching, Record, RecordView};
 pub use consumer::aliases::RecordRef;
 pub use consumer::{
     Batches, Cause, Commit, Consumer, Handler, HandlerContext, HandlerError, HealthReport, RecordStream, Records,
-    RunError, Worker, driver,
+    RunError, StopSignal, Worker, driver,
 };
 pub use dead_letters::DeadLetter;
 pub use environment::Environment;

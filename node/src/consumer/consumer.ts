@@ -223,6 +223,23 @@ export class Consumer<K = Buffer, V = Buffer>
     return this.#native.reachedEnd
   }
 
+  /**
+   * The first signal that {@link Consumer.stopOnSignals} has passed to this consumer, if any. Check it after the close,
+   * before you start another consumer. On Windows, Ctrl-Break counts as SIGINT, and a closed console as SIGTERM.
+   */
+  get stopSignal(): 'SIGINT' | 'SIGTERM' | undefined {
+    return this.#native.stopSignal ?? undefined
+  }
+
+  /**
+   * A subclass may have had a property of this name before the library did.
+   *
+   * @internal
+   */
+  set stopSignal(value: unknown) {
+    Object.defineProperty(this, 'stopSignal', { value, writable: true, enumerable: true, configurable: true })
+  }
+
   /** On first use, starts emitting `state` events and keeping the process alive. */
   #begin(): void {
     if (this.#watched !== undefined || this.#isEnded()) return
@@ -681,6 +698,8 @@ export class Consumer<K = Buffer, V = Buffer>
    * A signal stops every open consumer that made this call. Signals within a second of the first count as the same one.
    * A later SIGINT does what it did before this call, so a second Ctrl-C ends a program that awaits forever. A later
    * SIGTERM leaves the stop alone. Once the consumers are closed and that second is over, both do what they did before.
+   * If a signal has stopped another consumer that is still open, this one stops at once. {@link Consumer.stopSignal}
+   * names the signal.
    *
    * Your own signal listeners still run. The call keeps neither the consumer nor the process alive, and repeating it
    * replaces the timeout.
@@ -694,7 +713,7 @@ export class Consumer<K = Buffer, V = Buffer>
     checkWait(options)
     const { timeoutMs = native.closeTimeoutMs() } = options
     native.checkTimeout(timeoutMs)
-    registerForSignals(this, timeoutMs)
+    registerForSignals(this, this.#native, timeoutMs)
   }
 
   /** Stops the consumer when the signal aborts, until the loop or run ends and calls the returned function. */

@@ -1,12 +1,13 @@
 /**
  * The process's signal listeners for `Consumer.stopOnSignals`.
  *
- * All consumers share one listener, which is installed only while it has work. Removing it restores whatever the signal
+ * All consumers share one listener per signal, which is installed only while it has work. Removing it restores whatever the signal
  * did before: the default action, which needs no event loop, or that of a library that acts only as the sole listener.
  *
  * @module
  */
 
+import { constants } from 'node:os'
 import { isMainThread } from 'node:worker_threads'
 
 import { InvalidStateError } from '../base/errors.js'
@@ -20,8 +21,10 @@ interface Consumer {
 
 interface Registration {
   readonly consumer: WeakRef<Consumer>
+  readonly engine: WeakRef<native.Consumer>
   timeoutMs: number
-  isSignalled: boolean
+  /** The number of the signal that stopped the consumer. */
+  signal?: number
 }
 
 const IS_WINDOWS = process.platform === 'win32'
@@ -34,10 +37,15 @@ const REPEAT_WINDOW_MS = 1_000
 
 let registrations: Registration[] = []
 let openRepeatWindows = 0
+/** Each listener knows its signal, because `process.emit` in a test passes no name. */
+const listeners = new Map<NodeJS.Signals, () => void>()
 const collected = new FinalizationRegistry(updateSignalListeners)
 
-/** Makes the next signal stop this consumer. A repeated call replaces the timeout. */
-export function registerForSignals(consumer: Consumer, timeoutMs: number): void {
+/**
+ * Makes the next signal stop this consumer, or the last one if a consumer that it stopped is still open. A repeated call
+ * replaces the timeout.
+ */
+export function registerForSignals(consumer: Consumer, engine: native.Consumer, timeoutMs: number): void {
   if (!isMainThread) {
     throw new InvalidStateError(
       'stopOnSignals was called in a worker thread, which receives no signals: ' +
@@ -46,11 +54,14 @@ export function registerForSignals(consumer: Consumer, timeoutMs: number): void 
   }
   const known = registrations.find((it) => it.consumer.deref() === consumer)
   if (known === undefined) {
-    registrations.push({ consumer: new WeakRef(consumer), timeoutMs, isSignalled: false })
+    registrations.push({ consumer: new WeakRef(consumer), engine: new WeakRef(engine), timeoutMs })
     collected.register(consumer, undefined)
   } else {
     known.timeoutMs = timeoutMs
   }
+  registrations = registrations.filter(isOpen)
+  const signalled = registrations.find((it) => it.signal !== undefined)
+  if (signalled?.signal !== undefined) stopUnsignalled(signalled.signal)
   updateSignalListeners()
 }
 
@@ -59,7 +70,7 @@ export function updateSignalListeners(): void {
   registrations = registrations.filter(isOpen)
   // A repeat can arrive after a quick close, and must not interrupt the program's own cleanup.
   const expectsRepeat = openRepeatWindows > 0
-  const needsInterrupts = expectsRepeat || registrations.some((it) => !it.isSignalled)
+  const needsInterrupts = expectsRepeat || registrations.some(isUnsignalled)
   const needsTerminations = expectsRepeat || registrations.length > 0
   for (const signal of INTERRUPTS) setListening(signal, needsInterrupts)
   for (const signal of TERMINATIONS) setListening(signal, needsTerminations)
@@ -70,25 +81,39 @@ function isOpen({ consumer }: Registration): boolean {
   return state !== undefined && state !== 'closed'
 }
 
-function setListening(signal: NodeJS.Signals, isNeeded: boolean): void {
-  if (isNeeded === process.listeners(signal).includes(onSignal)) return
-  // The listener runs first, so that it can remove itself before a library counts the listeners.
-  if (isNeeded) process.prependListener(signal, onSignal)
-  else process.removeListener(signal, onSignal)
+function isUnsignalled({ signal }: Registration): boolean {
+  return signal === undefined
 }
 
-/** The signal's name is missing if a test calls `process.emit`. */
-function onSignal(signal?: NodeJS.Signals): void {
-  updateSignalListeners()
-  const unsignalled = registrations.filter((it) => !it.isSignalled)
-  if (unsignalled.length > 0) void ignoreRepeats()
-  for (const registration of unsignalled) {
-    registration.isSignalled = true
-    registration.consumer.deref()?.stop({ timeoutMs: registration.timeoutMs })
-  }
-  if (signal !== undefined && process.listenerCount(signal) === 0) {
+function setListening(signal: NodeJS.Signals, isNeeded: boolean): void {
+  const listener = listeners.get(signal) ?? onSignal.bind(undefined, signal)
+  listeners.set(signal, listener)
+  if (isNeeded === process.listeners(signal).includes(listener)) return
+  // The listener runs first, so that it can remove itself before a library counts the listeners.
+  if (isNeeded) process.prependListener(signal, listener)
+  else process.removeListener(signal, listener)
+}
+
+/** `delivered` is missing if a test calls `process.emit`. */
+function onSignal(signal: NodeJS.Signals, delivered?: NodeJS.Signals): void {
+  stopConsumers(INTERRUPTS.includes(signal) ? constants.signals.SIGINT : constants.signals.SIGTERM)
+  if (delivered !== undefined && process.listenerCount(signal) === 0) {
     // The last consumer ended just before the signal, so the default action applies. Windows cannot send its own signals.
     process.kill(process.pid, IS_WINDOWS ? 'SIGINT' : signal)
+  }
+}
+
+function stopConsumers(signal: number): void {
+  updateSignalListeners()
+  if (registrations.some(isUnsignalled)) void ignoreRepeats()
+  stopUnsignalled(signal)
+}
+
+function stopUnsignalled(signal: number): void {
+  for (const registration of registrations.filter(isUnsignalled)) {
+    registration.signal = signal
+    registration.engine.deref()?.noteStopSignal(signal)
+    registration.consumer.deref()?.stop({ timeoutMs: registration.timeoutMs })
   }
 }
 

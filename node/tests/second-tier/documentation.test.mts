@@ -100,6 +100,12 @@ const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][]
   ['maxCallsPerSecond', '', '', /^0\n$/],
   ['consumer.batches(', '', '', /^0\n$/],
   ['of job', 'work = async ({ offset }) => print(offset)', 'print(job.state)', /^(\d\n){10}closed\n$/],
+  [
+    'job.stopSignal',
+    "work = async () => process.emit('SIGTERM')\ntry {",
+    '} catch ({ message }) { print(message) }',
+    /^stopped by SIGTERM\n$/,
+  ],
   ['seekToEnd', 'await consumer.start()', 'await printNext(consumer)', /^5\n$/],
   ['runBatches', 'const insertAll = ([value]) => { print(value); consumer.stop() }', '', /^two apples\n$/],
   [

@@ -1,10 +1,10 @@
 //! The open consumers that stop on signals, and the rules for a first, a repeated and a later signal.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use cursus_consumer::Result;
+use cursus_consumer::{Result, StopSignal};
 
 use super::platform;
 use super::signal_cell::SignalCell;
@@ -19,22 +19,33 @@ static CLOCK_START: OnceLock<Instant> = OnceLock::new();
 static WINDOW_END_MS: AtomicU64 = AtomicU64::new(0);
 static IS_LOCKED: AtomicBool = AtomicBool::new(false);
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Signal {
-    Interrupt,
-    Terminate,
-}
-
 /// How a signal stops one consumer.
 pub trait StopRequest: Send + Sync {
     /// Requests the stop. This must be async-signal-safe.
-    fn on_signal(&self, timeout_ms: u64);
+    fn on_signal(&self, signal: StopSignal, timeout_ms: u64);
+
+    /// Whether the consumer has yet to close. Its registration may end a moment later.
+    fn is_open(&self) -> bool;
 }
 
 struct Entry {
     stop: Arc<dyn StopRequest>,
     timeout_ms: AtomicU64,
-    is_signalled: AtomicBool,
+    /// The number of the signal that stopped the consumer, or 0.
+    signal: AtomicI32,
+}
+
+impl Entry {
+    fn signal(&self) -> Option<StopSignal> {
+        StopSignal::from_number(self.signal.load(SeqCst))
+    }
+
+    fn stop_unless_signalled(&self, signal: StopSignal) {
+        let is_first = self.signal.compare_exchange(0, signal.number(), SeqCst, SeqCst).is_ok();
+        if is_first {
+            self.stop.on_signal(signal, self.timeout_ms.load(SeqCst));
+        }
+    }
 }
 
 /// Serialises changes of the consumers and of the installed handlers. Unlike a `Mutex`, it can be reset after a fork.
@@ -55,7 +66,7 @@ impl Drop for ChangeLock {
     }
 }
 
-/// Registers a consumer, or replaces its timeout.
+/// Registers a consumer, or replaces its timeout. Stops it if a signal has stopped another that is still open.
 pub fn add(stop: &Arc<dyn StopRequest>, timeout_ms: u64) -> Result<()> {
     platform::prepare()?;
     CLOCK_START.get_or_init(Instant::now);
@@ -67,9 +78,15 @@ pub fn add(stop: &Arc<dyn StopRequest>, timeout_ms: u64) -> Result<()> {
         known.timeout_ms.store(timeout_ms, SeqCst);
         return Ok(());
     }
-    let entry = Entry { stop: Arc::clone(stop), timeout_ms: timeout_ms.into(), is_signalled: false.into() };
-    entries.push(Arc::new(entry));
-    CONSUMERS.replace(entries);
+    let entry = Arc::new(Entry { stop: Arc::clone(stop), timeout_ms: timeout_ms.into(), signal: 0.into() });
+    entries.push(Arc::clone(&entry));
+    CONSUMERS.replace(entries.clone());
+
+    // Look only now, because until the replacement a signal reaches just the other consumers.
+    let signal = entries.iter().filter(|other| other.stop.is_open()).find_map(|other| other.signal());
+    if let Some(signal) = signal {
+        entry.stop_unless_signalled(signal);
+    }
     Ok(())
 }
 
@@ -105,24 +122,21 @@ fn restore_if_unused() {
 
 /// Stops the consumers that no signal has stopped yet. Returns false if the signal should instead do what it did
 /// before. This must stay async-signal-safe.
-pub(super) fn handle(signal: Signal) -> bool {
-    let has_stopped = CONSUMERS.read(|entries| stop_unsignalled(entries)).unwrap_or(false);
+pub(super) fn handle(signal: StopSignal) -> bool {
+    let has_stopped = CONSUMERS.read(|entries| stop_unsignalled(entries, signal)).unwrap_or(false);
     let is_repeat = !rest_of_window().is_zero();
-    has_stopped || is_repeat || (signal == Signal::Terminate && has_consumers())
+    has_stopped || is_repeat || (signal == StopSignal::Terminate && has_consumers())
 }
 
 /// Returns true if there was such a consumer.
-fn stop_unsignalled(entries: &[Arc<Entry>]) -> bool {
-    if entries.iter().all(|entry| entry.is_signalled.load(SeqCst)) {
+fn stop_unsignalled(entries: &[Arc<Entry>], signal: StopSignal) -> bool {
+    if entries.iter().all(|entry| entry.signal().is_some()) {
         return false;
     }
     // Open the window first, because another thread may be handling the repeat already.
     WINDOW_END_MS.store(now_ms() + REPEAT_WINDOW_MS, SeqCst);
     for entry in entries {
-        let was_signalled = entry.is_signalled.swap(true, SeqCst);
-        if !was_signalled {
-            entry.stop.on_signal(entry.timeout_ms.load(SeqCst));
-        }
+        entry.stop_unless_signalled(signal);
     }
     true
 }

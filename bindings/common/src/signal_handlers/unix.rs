@@ -3,16 +3,16 @@
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::{io, mem, process, ptr};
 
-use cursus_consumer::{Error, ErrorKind, Result};
+use cursus_consumer::{Error, ErrorKind, Result, StopSignal};
 use libc::{SIG_DFL, SIG_IGN, SIGINT, SIGTERM, c_int, c_void, sigaction, sighandler_t, siginfo_t};
 
-use super::registry::{self, Signal};
+use super::registry;
 use super::signal_cell::SignalCell;
 
 type PlainHandler = extern "C" fn(c_int);
 type InfoHandler = extern "C" fn(c_int, *mut siginfo_t, *mut c_void);
 
-static HOOKS: [Hook; 2] = [Hook::new(SIGINT, Signal::Interrupt), Hook::new(SIGTERM, Signal::Terminate)];
+static HOOKS: [Hook; 2] = [Hook::new(SIGINT, StopSignal::Interrupt), Hook::new(SIGTERM, StopSignal::Terminate)];
 
 /// The process that last installed the handler, or 0.
 static OWNER: AtomicU32 = AtomicU32::new(0);
@@ -93,7 +93,7 @@ fn new_action(handler: sighandler_t, flags: c_int) -> sigaction {
 /// One signal, and the action that it had before our handler.
 struct Hook {
     number: c_int,
-    signal: Signal,
+    signal: StopSignal,
     previous: SignalCell<sigaction>,
     /// The previous handler has `SA_RESETHAND`, and has had its one call.
     is_spent: AtomicBool,
@@ -101,7 +101,7 @@ struct Hook {
 }
 
 impl Hook {
-    const fn new(number: c_int, signal: Signal) -> Self {
+    const fn new(number: c_int, signal: StopSignal) -> Self {
         let previous = SignalCell::empty();
         Self { number, signal, previous, is_spent: AtomicBool::new(false), is_forwarding: AtomicBool::new(false) }
     }

@@ -4,13 +4,13 @@
 use std::time::Duration;
 use std::{io, thread};
 
-use cursus_consumer::{Error, ErrorKind, Result};
+use cursus_consumer::{Error, ErrorKind, Result, StopSignal};
 use windows_sys::Win32::System::Console::{
     CTRL_BREAK_EVENT, CTRL_C_EVENT, CTRL_CLOSE_EVENT, CTRL_SHUTDOWN_EVENT, SetConsoleCtrlHandler,
 };
 use windows_sys::core::BOOL;
 
-use super::registry::{self, Signal};
+use super::registry;
 
 /// Windows has neither signal masks nor forks.
 pub(super) fn prepare() -> Result<()> {
@@ -36,9 +36,9 @@ pub(super) fn restore() {}
 
 extern "system" fn on_event(event: u32) -> BOOL {
     match event {
-        CTRL_C_EVENT | CTRL_BREAK_EVENT => registry::handle(Signal::Interrupt).into(),
+        CTRL_C_EVENT | CTRL_BREAK_EVENT => registry::handle(StopSignal::Interrupt).into(),
         CTRL_CLOSE_EVENT | CTRL_SHUTDOWN_EVENT => {
-            registry::handle(Signal::Terminate);
+            registry::handle(StopSignal::Terminate);
             // Windows ends the process as soon as the handlers of these events have returned.
             while registry::has_consumers() {
                 thread::sleep(Duration::from_millis(10));

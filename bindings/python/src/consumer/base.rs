@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cursus_bindings_common::Client;
-use cursus_consumer::{Consumer, Error, ErrorKind, State};
+use cursus_consumer::{Consumer, Error, ErrorKind, State, StopSignal};
 use pyo3::PyTraverseError;
-use pyo3::exceptions::{PyResourceWarning, PyTypeError};
+use pyo3::exceptions::{PyAttributeError, PyResourceWarning, PyTypeError};
 use pyo3::gc::PyVisit;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString, PyTuple};
@@ -72,6 +72,11 @@ impl Drop for BaseConsumer {
     }
 }
 
+/// Returns the `__dict__` that an instance of a subclass has.
+fn instance_attributes<'py>(consumer: &Bound<'py, BaseConsumer>) -> Option<Bound<'py, PyDict>> {
+    consumer.getattr("__dict__").ok()?.cast_into().ok()
+}
+
 /// Emits a `ResourceWarning` for an unclosed consumer, as files and sockets do, except during interpreter shutdown.
 fn warn_unclosed(py: Python<'_>, consumer: &str) {
     if is_finalizing(py) {
@@ -135,6 +140,30 @@ impl BaseConsumer {
         enter(py, || Ok(self.client().consumer()?.reached_end()))
     }
 
+    /// The first signal that `stop_on_signals` has passed to this consumer, or None. Also available after close.
+    ///
+    /// Check it before you start another consumer. On Windows, Ctrl-Break counts as SIGINT.
+    #[getter]
+    fn stop_signal<'py>(slf: &Bound<'py, Self>) -> PyResult<Option<Bound<'py, PyAny>>> {
+        let py = slf.py();
+        if let Some(attributes) = instance_attributes(slf)
+            && let Some(own) = attributes.get_item("stop_signal")?
+        {
+            return Ok(Some(own));
+        }
+        let Some(signal) = slf.get().client().consumer().or_raise(py)?.stop_signal() else { return Ok(None) };
+        call_python(|| py.import("signal")?.call_method1("Signals", (signal.number(),))).map(Some)
+    }
+
+    // A subclass may have had an attribute of this name before the library did.
+    #[setter]
+    fn set_stop_signal(slf: &Bound<'_, Self>, value: &Bound<'_, PyAny>) -> PyResult<()> {
+        let Some(attributes) = instance_attributes(slf) else {
+            return Err(PyAttributeError::new_err("stop_signal is read-only: to stop the consumer, call stop()"));
+        };
+        attributes.set_item("stop_signal", value)
+    }
+
     /// The fatal error that closed the consumer, or None.
     #[getter]
     fn fatal_error<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
@@ -173,6 +202,7 @@ impl BaseConsumer {
     /// A signal stops every open consumer that made this call, and signals within a second of it count as the same one.
     /// A later SIGINT does what it did before the call, so a second Ctrl-C interrupts a hung program. A later SIGTERM
     /// leaves the stop alone. Once those consumers are closed, and in a forked child, both do what they did before.
+    /// If a signal has stopped another consumer that is still open, this one stops at once. `stop_signal` names the signal.
     ///
     /// A repeated call replaces the timeout, and a call after close has no effect. A handler that you install later
     /// takes over its signal. A callback of `loop.add_signal_handler` keeps running for every signal. Under a server
@@ -190,6 +220,15 @@ impl BaseConsumer {
         slf.get().stops_on_signals.store(true, Ordering::Relaxed);
         let seconds = timeout.0.limit().map(|limit| limit.as_secs_f64());
         call_python(|| py.import("cursus_consumer._signals")?.call_method1("stop_on_signals", (slf, seconds)))?;
+        Ok(())
+    }
+
+    /// Set `stop_signal` and log it, unless it is set already.
+    #[pyo3(name = "_note_stop_signal")]
+    fn note_stop_signal(&self, py: Python<'_>, number: i32) -> PyResult<()> {
+        // The only other signal is Windows's SIGBREAK.
+        let signal = StopSignal::from_number(number).unwrap_or(StopSignal::Interrupt);
+        self.client().driver().or_raise(py)?.note_stop_signal(signal);
         Ok(())
     }
 

@@ -31,6 +31,7 @@ mod run;
 mod seek;
 mod stop;
 mod stop_at_end;
+mod stop_signal;
 mod stream;
 mod subscription;
 mod time_slice;
@@ -41,6 +42,7 @@ pub use handler::{Cause, Handler, HandlerContext, HandlerError};
 pub use health_report::HealthReport;
 pub use poll::{Batches, Records};
 pub use run::{RunError, Worker};
+pub use stop_signal::StopSignal;
 pub use stream::RecordStream;
 
 /// The default timeout of [`Consumer::close`].
@@ -65,6 +67,7 @@ struct Handle {
     expired_stop: OnceLock<Duration>,
     /// Whether a stop or the end of a job has begun the close. The monitoring server also reads it after the drop.
     was_stopped: Arc<AtomicBool>,
+    stop_signal: OnceLock<StopSignal>,
     /// Shared by polls and iterators, because an application may create a new one for each record.
     time_slice: time_slice::TimeSlice,
     /// How many `RecordStream`s exist. A new one may be created before the old one is dropped.
@@ -99,6 +102,7 @@ impl Consumer {
             has_source,
             expired_stop: OnceLock::new(),
             was_stopped: Arc::default(),
+            stop_signal: OnceLock::new(),
             time_slice: time_slice::TimeSlice::default(),
             streams: Mutex::new(0),
             assigning: Mutex::new(()),

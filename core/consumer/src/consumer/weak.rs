@@ -14,11 +14,6 @@ impl WeakConsumer {
         self.0.upgrade().map(Consumer)
     }
 
-    #[cfg(feature = "signals")]
-    pub(crate) fn is_alive(&self) -> bool {
-        self.0.strong_count() > 0
-    }
-
     #[cfg(any(feature = "monitoring", feature = "signals"))]
     pub(crate) fn refers_to(&self, consumer: &Consumer) -> bool {
         self.0.as_ptr() == Arc::as_ptr(&consumer.0)

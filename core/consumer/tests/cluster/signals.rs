@@ -1,8 +1,10 @@
 //! `stop_on_signals`. Each test runs again in a child process, which sends the signals to itself.
 #![cfg(unix)]
 
+use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_consumer::{Consumer, State};
@@ -33,7 +35,7 @@ fn in_child<T>(fatal: Option<i32>, program: impl AsyncFnOnce(&Cluster) -> T) {
     }
 
     // A shell starts background jobs with SIGINT ignored, which a child inherits. A handled signal is reset instead.
-    signal_hook::flag::register_conditional_default(SIGINT, std::sync::Arc::new(true.into())).unwrap();
+    signal_hook::flag::register_conditional_default(SIGINT, Arc::new(true.into())).unwrap();
     let output = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", std::thread::current().name().unwrap(), "--nocapture"])
         .env("SIGNALS_CHILD", "1")
@@ -63,6 +65,67 @@ fn each_signal_stops_the_consumers_that_made_the_call() {
             sleep(AFTER_REPEAT_WINDOW).await;
         }
         assert_eq!(other.state(), State::New);
+    });
+}
+
+/// Performs the steps of `tests/signals/cases.txt`.
+#[derive(Default)]
+struct Steps {
+    consumers: BTreeMap<&'static str, Arc<Consumer>>,
+    groups: usize,
+    stops: usize,
+}
+
+impl Steps {
+    async fn perform(&mut self, step: &'static str, cluster: &Cluster) {
+        const LONG: Option<Duration> = Some(Duration::from_secs(600));
+
+        let words: Vec<_> = step.split_whitespace().collect();
+        match words[..] {
+            ["register", name] => {
+                self.groups += 1;
+                let consumer = consumer_with(cluster, &[("group_id", format!("g{}", self.groups).as_str().into())]);
+                consumer.stop_on_signals(LONG).unwrap();
+                self.consumers.insert(name, consumer);
+            }
+            ["hold", name] => read(&self.consumers[name], &mut Seen::default(), 5).await,
+            ["stop", name] => self.consumers[name].stop(LONG),
+            ["close", name] => closed(&self.consumers[name]).await,
+            ["raise", "SIGINT"] => raise(SIGINT).unwrap(),
+            ["raise", "SIGTERM"] => raise(SIGTERM).unwrap(),
+            ["stopped", name, signal] => {
+                let consumer = &self.consumers[name];
+                wait_until(step, consumer, |consumer| consumer.stop_signal().is_some()).await;
+                assert_eq!(consumer.stop_signal().unwrap().to_string(), signal);
+                self.stops += 1;
+            }
+            ["running", name] => assert_eq!(self.consumers[name].stop_signal(), None),
+            ["ends", name] => {
+                let run = self.consumers[name].run(async |_| Err("the handler was called"));
+                within_timeout(step, run).await.unwrap();
+            }
+            _ => panic!("unknown step {step}"),
+        }
+    }
+}
+
+#[test]
+fn several_consumers_follow_the_shared_cases() {
+    in_child(None, async |cluster| {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).init();
+
+        let mut steps = Steps::default();
+        let lines = include_str!("../../../../tests/signals/cases.txt").lines();
+        for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            for step in line.split(',') {
+                steps.perform(step, cluster).await;
+            }
+        }
+
+        let log = std::fs::read_to_string(log.path()).unwrap();
+        let logged = log.lines().filter(|line| line.contains("INFO") && line.contains("process received SIG"));
+        assert_eq!(logged.count(), steps.stops, "{log}");
     });
 }
 

@@ -1,12 +1,12 @@
 //! `cursus_consumer_t`: creating, polling and closing a consumer.
 
-use std::ffi::CStr;
+use std::ffi::{CStr, c_int};
 use std::sync::Arc;
 use std::time::Duration;
 
 use cursus_bindings_common::{Caller, Client, PollState, Timeout};
 use cursus_c_pointers::{Out, Required as _, Text};
-use cursus_consumer::{Error, ErrorKind, Result, State};
+use cursus_consumer::{Error, ErrorKind, Result, State, StopSignal};
 
 use crate::dispatch::{Shared, logging, wait};
 use crate::values::errors::{cursus_error_t, ffi_result, or_on_panic};
@@ -124,6 +124,18 @@ pub extern "C" fn cursus_consumer_reached_end(consumer: Option<&cursus_consumer_
     or_on_panic(false, || consumer.is_some_and(|it| it.client().consumer().is_ok_and(|it| it.reached_end())))
 }
 
+/// Return the first signal that `cursus_consumer_stop_on_signals` has passed to the consumer: `SIGINT`, `SIGTERM` or 0.
+/// Check it after `cursus_consumer_close`, before you start another consumer.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_consumer_stop_signal(consumer: Option<&cursus_consumer_t>) -> c_int {
+    let found = || {
+        let shared = consumer?.shared();
+        shared.apply_stop().ok()?;
+        shared.client.consumer().ok()?.stop_signal()
+    };
+    or_on_panic(0, || found().map_or(0, StopSignal::number))
+}
+
 /// Return the fatal error that closed the consumer, or NULL. The caller must free it.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_fatal_error(consumer: Option<&cursus_consumer_t>) -> Option<Box<cursus_error_t>> {
@@ -238,6 +250,9 @@ pub extern "C" fn cursus_consumer_stop(consumer: Option<&cursus_consumer_t>, tim
 /// even if the consumers have closed by then. A later SIGINT does what it did before this call, so a second Ctrl-C ends
 /// a hung program. A later SIGTERM leaves a stop in progress alone. Once those consumers are closed or freed, and in a
 /// forked child, both signals do what they did before.
+///
+/// If a signal has stopped another consumer that is still open, this one stops at once. `cursus_consumer_stop_signal`
+/// names the signal.
 ///
 /// The handler has `SA_RESTART`. A handler that the program installs later replaces it, and stays installed. On
 /// Windows, Ctrl-C and Ctrl-Break count as SIGINT, and closing the console or shutting down counts as SIGTERM.

@@ -9,12 +9,6 @@ use tokio::task::JoinHandle;
 
 use super::stop::StopSignal;
 
-impl StopRequest for StopSignal {
-    fn on_signal(&self, timeout_ms: u64) {
-        self.request(timeout_ms);
-    }
-}
-
 /// One consumer's use of the signals. It does nothing until `begin`.
 pub(crate) struct SignalRegistration {
     stop: Arc<dyn StopRequest>,

@@ -1,12 +1,13 @@
 //! Passes stop requests from signal handlers to the engine. A signal handler cannot call the engine's `stop` directly,
 //! because that takes locks and allocates.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicI32, AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use cursus_bindings_common::signal_handlers::StopRequest;
 use cursus_bindings_common::{Client, Timeout, fork, runtime};
-use cursus_consumer::Result;
+use cursus_consumer::{Result, State, StopSignal as Signal};
 use tokio::task::JoinHandle;
 
 use super::stop_channel::{Sender, channel};
@@ -19,11 +20,16 @@ const NOT_REQUESTED: u64 = u64::MAX;
 struct Timeouts {
     requested: AtomicU64,
     applied: AtomicU64,
+    /// The number of the signal that `stop_on_signals` has received, or 0. It is stored before its timeout.
+    signal: AtomicI32,
 }
 
 impl Timeouts {
     fn apply(&self, client: &Client) -> Result<()> {
         let requested = self.requested.load(SeqCst);
+        if let Some(signal) = Signal::from_number(self.signal.load(SeqCst)) {
+            client.driver()?.note_stop_signal(signal);
+        }
         if requested < self.applied.load(SeqCst) {
             client.stop(Timeout::from_duration(Duration::from_millis(requested)))?;
             self.applied.fetch_min(requested, SeqCst);
@@ -35,6 +41,7 @@ impl Timeouts {
 /// The task that stops the consumer, and the channel through which `request` wakes it.
 pub(crate) struct StopSignal {
     process: u32,
+    client: Weak<Client>,
     timeouts: Arc<Timeouts>,
     event: Sender,
     /// The number of `request` calls in progress. `drop` waits for them, because the stop can make another thread free
@@ -46,20 +53,29 @@ pub(crate) struct StopSignal {
 
 impl StopSignal {
     pub(crate) fn new(client: &Arc<Client>) -> Result<Self> {
-        let timeouts = Arc::new(Timeouts { requested: NOT_REQUESTED.into(), applied: NOT_REQUESTED.into() });
+        let timeouts =
+            Arc::new(Timeouts { requested: NOT_REQUESTED.into(), applied: NOT_REQUESTED.into(), signal: 0.into() });
         let (event, receiver) = channel()?;
 
         let client = Arc::downgrade(client);
+        let stopped = Weak::clone(&client);
         let pending = Arc::clone(&timeouts);
         let task = runtime::handle()?.spawn(async move {
             while receiver.signalled().await {
-                let Some(client) = client.upgrade() else { return };
+                let Some(client) = stopped.upgrade() else { return };
                 if pending.apply(&client).is_err() {
                     return;
                 }
             }
         });
-        Ok(Self { process: fork::process_id(), timeouts, event, callers: AtomicUsize::new(0), task: Some(task) })
+        Ok(Self {
+            process: fork::process_id(),
+            client,
+            timeouts,
+            event,
+            callers: AtomicUsize::new(0),
+            task: Some(task),
+        })
     }
 
     /// Records a stop request and wakes the background task that passes it to the engine. Returns false in a forked
@@ -83,6 +99,20 @@ impl StopSignal {
     /// so that no record is delivered after `cursus_consumer_stop` has returned.
     pub(crate) fn apply(&self, client: &Client) -> Result<()> {
         self.timeouts.apply(client)
+    }
+}
+
+impl StopRequest for StopSignal {
+    fn on_signal(&self, signal: Signal, timeout_ms: u64) {
+        self.timeouts.signal.store(signal.number(), SeqCst);
+        self.request(timeout_ms);
+        // The task must log the signal even if an earlier request had a shorter timeout.
+        self.event.signal();
+    }
+
+    fn is_open(&self) -> bool {
+        let Some(client) = self.client.upgrade() else { return false };
+        client.consumer().is_ok_and(|consumer| consumer.state() != State::Closed)
     }
 }
 

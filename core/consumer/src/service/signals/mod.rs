@@ -4,42 +4,88 @@
 #[cfg_attr(windows, path = "windows.rs")]
 mod platform;
 
-use std::mem;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::time::{Duration, Instant};
 
 use super::own_thread;
 use crate::consumer::weak::WeakConsumer;
-use crate::{Consumer, Error, ErrorKind, Result, State};
+use crate::{Consumer, Error, ErrorKind, Result, State, StopSignal};
 use platform::Signals;
 
 /// Signals within this time of the first count as the same one. A terminal signals the whole process group, and a parent
 /// process may forward the signal too.
 const REPEAT_WINDOW: Duration = Duration::from_secs(1);
 
-static REGISTRY: Mutex<Registry> = Mutex::new(Registry { is_listening: false, waiting: Vec::new() });
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Signal {
-    Interrupt,
-    Terminate,
-}
+static REGISTRY: Mutex<Registry> =
+    Mutex::new(Registry { is_listening: false, registrations: Vec::new(), stopped_at: None });
 
 struct Registry {
     is_listening: bool,
-    /// The consumers that the next signal stops.
-    waiting: Vec<Registration>,
+    registrations: Vec<Registration>,
+    /// When a signal last stopped a consumer.
+    stopped_at: Option<Instant>,
 }
 
+impl Registry {
+    /// Registers a consumer, or replaces its timeout. Returns the registration.
+    fn add(&mut self, consumer: &Consumer, timeout: Option<Duration>) -> Registration {
+        self.remove_closed();
+        // The signal that is stopping the other consumers was meant for the whole program.
+        let signal = self.registrations.iter().find_map(|other| other.signal);
+        let known = self.registrations.iter_mut().find(|other| other.consumer.refers_to(consumer));
+        if let Some(known) = known {
+            if known.signal.is_none() {
+                known.timeout = timeout;
+            }
+            return known.clone();
+        }
+        let registration = Registration { consumer: consumer.downgrade(), timeout, signal };
+        self.registrations.push(registration.clone());
+        registration
+    }
+
+    /// Gives the signal to the open consumers that have had none. Returns the registrations of all open consumers.
+    fn mark_signalled(&mut self, signal: StopSignal) -> Vec<Registration> {
+        self.remove_closed();
+        for registration in &mut self.registrations {
+            if registration.signal.is_none() {
+                registration.signal = Some(signal);
+                self.stopped_at = Some(Instant::now());
+            }
+        }
+        self.registrations.clone()
+    }
+
+    /// Whether a signal that has no consumer left to stop must still not end the process.
+    fn ignores(&self, signal: StopSignal) -> bool {
+        let is_repeat = self.stopped_at.is_some_and(|time| time.elapsed() < REPEAT_WINDOW);
+        is_repeat || (signal == StopSignal::Terminate && !self.registrations.is_empty())
+    }
+
+    fn remove_closed(&mut self) {
+        self.registrations.retain(|registration| registration.open_consumer().is_some());
+    }
+}
+
+#[derive(Clone)]
 struct Registration {
     consumer: WeakConsumer,
     timeout: Option<Duration>,
+    signal: Option<StopSignal>,
 }
 
 impl Registration {
     fn open_consumer(&self) -> Option<Consumer> {
         self.consumer.upgrade().filter(|consumer| consumer.state() != State::Closed)
+    }
+
+    /// Repeating this has no effect. It logs, so the registry must not be locked.
+    fn stop_if_signalled(&self) {
+        let Some(signal) = self.signal else { return };
+        let Some(consumer) = self.consumer.upgrade() else { return };
+        consumer.driver().note_stop_signal(signal);
+        consumer.stop(self.timeout);
     }
 }
 
@@ -49,6 +95,9 @@ impl Consumer {
     ///
     /// Signals within a second of the first count as the same one. A later SIGINT ends the process, even if its runtime
     /// is blocked, and a later SIGTERM leaves the stop alone. Once these consumers are closed, both end the process.
+    ///
+    /// If a signal has stopped another consumer that is still open, this one stops at once.
+    /// [`stop_signal`](Self::stop_signal) names the signal.
     ///
     /// Rust's signal libraries cannot remove a handler, so this call imitates the default action. If other code handles
     /// these signals too, call `stop` from that code instead:
@@ -79,8 +128,10 @@ impl Consumer {
             start_listening()?;
             registry.is_listening = true;
         }
-        registry.waiting.retain(|other| other.consumer.is_alive() && !other.consumer.refers_to(self));
-        registry.waiting.push(Registration { consumer: self.downgrade(), timeout });
+        let registration = registry.add(self, timeout);
+        drop(registry);
+
+        registration.stop_if_signalled();
         Ok(())
     }
 }
@@ -98,25 +149,19 @@ fn start_listening() -> Result<()> {
 }
 
 async fn listen(mut signals: Signals) {
-    let mut stopping: Vec<Registration> = Vec::new();
-    let mut stopped_at = None;
     loop {
         let signal = signals.next().await;
-        let waiting = mem::take(&mut lock_registry().waiting);
-        for registration in waiting {
-            if let Some(consumer) = registration.open_consumer() {
-                consumer.stop(registration.timeout);
-                stopping.push(registration);
-                stopped_at = Some(Instant::now());
-            }
-        }
-        if stopped_at.is_some_and(|time| time.elapsed() < REPEAT_WINDOW) {
-            continue;
-        }
-
-        stopping.retain(|registration| registration.open_consumer().is_some());
-        if signal == Signal::Interrupt || stopping.is_empty() {
+        stop_consumers(signal);
+        let is_ignored = lock_registry().ignores(signal);
+        if !is_ignored {
             signals.act_as_before(signal);
         }
+    }
+}
+
+fn stop_consumers(signal: StopSignal) {
+    let registrations = lock_registry().mark_signalled(signal);
+    for registration in &registrations {
+        registration.stop_if_signalled();
     }
 }

@@ -2,11 +2,10 @@
 
 use std::{fs, io, process};
 
-use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::low_level::emulate_default_handler;
 use tokio::signal::unix::{self, SignalKind};
 
-use super::Signal;
+use crate::StopSignal;
 
 pub(super) struct Signals {
     interrupt: unix::Signal,
@@ -23,19 +22,16 @@ impl Signals {
         Ok(Self { interrupt, terminate, survived })
     }
 
-    pub(super) async fn next(&mut self) -> Signal {
+    pub(super) async fn next(&mut self) -> StopSignal {
         tokio::select! {
-            _ = self.interrupt.recv() => Signal::Interrupt,
-            _ = self.terminate.recv() => Signal::Terminate,
+            _ = self.interrupt.recv() => StopSignal::Interrupt,
+            _ = self.terminate.recv() => StopSignal::Terminate,
         }
     }
 
     /// Ends the process if the signal did so before. Tokio has already called any earlier handler.
-    pub(super) fn act_as_before(&self, signal: Signal) {
-        let number = match signal {
-            Signal::Interrupt => SIGINT,
-            Signal::Terminate => SIGTERM,
-        };
+    pub(super) fn act_as_before(&self, signal: StopSignal) {
+        let number = signal.number();
         let bit = 1 << (number - 1);
         if self.survived & bit == 0 {
             // This fails only for an unknown signal.

@@ -4,7 +4,7 @@ use std::{io, process};
 
 use tokio::signal::windows::{self, CtrlBreak, CtrlC, CtrlClose, CtrlShutdown};
 
-use super::Signal;
+use crate::StopSignal;
 
 /// The exit status that the console's default handler uses.
 const STATUS_CONTROL_C_EXIT: u32 = 0xC000_013A;
@@ -26,16 +26,16 @@ impl Signals {
         })
     }
 
-    pub(super) async fn next(&mut self) -> Signal {
+    pub(super) async fn next(&mut self) -> StopSignal {
         tokio::select! {
-            _ = self.ctrl_c.recv() => Signal::Interrupt,
-            _ = self.ctrl_break.recv() => Signal::Terminate,
-            _ = self.close.recv() => Signal::Terminate,
-            _ = self.shutdown.recv() => Signal::Terminate,
+            _ = self.ctrl_c.recv() => StopSignal::Interrupt,
+            _ = self.ctrl_break.recv() => StopSignal::Terminate,
+            _ = self.close.recv() => StopSignal::Terminate,
+            _ = self.shutdown.recv() => StopSignal::Terminate,
         }
     }
 
-    pub(super) fn act_as_before(&self, _signal: Signal) {
+    pub(super) fn act_as_before(&self, _signal: StopSignal) {
         process::exit(STATUS_CONTROL_C_EXIT.cast_signed());
     }
 }
