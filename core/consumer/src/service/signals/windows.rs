@@ -29,7 +29,7 @@ impl Signals {
     pub(super) async fn next(&mut self) -> StopSignal {
         tokio::select! {
             _ = self.ctrl_c.recv() => StopSignal::Interrupt,
-            _ = self.ctrl_break.recv() => StopSignal::Terminate,
+            _ = self.ctrl_break.recv() => StopSignal::Interrupt,
             _ = self.close.recv() => StopSignal::Terminate,
             _ = self.shutdown.recv() => StopSignal::Terminate,
         }
