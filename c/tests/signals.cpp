@@ -56,6 +56,27 @@ TEST(signals_commit_the_current_record_and_deliver_no_other) {
   }
 }
 
+TEST(signals_that_no_thread_has_taken_yet_keep_a_failed_call_from_being_given_up) {
+  cluster cluster(1);
+  cluster.fill(3);
+  cursus::consumer consumer(cluster.settings());
+  consumer.stop_on_signals();
+  const auto process = [](const cursus::record &record) {
+    if (record.offset() != 1) return;
+    // The signal stays pending, as if the thread that must take it were waiting for a CPU.
+    sigset_t all;
+    sigfillset(&all);
+    pthread_sigmask(SIG_BLOCK, &all, nullptr);
+    raise(SIGTERM);
+    throw std::runtime_error("the child process was killed");
+  };
+  cursus::run_options options;
+  options.max_retries = 0;
+  consumer.run(process, options, [](const cursus::record &, std::exception_ptr) { fail(__FILE__, __LINE__, "given up"); });
+  EQUAL(consumer.stop_signal(), SIGTERM);
+  EQUAL(cluster.committed(), 1u);
+}
+
 TEST(signals_stop_every_consumer_that_asked_and_no_other) {
   cluster cluster(1);
   cursus::consumer first(cluster.settings("a")), second(cluster.settings("b"));

@@ -158,6 +158,29 @@ const PROGRAMS: [name: string, source: string, code: number | string, out: strin
     'own\n',
     1,
   ],
+  [
+    'a call whose child process the signal ends is not given up',
+    `import { execSync } from 'node:child_process'
+    consumer.stopOnSignals()
+    const handler = ({ offset }) => offset === 1n && execSync('kill -TERM ' + process.pid + ' $$')
+    await consumer.run(handler, { maxRetries: 0, onFailure: () => print('given up') })
+    print(consumer.stopSignal)`,
+    0,
+    'SIGTERM\n',
+    1,
+  ],
+  [
+    'a handled signal does not stop a later consumer at its first failure',
+    `consumer.stopOnSignals()
+    await deliver('SIGTERM')
+    await consumer.close()
+    consumer = create({ stopAtEnd: true })
+    consumer.stopOnSignals()
+    await consumer.run(() => Promise.reject(new Error()), { maxRetries: 0, onFailure() {} })`,
+    0,
+    '',
+    3,
+  ],
   ['the call does not keep the process alive', 'consumer.stopOnSignals()', 0, '', 0],
   [
     'a dropped consumer is collected, which restores the signals',

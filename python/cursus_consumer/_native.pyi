@@ -48,6 +48,7 @@ __all__ = [
     "YieldToLoop",
     "__version__",
     "_error_table",
+    "_forget_signal",
     "_raise_error",
     "_read_file",
     "_read_setting",
@@ -60,6 +61,7 @@ __all__ = [
     "_stop_logging",
     "_unpack_batch",
     "_unpack_record",
+    "_watch_signal",
     "serve_monitoring",
 ]
 
@@ -358,6 +360,9 @@ class BaseConsumer(Generic[_K, _V]):
         """
 
     def _note_stop_signal(self, number: int) -> None:
+        """"""
+
+    def _stop_if_signal_arrived(self) -> None:
         """"""
 
     def _restore_signals(self) -> None:
@@ -1196,6 +1201,12 @@ def _shutdown() -> None:
 
 def _stop_logging() -> None:
     """Flush queued log messages and stop the logging thread."""
+
+def _watch_signal(number: int, /) -> None:
+    """"""
+
+def _forget_signal(number: int, /) -> None:
+    """"""
 
 def _error_table() -> list[tuple[int, str, str, bool, bool]]:
     """Return each error kind as (number, code string, exception name, retryable, fatal), for the package's tests."""

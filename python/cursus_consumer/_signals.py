@@ -16,7 +16,7 @@ from types import FrameType
 from typing import Any
 from weakref import WeakKeyDictionary, finalize
 
-from cursus_consumer._native import BaseConsumer
+from cursus_consumer._native import BaseConsumer, _forget_signal, _watch_signal
 from cursus_consumer._state import State
 from cursus_consumer.errors import ForkedError
 
@@ -32,6 +32,8 @@ if sys.platform == "win32":
 class _Registration:
     timeout: float | None = None
     signal: int | None = None
+    is_stopped_ahead: bool = False
+    """A failed call has stopped the consumer for a signal, so it may close before that signal's handler runs."""
 
 
 class _Registry:
@@ -58,12 +60,27 @@ class _Registry:
         self._stopped_at = -math.inf
 
     def open_consumers(self) -> list[BaseConsumer[Any, Any]]:
+        return [consumer for consumer in self._all_consumers() if _is_open(consumer)]
+
+    def _all_consumers(self) -> list[BaseConsumer[Any, Any]]:
         consumers = [reference() for reference in self._consumers.keyrefs()]
-        return [consumer for consumer in consumers if consumer is not None and _is_open(consumer)]
+        return [consumer for consumer in consumers if consumer is not None]
+
+    def _awaits_signal(self, consumer: BaseConsumer[Any, Any]) -> bool:
+        registration = self._consumers[consumer]
+        return registration.signal is None and (_is_open(consumer) or registration.is_stopped_ahead)
+
+    def stop_ahead_of_handler(self, number: int) -> None:
+        """Stop the open consumers, on any thread. A subclass's `stop` is left to the handler."""
+        for consumer in self.open_consumers():
+            registration = self._consumers[consumer]
+            registration.is_stopped_ahead = True
+            consumer._note_stop_signal(number)
+            BaseConsumer.stop(consumer, registration.timeout)
 
     def stop_consumers(self, number: int) -> bool:
         """Stop the consumers that no signal has stopped yet. Return whether there were any."""
-        running = [consumer for consumer in self.open_consumers() if self._consumers[consumer].signal is None]
+        running = [consumer for consumer in self._all_consumers() if self._awaits_signal(consumer)]
         for consumer in running:
             # Note the time first, because the handler of a repeated signal can interrupt this one.
             self._stopped_at = time.monotonic()
@@ -93,7 +110,11 @@ class _Handler:
         self.previous = signal.getsignal(number) or signal.SIG_DFL
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
-        if _registry.stop_consumers(number) or _registry.expects_repeats():
+        try:
+            has_stopped = _registry.stop_consumers(number)
+        finally:
+            _forget_signal(number)
+        if has_stopped or _registry.expects_repeats():
             return
         if number == signal.SIGTERM and _registry.open_consumers():
             return
@@ -115,7 +136,13 @@ def stop_on_signals(consumer: BaseConsumer[Any, Any], timeout: float | None) -> 
     for number in _SIGNALS:
         if not isinstance(signal.getsignal(number), _Handler):
             signal.signal(number, _Handler(number))
+            _watch_signal(number)
     _registry.join_stop(consumer)
+
+
+def stop_ahead_of_handler(number: int) -> None:
+    """Stop the consumers for a signal that has arrived, without waiting for the main thread to run its handler."""
+    _registry.stop_ahead_of_handler(number)
 
 
 def restore_if_unused() -> None:

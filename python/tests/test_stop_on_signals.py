@@ -137,6 +137,54 @@ def test_a_signal_stops_only_the_consumers_that_made_the_call(broker):
     assert words_of(program, broker) == ["True"]
 
 
+FAILURES = {
+    "process group": "subprocess.run(['sh', '-c', 'kill -TERM 0'], check=True)",
+    # The signal does not wake the main thread.
+    "delivered to the handler's thread": "raise_signal(SIGTERM); raise ValueError",
+    # No thread takes the signal, as if the one that must were waiting for a CPU.
+    "pending": "signal.pthread_sigmask(signal.SIG_BLOCK, [SIGTERM]); raise_signal(SIGTERM); raise ValueError",
+}
+GIVING_UP = "max_retries=0, on_failure=lambda *_: print('given up')"
+RUNS = {
+    "threads": f"with make() as consumer: consumer.run(handle, {GIVING_UP})",
+    "asyncio": ASYNC.format(f"await consumer.run(lambda record: to_thread(handle, record), {GIVING_UP})"),
+    "asyncio on a thread": f"""
+consumer = make(AsyncConsumer)
+on_thread(lambda: asyncio.run(consumer.run(handle, {GIVING_UP})))
+""",
+}
+
+
+@pytest.mark.parametrize(
+    ("run", "failure"),
+    [*(("threads", failure) for failure in FAILURES), ("asyncio", "process group")]
+    + [("asyncio on a thread", "delivered to the handler's thread")],
+)
+def test_a_call_that_the_signal_breaks_is_not_given_up(cluster, broker, run, failure):
+    program = f"""
+import subprocess
+os.setsid()
+
+def handle(record):
+    if record.offset == 1:
+        {FAILURES[failure]}
+"""
+    assert ending_of(program + RUNS[run], broker) == (0, "")
+    assert cluster.committed("children", "orders") == {0: 1}
+
+
+def test_a_handled_signal_does_not_stop_a_later_consumer_at_its_first_failure(broker):
+    program = f"""
+        with make():
+            raise_signal(SIGTERM)
+        SETTINGS["stop_at_end"] = True
+        with make() as consumer:
+            consumer.run(lambda _: 1 / 0, {GIVING_UP})
+        print(consumer.stop_signal)
+        """
+    assert words_of(program, broker) == ["given", "up"] * 3 + ["None"]
+
+
 def test_signals_within_a_second_are_one_even_after_close(broker):
     program = """
         with busy():

@@ -20,6 +20,7 @@ pub mod poll;
 mod resources;
 pub mod run;
 pub mod runtime;
+pub mod signal_arrivals;
 pub mod signal_handlers;
 pub mod signals;
 #[cfg(feature = "testing")]

@@ -17,6 +17,13 @@ pub(crate) fn block_signals() {
     unix::block();
 }
 
+/// Returns SIGINT or SIGTERM if it was sent, but no thread has begun to handle it. The thread that the kernel chose may be
+/// waiting for a CPU.
+#[cfg(unix)]
+pub(crate) fn pending_stop_signal() -> Option<libc::c_int> {
+    unix::first_pending([libc::SIGINT, libc::SIGTERM])
+}
+
 #[cfg(unix)]
 mod unix {
     use std::{mem, ptr};
@@ -38,6 +45,23 @@ mod unix {
             }
             libc::pthread_sigmask(libc::SIG_BLOCK, &raw const blocked, &raw mut previous);
             previous
+        }
+    }
+
+    pub(super) fn first_pending(signals: [c_int; 2]) -> Option<c_int> {
+        // SAFETY: a signal set is plain data, and the pointers refer to local variables.
+        unsafe {
+            let mut set = mem::zeroed();
+            let mut previous = mem::zeroed();
+            libc::sigemptyset(&raw mut set);
+            for signal in signals {
+                libc::sigaddset(&raw mut set, signal);
+            }
+            // `sigpending` reports only the signals that this thread blocks.
+            libc::pthread_sigmask(libc::SIG_BLOCK, &raw const set, &raw mut previous);
+            let _restore = RestoreMask(previous);
+            libc::sigpending(&raw mut set);
+            signals.into_iter().find(|&signal| libc::sigismember(&raw const set, signal) == 1)
         }
     }
 

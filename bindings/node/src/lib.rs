@@ -29,6 +29,7 @@ mod records;
 mod run_options;
 mod runner;
 mod settings;
+mod signals;
 mod step;
 mod value;
 #[cfg(feature = "testing")]

@@ -12,6 +12,7 @@ mod handlers;
 mod interop;
 mod monitoring;
 mod records;
+mod signals;
 mod state;
 #[cfg(feature = "testing")]
 mod testing;
@@ -46,6 +47,7 @@ mod _native {
         interop::logging::stop_logging,
         monitoring::{MonitoringServer, serve_monitoring},
         records::{Batch, BatchIterator, Columns, Record, unpack_batch, unpack_record},
+        signals::{forget_signal, watch_signal},
     };
 
     #[pymodule_init]

@@ -37,6 +37,8 @@ pub(crate) struct Shared {
     pub(crate) series: SeriesState,
     pub(crate) environment: Environment,
     pub(crate) credentials: Option<Arc<Credentials>>,
+    /// Set by Rust's `stop_on_signals`. `run_with` calls it before it reports a failed call.
+    pub(crate) before_failure: OnceLock<fn()>,
     /// Set once the group is known to be limited to one topic.
     single_topic: OnceLock<SingleTopic>,
     /// The application has called `subscribe`.
@@ -73,6 +75,7 @@ impl Shared {
             health: Arc::default(),
             series: SeriesState::new(),
             environment,
+            before_failure: OnceLock::new(),
             single_topic,
             is_subscribed: AtomicBool::new(false),
             only_topic,

@@ -60,7 +60,7 @@ import { type Deserializers, deserializersOf } from '../records/deserializers.js
 import { Batch, Record } from '../records/records.js'
 import { asBatch, spansOf, startPositions, withInherited } from './arguments.js'
 import { warnOfUnknownEvent } from './events.js'
-import { registerForSignals, updateSignalListeners } from './signals.js'
+import { registerForSignals, stopIfSignalArrived, updateSignalListeners } from './signals.js'
 
 /** The time limit of a call. */
 export interface TimeoutOptions {
@@ -881,7 +881,7 @@ export class Consumer<K = Buffer, V = Buffer>
     const runner = this.#native.run(options, onFailure !== undefined, batching)
     const removeListener = this.#stopOnAbort(options)
     const callbacks = callbackWrappers.get(this)?.({ handler, onFailure }) ?? { handler, onFailure }
-    const started = new Runner(this.#driver, runner, kind, callbacks, { unavailableOn, permanentOn })
+    const started = new Runner(this.#driver, runner, kind, callbacks, { unavailableOn, permanentOn }, stopIfSignalArrived)
     this.#latestRun = started
     return started.run().finally(removeListener)
   }

@@ -90,13 +90,31 @@ function setListening(signal: NodeJS.Signals, isNeeded: boolean): void {
   listeners.set(signal, listener)
   if (isNeeded === process.listeners(signal).includes(listener)) return
   // The listener runs first, so that it can remove itself before a library counts the listeners.
-  if (isNeeded) process.prependListener(signal, listener)
-  else process.removeListener(signal, listener)
+  if (isNeeded) {
+    process.prependListener(signal, listener)
+    native.watchSignal(numberOf(signal))
+  } else {
+    process.removeListener(signal, listener)
+  }
+}
+
+function numberOf(signal: NodeJS.Signals): number {
+  return INTERRUPTS.includes(signal) ? constants.signals.SIGINT : constants.signals.SIGTERM
+}
+
+/**
+ * Acts on a signal whose listener the event loop has yet to call. That call then counts as a repeat. A signal for the
+ * whole process group also ends a handler's child processes, and the run must not give up their records.
+ */
+export function stopIfSignalArrived(): void {
+  if (!registrations.some(isUnsignalled)) return
+  const signal = native.arrivedSignal()
+  if (signal !== null) stopConsumers(signal)
 }
 
 /** `delivered` is missing if a test calls `process.emit`. */
 function onSignal(signal: NodeJS.Signals, delivered?: NodeJS.Signals): void {
-  stopConsumers(INTERRUPTS.includes(signal) ? constants.signals.SIGINT : constants.signals.SIGTERM)
+  stopConsumers(numberOf(signal))
   if (delivered !== undefined && process.listenerCount(signal) === 0) {
     // The last consumer ended just before the signal, so the default action applies. Windows cannot send its own signals.
     process.kill(process.pid, IS_WINDOWS ? 'SIGINT' : signal)
@@ -104,6 +122,7 @@ function onSignal(signal: NodeJS.Signals, delivered?: NodeJS.Signals): void {
 }
 
 function stopConsumers(signal: number): void {
+  native.forgetSignal(signal)
   updateSignalListeners()
   if (registrations.some(isUnsignalled)) void ignoreRepeats()
   stopUnsignalled(signal)

@@ -148,6 +148,7 @@ export class Runner<T extends Item> {
     private readonly kind: 'record' | 'batch',
     private readonly callbacks: Callbacks<T>,
     private readonly predicates: ErrorPredicates,
+    private readonly beforeFailure: () => void,
   ) {
     this.#advance = runner.advanceFunction()
   }
@@ -243,6 +244,7 @@ export class Runner<T extends Item> {
     const failure = toFailure(errors.cause, this.#isIgnored(slot, errors.cause) ? {} : this.predicates)
     const key = this.#nextErrorKey++
     this.#errors.set(key, errors)
+    this.beforeFailure()
     this.#forget(this.runner.fail(slot, failure, key))
   }
 

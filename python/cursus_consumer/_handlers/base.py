@@ -98,6 +98,8 @@ class BaseRun:
         if handler_error is not None and error is not handler_error and error.__context__ is None:
             # A frozen dataclass refuses a plain assignment.
             object.__setattr__(error, "__context__", handler_error)
+        # A signal for the whole process group also ends a handler's child processes, which is not the record's fault.
+        self.consumer._stop_if_signal_arrived()
         if job.fail(failure, CallErrors(error, handler_error)):
             release_locals(error)
 

@@ -9,4 +9,5 @@ mod platform;
 mod registry;
 mod signal_cell;
 
+pub use platform::handle_pending;
 pub use registry::{StopRequest, add, remove};

@@ -8,6 +8,7 @@ use libc::{SIG_DFL, SIG_IGN, SIGINT, SIGTERM, c_int, c_void, sigaction, sighandl
 
 use super::registry;
 use super::signal_cell::SignalCell;
+use crate::signals::pending_stop_signal;
 
 type PlainHandler = extern "C" fn(c_int);
 type InfoHandler = extern "C" fn(c_int, *mut siginfo_t, *mut c_void);
@@ -50,6 +51,15 @@ fn install_error(error: &io::Error) -> Error {
 pub(super) fn restore() {
     for hook in &HOOKS {
         hook.restore();
+    }
+}
+
+/// Acts on a signal that no thread has begun to handle. Its delivery then counts as a repeat.
+pub fn handle_pending() {
+    let pending = pending_stop_signal();
+    let Some(hook) = HOOKS.iter().find(|hook| Some(hook.number) == pending) else { return };
+    if hook.current_action().sa_sigaction == own_handler() {
+        registry::handle(hook.signal);
     }
 }
 

@@ -34,6 +34,9 @@ pub(super) fn install() -> Result<()> {
 /// The handler stays in the list, because without consumers it passes every event on.
 pub(super) fn restore() {}
 
+/// Windows has no pending events, because it starts a thread for each.
+pub fn handle_pending() {}
+
 extern "system" fn on_event(event: u32) -> BOOL {
     match event {
         CTRL_C_EVENT | CTRL_BREAK_EVENT => registry::handle(StopSignal::Interrupt).into(),

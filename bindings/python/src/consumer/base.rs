@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cursus_bindings_common::Client;
+use cursus_bindings_common::{Client, signal_arrivals};
 use cursus_consumer::{Consumer, Error, ErrorKind, State, StopSignal};
 use pyo3::PyTraverseError;
 use pyo3::exceptions::{PyAttributeError, PyResourceWarning, PyTypeError};
@@ -229,6 +229,18 @@ impl BaseConsumer {
         // The only other signal is Windows's SIGBREAK.
         let signal = StopSignal::from_number(number).unwrap_or(StopSignal::Interrupt);
         self.client().driver().or_raise(py)?.note_stop_signal(signal);
+        Ok(())
+    }
+
+    /// Act on a signal of `stop_on_signals` whose handler the main thread has yet to run.
+    #[pyo3(name = "_stop_if_signal_arrived")]
+    fn stop_if_signal_arrived(&self, py: Python<'_>) -> PyResult<()> {
+        if self.stops_on_signals.load(Ordering::Relaxed)
+            && let Some(number) = signal_arrivals::arrived()
+            && !is_finalizing(py)
+        {
+            call_python(|| py.import("cursus_consumer._signals")?.call_method1("stop_ahead_of_handler", (number,)))?;
+        }
         Ok(())
     }
 

@@ -7,9 +7,9 @@ use futures_util::{FutureExt, TryFutureExt};
 
 use super::time_slice::{Stride, TimeSlice};
 use crate::batch::{Batch, Batching, Record};
-use crate::environment::Environment;
 use crate::error::Error;
 use crate::handler::{Action, AnyError, Classifier, Failure, Job, KeptErrors, batch_position};
+use crate::shared::Shared;
 
 /// A handler that never suspends yields to its executor after this many calls, or sooner if they are slow.
 const CALLS_PER_YIELD: u64 = 256;
@@ -253,11 +253,12 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
         &self,
         job: &mut Job,
         errors: &KeptErrors<E>,
-        environment: &Environment,
+        shared: &Shared,
     ) -> Result<(), HandlerError<E>>
     where
         E: 'static,
     {
+        let environment = &shared.environment;
         let mut calls = 0;
         let mut stride = Stride::default();
         let slice = TimeSlice::default();
@@ -294,6 +295,9 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
                 None => job.finish(true),
                 Some(error) => {
                     let failure = self.classifier.classify(&error);
+                    if let Some(before_failure) = shared.before_failure.get() {
+                        before_failure();
+                    }
                     errors.fail(job, &failure, error);
                     job.action()
                 }

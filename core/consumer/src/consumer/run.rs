@@ -310,7 +310,7 @@ where
                 let shared = Arc::clone(consumer.shared());
                 let task = async move {
                     let cancellation = job.cancellation();
-                    let calls = handler.perform(&mut job, &errors, &shared.environment);
+                    let calls = handler.perform(&mut job, &errors, &shared);
                     let result = tokio::select! {
                         biased;
                         () = cancellation.cancelled() => return,

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_consumer::{Consumer, State};
+use cursus_consumer::{Consumer, Handler, Record, RunOptions, State};
 use cursus_embedded::Cluster;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::low_level::raise;
@@ -65,6 +65,25 @@ fn each_signal_stops_the_consumers_that_made_the_call() {
             sleep(AFTER_REPEAT_WINDOW).await;
         }
         assert_eq!(other.state(), State::New);
+    });
+}
+
+#[test]
+fn a_call_that_the_signal_breaks_is_not_given_up() {
+    in_child(None, async |cluster| {
+        // The failure races with the thread that listens for signals.
+        for _ in 0..20 {
+            let consumer = consumer(cluster);
+            consumer.stop_on_signals(None).unwrap();
+            let handler = Handler::each_record(async |_: Record| {
+                raise(SIGTERM)?;
+                Err(anyhow::anyhow!("the child process was killed"))
+            });
+            let handler = handler.on_failure(async |_, _| Ok(()));
+            let run = consumer.run_with(RunOptions::default().max_retries(0), handler);
+            within_timeout("the stop", run).await.unwrap();
+            assert_eq!(consumer.statistics().dead_letters, 0);
+        }
     });
 }
 

@@ -43,6 +43,14 @@ impl SignalRegistration {
         Ok(())
     }
 
+    /// Call this before reporting a failed call. A signal that was sent to the whole process group has also ended the
+    /// handler's child processes, and the run must not give up their records.
+    pub(crate) fn handle_pending(&self) {
+        if self.watcher.get().is_some() {
+            signal_handlers::handle_pending();
+        }
+    }
+
     pub(crate) fn end(&self) {
         let Some(Ok(watcher)) = self.watcher.get().map(ForkGuard::get) else { return };
         watcher.abort();

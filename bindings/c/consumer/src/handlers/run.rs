@@ -183,6 +183,9 @@ impl cursus_run_t {
                 Action::Exit => return Ok(()),
             };
 
+            if !succeeded {
+                self.shared.signals.handle_pending();
+            }
             self.shared.apply_stop()?;
             let given = call.take_given();
             let job = call.source.job_mut()?;

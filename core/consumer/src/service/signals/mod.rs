@@ -31,6 +31,10 @@ impl Registry {
     /// Registers a consumer, or replaces its timeout. Returns the registration.
     fn add(&mut self, consumer: &Consumer, timeout: Option<Duration>) -> Registration {
         self.remove_closed();
+        if self.registrations.is_empty() {
+            // If the application's Tokio handled signals first, the listener may have cleared this before it was set.
+            platform::forget_arrival();
+        }
         // The signal that is stopping the other consumers was meant for the whole program.
         let signal = self.registrations.iter().find_map(|other| other.signal);
         let known = self.registrations.iter_mut().find(|other| other.consumer.refers_to(consumer));
@@ -129,6 +133,7 @@ impl Consumer {
             registry.is_listening = true;
         }
         let registration = registry.add(self, timeout);
+        self.shared().before_failure.get_or_init(|| stop_if_signal_arrived);
         drop(registry);
 
         registration.stop_if_signalled();
@@ -152,10 +157,19 @@ async fn listen(mut signals: Signals) {
     loop {
         let signal = signals.next().await;
         stop_consumers(signal);
+        platform::forget_arrival();
         let is_ignored = lock_registry().ignores(signal);
         if !is_ignored {
             signals.act_as_before(signal);
         }
+    }
+}
+
+/// Acts on a signal ahead of the listener. One that was sent to the whole process group has also ended the handlers'
+/// child processes, and the run must not give up their records.
+fn stop_if_signal_arrived() {
+    if let Some(signal) = platform::arrived_signal() {
+        stop_consumers(signal);
     }
 }
 

@@ -39,3 +39,10 @@ impl Signals {
         process::exit(STATUS_CONTROL_C_EXIT.cast_signed());
     }
 }
+
+/// Windows sends an event to the console's processes in no particular order, so an early look would prove nothing.
+pub(super) fn arrived_signal() -> Option<StopSignal> {
+    None
+}
+
+pub(super) fn forget_arrival() {}
