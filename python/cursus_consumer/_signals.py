@@ -108,12 +108,14 @@ class _Handler:
     def __init__(self, number: int) -> None:
         # Python cannot restore a handler that native code installed, and reports it as None.
         self.previous = signal.getsignal(number) or signal.SIG_DFL
+        self._has_stopped = False
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
         try:
             has_stopped = _registry.stop_consumers(number)
         finally:
             _forget_signal(number)
+        self._has_stopped |= has_stopped
         if has_stopped or _registry.expects_repeats():
             return
         if number == signal.SIGTERM and _registry.open_consumers():
@@ -121,6 +123,8 @@ class _Handler:
 
         is_installed = signal.getsignal(number) is self
         restore_if_unused()
+        if self._has_stopped and _would_cancel_in_vain(self.previous):
+            raise KeyboardInterrupt
         if callable(self.previous):
             self.previous(number, frame)
         elif self.previous == signal.SIG_DFL and is_installed:
@@ -158,6 +162,22 @@ def restore_if_unused() -> None:
 def _installed_handlers() -> dict[int, _Handler]:
     handlers = {number: signal.getsignal(number) for number in _SIGNALS}
     return {number: handler for number, handler in handlers.items() if isinstance(handler, _Handler)}
+
+
+def _would_cancel_in_vain(handler: object) -> bool:
+    """Return True for the SIGINT handler of `asyncio.run`, if a task is running and so may be blocking the loop.
+
+    That handler only cancels the main task at the first Ctrl-C that it sees, and raises `KeyboardInterrupt` at the next.
+    """
+    asyncio: Any = sys.modules.get("asyncio")
+    owner = getattr(getattr(handler, "func", None), "__self__", None)
+    # Python 3.10 has neither the class nor the handler.
+    if not isinstance(owner, getattr(asyncio, "Runner", ())):
+        return False
+    try:
+        return asyncio.current_task() is not None
+    except RuntimeError:
+        return False
 
 
 def _is_open(consumer: BaseConsumer[Any, Any]) -> bool:

@@ -204,6 +204,8 @@ HUNG = {
     "loop": WAYS["loop"],
     "run": WAYS["run"],
     "async run": ASYNC.format("await consumer.run(lambda _: (pressing.start(), asyncio.sleep(600))[1])"),
+    "blocked async loop": WAYS["async loop"],
+    "blocked async run": WAYS["async run"],
 }
 
 
