@@ -874,6 +874,13 @@ const char *cursus_state_name(uint32_t state);
  */
 bool cursus_consumer_reached_end(cursus_consumer_t *consumer);
 
+/**
+ * Return the first signal that `cursus_consumer_stop_on_signals` has passed to the consumer:
+ * `SIGINT`, `SIGTERM` or 0. Check it after `cursus_consumer_close`, before you start another
+ * consumer.
+ */
+int cursus_consumer_stop_signal(cursus_consumer_t *consumer);
+
 /** Return the fatal error that closed the consumer, or NULL. The caller must free it. */
 cursus_error_t *cursus_consumer_fatal_error(cursus_consumer_t *consumer);
 
@@ -937,6 +944,9 @@ bool cursus_consumer_stop(cursus_consumer_t *consumer,
  * before this call, so a second Ctrl-C ends a hung program. A later SIGTERM leaves a stop in
  * progress alone. Once those consumers are closed or freed, and in a forked child, both signals do
  * what they did before.
+ *
+ * If a signal has stopped another consumer that is still open, this one stops at once.
+ * `cursus_consumer_stop_signal` names the signal.
  *
  * The handler has `SA_RESTART`. A handler that the program installs later replaces it, and stays
  * installed. On Windows, Ctrl-C and Ctrl-Break count as SIGINT, and closing the console or shutting

@@ -308,7 +308,10 @@ class BaseConsumer(Generic[_K, _V]):
 
     @property
     def stop_signal(self) -> Signals | None:
-        """"""
+        """The first signal that `stop_on_signals` has passed to this consumer, or None. Also available after close.
+
+        Check it before you start another consumer. On Windows, Ctrl-Break counts as SIGINT.
+        """
 
     @property
     def fatal_error(self) -> CursusError | None:
@@ -351,6 +354,7 @@ class BaseConsumer(Generic[_K, _V]):
         A signal stops every open consumer that made this call, and signals within a second of it count as the same one.
         A later SIGINT does what it did before the call, so a second Ctrl-C interrupts a hung program. A later SIGTERM
         leaves the stop alone. Once those consumers are closed, and in a forked child, both do what they did before.
+        If a signal has stopped another consumer that is still open, this one stops at once. `stop_signal` names the signal.
 
         A repeated call replaces the timeout, and a call after close has no effect. A handler that you install later
         takes over its signal. A callback of `loop.add_signal_handler` keeps running for every signal. Under a server
@@ -360,10 +364,10 @@ class BaseConsumer(Generic[_K, _V]):
         """
 
     def _note_stop_signal(self, number: int) -> None:
-        """"""
+        """Set `stop_signal` and log it, unless it is set already."""
 
     def _stop_if_signal_arrived(self) -> None:
-        """"""
+        """Act on a signal of `stop_on_signals` whose handler the main thread has yet to run."""
 
     def _restore_signals(self) -> None:
         """Remove the handlers of `stop_on_signals`, if this consumer was the last to need them."""
@@ -1203,10 +1207,10 @@ def _stop_logging() -> None:
     """Flush queued log messages and stop the logging thread."""
 
 def _watch_signal(number: int, /) -> None:
-    """"""
+    """Start to note the arrival of a signal. Call this right after `signal.signal`, which also ends it."""
 
 def _forget_signal(number: int, /) -> None:
-    """"""
+    """Forget the arrival of a signal, because its handler has stopped the consumers."""
 
 def _error_table() -> list[tuple[int, str, str, bool, bool]]:
     """Return each error kind as (number, code string, exception name, retryable, fatal), for the package's tests."""
