@@ -72,7 +72,8 @@ TEST(signals_that_no_thread_has_taken_yet_keep_a_failed_call_from_being_given_up
   };
   cursus::run_options options;
   options.max_retries = 0;
-  consumer.run(process, options, [](const cursus::record &, std::exception_ptr) { fail(__FILE__, __LINE__, "given up"); });
+  consumer.run(process, options,
+               [](const cursus::record &, std::exception_ptr) { fail(__FILE__, __LINE__, "given up"); });
   EQUAL(consumer.stop_signal(), SIGTERM);
   EQUAL(cluster.committed(), 1u);
 }

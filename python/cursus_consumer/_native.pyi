@@ -354,7 +354,8 @@ class BaseConsumer(Generic[_K, _V]):
         A signal stops every open consumer that made this call, and signals within a second of it count as the same one.
         A later SIGINT does what it did before the call, so a second Ctrl-C interrupts a hung program. A later SIGTERM
         leaves the stop alone. Once those consumers are closed, and in a forked child, both do what they did before.
-        If a signal has stopped another consumer that is still open, this one stops at once. `stop_signal` names the signal.
+        If a signal has stopped another consumer that is still open, this one stops at once.
+        `stop_signal` names the signal.
 
         A repeated call replaces the timeout, and a call after close has no effect. A handler that you install later
         takes over its signal. A callback of `loop.add_signal_handler` keeps running for every signal. Under a server

@@ -167,7 +167,7 @@ def _installed_handlers() -> dict[int, _Handler]:
 def _would_cancel_in_vain(handler: object) -> bool:
     """Return True for the SIGINT handler of `asyncio.run`, if a task is running and so may be blocking the loop.
 
-    That handler only cancels the main task at the first Ctrl-C that it sees, and raises `KeyboardInterrupt` at the next.
+    At the first Ctrl-C that it sees, that handler only cancels the main task.
     """
     asyncio: Any = sys.modules.get("asyncio")
     owner = getattr(getattr(handler, "func", None), "__self__", None)

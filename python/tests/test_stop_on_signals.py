@@ -157,8 +157,11 @@ on_thread(lambda: asyncio.run(consumer.run(handle, {GIVING_UP})))
 
 @pytest.mark.parametrize(
     ("run", "failure"),
-    [*(("threads", failure) for failure in FAILURES), ("asyncio", "process group")]
-    + [("asyncio on a thread", "delivered to the handler's thread")],
+    [
+        *(("threads", failure) for failure in FAILURES),
+        ("asyncio", "process group"),
+        ("asyncio on a thread", "delivered to the handler's thread"),
+    ],
 )
 def test_a_call_that_the_signal_breaks_is_not_given_up(cluster, broker, run, failure):
     program = f"""

@@ -881,7 +881,14 @@ export class Consumer<K = Buffer, V = Buffer>
     const runner = this.#native.run(options, onFailure !== undefined, batching)
     const removeListener = this.#stopOnAbort(options)
     const callbacks = callbackWrappers.get(this)?.({ handler, onFailure }) ?? { handler, onFailure }
-    const started = new Runner(this.#driver, runner, kind, callbacks, { unavailableOn, permanentOn }, stopIfSignalArrived)
+    const started = new Runner(
+      this.#driver,
+      runner,
+      kind,
+      callbacks,
+      { unavailableOn, permanentOn },
+      stopIfSignalArrived,
+    )
     this.#latestRun = started
     return started.run().finally(removeListener)
   }
