@@ -8,6 +8,8 @@ export type { GroupDescription, GroupMember, GroupMetadata, PartitionDescription
 export type { Handler, HandlerContext, RunBatchesOptions, RunOptions } from './handlers/handlers.js';
 export { type Logger, type LogLevel, setLogger } from './engine/logs.js';
 export type { Health, Histogram, MetricFamily, Sample } from './base/monitoring.js';
+export { type MonitoringServer, serveMonitoring } from './exporters/monitoring-server.js';
+export { causedBy, type ErrorTest } from './handlers/caused-by.js';
 export { isNetworkError } from './handlers/network-errors.js';
 export type { BatchOptions, StopOptions } from './base/options.js';
 export { type Offset, type Offsets, type Partition, type PartitionStart, TopicPartition } from './base/partition.js';

@@ -1,6 +1,7 @@
 ...
 from typing import TYPE_CHECKING, Any
 from cursus_consumer import errors
+from cursus_consumer._caused_by import caused_by
 from cursus_consumer._dead_letter import DeadLetter
 from cursus_consumer._details import RecordDetails
 from cursus_consumer._group import GroupDescription, GroupMember, GroupMetadata, PartitionDescription
@@ -9,17 +10,18 @@ from cursus_consumer._histogram import Histogram
 from cursus_consumer._loading import load_settings
 from cursus_consumer._logged_errors import logged_exception
 from cursus_consumer._monitoring import Health, MetricFamily, Sample
-from cursus_consumer._native import BaseConsumer, Batch, Consumer, PendingCommit, Record, TopicPartition, __version__
+from cursus_consumer._native import BaseConsumer, Batch, Consumer, MonitoringServer, PendingCommit, Record, TopicPartition, __version__, serve_monitoring
 from cursus_consumer._network_errors import is_network_error
 from cursus_consumer._run_options import RunOptions
 from cursus_consumer._settings import ConsumerSettings, OptionalSettings
 from cursus_consumer._state import State
 from cursus_consumer._statistics import PartitionStatistics, Statistics
 from cursus_consumer.errors import AuthenticationError, AuthorizationError, BrokerFailure, BrokerResponseError, ClosedError, CommitOutcomeUnknownError, CursusError, ForkedError, GroupTopicMismatchError, HandlerFailedError, InternalError, InvalidArgumentError, InvalidSettingError, InvalidStateError, MaxPollIntervalError, OffsetGapError, OffsetRegressionError, PermanentError, ProtocolError, RebalancingError, RecordTooLargeError, RetryableError, RetryAfterError, TimedOutError, TlsError, UnavailableError, UnknownTopicError, UnreachableError, UnsupportedError
+from cursus_consumer import _signals
 from cursus_consumer import testing as _testing
 from cursus_consumer._asyncio import AsyncConsumer
 from cursus_consumer._handlers import threads as _threads
 from cursus_consumer._to_thread import to_thread
-__all__ = ['AsyncConsumer', 'AuthenticationError', 'AuthorizationError', 'BaseConsumer', 'Batch', 'BrokerFailure', 'BrokerResponseError', 'ClosedError', 'CommitOutcomeUnknownError', 'Consumer', 'ConsumerSettings', 'CursusError', 'DeadLetter', 'ForkedError', 'GroupDescription', 'GroupMember', 'GroupMetadata', 'GroupTopicMismatchError', 'HandlerContext', 'HandlerFailedError', 'Health', 'Histogram', 'InternalError', 'InvalidArgumentError', 'InvalidSettingError', 'InvalidStateError', 'MaxPollIntervalError', 'MetricFamily', 'OffsetGapError', 'OffsetRegressionError', 'OptionalSettings', 'PartitionDescription', 'PartitionStatistics', 'PendingCommit', 'PermanentError', 'ProtocolError', 'RebalancingError', 'Record', 'RecordDetails', 'RecordTooLargeError', 'RetryAfterError', 'RetryableError', 'RunOptions', 'Sample', 'State', 'Statistics', 'TimedOutError', 'TlsError', 'TopicPartition', 'UnavailableError', 'UnknownTopicError', 'UnreachableError', 'UnsupportedError', '__version__', 'errors', 'handler_context', 'is_network_error', 'load_settings', 'logged_exception', 'to_thread']
+__all__ = ['AsyncConsumer', 'AuthenticationError', 'AuthorizationError', 'BaseConsumer', 'Batch', 'BrokerFailure', 'BrokerResponseError', 'ClosedError', 'CommitOutcomeUnknownError', 'Consumer', 'ConsumerSettings', 'CursusError', 'DeadLetter', 'ForkedError', 'GroupDescription', 'GroupMember', 'GroupMetadata', 'GroupTopicMismatchError', 'HandlerContext', 'HandlerFailedError', 'Health', 'Histogram', 'InternalError', 'InvalidArgumentError', 'InvalidSettingError', 'InvalidStateError', 'MaxPollIntervalError', 'MetricFamily', 'MonitoringServer', 'OffsetGapError', 'OffsetRegressionError', 'OptionalSettings', 'PartitionDescription', 'PartitionStatistics', 'PendingCommit', 'PermanentError', 'ProtocolError', 'RebalancingError', 'Record', 'RecordDetails', 'RecordTooLargeError', 'RetryAfterError', 'RetryableError', 'RunOptions', 'Sample', 'State', 'Statistics', 'TimedOutError', 'TlsError', 'TopicPartition', 'UnavailableError', 'UnknownTopicError', 'UnreachableError', 'UnsupportedError', '__version__', 'caused_by', 'errors', 'handler_context', 'is_network_error', 'load_settings', 'logged_exception', 'serve_monitoring', 'to_thread']
 def __getattr__(name: str) -> Any:
     ...

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, final, overload
 from cursus_consumer._callbacks import finish
 from cursus_consumer._completion import await_result
 from cursus_consumer._group import GroupDescription
+from cursus_consumer._handlers.enclosing import without_inherited_runs
 from cursus_consumer._handlers.tasks import TaskRun
 from cursus_consumer._native import AsyncResult, BaseConsumer, Batch, CancelJob, End, Job, Poller, RebalanceEvent, Record, Runner, TopicPartition, YieldToLoop
 from cursus_consumer._run_options import RunOptions
@@ -68,6 +69,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
         ...
     async def describe_group(self, timeout: Timeout=None) -> GroupDescription:
         ...
+    @without_inherited_runs
     async def close(self, timeout: Timeout=10.0) -> None:
         ...
     async def run(self, handler: Callable[[Record[K, V]], object], *, on_failure: Callable[[Record[K, V], Exception], object] | None=None, unavailable_on: ErrorTypes | None=None, permanent_on: ErrorTypes | None=None, **options: 'Unpack[RunOptions]') -> None:

@@ -1,16 +1,20 @@
 ...
 import errno
-_NETWORK_CLASSES = {'aiohttp': {'ClientConnectionError', 'ContentLengthError', 'TransferEncodingError'}, 'asyncio': {'IncompleteReadError', 'TimeoutError'}, 'botocore': {'ReadTimeoutError'}, 'builtins': {'ConnectionError', 'TimeoutError'}, 'concurrent': {'TimeoutError'}, 'http': {'IncompleteRead'}, 'httpx': {'NetworkError', 'RemoteProtocolError', 'TimeoutException'}, 'pymongo': {'ConnectionFailure'}, 'redis': {'ConnectionError', 'TimeoutError'}, 'requests': {'ChunkedEncodingError', 'ConnectionError', 'Timeout'}, 'socket': {'gaierror'}, 'sqlalchemy': {'DisconnectionError', 'TimeoutError'}, 'ssl': {'SSLCertVerificationError', 'SSLEOFError', 'SSLZeroReturnError'}, 'urllib3': {'ProtocolError', 'TimeoutError'}}
+from collections.abc import Iterator
+_NETWORK_CLASSES = {'aiohttp': {'ClientConnectionError', 'ContentLengthError', 'TransferEncodingError'}, 'asyncio': {'IncompleteReadError', 'TimeoutError'}, 'botocore': {'ReadTimeoutError'}, 'builtins': {'ConnectionError', 'TimeoutError'}, 'concurrent': {'TimeoutError'}, 'elastic_transport': {'ConnectionError', 'ConnectionTimeout'}, 'http': {'IncompleteRead'}, 'httpx': {'NetworkError', 'RemoteProtocolError', 'TimeoutException'}, 'pymongo': {'ConnectionFailure'}, 'redis': {'ConnectionError', 'TimeoutError'}, 'requests': {'ChunkedEncodingError', 'ConnectionError', 'Timeout'}, 'smtplib': {'SMTPServerDisconnected'}, 'socket': {'gaierror'}, 'sqlalchemy': {'DisconnectionError', 'TimeoutError'}, 'ssl': {'SSLCertVerificationError', 'SSLEOFError', 'SSLZeroReturnError'}, 'urllib3': {'ProtocolError', 'TimeoutError'}}
 _NETWORK_ERRNOS = (errno.EADDRNOTAVAIL, errno.EHOSTDOWN, errno.EHOSTUNREACH, errno.ENETDOWN, errno.ENETRESET, errno.ENETUNREACH, errno.ENOTCONN)
 _NETWORK_SQL_STATES = ('08', '57P0', '53300')
 _PROTOCOL_VIOLATION = '08P01'
 _CLOSED_MESSAGES = ('connection already closed', 'connection is closed', 'the underlying connection is closed')
 _MONGO_SHUTDOWN_CODES = (91, 11600)
+_SMTP_CLOSING = 421
 _MYSQL_CODES = (1040, 1053, 1203, 1226, 1927, 2002, 2003, 2005, 2006, 2013)
 _MYSQL_PACKET_TOO_LARGE = 1153
 _MYSQL_PACKAGES = {'MySQLdb', '_mysql_connector', 'mysql', 'pymysql'}
 _RECORD_CLASSES = {'ArithmeticError', 'AssertionError', 'AttributeError', 'ClientResponseError', 'DataError', 'FileNotFoundError', 'HTTPError', 'IntegrityError', 'InvalidURL', 'LookupError', 'TypeError', 'ValueError'}
 def is_network_error(error: BaseException) -> bool:
+    ...
+def with_causes(error: BaseException) -> Iterator[BaseException]:
     ...
 def _classes(error: BaseException) -> set[tuple[str, str]]:
     ...
@@ -25,6 +29,8 @@ def _is_failure_of_every_address(error: OSError) -> bool:
 def _is_mysql_outage(error: BaseException, classes: set[tuple[str, str]]) -> bool:
     ...
 def _is_mongo_shutdown(error: BaseException) -> bool:
+    ...
+def _is_smtp_closing(error: BaseException) -> bool:
     ...
 def _sql_state(error: BaseException) -> str:
     ...

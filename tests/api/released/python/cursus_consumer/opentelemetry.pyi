@@ -1,16 +1,19 @@
 ...
+import re
 from collections import defaultdict
 from collections.abc import Generator, Mapping
 from contextlib import suppress
 from functools import partial
 from threading import Lock
 from time import perf_counter
+from traceback import format_exception
 from typing import Any
 from weakref import WeakKeyDictionary
 from cursus_consumer import BaseConsumer, Batch, MetricFamily, Record, Sample, __version__, handler_context
 from cursus_consumer._exporting import ConsumerSet
 from cursus_consumer._handlers.base import call_scopes
 from cursus_consumer._handlers.failures import CallNotes
+from cursus_consumer._native import _redact_for_span
 try:
     from opentelemetry.metrics import CallbackOptions, Histogram, Meter, MeterProvider, Observation, get_meter_provider
     from opentelemetry.trace import INVALID_SPAN_CONTEXT, NonRecordingSpan, Span, SpanContext, SpanKind, StatusCode, Tracer, TracerProvider, get_tracer, set_span_in_context
@@ -57,7 +60,9 @@ class _Spans:
         ...
     def _span(self, operation: str, item: Record[Any, Any] | Batch[Any, Any], parent: SpanContext) -> _Steps:
         ...
-def _mark_failed(span: Span, error_type: str, error: BaseException | None) -> None:
+def _mark_failed(span: Span, error_type: str, error: BaseException | None, item: Record[Any, Any] | Batch[Any, Any]) -> None:
+    ...
+def _redacted_traceback(error: Exception, values: list[bytes]) -> str:
     ...
 def instrument(consumer: BaseConsumer[Any, Any], *, meter_provider: MeterProvider | None=None, tracer_provider: TracerProvider | None=None, spans: bool=True) -> None:
     ...

@@ -92,6 +92,7 @@ export declare class Consumer<K = Buffer, V = Buffer> extends EventEmitter<Consu
     health(): Health;
     metrics(): MetricFamily[];
     stop(options?: TimeoutOptions): void;
+    stopOnSignals(options?: TimeoutOptions): void;
     close(options?: TimeoutOptions): Promise<void>;
     unref(): this;
     ref(): this;

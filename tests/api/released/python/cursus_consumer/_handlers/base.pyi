@@ -6,7 +6,8 @@ from functools import partial
 from inspect import isasyncgenfunction, isgeneratorfunction
 from typing import Any, Protocol
 from weakref import WeakKeyDictionary
-from cursus_consumer._handlers import current_job, enclosing_runs
+from cursus_consumer._handlers import current_job
+from cursus_consumer._handlers.enclosing import enclosing_runs, runs_with
 from cursus_consumer._handlers.failures import CallErrors, Classifier
 from cursus_consumer._handlers.results import DeferredWork, reject_deferred
 from cursus_consumer._handlers.tracebacks import release_locals

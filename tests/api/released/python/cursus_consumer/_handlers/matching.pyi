@@ -1,7 +1,9 @@
 ...
 from collections.abc import Callable, Iterable
-from inspect import isasyncgenfunction, iscoroutinefunction, isgeneratorfunction
+from inspect import isasyncgenfunction, iscoroutinefunction, isfunction, isgeneratorfunction
 from typing import Any
+CAUSE_PREDICATE = '_cursus_caused_by'
+...
 class Matcher:
     ...
     def __init__(self, name: str, given: object) -> None:

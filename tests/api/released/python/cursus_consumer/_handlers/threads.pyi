@@ -4,8 +4,8 @@ import time
 from contextvars import Context
 from inspect import iscoroutinefunction
 from threading import Thread
-from cursus_consumer._handlers import enclosing_runs
 from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun
+from cursus_consumer._handlers.enclosing import enclosing_runs
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._native import Job
 from cursus_consumer.errors import InvalidStateError

@@ -1,15 +1,17 @@
 ...
 import os
+import sys
 from contextlib import suppress
 from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR
 from itertools import islice
 from pathlib import Path
 from traceback import walk_tb
-from types import CodeType
-Frame = tuple[CodeType, int]
+from types import FrameType
+Frame = tuple[FrameType, int]
 ...
 _PACKAGE = f'{Path(__file__).parent.parent}{os.sep}'
 _STANDARD_LIBRARY = (f'{Path(walk_tb.__code__.co_filename).parent}{os.sep}', '<frozen ')
+_NATIVE_SOURCES = ('.pyx', '.pxd', '.pxi', '.c')
 _MAX_BYTES = 4000
 _MAX_CAUSES = 5
 _MAX_FRAMES = 2000
@@ -27,5 +29,7 @@ def _size(text: str) -> int:
     ...
 def _format_frames(frames: list[Frame], max_bytes: int) -> str:
     ...
-def _is_library(file: str) -> bool:
+def _is_library(frame: FrameType) -> bool:
+    ...
+def _is_installed(file: str) -> bool:
     ...

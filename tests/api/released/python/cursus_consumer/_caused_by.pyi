@@ -1,0 +1,9 @@
+...
+from collections.abc import Callable
+from cursus_consumer._handlers.matching import CAUSE_PREDICATE, Matcher
+from cursus_consumer._network_errors import with_causes
+from cursus_consumer._typing import ErrorTypes
+def caused_by(*tests: ErrorTypes) -> Callable[[BaseException], bool]:
+    ...
+def _matches(matcher: Matcher, link: BaseException, outermost: BaseException) -> bool:
+    ...

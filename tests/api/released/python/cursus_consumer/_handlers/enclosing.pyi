@@ -1,0 +1,26 @@
+...
+import inspect
+import sys
+from collections.abc import Callable
+from contextvars import ContextVar
+from functools import wraps
+from threading import current_thread, get_ident
+from typing import Any, NamedTuple, TypeVar, cast
+_F = TypeVar('_F', bound=Callable[..., Any])
+_THREADS_INHERIT = bool(getattr(sys.flags, 'thread_inherit_context', False))
+class Runs(NamedTuple):
+    ...
+    consumers: tuple[int, ...]
+    thread: int
+enclosing_runs: ContextVar[Runs] = ContextVar('cursus_consumer_runs')
+...
+def runs_with(consumer_id: int) -> Runs:
+    ...
+def is_inside_run(consumer_id: int) -> bool:
+    ...
+def without_inherited_runs(coroutine_function: _F) -> _F:
+    ...
+def _enclosing_consumers() -> tuple[int, ...]:
+    ...
+def _drop_inherited_runs() -> None:
+    ...
