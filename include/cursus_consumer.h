@@ -2503,6 +2503,32 @@ uint64_t cursus_stats_log_truncations(const cursus_stats_t *stats);
 bool cursus_stats_handler_backoff_seconds(const cursus_stats_t *stats,
                                           double *value);
 
+/**
+ * How long the oldest record that the application has not received has been known to exist, in
+ * seconds; absent if there is none. Brokers send no timestamps, so the record may be older. It is
+ * updated once a second.
+ *
+ * Returns false, and leaves `value` unchanged, if absent.
+ */
+bool cursus_stats_backlog_seconds(const cursus_stats_t *stats,
+                                  double *value);
+
+/**
+ * Why the consumer is behind: `waiting`, `stuck`, `paused`, `fetching`, `cpu`, `event_loop`,
+ * `rate_limit`, `concurrency`, `retries`, `ordering`, `application` or `unknown`; absent while it
+ * keeps up.
+ *
+ * Returns NULL if absent. Valid until the statistics are freed.
+ */
+const char *cursus_stats_bottleneck(const cursus_stats_t *stats);
+
+/**
+ * The evidence for `bottleneck`, and the remedy. It never has a key, a value or an error's message.
+ *
+ * Returns NULL if absent. Valid until the statistics are freed.
+ */
+const char *cursus_stats_bottleneck_detail(const cursus_stats_t *stats);
+
 /** The first offset that the application has not received from a poll or loop, or in a handler. */
 uint64_t cursus_partition_stats_position(const cursus_partition_stats_t *stats);
 

@@ -50,6 +50,7 @@ const ATTRIBUTE_NAMES = Object.entries({
   topic: 'messaging.destination.name',
   consumer: 'messaging.client.id',
   partition: 'messaging.destination.partition.id',
+  cause: 'cursus.consumer.bottleneck.cause',
 })
 /** The semantic conventions require `messaging.operation.name` on these metrics. */
 const OPERATIONS = new Map([

@@ -135,3 +135,13 @@ class Statistics(JsonForm):
     """How long the oldest waiting record has waited for an unavailable dependency or the failure budget, in seconds;
     absent if none has waited for 3 s.
     """
+    backlog_seconds: float | None = None
+    """How long the oldest record that the application has not received has been known to exist, in seconds; absent if
+    there is none. Brokers send no timestamps, so the record may be older. It is updated once a second.
+    """
+    bottleneck: str | None = None
+    """Why the consumer is behind: `waiting`, `stuck`, `paused`, `fetching`, `cpu`, `event_loop`, `rate_limit`,
+    `concurrency`, `retries`, `ordering`, `application` or `unknown`; absent while it keeps up.
+    """
+    bottleneck_detail: str | None = None
+    """The evidence for `bottleneck`, and the remedy. It never has a key, a value or an error's message."""

@@ -42,6 +42,7 @@ _ATTRIBUTE_NAMES = {
     "topic": "messaging.destination.name",
     "consumer": "messaging.client.id",
     "partition": "messaging.destination.partition.id",
+    "cause": "cursus.consumer.bottleneck.cause",
 }
 # The semantic conventions require `messaging.operation.name` on these metrics.
 _OPERATIONS = {"messaging.client.consumed.messages": "receive", "messaging.process.duration": "process"}

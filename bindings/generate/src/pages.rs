@@ -155,7 +155,8 @@ fn metrics(page: &mut String) {
          | Prometheus | OpenTelemetry | Type | Description |\n| --- | --- | --- | --- |\n",
     );
     for row in METRICS {
-        let scope = if row.label_names().contains(&"partition") { " per partition" } else { "" };
+        let label = row.label_names().iter().find(|name| matches!(**name, "partition" | "cause"));
+        let scope = label.map(|name| format!(" per {name}")).unwrap_or_default();
         let _ =
             writeln!(page, "| `{}` | `{}` | {}{scope} | {} |", row.name, row.otel_name, row.kind().name(), row.help);
     }

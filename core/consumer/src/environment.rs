@@ -7,6 +7,8 @@ use std::time::{Duration, SystemTime};
 use cursus_net::{Network, Randomness, SystemRandomness, Tcp};
 use tokio::time::{Instant, Timeout};
 
+use crate::cpu::{self, CpuReading};
+
 /// The runtime, network, randomness and wall clock that a consumer uses. Tests and simulations can replace each of them.
 #[derive(Clone)]
 pub struct Environment {
@@ -14,6 +16,7 @@ pub struct Environment {
     pub(crate) network: Arc<dyn Network>,
     pub(crate) randomness: Arc<dyn Randomness>,
     pub(crate) wall_clock: Arc<dyn Fn() -> SystemTime + Send + Sync>,
+    pub(crate) cpu_meter: Arc<dyn Fn() -> Option<CpuReading> + Send + Sync>,
 }
 
 /// Returns the date and time, which tokio's clock does not provide.
@@ -40,6 +43,7 @@ impl Environment {
             network: Arc::new(Tcp),
             randomness: Arc::new(SystemRandomness),
             wall_clock: Arc::new(system_time),
+            cpu_meter: Arc::new(cpu::read),
         }
     }
 
@@ -59,6 +63,14 @@ impl Environment {
     #[must_use]
     pub fn with_wall_clock(self, now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
         Self { wall_clock: Arc::new(now), ..self }
+    }
+
+    /// Replaces the source of the CPU time that the diagnosis of a slow service reads. A simulation needs this, because
+    /// the process's real CPU time says nothing about simulated time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_cpu_meter(self, read: impl Fn() -> Option<CpuReading> + Send + Sync + 'static) -> Self {
+        Self { cpu_meter: Arc::new(read), ..self }
     }
 
     /// Like tokio's `timeout_at`, for callers that may be on another executor. They borrow this runtime's timer.

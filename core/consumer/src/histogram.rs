@@ -34,6 +34,18 @@ impl Histogram {
         })
     }
 
+    /// The mean of the observations, if there are any.
+    pub(crate) fn mean(&self) -> Option<Duration> {
+        let count = self.count();
+        (count > 0).then(|| Duration::from_secs_f64(self.sum / count as f64))
+    }
+
+    /// The observations that are not in `part`, all of whose observations must be in this histogram too.
+    pub(crate) fn without(&self, part: &Self) -> Self {
+        let counts = std::array::from_fn(|bucket| self.counts[bucket].saturating_sub(part.counts[bucket]));
+        Self { counts, sum: (self.sum - part.sum).max(0.0) }
+    }
+
     pub(crate) fn observe(&mut self, duration: Duration) {
         self.observe_many(1, duration);
     }

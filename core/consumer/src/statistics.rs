@@ -205,6 +205,14 @@ statistics! {
     /// How long the oldest waiting record has waited for an unavailable dependency or the failure budget, in seconds;
     /// absent if none has waited for 3 s.
     handler_backoff_seconds: Option<f64> = Number;
+    /// How long the oldest record that the application has not received has been known to exist, in seconds; absent if
+    /// there is none. Brokers send no timestamps, so the record may be older. It is updated once a second.
+    backlog_seconds: Option<f64> = Number;
+    /// Why the consumer is behind: `waiting`, `stuck`, `paused`, `fetching`, `cpu`, `event_loop`, `rate_limit`,
+    /// `concurrency`, `retries`, `ordering`, `application` or `unknown`; absent while it keeps up.
+    bottleneck: Option<String> = Text;
+    /// The evidence for `bottleneck`, and the remedy. It never has a key, a value or an error's message.
+    bottleneck_detail: Option<String> = Text;
 }
 
 statistics! {
@@ -289,6 +297,9 @@ mod tests {
             dead_letters: 0,
             handlers_in_flight: 0,
             handler_backoff_seconds: None,
+            backlog_seconds: Some(12.0),
+            bottleneck: Some("unknown".to_owned()),
+            bottleneck_detail: None,
             fetch_seconds: Histogram::default(),
             commit_seconds: Histogram::default(),
             handler_seconds: Histogram::default(),

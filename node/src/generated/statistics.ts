@@ -139,4 +139,16 @@ export interface Statistics {
    * has waited for 3 s.
    */
   readonly handlerBackoffSeconds: number | undefined
+  /**
+   * How long the oldest record that the application has not received has been known to exist, in seconds; absent if there is
+   * none. Brokers send no timestamps, so the record may be older. It is updated once a second.
+   */
+  readonly backlogSeconds: number | undefined
+  /**
+   * Why the consumer is behind: `waiting`, `stuck`, `paused`, `fetching`, `cpu`, `event_loop`, `rate_limit`, `concurrency`,
+   * `retries`, `ordering`, `application` or `unknown`; absent while it keeps up.
+   */
+  readonly bottleneck: string | undefined
+  /** The evidence for `bottleneck`, and the remedy. It never has a key, a value or an error's message. */
+  readonly bottleneckDetail: string | undefined
 }

@@ -71,6 +71,7 @@ impl Scene {
         let environment = Environment::on(Handle::current())
             .with_network(self.network())
             .with_wall_clock(|| UNIX_EPOCH)
+            .with_cpu_meter(|| None)
             .with_randomness(self.draw.fork().randomness());
         Consumer::new(settings, environment)
     }

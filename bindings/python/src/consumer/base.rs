@@ -117,6 +117,9 @@ impl BaseConsumer {
         py.import("cursus_consumer._callbacks")?;
 
         let client = Arc::new(Client::new(self::settings(py, settings)?).or_raise(py)?);
+        if cfg!(not(Py_GIL_DISABLED)) {
+            client.driver().or_raise(py)?.declare_interpreter_lock();
+        }
         let shared = Arc::new(Shared {
             client,
             on_assigned: Callback::default(),

@@ -24,6 +24,11 @@ impl AckCursor {
         self.0.compare_exchange(index, index + 1, Ordering::AcqRel, Ordering::Relaxed).is_ok()
     }
 
+    /// The index after the records that were acknowledged through an open cursor so far.
+    pub(crate) fn position(&self) -> usize {
+        self.0.load(Ordering::Acquire)
+    }
+
     /// Closes an open cursor, and returns the index after the acknowledged records.
     pub(crate) fn close(&self) -> usize {
         self.0.swap(CLOSED, Ordering::AcqRel)

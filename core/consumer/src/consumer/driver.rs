@@ -15,6 +15,8 @@ use crate::handler::{Policy, RunOptions};
 use crate::types::Iteration;
 
 pub use crate::batch::{FramePart, Origin, RecordId, RecordLayout};
+#[doc(hidden)]
+pub use crate::cpu::CpuReading;
 pub use crate::delivery::{Changed, IteratorState, Lease, PollTimer, PollTimerPause, RebalanceEvent, WakeUp};
 #[doc(hidden)]
 pub use crate::handler::redact_for_span;
@@ -245,7 +247,16 @@ impl Driver {
 
         let consumer = self.0.clone();
         // Sending fails only if the engine has ended, which also ends the run.
-        Run::start(self.0.shared(), policy, move |message| drop(consumer.send(message)))
+        let run = Run::start(self.0.shared(), policy, move |message| drop(consumer.send(message)))?;
+        self.0.diagnosis().watch_run(run.observer());
+        Ok(run)
+    }
+
+    /// Declares that the application's code holds a global lock while it computes, as Python's does. The diagnosis of a slow
+    /// service then takes one core for all the CPU that it can have.
+    #[doc(hidden)]
+    pub fn declare_interpreter_lock(&self) {
+        self.0.diagnosis().declare_interpreter_lock();
     }
 
     /// Returns true while every thread of a run is in an abandoned call, so that none is left to run callbacks.

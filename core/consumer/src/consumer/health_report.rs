@@ -1,4 +1,4 @@
-//! Liveness and readiness.
+//! Liveness, readiness, and the failures that affect neither.
 
 use std::time::Duration;
 
@@ -6,11 +6,15 @@ use super::Consumer;
 use crate::delivery::OldestWait;
 use crate::handler::thread_wait_message;
 use crate::health::{Operation, Wording};
+use crate::metadata::missing_topic_message;
 use crate::types::State;
 
 /// How long an operation must have been failing before the consumer is not ready. This ignores brief failures, such as
 /// a leader change.
 const FAILURE_GRACE: Duration = Duration::from_secs(1);
+
+/// The same for a warning, which is less urgent.
+const WARNING_GRACE: Duration = Duration::from_secs(5);
 
 /// The result of [`Consumer::health`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -134,6 +138,35 @@ impl Consumer {
             Some((operation, failure)) => Some(format!("{operation} failed: {}", failure.reason)),
             None => (!has_run).then(|| "the consumer is waiting for its first assignment".to_owned()),
         }
+    }
+
+    /// Describes the lasting failures that leave the consumer ready.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        if matches!(self.state(), State::Closing | State::Closed) {
+            return Vec::new();
+        }
+        let failures = self.shared().health.status().failures.clone();
+        let subscription = &self.shared().delivery.subscription;
+
+        let mut warnings = Vec::new();
+        for (operation, failure) in failures.iter() {
+            if failure.since.elapsed() < WARNING_GRACE || self.depends_on(operation) {
+                continue;
+            }
+            match operation {
+                // The query's caller gets its error.
+                Operation::Query => {}
+                // A pattern's topics may be deleted without any fault.
+                Operation::Topic(topic) if subscription.is_missing(topic) && subscription.pattern().is_some() => {}
+                Operation::Topic(topic) if subscription.is_missing(topic) => {
+                    warnings.push(missing_topic_message(topic));
+                }
+                Operation::Topic(topic) => warnings.push(format!("{operation} for {topic} failed: {}", failure.reason)),
+                Operation::UnassignedPartitions(_) => warnings.push(failure.reason.clone()),
+                _ => warnings.push(format!("{operation} failed: {}", failure.reason)),
+            }
+        }
+        warnings
     }
 
     /// Whether a failure of this operation keeps the consumer from delivering or committing its partitions.

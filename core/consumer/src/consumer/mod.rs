@@ -12,6 +12,7 @@ use tracing::Instrument;
 
 use crate::batch::{MAX_DURATION, check_offset};
 use crate::delivery::Refetch;
+use crate::diagnosis::Diagnosis;
 use crate::engine::{Engine, Message};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::Settings;
@@ -58,6 +59,7 @@ pub struct Consumer(Arc<Handle>);
 
 struct Handle {
     shared: Arc<Shared>,
+    diagnosis: Arc<Diagnosis>,
     messages: mpsc::UnboundedSender<Message>,
     /// The engine's message receiver, held here until the engine is spawned.
     idle: Mutex<Option<mpsc::UnboundedReceiver<Message>>>,
@@ -97,6 +99,7 @@ impl Consumer {
         let has_source = AtomicBool::new(has_group_topic || settings.topic_glob().is_some());
         Self(Arc::new(Handle {
             shared: Arc::new(Shared::new(settings, environment)),
+            diagnosis: Arc::default(),
             messages,
             idle: Mutex::new(Some(idle)),
             has_source,
@@ -112,6 +115,10 @@ impl Consumer {
 
     pub(crate) fn shared(&self) -> &Arc<Shared> {
         &self.0.shared
+    }
+
+    pub(crate) fn diagnosis(&self) -> &Diagnosis {
+        &self.0.diagnosis
     }
 
     /// Returns the lifecycle state.
@@ -195,7 +202,9 @@ impl Consumer {
         if settings.stop_at_end() {
             runtime.spawn(stop_at_end::stop_at_end(self).instrument(span.clone()));
         }
-        runtime.spawn(running.instrument(span));
+        runtime.spawn(running.instrument(span.clone()));
+        let diagnosing = Arc::clone(&self.0.diagnosis).run(Arc::clone(&self.0.shared));
+        runtime.spawn(diagnosing.instrument(span));
     }
 
     /// Assigns partitions manually, for a consumer without a group. Each partition starts at the given offset, or

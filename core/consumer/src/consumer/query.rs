@@ -246,6 +246,7 @@ impl Consumer {
         let unacknowledged = delivery.statistics.unfinished();
         let mut partitions = delivery.statistics.partitions();
         let activity = delivery.statistics.activity();
+        let report = self.diagnosis().report();
 
         for (partition, statistics) in &mut partitions {
             if self.settings().group_id().is_none() {
@@ -300,6 +301,9 @@ impl Consumer {
             dead_letters: activity.dead_letters,
             handlers_in_flight: activity.handlers_in_flight,
             handler_backoff_seconds: activity.backoff.map(|wait| age(wait.since)),
+            backlog_seconds: report.backlog.map(|age| age.as_secs_f64()),
+            bottleneck: report.finding.as_ref().map(|finding| finding.bottleneck.name().to_owned()),
+            bottleneck_detail: report.finding.map(|finding| finding.detail),
             handler_seconds: activity.handler_seconds,
             rebalance_seconds: activity.rebalance_seconds,
         }

@@ -289,6 +289,7 @@ where
     F: Future<Output = std::result::Result<(), E>> + Send + 'static,
     E: Send + 'static,
 {
+    run.watch_tasks();
     let handler = Arc::new(handler);
     let mut failure = None;
     let errors = Arc::new(KeptErrors::default());

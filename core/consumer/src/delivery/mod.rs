@@ -21,6 +21,7 @@ mod intake;
 mod interleavings;
 mod lifecycle;
 mod notifications;
+mod observation;
 mod offsets;
 mod poll_timer;
 mod polls;
@@ -42,6 +43,7 @@ pub(crate) use flow::Refetch;
 pub(crate) use handlers::{EngineRequests, HandlerView, HeldPartition, Version};
 pub(crate) use intake::Reservation;
 pub use notifications::{RebalanceEvent, WakeUp};
+pub(crate) use observation::{Observation, PartitionObservation, PollObservation};
 pub use poll_timer::{PollTimer, PollTimerPause};
 pub(crate) use polls::PollGuard;
 pub(crate) use state::{
@@ -64,6 +66,7 @@ pub(crate) struct Delivery {
     pub(crate) handlers: handlers::Handlers,
     pub(crate) offsets: offsets::Offsets,
     pub(crate) statistics: statistics::Statistics,
+    pub(crate) observer: observation::Observer,
     pub(crate) redelivery: redelivery::Redelivery,
     pub(crate) stop: stop::Stop,
     pub(crate) end: end_status::End,
@@ -94,6 +97,7 @@ impl Delivery {
             handlers: handlers::Handlers(monitor.clone()),
             offsets: offsets::Offsets(monitor.clone()),
             statistics: statistics::Statistics(monitor.clone()),
+            observer: observation::Observer(monitor.clone()),
             redelivery: redelivery::Redelivery(monitor.clone()),
             stop: stop::Stop(monitor.clone()),
             end: end_status::End(monitor.clone()),

@@ -155,6 +155,7 @@ impl Polls {
             let mut max = max;
             if let Some(mut timer) = iterator.batch_timer() {
                 max = timer.limits.max_records;
+                inner.polls.batch_wait = timer.limits.max_wait;
                 let slices = inner.buffer.deliverable().flat_map(|state| &state.queue);
                 let available = slices.map(|slice| slice.records.len()).sum();
                 if !timer.is_due(available, self.is_batch_at_limit(inner), now) {

@@ -49,6 +49,20 @@ impl Statistics {
         }
     }
 
+    /// Records that a stream has no record to send from `offset` on, although a transaction may be holding some back.
+    pub(crate) fn on_keep_alive(&self, partition: &TopicPartition, offset: u64) {
+        if let Some(state) = self.0.lock_keeping_leases().buffer.get_mut(partition) {
+            state.log_end.on_keep_alive(offset);
+        }
+    }
+
+    /// Records how long a fetch request that brought records took.
+    pub(crate) fn on_fetched(&self, partition: &TopicPartition, took: Duration) {
+        if let Some(state) = self.0.lock_keeping_leases().buffer.get_mut(partition) {
+            state.fetch_time = Some(took);
+        }
+    }
+
     pub(crate) fn observe_commit(&self, partition: &TopicPartition, offset: Option<u64>) {
         if let Some(state) = self.0.lock_keeping_leases().buffer.get_mut(partition) {
             state.observed_commit = offset;

@@ -73,6 +73,11 @@ impl Subscription {
         topics.pattern.is_none() || topics.is_pattern_complete
     }
 
+    /// Whether the consumer continues without this topic, because it is missing from the cluster.
+    pub(crate) fn is_missing(&self, topic: &Topic) -> bool {
+        self.0.lock_keeping_leases().topics.is_missing(topic)
+    }
+
     pub(crate) fn was_found_later(&self, topic: &Topic) -> bool {
         self.0.lock_keeping_leases().topics.found_later.contains(topic)
     }

@@ -111,6 +111,8 @@ async fn fetch_and_push(
     fetcher.health.status().fetch_seconds.observe(sent.elapsed());
     if batch.is_empty() {
         fetcher.on_caught_up(sent);
+    } else {
+        fetcher.delivery.statistics.on_fetched(&fetcher.partition, sent.elapsed());
     }
 
     let next = batch.bounds().map_or(0, |(_, last)| last.saturating_add(1));

@@ -129,6 +129,8 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
                 // with an ownership token also sends them while a transaction holds back its records.
                 if full == 0 && fetcher.tokens.is_empty() {
                     fetcher.on_caught_up(waiting_since);
+                } else if full == 0 {
+                    fetcher.delivery.statistics.on_keep_alive(&fetcher.partition, fetcher.position);
                 }
             }
             StreamFrame::Records(batch) => {

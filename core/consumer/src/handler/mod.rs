@@ -7,7 +7,7 @@
 //! *exhausted*. It is *given up*, which passes it to the failure callback and the dead-letter topic, only once the records
 //! before it are finished or given up.
 //!
-//! `run` is the interface, and `scheduler` connects the folders. Each folder imports only those after it: `queue`,
+//! `run` is the interface, `observer` lets the diagnosis look at a run, and `scheduler` connects the folders. Each folder imports only those after it: `queue`,
 //! `dispatch`, `retry`, `call`, `errors`.
 
 mod call;
@@ -15,6 +15,7 @@ mod dispatch;
 mod errors;
 mod kept_errors;
 mod log;
+mod observer;
 mod queue;
 mod retry;
 mod run;
@@ -23,8 +24,12 @@ mod scheduler;
 pub use crate::settings::run_options::{Ordering, RunOptions};
 pub use call::Action;
 pub(crate) use call::messages::batch_position;
-pub(crate) use call::{Policy, messages::thread_wait_message};
+pub(crate) use call::{Policy, Profile, messages::thread_wait_message};
+pub(crate) use dispatch::{Executor, Pings};
 pub(crate) use errors::Classifier;
 pub use errors::{AnyError, Failure, is_network_error, redaction::redact_for_span};
 pub use kept_errors::KeptErrors;
+pub(crate) use observer::RunObserver;
+pub(crate) use queue::{FrequentKey, QueueObstacle};
 pub use run::{Job, Run, RunEvent};
+pub(crate) use scheduler::observation::{CallObservation, RunObservation, WaitObservation};

@@ -12,8 +12,9 @@ use tokio::time::{Duration, Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::call::{Action, Failed, KeptError, Policy, messages};
-use super::dispatch::{CancelReason, Cancellation};
+use super::dispatch::{CancelReason, Cancellation, Executor};
 use super::errors::{Failure, redaction};
+use super::observer::RunObserver;
 use super::scheduler::{Event, Outcome, Scheduler, Work};
 use super::{Ordering, queue::Write};
 use crate::batch::{Batch, Record, RecordId};
@@ -26,7 +27,7 @@ use crate::logging::{self, QuietMutex};
 use crate::shared::Shared;
 
 /// The state shared by a `Run`, its `Job`s and its timer task.
-struct RunState {
+pub(super) struct RunState {
     shared: Arc<Shared>,
     /// Lock this only while holding the delivery lock.
     scheduler: QuietMutex<Scheduler>,
@@ -49,6 +50,12 @@ impl RunState {
         if requests.rejoin || requests.commit || !requests.refetch.is_empty() {
             self.request(requests);
         }
+        result
+    }
+
+    /// Like `with`, but does not update the scheduler, so that looking at it has no effect on any call.
+    pub(super) fn inspect<T>(&self, look: impl FnOnce(&mut Scheduler, &mut HandlerView<'_>) -> T) -> T {
+        let (result, _) = self.shared.delivery.handlers.access(|view| look(&mut self.scheduler.lock(), view));
         result
     }
 
@@ -209,6 +216,15 @@ impl Run {
     /// runs.
     pub fn watch_event_loop(&self) {
         self.0.with(|scheduler, _| scheduler.watch_event_loop());
+    }
+
+    /// Declares that the jobs are Rust tasks.
+    pub(crate) fn watch_tasks(&self) {
+        self.0.inspect(|scheduler, _| scheduler.probe().executor = Executor::Tasks);
+    }
+
+    pub(crate) fn observer(&self) -> RunObserver {
+        RunObserver(Arc::downgrade(&self.0))
     }
 
     /// Ends the run immediately, and marks its jobs as cancelled. The next run or poll starts at the first unfinished record

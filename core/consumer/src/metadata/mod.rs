@@ -9,4 +9,4 @@ pub(crate) mod monitor;
 mod topic;
 
 pub(crate) use client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
-pub(crate) use topic::{Response, TopicMetadata};
+pub(crate) use topic::{Response, TopicMetadata, missing_topic_message};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cursus_wire::{BrokerError, Meaning};
+use cursus_wire::{BrokerError, Meaning, Topic};
 use tokio::time::{Duration, Instant, sleep};
 
 use super::client::{LogClient, MetadataError, MetadataSnapshot};
@@ -184,11 +184,7 @@ impl TopicMetadata {
     fn warn_of_absence(&mut self) {
         if self.cx.delivery.subscription.pattern().is_none() && !self.has_warned {
             self.has_warned = true;
-            logging::warn!(
-                target: "cursus_consumer::stalled",
-                "cannot read topic {:?}, because the brokers report it as missing. Check its name, or create it",
-                self.client.topic.as_str()
-            );
+            logging::warn!(target: "cursus_consumer::stalled", "{}", missing_topic_message(&self.client.topic));
         }
     }
 
@@ -213,4 +209,11 @@ impl TopicMetadata {
         self.lifecycle = LifecycleEpoch::default();
         self.leaders.forget_epochs();
     }
+}
+
+pub(crate) fn missing_topic_message(topic: &Topic) -> String {
+    format!(
+        "cannot read topic {:?}, because the brokers report it as missing. Check its name, or create it",
+        topic.as_str()
+    )
 }

@@ -12,9 +12,11 @@ mod text;
 
 pub use {table::METRICS, text::exposition};
 
+use crate::diagnosis::Bottleneck;
 use crate::{Consumer, HealthReport, Histogram, PartitionStatistics, Statistics, TopicPartition};
 
 const LABELS: &[&str] = &["consumer", "group", "topic"];
+const CAUSE_LABELS: &[&str] = &["cause", "consumer", "group", "topic"];
 const PARTITION_LABELS: &[&str] = &["consumer", "group", "partition", "topic"];
 
 /// The type of a metric.
@@ -58,6 +60,10 @@ enum Source {
     Counter(fn(&Statistics) -> u64),
     Gauge(fn(&Statistics) -> f64),
     Health(fn(&HealthReport) -> bool),
+    /// A gauge that is no statistic.
+    Consumer(fn(&Consumer) -> f64),
+    /// A gauge for each bottleneck, which is 1 for the given one.
+    Cause(fn(&Statistics) -> Option<&str>),
     Partition(fn(&PartitionStatistics) -> Option<f64>),
     Histogram(fn(&Statistics) -> &Histogram),
 }
@@ -67,14 +73,20 @@ impl Metric {
     pub fn kind(&self) -> MetricKind {
         match self.source {
             Source::Counter(_) => MetricKind::Counter,
-            Source::Gauge(_) | Source::Health(_) | Source::Partition(_) => MetricKind::Gauge,
+            Source::Gauge(_) | Source::Health(_) | Source::Consumer(_) | Source::Cause(_) | Source::Partition(_) => {
+                MetricKind::Gauge
+            }
             Source::Histogram(_) => MetricKind::Histogram,
         }
     }
 
     /// Returns the names of each sample's labels.
     pub fn label_names(&self) -> &'static [&'static str] {
-        if matches!(self.source, Source::Partition(_)) { PARTITION_LABELS } else { LABELS }
+        match self.source {
+            Source::Partition(_) => PARTITION_LABELS,
+            Source::Cause(_) => CAUSE_LABELS,
+            _ => LABELS,
+        }
     }
 
     fn samples(&self, consumer: &Consumer, statistics: &Statistics) -> Vec<Sample> {
@@ -82,6 +94,14 @@ impl Metric {
             Source::Counter(read) => SampleValue::Number(read(statistics) as f64),
             Source::Gauge(read) => SampleValue::Number(read(statistics)),
             Source::Health(read) => SampleValue::Number(read(&consumer.health()).into()),
+            Source::Consumer(read) => SampleValue::Number(read(consumer)),
+            Source::Cause(read) => {
+                let samples = Bottleneck::ALL.iter().map(|cause| Sample {
+                    value: SampleValue::Number((read(statistics) == Some(cause.name())).into()),
+                    labels: Labels::new(consumer).of_cause(*cause),
+                });
+                return samples.collect();
+            }
             Source::Histogram(read) => SampleValue::Histogram(read(statistics).clone()),
             Source::Partition(read) => {
                 let samples = statistics.partitions.iter().filter_map(|(partition, statistics)| {
@@ -103,7 +123,7 @@ impl Metric {
 pub struct MetricFamily {
     /// The metric's name, unit and description.
     pub metric: &'static Metric,
-    /// One sample for the consumer, or one for each assigned partition whose value is known.
+    /// One sample for the consumer, one for each cause of a bottleneck, or one for each assigned partition whose value is known.
     pub samples: Vec<Sample>,
 }
 
@@ -145,6 +165,10 @@ impl Labels {
 
     fn of_consumer(self) -> Vec<(&'static str, String)> {
         LABELS.iter().copied().zip([self.consumer, self.group, self.topic]).collect()
+    }
+
+    fn of_cause(self, cause: Bottleneck) -> Vec<(&'static str, String)> {
+        CAUSE_LABELS.iter().copied().zip([cause.name().to_owned(), self.consumer, self.group, self.topic]).collect()
     }
 
     fn of(self, partition: &TopicPartition) -> Vec<(&'static str, String)> {

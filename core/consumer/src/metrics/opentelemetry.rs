@@ -91,6 +91,7 @@ fn attributes(labels: Vec<(&'static str, String)>) -> Vec<KeyValue> {
     let labels = labels.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| {
         let key = match name {
             "consumer" => "messaging.client.id",
+            "cause" => "cursus.consumer.bottleneck.cause",
             "group" => "messaging.consumer.group.name",
             "topic" => "messaging.destination.name",
             "partition" => "messaging.destination.partition.id",

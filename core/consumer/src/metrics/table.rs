@@ -67,6 +67,12 @@ metrics! {
     /// Age of the oldest unacknowledged record, or 0.
     oldest_unacknowledged_seconds, "cursus.consumer.oldest_unacknowledged", "s" =
         Gauge(|it| it.oldest_unacknowledged_seconds.unwrap_or(0.0));
+    /// How long the oldest record that the application has not received has been known to exist, or 0.
+    backlog_seconds, "cursus.consumer.backlog", "s" = Gauge(|it| it.backlog_seconds.unwrap_or(0.0));
+    /// 1 for the cause that keeps the consumer behind, and 0 for the others.
+    bottleneck, "cursus.consumer.bottleneck", "{status}" = Cause(|it| it.bottleneck.as_deref());
+    /// Lasting failures that leave the consumer ready, such as a missing topic or partitions that no member reads.
+    warnings, "cursus.consumer.warnings", "{warning}" = Consumer(|it| it.warnings().len() as f64);
 
     /// Offsets between the position and the end of the log.
     lag, "cursus.consumer.lag", "{offset}" = Partition(|it| Some(it.lag? as f64));

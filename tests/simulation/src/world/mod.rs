@@ -354,8 +354,10 @@ impl<'a> World<'a> {
         values.insert("group_protocol".to_owned(), protocol.into());
         values.insert("auto_offset_reset".to_owned(), self.plan.reset.as_str().into());
         let settings = Settings::from_values(values).expect("settings of a plan");
-        let environment =
-            Environment::current().with_network(self.network.host(host)).with_randomness(self.draw.fork().randomness());
+        let environment = Environment::current()
+            .with_cpu_meter(|| None)
+            .with_network(self.network.host(host))
+            .with_randomness(self.draw.fork().randomness());
         let consumer = Arc::new(Consumer::new(settings, environment));
         if self.plan.multi_topic && !has_glob {
             consumer.subscribe(MULTI_TOPICS).expect("valid topics");

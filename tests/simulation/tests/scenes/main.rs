@@ -5,6 +5,7 @@ mod cluster_restarts;
 mod connections;
 mod cut_offs;
 mod dead_letters;
+mod diagnosis;
 mod fast_handlers;
 mod half_open;
 mod handlers;

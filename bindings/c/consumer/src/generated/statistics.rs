@@ -273,6 +273,32 @@ pub extern "C" fn cursus_stats_handler_backoff_seconds(stats: Option<&cursus_sta
     value.put_some(stats.and_then(|stats| stats.number("handler_backoff_seconds")))
 }
 
+/// How long the oldest record that the application has not received has been known to exist, in seconds; absent if
+/// there is none. Brokers send no timestamps, so the record may be older. It is updated once a second.
+///
+/// Returns false, and leaves `value` unchanged, if absent.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_backlog_seconds(stats: Option<&cursus_stats_t>, value: Out<'_, f64>) -> bool {
+    value.put_some(stats.and_then(|stats| stats.number("backlog_seconds")))
+}
+
+/// Why the consumer is behind: `waiting`, `stuck`, `paused`, `fetching`, `cpu`, `event_loop`, `rate_limit`,
+/// `concurrency`, `retries`, `ordering`, `application` or `unknown`; absent while it keeps up.
+///
+/// Returns NULL if absent. Valid until the statistics are freed.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_bottleneck(stats: Option<&cursus_stats_t>) -> Text<'_> {
+    stats.map_or(Text::NULL, |stats| stats.text("bottleneck"))
+}
+
+/// The evidence for `bottleneck`, and the remedy. It never has a key, a value or an error's message.
+///
+/// Returns NULL if absent. Valid until the statistics are freed.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_stats_bottleneck_detail(stats: Option<&cursus_stats_t>) -> Text<'_> {
+    stats.map_or(Text::NULL, |stats| stats.text("bottleneck_detail"))
+}
+
 /// The first offset that the application has not received from a poll or loop, or in a handler.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_partition_stats_position(stats: Option<&cursus_partition_stats_t>) -> u64 {

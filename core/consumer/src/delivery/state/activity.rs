@@ -14,6 +14,8 @@ pub(crate) struct OldestWait {
 #[derive(Clone, Default)]
 pub(crate) struct Activity {
     pub(crate) handler_seconds: Histogram,
+    /// The part of `handler_seconds` whose calls were cancelled.
+    pub(crate) cancelled_seconds: Histogram,
     pub(crate) handler_retries: u64,
     pub(crate) handler_failures: u64,
     pub(crate) handler_timeouts: u64,

@@ -14,7 +14,7 @@ use super::effects::Effects;
 use super::end_offsets::Ends;
 use super::finish_rule::FinishRule;
 use super::partition::PartitionState;
-use crate::batch::Slice;
+use crate::batch::{AssignmentEpoch, Slice};
 use crate::end_outcome::{self, Remainder};
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Repeats;
@@ -234,6 +234,12 @@ impl Inner {
         {
             self.ack_lease = Some(AckLease::open(slice, index));
         }
+    }
+
+    /// Whether the application has acknowledged a record that its partition's progress still shows as open.
+    pub(crate) fn is_acknowledged_by_lease(&self, epoch: AssignmentEpoch, offset: u64) -> bool {
+        let acknowledged = self.ack_lease.as_ref().and_then(AckLease::acknowledged);
+        acknowledged.is_some_and(|slice| slice.epoch == epoch && slice.offsets().contains(&offset))
     }
 
     /// Whether a stop or revocation may be waiting for this partition's progress.

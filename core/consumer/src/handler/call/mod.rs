@@ -7,6 +7,6 @@ mod wait;
 
 pub use item::Action;
 pub(super) use item::{Ending, Failed, Item, KeptError};
-pub(crate) use policy::Policy;
-pub(super) use policy::{CANCEL_GRACE, Profile, timeout_name};
+pub(super) use policy::{CANCEL_GRACE, timeout_name};
+pub(crate) use policy::{Policy, Profile};
 pub(super) use wait::{BRIEF, Wait, WaitReason};

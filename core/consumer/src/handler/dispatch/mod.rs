@@ -4,6 +4,7 @@ mod admission;
 mod event_loop;
 mod fair_share;
 mod min_tree;
+mod probe;
 mod rate_limit;
 mod slots;
 mod timers;
@@ -11,6 +12,8 @@ mod workers;
 
 pub(super) use admission::{Admission, Turn};
 pub(super) use fair_share::{Claim, FairShare, ShareKey};
+pub(super) use probe::ExecutorProbe;
+pub(crate) use probe::{Executor, Pings};
 pub(super) use slots::{CancelReason, Cancellation, Slot, SlotKey, Slots, Worker};
 pub(super) use timers::{QueueTimers, TimerKind, TimerTable, earlier};
 pub(super) use workers::Workers;

@@ -75,7 +75,7 @@ impl Slot {
     }
 
     /// The first offset of the running call.
-    fn offset(&self) -> u64 {
+    pub(crate) fn offset(&self) -> u64 {
         if let Some(lease) = &self.lease
             && let Some(last) = lease.claimed().checked_sub(1)
         {
@@ -93,7 +93,11 @@ impl Slot {
         if self.item.action == Action::Handle && turn.calls > 0 {
             activity.handler_seconds.observe_many(turn.calls as u64, turn.took);
             activity.handler_retries += u64::from(self.item.is_retry);
-            activity.have_handlers_stalled &= self.is_cancelled();
+            if self.is_cancelled() {
+                activity.cancelled_seconds.observe_many(turn.calls as u64, turn.took);
+            } else {
+                activity.have_handlers_stalled = false;
+            }
         }
     }
 }

@@ -7,6 +7,7 @@ use tokio::time::{Duration, Instant};
 
 use super::admission::{Admission, Gate, Turn};
 use super::event_loop::LoopWatch;
+use super::probe::{Executor, ExecutorProbe};
 use super::slots::{CancelReason, Slot, SlotKey, Slots, Worker};
 use super::timers::{TimerKind, TimerTable};
 use crate::delivery::{HandlerView, Lease};
@@ -19,13 +20,21 @@ pub(crate) struct Workers {
     pub(crate) gate: Gate,
     /// Only for calls that have a timeout and share an event loop.
     event_loop: Option<LoopWatch>,
+    pub(crate) probe: ExecutorProbe,
     /// When a call last returned, or stopped waiting for a thread.
     last_progress: Instant,
 }
 
 impl Workers {
     pub(crate) fn new(policy: Arc<Policy>, now: Instant) -> Self {
-        Self { slots: Slots::default(), gate: Gate::new(&policy, now), event_loop: None, last_progress: now, policy }
+        Self {
+            slots: Slots::default(),
+            gate: Gate::new(&policy, now),
+            event_loop: None,
+            probe: ExecutorProbe::default(),
+            last_progress: now,
+            policy,
+        }
     }
 
     #[inline]
@@ -161,6 +170,7 @@ impl Workers {
     }
 
     pub(crate) fn watch_event_loop(&mut self) {
+        self.probe.executor = Executor::EventLoop;
         self.event_loop = self.policy.options.handler_timeout.map(LoopWatch::new);
     }
 
@@ -188,6 +198,7 @@ impl Workers {
         view: &mut HandlerView<'_>,
         now: Instant,
     ) -> Option<Duration> {
+        self.probe.answer(now);
         let watch = self.event_loop.as_mut()?;
         let blocked = watch.answer(now)?;
         self.slots.postpone_timeouts(blocked, watch.take_limit(), now);

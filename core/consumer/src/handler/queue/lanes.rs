@@ -8,6 +8,7 @@ use std::sync::Arc;
 use rustc_hash::{FxHashMap, FxHasher};
 use tokio::time::{Duration, Instant};
 
+use super::obstacle::FrequentKey;
 use crate::batch::{Batching, Slice};
 use crate::handler::Ordering;
 use crate::handler::call::{Item, Policy};
@@ -334,6 +335,24 @@ impl Lanes {
         while let Some(&(due, id)) = self.filling.first() {
             self.schedule(id, due);
         }
+    }
+
+    /// The number of records that have not started.
+    pub(super) fn queued(&self) -> usize {
+        let sorted: usize = self.lanes.values().map(|lane| lane.len).sum();
+        sorted + self.unsorted.len
+    }
+
+    /// The id of the lane that has the most records behind an unfinished item, if any lane has such records.
+    pub(super) fn longest_blocked(&self) -> Option<u64> {
+        let blocked = self.lanes.iter().filter(|(_, lane)| lane.is_scheduled && lane.len > 0);
+        blocked.max_by_key(|(id, lane)| (lane.len, **id)).map(|(id, _)| *id)
+    }
+
+    pub(super) fn frequent_key(&self) -> Option<FrequentKey> {
+        let lane = &self.lanes[&self.longest_blocked()?];
+        let lane_share = lane.len as f64 / self.queued() as f64;
+        FrequentKey::estimate(lane.queue.iter().map(|queued| &queued.slice), lane_share)
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {

@@ -6,6 +6,7 @@ mod drain;
 mod history;
 mod lanes;
 mod letters;
+mod obstacle;
 mod partition;
 mod queues;
 mod window;
@@ -13,4 +14,5 @@ mod window_pool;
 
 pub(super) use drain::drain_deadline;
 pub(super) use letters::Write;
+pub(crate) use obstacle::{FrequentKey, QueueObstacle};
 pub(super) use queues::{Queues, Release};

@@ -11,6 +11,7 @@ use super::{
     history::{FailureHistory, Streak},
     lanes::Lanes,
     letters::LetterQueue,
+    obstacle::{FrequentKey, QueueObstacle},
     window::Window,
     window_pool::WindowPool,
 };
@@ -201,6 +202,41 @@ impl PartitionQueue {
             is_ready: self.has_ready() && !self.is_topic_on_hold,
             running: self.running,
         }
+    }
+
+    /// Why most of the queue's records have not started.
+    pub(crate) fn obstacle(&self) -> QueueObstacle {
+        if self.is_topic_on_hold {
+            return QueueObstacle::Wait;
+        }
+        if self.has_ready() {
+            return QueueObstacle::Ready;
+        }
+        let is_mostly_finished = self.window.is_full() && self.lanes.queued() < self.window.len() / 2;
+        let awaits_letter = !self.letters.is_empty() && (self.is_sequential || is_mostly_finished);
+        if self.is_blocked || awaits_letter {
+            return QueueObstacle::Other;
+        }
+
+        let mut delayed = self.lanes.delayed_items().map(|(_, item)| item);
+        let (blocker, otherwise) = if is_mostly_finished {
+            (delayed.min_by_key(|item| item.offset()), QueueObstacle::Window)
+        } else if let Some(lane) = self.lanes.longest_blocked() {
+            // An exhausted item occupies its lane until the earlier records are finished.
+            let is_exhausted = self.exhausted.values().any(|item| item.lane == lane);
+            (delayed.find(|item| is_exhausted || item.lane == lane), QueueObstacle::Order)
+        } else {
+            (None, QueueObstacle::Empty)
+        };
+        match blocker {
+            Some(item) if item.is_waiting => QueueObstacle::Wait,
+            Some(_) => QueueObstacle::RetryDelay,
+            None => otherwise,
+        }
+    }
+
+    pub(crate) fn frequent_key(&self) -> Option<FrequentKey> {
+        self.lanes.frequent_key()
     }
 
     /// Takes the next record or batch for a worker if one is ready, and reports it as delivered.

@@ -66,7 +66,7 @@ impl Window {
         self.max_bytes = pool.lend(&mut self.loan, self.bytes.min(self.granted), needs_more);
     }
 
-    fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.steps.front().map_or(0, |first| (self.taken - first.sequence) as usize)
     }
 

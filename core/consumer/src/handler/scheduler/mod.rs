@@ -1,6 +1,7 @@
 //! Hands the items of the [`Queues`] to the [`Workers`], and applies the outcome of each call. After a failure, it acts on
 //! the [`Verdict`] of the [`RetryController`]. It runs under the delivery lock and never waits.
 
+pub(super) mod observation;
 mod readiness;
 mod work;
 
@@ -11,7 +12,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::time::{Duration, Instant};
 
 use super::call::{Action, CANCEL_GRACE, Ending, Failed, Item, Policy, Profile, WaitReason, messages};
-use super::dispatch::{Admission, CancelReason, Slot, SlotKey, Turn, Worker, Workers};
+use super::dispatch::{Admission, CancelReason, ExecutorProbe, Slot, SlotKey, Turn, Worker, Workers};
 use super::dispatch::{TimerKind, TimerTable};
 use super::errors::Failure;
 use super::log::{self, FailureLog, FailureReport};
@@ -416,6 +417,10 @@ impl Scheduler {
 
     pub(super) fn watch_event_loop(&mut self) {
         self.workers.watch_event_loop();
+    }
+
+    pub(super) fn probe(&mut self) -> &mut ExecutorProbe {
+        &mut self.workers.probe
     }
 
     pub(super) fn next_cancellation(&mut self, view: &mut HandlerView<'_>) -> Option<u64> {

@@ -55,9 +55,10 @@ impl Lease {
         self.part.record(index)
     }
 
-    /// How many records were claimed from a lease that has been revoked.
+    /// How many records were claimed so far. The caller must hold the delivery lock.
     pub(crate) fn claimed(&self) -> usize {
-        self.cursor.claimed.load(Ordering::Relaxed)
+        let next = self.cursor.next.load(Ordering::Acquire);
+        if next >= REVOKED { self.cursor.claimed.load(Ordering::Relaxed) } else { next.min(self.part.len()) }
     }
 }
 
@@ -84,6 +85,13 @@ impl ActiveLease {
         (Self { slice, holder, cursor }, lease)
     }
 
+    /// The records that were taken from the lease so far, if there are any.
+    pub(crate) fn claimed(&self) -> Option<Slice> {
+        let claimed = self.cursor.next.load(Ordering::Acquire).min(self.slice.records.len());
+        let start = self.slice.records.start;
+        (claimed > 0).then(|| self.slice.with_records(start..start + claimed))
+    }
+
     /// Ends the lease. Returns the records that were taken from it, if there are any.
     pub(in crate::delivery::state) fn revoke(mut self) -> Option<Slice> {
         let next = self.cursor.next.swap(REVOKED, Ordering::AcqRel);
@@ -102,6 +110,12 @@ impl AckLease {
     pub(in crate::delivery::state) fn open(slice: &Slice, index: usize) -> Self {
         slice.frame.acks.open(index);
         Self(slice.with_records(index..index))
+    }
+
+    /// The records that were acknowledged through the lease so far, if there are any.
+    pub(in crate::delivery::state) fn acknowledged(&self) -> Option<Slice> {
+        let records = self.0.records.start..self.0.frame.acks.position();
+        (!records.is_empty()).then(|| self.0.with_records(records))
     }
 
     /// Ends the lease. Returns the records that were acknowledged through it, if there are any.

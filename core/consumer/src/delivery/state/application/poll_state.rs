@@ -38,6 +38,8 @@ pub(crate) struct PollState {
     is_idle: bool,
     /// The last attempt of a poll or loop to dequeue records returned none.
     pub(crate) found_nothing: bool,
+    /// The `max_wait` of the last iterator that batches by size or time.
+    pub(crate) batch_wait: Duration,
     /// The partitions whose revocation waits for the next poll, because the application may still be processing their
     /// records.
     awaited: BTreeSet<TopicPartition>,
@@ -76,6 +78,7 @@ impl PollState {
             is_in_run_callback: false,
             is_idle: false,
             found_nothing: false,
+            batch_wait: Duration::ZERO,
             awaited: BTreeSet::new(),
             is_positioning: false,
             last_activity: Instant::now(),

@@ -4,6 +4,9 @@ use std::ops::Range;
 
 use tokio::time::{Duration, Instant};
 
+/// For how long a stream's keep-alive shows that it has nothing to send. Brokers send one every 5 s.
+const KEEP_ALIVE_VALIDITY: Duration = Duration::from_secs(10);
+
 #[derive(Debug, Default)]
 pub(crate) struct LogEnd {
     report: Option<LeaderBounds>,
@@ -11,6 +14,8 @@ pub(crate) struct LogEnd {
     fetched: u64,
     /// Offsets at which a fetch found no record. They hold control records or aborted transactions.
     empty: Range<u64>,
+    /// The fetch position and the time of the last keep-alive that proves no offsets empty.
+    keep_alive: Option<(u64, Instant)>,
 }
 
 #[derive(Debug)]
@@ -49,8 +54,22 @@ impl LogEnd {
         }
     }
 
+    pub(crate) fn on_keep_alive(&mut self, offset: u64) {
+        self.keep_alive = Some((offset, Instant::now()));
+    }
+
+    /// Whether a stream has recently had no record to send from this offset on.
+    pub(crate) fn is_stream_idle_at(&self, offset: u64) -> bool {
+        self.keep_alive.is_some_and(|(idle_at, time)| idle_at == offset && time.elapsed() < KEEP_ALIVE_VALIDITY)
+    }
+
     pub(crate) fn offset(&self) -> Option<u64> {
         self.report.as_ref().map(|report| report.bounds.end.max(self.fetched))
+    }
+
+    /// The end offset that the leader last reported, and when it was requested.
+    pub(crate) fn reported(&self) -> Option<(u64, Instant)> {
+        self.report.as_ref().map(|report| (report.bounds.end, report.requested))
     }
 
     pub(crate) fn age(&self) -> Option<Duration> {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant};
 
 use super::commits::CommitHistory;
 use super::demand::Waiter;
@@ -51,6 +51,8 @@ pub(crate) struct PartitionState {
     /// The offset named in the last warning about a long-unfinished record, so that the warning is not repeated.
     pub(crate) reported_stall: Option<u64>,
     pub(crate) log_end: LogEnd,
+    /// How long the last fetch request that brought records took.
+    pub(crate) fetch_time: Option<Duration>,
     /// Set with `stop_at_end`. No record from this end on enters the buffer.
     pub(crate) end: Option<PartitionEnd>,
     /// The group's committed offset at the last periodic check. It is used only for statistics, and never moves the

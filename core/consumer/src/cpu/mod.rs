@@ -1,0 +1,32 @@
+//! Reads how much CPU time the process uses, and how much it can have.
+
+#[cfg(target_os = "linux")]
+mod linux;
+
+use std::num::NonZero;
+use std::thread::available_parallelism;
+use std::time::Duration;
+
+use cpu_time::ProcessTime;
+
+/// The CPU time of the process so far, and its limit.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct CpuReading {
+    /// The time for which its threads have run.
+    pub used: Duration,
+    /// The time for which its current threads were ready to run, but had no core. Zero if that is unknown.
+    pub waited: Duration,
+    /// The number of cores that it may use.
+    pub cores: f64,
+    /// Whether a quota, such as a container's CPU limit, sets that number.
+    pub has_quota: bool,
+}
+
+pub(crate) fn read() -> Option<CpuReading> {
+    let used = ProcessTime::try_now().ok()?.as_duration();
+    let cores = available_parallelism().map_or(1, NonZero::get) as f64;
+    let reading = CpuReading { used, waited: Duration::ZERO, cores, has_quota: false };
+    #[cfg(target_os = "linux")]
+    let reading = linux::refine(reading);
+    Some(reading)
+}

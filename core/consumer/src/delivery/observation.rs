@@ -1,0 +1,146 @@
+//! Copies the delivery state's figures for the diagnosis of a slow service. It changes nothing, and ends no lease.
+
+use std::sync::Arc;
+
+use tokio::time::{Duration, Instant};
+
+use super::state::{Inner, Monitor, PartitionState};
+use crate::batch::AssignmentEpoch;
+use crate::histogram::Histogram;
+use crate::types::{State, TopicPartition};
+
+pub(crate) struct Observation {
+    pub(crate) state: State,
+    /// The consumer is stopping, closing or closed.
+    pub(crate) is_ending: bool,
+    /// In the order of their names, without those that are being revoked.
+    pub(crate) partitions: Vec<PartitionObservation>,
+    pub(crate) polls: PollObservation,
+    /// Fetchers may be waiting for buffer memory.
+    pub(crate) is_memory_contended: bool,
+    pub(crate) handler_seconds: Histogram,
+    /// The part of `handler_seconds` whose calls were not cancelled.
+    pub(crate) finished_seconds: Histogram,
+    pub(crate) handler_failures: u64,
+    pub(crate) handled_records: u64,
+}
+
+pub(crate) struct PartitionObservation {
+    pub(crate) name: TopicPartition,
+    pub(crate) epoch: AssignmentEpoch,
+    pub(crate) position: u64,
+    /// The offset after the fetched records.
+    pub(crate) fetched: u64,
+    /// The last known end of the log, or the position if no record lies between the two.
+    pub(crate) end: Option<u64>,
+    /// The end offset that the leader last reported, and when it was requested.
+    pub(crate) reported_end: Option<(u64, Instant)>,
+    /// Records are buffered, or queued for handlers.
+    pub(crate) has_fetched_records: bool,
+    pub(crate) is_paused: bool,
+    pub(crate) is_suspended: bool,
+    /// The first record that the application has received and not finished.
+    pub(crate) first_open: Option<u64>,
+    /// The offset after the highest finished record.
+    pub(crate) finished_end: u64,
+    /// How long the last fetch request that brought records took.
+    pub(crate) fetch_time: Option<Duration>,
+}
+
+/// What the application's polls and loops are doing.
+pub(crate) struct PollObservation {
+    /// The records that have left the buffer.
+    pub(crate) records: u64,
+    /// The time since the application last asked for records. `None` while it waits for some.
+    pub(crate) absence: Option<Duration>,
+    /// The last attempt to dequeue returned no record.
+    pub(crate) found_nothing: bool,
+    /// A rebalance callback is queued or running, which holds back all records.
+    pub(crate) has_callback: bool,
+    /// The application acknowledges each record, outside a run.
+    pub(crate) uses_acks: bool,
+    /// How long the last iterator that batches by size or time lets a batch fill.
+    pub(crate) batch_wait: Duration,
+}
+
+pub(crate) struct Observer(pub(super) Arc<Monitor>);
+
+impl Observer {
+    pub(crate) fn state(&self) -> State {
+        self.0.lock_keeping_leases().state
+    }
+
+    pub(crate) fn observe(&self) -> Observation {
+        let inner = self.0.lock_keeping_leases();
+        let mut partitions = Vec::with_capacity(inner.buffer.len());
+        for (name, state) in inner.buffer.iter().filter(|(_, state)| !state.revoking) {
+            partitions.push(observe_partition(&inner, name, state));
+        }
+        Observation {
+            state: inner.state,
+            is_ending: inner.is_closing() || inner.stop_deadline.is_some(),
+            partitions,
+            polls: observe_polls(&inner),
+            is_memory_contended: inner.buffer.budget.is_contended(),
+            handler_seconds: inner.activity.handler_seconds.clone(),
+            finished_seconds: inner.activity.handler_seconds.without(&inner.activity.cancelled_seconds),
+            handler_failures: inner.activity.handler_failures,
+            handled_records: inner.activity.handled_records,
+        }
+    }
+}
+
+fn observe_partition(inner: &Inner, name: &TopicPartition, state: &PartitionState) -> PartitionObservation {
+    let leases = inner.leases.iter().filter(|lease| lease.slice.epoch == state.epoch);
+    let claimed_end = leases.filter_map(|lease| lease.claimed()).map(|claimed| claimed.next_offset()).max();
+    let position = state.progress.position().max(claimed_end.unwrap_or(0));
+
+    let has_fetched_records = !state.queue.is_empty() || position < state.progress.dequeued_end();
+    // A job leaves the records after its end offset unread.
+    let has_nothing_to_fetch = state.is_fetched_to_end() || state.log_end.is_stream_idle_at(state.fetched);
+    let has_reached_end = has_nothing_to_fetch && !has_fetched_records;
+    let end = match state.log_end.lag(position) {
+        _ if has_reached_end => Some(position),
+        Some(0) => Some(position),
+        Some(_) => state.log_end.offset(),
+        None if has_fetched_records => Some(state.fetched),
+        None => None,
+    };
+
+    let first_open = state.progress.first_open();
+    PartitionObservation {
+        name: name.clone(),
+        epoch: state.epoch,
+        position,
+        fetched: state.fetched,
+        end,
+        reported_end: state.log_end.reported(),
+        has_fetched_records,
+        is_paused: state.paused,
+        is_suspended: state.suspended,
+        first_open: first_open.filter(|offset| !inner.is_acknowledged_by_lease(state.epoch, *offset)),
+        finished_end: state.progress.finished_end(),
+        fetch_time: state.fetch_time,
+    }
+}
+
+fn observe_polls(inner: &Inner) -> PollObservation {
+    let claims = inner.leases.iter().filter_map(|lease| lease.claimed());
+    let claimed: usize = claims.map(|claimed| claimed.records.len()).sum();
+    let absence = if inner.polls.is_waiting() {
+        None
+    } else if claimed > 0 {
+        // Claims are not timed.
+        Some(Duration::ZERO)
+    } else {
+        inner.polls.elapsed()
+    };
+    PollObservation {
+        records: inner.buffer.counts().records + claimed as u64,
+        absence,
+        found_nothing: inner.polls.found_nothing,
+        has_callback: inner.events.has_callback(),
+        uses_acks: inner.run.is_none() && inner.mode_rule.reports_each_record(),
+        batch_wait: inner.polls.batch_wait,
+    }
+}

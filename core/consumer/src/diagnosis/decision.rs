@@ -1,0 +1,164 @@
+//! Names the cause that holds back the most records. This is a pure function of the last samples.
+
+use std::collections::BTreeMap;
+
+use tokio::time::Duration;
+
+use super::bottleneck::Bottleneck;
+use super::sample::{CpuLimit, Held, LongWork, Obstacle, Sample, Totals, last};
+
+/// The number of samples that a decision uses.
+pub(super) const WINDOW: usize = 20;
+
+/// A cause is first named once this many samples are behind. A burst that is worked off sooner has none.
+const MIN_BEHIND: usize = 5;
+
+/// A cause must appear in one of this many samples. After a poll has taken all known records, the next ones need 10 s to
+/// be late again.
+const RECENT: usize = 14;
+
+/// The consumer has caught up once this many samples in a row have had no longer delay than `CAUGHT_UP_DELAY`.
+const CAUGHT_UP: usize = 5;
+const CAUGHT_UP_DELAY: Duration = Duration::from_secs(2);
+
+/// Work stays stuck for this many samples, which bridges the time between a timeout and the next attempt.
+const STILL_STUCK: usize = 4;
+
+/// Another cause replaces the previous one only if it holds back this many times as many records.
+const MARGIN: f64 = 1.5;
+
+/// A resource is exhausted from this share on, and stays so down to `STILL_EXHAUSTED`.
+const EXHAUSTED: f64 = 0.85;
+const STILL_EXHAUSTED: f64 = 0.7;
+
+/// A busy event loop computes if it has at least this share of a core. Otherwise it is blocked.
+const COMPUTING: f64 = 0.6;
+const STILL_COMPUTING: f64 = 0.5;
+
+/// Code that uses more cores than this is evidently not limited to one. The engine's own threads need the excess.
+pub(super) const MAX_SINGLE_CORE: f64 = 1.4;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Decision<'a> {
+    pub(super) bottleneck: Bottleneck,
+    /// The latest evidence for it.
+    pub(super) held: &'a Held,
+    pub(super) sample: &'a Sample,
+    /// The oldest work that is stuck, even if another cause holds back more records.
+    pub(super) stuck: Option<&'a LongWork>,
+    pub(super) is_executor_busy: bool,
+}
+
+/// `samples` are the last [`WINDOW`] ones, oldest first. `previous` is the last decision, which is preferred so that the
+/// result does not flicker. Returns `None` while the consumer keeps up, or the cause is not clear yet.
+pub(super) fn decide(samples: &[Sample], previous: Option<Bottleneck>) -> Option<Decision<'_>> {
+    let latest = samples.last()?;
+    let stuck = last(samples, STILL_STUCK).iter().rev().find_map(Sample::stuck_work);
+    let behind_count = samples.iter().filter(|sample| sample.is_behind()).count();
+    let is_behind = match previous {
+        _ if stuck.is_some() => true,
+        Some(_) => !has_caught_up(samples),
+        None => latest.is_behind() && behind_count >= MIN_BEHIND,
+    };
+    if !is_behind {
+        return None;
+    }
+
+    let limits = Limits::find(samples, previous);
+    // Until a long call ends or counts as stuck, its partition looks like one that only needs more calls at once.
+    let is_suspected = stuck.is_none() && latest.long_work.is_some() && previous.is_none() && behind_count < WINDOW;
+    let cause_of = |held: &Held| match held.obstacle {
+        _ if held.follows_long_work && (stuck.is_some() || is_suspected) => Bottleneck::Stuck,
+        obstacle => limits.cause_of(obstacle),
+    };
+
+    let mut records = BTreeMap::<Bottleneck, f64>::new();
+    for held in samples.iter().flat_map(|sample| &sample.held) {
+        let cause = cause_of(held);
+        let weight = if Some(cause) == previous { MARGIN } else { 1.0 };
+        *records.entry(cause).or_default() += weight * held.records as f64;
+    }
+
+    let recent = last(samples, RECENT).iter().flat_map(|sample| sample.held.iter().map(move |held| (sample, held)));
+    // Of equal entries, this takes the last, which is the latest evidence.
+    let (sample, held) = recent.max_by(|(_, a), (_, b)| records[&cause_of(a)].total_cmp(&records[&cause_of(b)]))?;
+    let bottleneck = cause_of(held);
+    if bottleneck == Bottleneck::Stuck && is_suspected {
+        return None;
+    }
+    Some(Decision { bottleneck, held, sample, stuck, is_executor_busy: limits.is_executor_busy })
+}
+
+fn has_caught_up(samples: &[Sample]) -> bool {
+    let is_prompt = |sample: &Sample| sample.delay.max(sample.poll_loop.absence) < CAUGHT_UP_DELAY;
+    last(samples, CAUGHT_UP).iter().all(|sample| !sample.is_behind() && is_prompt(sample))
+}
+
+/// The limits that slow down all calls at once. Each of them looks like busy slots, or like too few lanes.
+struct Limits {
+    is_rate_limited: bool,
+    /// The process uses all the cores that it can have.
+    is_out_of_cores: bool,
+    /// The application's code can use only one core, and uses all of it.
+    is_core_full: bool,
+    is_executor_busy: bool,
+}
+
+impl Limits {
+    fn find(samples: &[Sample], previous: Option<Bottleneck>) -> Self {
+        let recent = last(samples, RECENT);
+        let totals = Totals::of(recent);
+        let threshold = |cause| if previous == Some(cause) { STILL_EXHAUSTED } else { EXHAUSTED };
+
+        let rate_limit = recent.last().and_then(|sample| sample.run?.rate_limit);
+        let call_rate = Totals::of(samples).call_rate().unwrap_or(0.0).max(totals.call_rate().unwrap_or(0.0));
+        // A window of a few seconds may miss one call.
+        let slack = 1.0 / WINDOW as f64;
+        let is_rate_limited =
+            rate_limit.is_some_and(|limit| call_rate + slack >= threshold(Bottleneck::RateLimit) * limit);
+
+        let busy_threshold = threshold(Bottleneck::EventLoop).min(threshold(Bottleneck::Cpu));
+        let is_executor_busy = totals.executor_load() >= busy_threshold;
+
+        let mut limits = Self { is_rate_limited, is_out_of_cores: false, is_core_full: false, is_executor_busy };
+        let Some(limit) = recent.iter().rev().find_map(|sample| sample.cpu_limit) else { return limits };
+        let Some(used) = totals.cores_used() else { return limits };
+        // On a busy machine, a thread that computes spends part of its time waiting for a core. Threads that mostly sleep
+        // wait for one at each wake-up, so the wait counts only in proportion to the use.
+        let wanted = used + totals.cores_awaited().min(3.0 * used);
+        limits.is_out_of_cores = is_out_of_cores(limit, used, wanted, threshold(Bottleneck::Cpu));
+        limits.is_core_full = if is_executor_busy {
+            wanted >= if previous == Some(Bottleneck::Cpu) { STILL_COMPUTING } else { COMPUTING }
+        } else {
+            limit.is_single_threaded && wanted >= threshold(Bottleneck::Cpu) && used <= MAX_SINGLE_CORE
+        };
+        limits
+    }
+
+    fn cause_of(&self, obstacle: Obstacle) -> Bottleneck {
+        let is_cpu_bound = self.is_out_of_cores || self.is_core_full;
+        match obstacle {
+            Obstacle::Wait => Bottleneck::Waiting,
+            Obstacle::Pause => Bottleneck::Paused,
+            Obstacle::RetryDelay => Bottleneck::Retries,
+            Obstacle::Other => Bottleneck::Unknown,
+            Obstacle::Fetch if !self.is_out_of_cores => Bottleneck::Fetching,
+            Obstacle::Slots | Obstacle::Start | Obstacle::Order if self.is_rate_limited => Bottleneck::RateLimit,
+            _ if is_cpu_bound => Bottleneck::Cpu,
+            _ if self.is_executor_busy => Bottleneck::EventLoop,
+            Obstacle::Slots => Bottleneck::Concurrency,
+            Obstacle::Order | Obstacle::Window => Bottleneck::Ordering,
+            Obstacle::Loop => Bottleneck::Application,
+            Obstacle::Start | Obstacle::Fetch => Bottleneck::Unknown,
+        }
+    }
+}
+
+fn is_out_of_cores(limit: CpuLimit, used: f64, wanted: f64, threshold: f64) -> bool {
+    // A quota limits the use itself. Time that other processes take from this one is no part of it.
+    let amount = if limit.has_quota && limit.cores < 1.0 { used } else { wanted };
+    amount >= threshold * limit.cores
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,92 @@
+//! The causes that depend on the CPU and the event loop, which a simulation does not have.
+
+use super::*;
+use crate::handler::Pings;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy)]
+struct Machine {
+    used: f64,
+    awaited: f64,
+    cores: f64,
+    has_quota: bool,
+    is_single_threaded: bool,
+    /// The share of the event loop's pings that are delayed, in tenths.
+    loop_load: u32,
+}
+
+const NATIVE: Machine =
+    Machine { used: 0.05, awaited: 0.0, cores: 8.0, has_quota: false, is_single_threaded: false, loop_load: 0 };
+const PYTHON: Machine = Machine { is_single_threaded: true, ..NATIVE };
+
+fn sample(obstacle: Obstacle, machine: Machine) -> Sample {
+    let Machine { cores, has_quota, is_single_threaded, .. } = machine;
+    let totals = Totals {
+        time: SECOND,
+        cpu_time: SECOND,
+        cpu_used: SECOND.mul_f64(machine.used),
+        cpu_waited: SECOND.mul_f64(machine.awaited),
+        pings: Pings { sent: 10, delayed: machine.loop_load },
+        ..Totals::default()
+    };
+    Sample {
+        totals,
+        delay: 10 * SECOND,
+        held: vec![Held { records: 100, ..Held::new(obstacle, false) }],
+        cpu_limit: Some(CpuLimit { cores, has_quota, is_single_threaded }),
+        ..Sample::default()
+    }
+}
+
+fn cause(obstacle: Obstacle, machine: Machine, previous: Option<Bottleneck>) -> Option<Bottleneck> {
+    decide(&vec![sample(obstacle, machine); WINDOW], previous).map(|decision| decision.bottleneck)
+}
+
+#[test]
+fn busy_slots_are_explained_by_the_cpu_or_the_event_loop() {
+    use Bottleneck::{Concurrency, Cpu, EventLoop};
+    let table = [
+        ("Python threads that wait", PYTHON, Concurrency),
+        ("Python threads that compute", Machine { used: 1.0, ..PYTHON }, Cpu),
+        ("the same on a busy machine", Machine { used: 0.4, awaited: 0.7, ..PYTHON }, Cpu),
+        ("waiting threads on a busy machine", Machine { used: 0.1, awaited: 3.0, ..PYTHON }, Concurrency),
+        ("Python threads that release the GIL", Machine { used: 3.0, ..PYTHON }, Concurrency),
+        ("native threads with cores to spare", Machine { used: 1.0, ..NATIVE }, Concurrency),
+        ("native threads on every core", Machine { used: 7.5, ..NATIVE }, Cpu),
+        ("a small quota", Machine { used: 0.1, awaited: 0.9, cores: 0.1, has_quota: true, ..NATIVE }, Cpu),
+        ("a quota to spare", Machine { used: 0.15, awaited: 0.3, cores: 0.5, has_quota: true, ..NATIVE }, Concurrency),
+        ("a blocked event loop", Machine { loop_load: 10, ..NATIVE }, EventLoop),
+        ("an event loop that computes", Machine { used: 1.0, loop_load: 10, ..NATIVE }, Cpu),
+        ("the same in a quota", Machine { used: 0.5, cores: 0.5, has_quota: true, loop_load: 10, ..NATIVE }, Cpu),
+        ("an event loop that is half idle", Machine { used: 0.5, loop_load: 5, ..PYTHON }, Concurrency),
+    ];
+    for (name, machine, expected) in table {
+        assert_eq!(cause(Obstacle::Slots, machine, None), Some(expected), "{name}");
+    }
+}
+
+#[test]
+fn a_computing_loop_is_advised_to_use_run_only_if_that_gives_it_more_cores() {
+    assert_eq!(cause(Obstacle::Loop, Machine { used: 1.0, ..NATIVE }, None), Some(Bottleneck::Application));
+    assert_eq!(cause(Obstacle::Loop, Machine { used: 1.0, ..PYTHON }, None), Some(Bottleneck::Cpu));
+}
+
+#[test]
+fn the_cpu_does_not_explain_a_wait_or_a_pause() {
+    let busy = Machine { used: 1.0, ..PYTHON };
+    assert_eq!(cause(Obstacle::Wait, busy, None), Some(Bottleneck::Waiting));
+    assert_eq!(cause(Obstacle::Pause, busy, None), Some(Bottleneck::Paused));
+}
+
+#[test]
+fn a_use_near_the_threshold_keeps_the_previous_cause() {
+    for previous in [Bottleneck::Cpu, Bottleneck::Concurrency] {
+        assert_eq!(cause(Obstacle::Slots, Machine { used: 0.8, ..PYTHON }, Some(previous)), Some(previous));
+    }
+}
+
+#[test]
+fn calls_that_do_not_start_without_a_known_reason_are_unknown() {
+    assert_eq!(cause(Obstacle::Start, NATIVE, None), Some(Bottleneck::Unknown));
+}

@@ -1,0 +1,117 @@
+//! Finds out why a consumer falls behind. It only observes, so it changes neither scheduling nor readiness.
+//!
+//! Once a second, the `sampler` notes which partitions are *late*, and `obstacles` what holds back each of them. The
+//! histories that this needs are in `backlog`, `long_work` and `loop_pace`. The `decision` is a pure function of the last
+//! samples, `detail` puts it into words, and `report` keeps the result.
+
+mod backlog;
+mod bottleneck;
+mod decision;
+mod detail;
+mod long_work;
+mod loop_pace;
+mod obstacles;
+mod report;
+mod sample;
+mod sampler;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use tokio::time::{Duration, Instant, sleep_until};
+
+use crate::handler::RunObserver;
+use crate::logging::QuietMutex;
+use crate::shared::Shared;
+use crate::types::State;
+pub(crate) use bottleneck::Bottleneck;
+pub(crate) use report::Report;
+use report::Reporter;
+#[cfg(feature = "monitoring")]
+pub(crate) use report::Trend;
+use sampler::Sampler;
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A partition is late if a record has been known for this long, and the application has not received it.
+const LATE: Duration = Duration::from_secs(10);
+
+/// How often the handlers' executor is pinged between two samples, while the consumer is behind.
+const PINGS_PER_SAMPLE: u32 = 10;
+
+/// The state that the consumer's handles share with the task that takes the samples.
+#[derive(Default)]
+pub(crate) struct Diagnosis {
+    run: QuietMutex<RunObserver>,
+    has_interpreter_lock: AtomicBool,
+    report: QuietMutex<Report>,
+}
+
+impl Diagnosis {
+    pub(crate) fn watch_run(&self, run: RunObserver) {
+        *self.run.lock() = run;
+    }
+
+    pub(crate) fn declare_interpreter_lock(&self) {
+        self.has_interpreter_lock.store(true, Relaxed);
+    }
+
+    /// The result of the last sample.
+    pub(crate) fn report(&self) -> Report {
+        self.report.lock().clone()
+    }
+
+    /// Takes samples from the consumer's start until it stops or closes.
+    pub(crate) async fn run(self: Arc<Self>, shared: Arc<Shared>) {
+        if wait_for_state(&shared, |state| state != State::New).await != State::Closed {
+            tokio::select! {
+                biased;
+                _ = wait_for_state(&shared, |state| matches!(state, State::Closing | State::Closed)) => {}
+                () = self.take_samples(&shared) => {}
+            }
+        }
+        *self.report.lock() = Report::default();
+    }
+
+    async fn take_samples(&self, shared: &Shared) {
+        let mut sampler = Sampler::new();
+        let mut reporter = Reporter::default();
+        loop {
+            let run = self.run.lock().clone();
+            if reporter.is_behind() {
+                ping_until_next_sample(&run).await;
+            } else {
+                sleep_until(Instant::now() + SAMPLE_INTERVAL).await;
+            }
+
+            let observation = shared.delivery.observer.observe();
+            if observation.is_ending {
+                return;
+            }
+            let run = self.run.lock().clone();
+            let sample = sampler.take(&observation, &run, shared, self.has_interpreter_lock.load(Relaxed));
+            let report = reporter.add(sample, observation.state, &shared.settings);
+            *self.report.lock() = report;
+        }
+    }
+}
+
+async fn ping_until_next_sample(run: &RunObserver) {
+    let end = Instant::now() + SAMPLE_INTERVAL;
+    while Instant::now() < end {
+        let due = end.min(Instant::now() + SAMPLE_INTERVAL / PINGS_PER_SAMPLE);
+        sleep_until(due).await;
+        run.ping(due.elapsed());
+    }
+}
+
+async fn wait_for_state(shared: &Shared, is_wanted: impl Fn(State) -> bool) -> State {
+    loop {
+        let changed = shared.delivery.lifecycle.state_changed();
+        let state = shared.delivery.observer.state();
+        if is_wanted(state) {
+            return state;
+        }
+        changed.await;
+    }
+}

@@ -1,0 +1,135 @@
+//! Keeps the last samples and the decision on them, and logs a cause that lasts.
+
+use tokio::time::{Duration, Instant};
+
+use super::bottleneck::Bottleneck;
+use super::decision::{WINDOW, decide};
+use super::detail::describe;
+use super::sample::{Sample, Totals};
+use crate::logging;
+use crate::settings::Settings;
+use crate::types::State;
+
+/// A cause is logged once it has lasted this long.
+const LOG_AFTER: Duration = Duration::from_secs(60);
+
+/// A rebalance empties the buffer and the slots, so its samples say nothing. The last report stands for this many.
+const MAX_SKIPPED_SAMPLES: usize = 30;
+
+/// Two rates count as equal unless one is this many times the other.
+const RATE_MARGIN: f64 = 1.05;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Finding {
+    pub(crate) bottleneck: Bottleneck,
+    pub(crate) detail: String,
+}
+
+/// Where the lag is heading.
+#[derive(Debug, Clone, Copy, PartialEq)]
+#[cfg_attr(not(feature = "monitoring"), allow(dead_code, reason = "only the status page shows it"))]
+pub(crate) enum Trend {
+    KeepingUp,
+    /// The late partitions need this many seconds more.
+    CatchingUp(f64),
+    NotCatchingUp,
+    FallingBehind,
+}
+
+#[derive(Debug, Clone, Default)]
+#[cfg_attr(not(feature = "monitoring"), allow(dead_code, reason = "only the status page shows the last fields"))]
+pub(crate) struct Report {
+    /// The age of the oldest record that the application has not received.
+    pub(crate) backlog: Option<Duration>,
+    pub(crate) finding: Option<Finding>,
+    /// `None` while it is not clear.
+    pub(crate) trend: Option<Trend>,
+    /// In records per second.
+    pub(crate) arrival_rate: Option<f64>,
+    /// The mean time of the recent calls.
+    pub(crate) call_time: Option<Duration>,
+    pub(crate) slots: Option<usize>,
+}
+
+#[derive(Default)]
+pub(super) struct Reporter {
+    samples: Vec<Sample>,
+    skipped_samples: usize,
+    report: Report,
+    /// When the current cause was first named. `None` once it is logged.
+    unlogged_since: Option<Instant>,
+}
+
+impl Reporter {
+    pub(super) fn is_behind(&self) -> bool {
+        self.samples.last().is_some_and(Sample::is_behind)
+    }
+
+    pub(super) fn add(&mut self, sample: Sample, state: State, settings: &Settings) -> Report {
+        self.skipped_samples = if state == State::Running { 0 } else { self.skipped_samples + 1 };
+        if (1..=MAX_SKIPPED_SAMPLES).contains(&self.skipped_samples) {
+            return self.report.clone();
+        }
+        if self.samples.len() == WINDOW {
+            self.samples.remove(0);
+        }
+        self.samples.push(sample);
+
+        let previous = self.bottleneck();
+        self.report = report(&self.samples, previous, settings);
+        if self.bottleneck() != previous {
+            self.unlogged_since = Some(Instant::now());
+        }
+        self.log_lasting_cause();
+        self.report.clone()
+    }
+
+    fn bottleneck(&self) -> Option<Bottleneck> {
+        self.report.finding.as_ref().map(|finding| finding.bottleneck)
+    }
+
+    fn log_lasting_cause(&mut self) {
+        let Some(Finding { bottleneck, detail }) = &self.report.finding else { return };
+        let is_due = self.unlogged_since.take_if(|since| since.elapsed() >= LOG_AFTER).is_some();
+        if is_due {
+            let name = bottleneck.name();
+            logging::info!(
+                target: "cursus_consumer::reading",
+                "the consumer has been behind for a minute, and its bottleneck is `{name}`. {detail}"
+            );
+        }
+    }
+}
+
+fn report(samples: &[Sample], previous: Option<Bottleneck>, settings: &Settings) -> Report {
+    let Some(latest) = samples.last() else { return Report::default() };
+    let finding = decide(samples, previous)
+        .map(|decision| Finding { bottleneck: decision.bottleneck, detail: describe(&decision, samples, settings) });
+    let trend = match &finding {
+        Some(_) => trend(samples),
+        None if latest.is_behind() || latest.long_work.is_some() || latest.partition_count == 0 => None,
+        None => Some(Trend::KeepingUp),
+    };
+    Report {
+        backlog: latest.backlog,
+        finding,
+        trend,
+        arrival_rate: latest.arrival_rate,
+        call_time: Totals::of(samples).call_time(),
+        slots: latest.run.and_then(|run| run.concurrency),
+    }
+}
+
+/// Compares what the late partitions deliver with what arrives there.
+fn trend(samples: &[Sample]) -> Option<Trend> {
+    let late = samples.iter().rev().find(|sample| sample.late_lag > 0)?;
+    let arriving = late.late_arrival_rate?;
+    let leaving = Totals::of(samples).late_rate()?;
+    Some(if leaving > arriving * RATE_MARGIN {
+        Trend::CatchingUp(late.late_lag as f64 / (leaving - arriving))
+    } else if arriving > leaving * RATE_MARGIN {
+        Trend::FallingBehind
+    } else {
+        Trend::NotCatchingUp
+    })
+}

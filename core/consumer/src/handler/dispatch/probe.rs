@@ -1,0 +1,69 @@
+//! Samples how promptly the executor of a run's calls responds, for the diagnosis of a slow service.
+//!
+//! Unlike [`LoopWatch`](super::event_loop::LoopWatch), this needs no handler timeout and affects no call.
+
+use tokio::time::{Duration, Instant};
+
+/// An idle event loop answers sooner. A busy one needs longer, because the handlers' time slice is 2 ms.
+const PROMPT_ANSWER: Duration = Duration::from_millis(1);
+
+/// What makes the calls of a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Executor {
+    /// A thread for each call.
+    #[default]
+    Threads,
+    /// The event loop that also asks for the run's events.
+    EventLoop,
+    /// Rust tasks, usually on the engine's runtime.
+    Tasks,
+}
+
+/// How often an executor was pinged, and how often it was too busy to answer at once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Pings {
+    pub(crate) sent: u32,
+    pub(crate) delayed: u32,
+}
+
+#[derive(Default)]
+pub(crate) struct ExecutorProbe {
+    pub(crate) executor: Executor,
+    /// When the unanswered ping was sent.
+    pinged_at: Option<Instant>,
+    pings: Pings,
+}
+
+impl ExecutorProbe {
+    pub(crate) fn pings(&self) -> Pings {
+        self.pings
+    }
+
+    /// Counts a ping of the event loop. The caller must wake that loop.
+    pub(crate) fn ping(&mut self, now: Instant) {
+        if self.pinged_at.is_some() {
+            self.count_delayed();
+        } else {
+            self.pinged_at = Some(now);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn answer(&mut self, now: Instant) {
+        let Some(pinged_at) = self.pinged_at.take() else { return };
+        if now - pinged_at > PROMPT_ANSWER {
+            self.count_delayed();
+        } else {
+            self.count_prompt();
+        }
+    }
+
+    pub(crate) fn count_prompt(&mut self) {
+        self.pings.sent = self.pings.sent.wrapping_add(1);
+    }
+
+    pub(crate) fn count_delayed(&mut self) {
+        self.pings.sent = self.pings.sent.wrapping_add(1);
+        self.pings.delayed = self.pings.delayed.wrapping_add(1);
+    }
+}

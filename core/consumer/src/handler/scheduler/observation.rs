@@ -1,0 +1,86 @@
+//! Copies the scheduler's figures for the diagnosis of a slow service. It changes nothing.
+
+use std::sync::Arc;
+
+use tokio::time::{Duration, Instant};
+
+use super::Scheduler;
+use crate::batch::AssignmentEpoch;
+use crate::handler::call::{Policy, WaitReason};
+use crate::handler::dispatch::{Executor, Pings};
+use crate::handler::queue::{FrequentKey, QueueObstacle};
+use crate::handler::retry::PartitionHealth;
+use crate::types::TopicPartition;
+
+/// Younger calls are only counted.
+const LISTED_AGE: Duration = Duration::from_secs(1);
+
+pub(crate) struct RunObservation {
+    pub(crate) policy: Arc<Policy>,
+    pub(crate) executor: Executor,
+    pub(crate) busy_slots: usize,
+    /// The calls that have run for at least a second.
+    pub(crate) calls: Vec<CallObservation>,
+    pub(crate) waits: Option<WaitObservation>,
+    /// The totals since the run began.
+    pub(crate) pings: Pings,
+}
+
+pub(crate) struct CallObservation {
+    pub(crate) partition: TopicPartition,
+    pub(crate) offset: u64,
+    /// An upper bound, because the calls of a lease are timed together.
+    pub(crate) age: Duration,
+}
+
+/// The records or batches that wait for a dependency or the failure budget.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct WaitObservation {
+    pub(crate) count: usize,
+    /// How long the oldest has waited.
+    pub(crate) age: Duration,
+    /// The oldest waits for the budget.
+    pub(crate) is_over_budget: bool,
+}
+
+/// Returns `None` once the run is ending.
+pub(crate) fn observe(scheduler: &Scheduler) -> Option<RunObservation> {
+    if scheduler.result.is_some() {
+        return None;
+    }
+    let now = Instant::now();
+    let slots = scheduler.workers.slots.iter().filter(|slot| !slot.is_suspended && now - slot.since >= LISTED_AGE);
+    let calls = slots.map(|slot| CallObservation {
+        partition: slot.item.partition().clone(),
+        offset: slot.offset(),
+        age: now - slot.since,
+    });
+    Some(RunObservation {
+        policy: scheduler.policy.clone(),
+        executor: scheduler.workers.probe.executor,
+        busy_slots: scheduler.workers.running(),
+        calls: calls.collect(),
+        waits: observe_waits(scheduler, now),
+        pings: scheduler.workers.probe.pings(),
+    })
+}
+
+fn observe_waits(scheduler: &Scheduler, now: Instant) -> Option<WaitObservation> {
+    let count = scheduler.retries.waiting().count();
+    if count == 0 {
+        return None;
+    }
+    let oldest = scheduler.queues.first_waits().min_by_key(|wait| wait.since)?;
+    Some(WaitObservation { count, age: now - oldest.since, is_over_budget: oldest.reason == WaitReason::OverBudget })
+}
+
+pub(crate) fn obstacle(scheduler: &Scheduler, epoch: AssignmentEpoch) -> QueueObstacle {
+    let Some(queue) = scheduler.queues.get(epoch) else { return QueueObstacle::Other };
+    let pacer = scheduler.retries.pacer();
+    let is_paced = pacer.is_backing_off() && queue.health(pacer) != PartitionHealth::Healthy;
+    if is_paced { QueueObstacle::Wait } else { queue.obstacle() }
+}
+
+pub(crate) fn frequent_key(scheduler: &Scheduler, epoch: AssignmentEpoch) -> Option<FrequentKey> {
+    scheduler.queues.get(epoch)?.frequent_key()
+}
