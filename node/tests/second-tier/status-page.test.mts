@@ -5,6 +5,7 @@ import { existsSync } from 'node:fs'
 import { createServer, get } from 'node:http'
 import { delimiter, join } from 'node:path'
 import { test, type TestContext } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 
 import { PermanentError, serveMonitoring, UnavailableError } from 'cursus-consumer'
 import { chromium, type Page } from 'playwright-core'
@@ -80,6 +81,37 @@ void test('the page follows a service through an outage, and shows markup as tex
   assert.deepEqual(problems, [])
   server.close()
   await shows(page, '#unreachable', 'has not answered')
+})
+
+void test('the page explains a slow service, and warns of a missing topic', { skip }, async (t) => {
+  const cluster = await startCluster(t, { partitions: 4, records: 4000 })
+  const settings = { groupTemplate: '{group}.{topic}', topicMissingTimeoutMs: 1000, metadataRefreshMs: 1000 }
+  const consumer = consume(cluster, { ...settings, enableAutoCommit: true })
+  consumer.subscribe(['t', 'refnds'])
+  const server = serveMonitoring(consumer, '127.0.0.1:0')
+  t.after(() => server.close())
+  let isSlow = true
+  const running = consumer.run(() => (isSlow ? sleep(200) : undefined), { concurrency: 2 })
+
+  const { page, problems } = await open(t, `http://${server.address}/`)
+  await shows(page, '.warnings', 'cannot read topic "refnds"')
+  await shows(page, '.bottleneck h2', 'Every slot is busy concurrency')
+  await shows(page, '.bottleneck p', 'All 2 slots are busy')
+  await shows(page, '.verdict', 'Ready, but behind')
+  await shows(page, '.trend', /^catching up, about \d+ min to go$/)
+  await shows(page, '.running b', '2 of 2')
+  await shows(page, '.call b', /^\d{3} ms$/)
+  await shows(page, '.arriving b', /^0$/)
+
+  isSlow = false
+  await shows(page, '.verdict', 'Ready, with warnings')
+  await shows(page, '.trend', 'keeping up')
+  assert.ok(await page.locator('.bottleneck').isHidden())
+  await cluster.createTopic('refnds', 1)
+  await shows(page, '.verdict', /^Ready$/)
+  consumer.stop()
+  await running
+  assert.deepEqual(problems, [])
 })
 
 void test('behind a path prefix, the page lists the worst of 2,000 partitions first', { skip }, async (t) => {

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::monitored::MonitoredConsumer;
+use crate::diagnosis::{Report, Trend};
 use crate::statistics::Measure;
 use crate::{Consumer, HealthReport};
 
@@ -24,15 +25,36 @@ fn describe(monitored: &MonitoredConsumer) -> Value {
         "health": { "live": live, "ready": ready, "reason": reason },
         "processed": 0,
         "waiting": 0,
+        "warnings": [],
+        "throughput": null,
         "statistics": null,
     });
     if let Some(consumer) = consumer {
         let delivery = &consumer.shared().delivery.statistics;
         description["processed"] = delivery.processed_records().into();
         description["waiting"] = delivery.activity().waiting.into();
+        description["warnings"] = consumer.warnings().into();
+        description["throughput"] = throughput(&consumer.diagnosis().report());
         description["statistics"] = object(consumer.monotonic_statistics().values());
     }
     description
+}
+
+fn throughput(report: &Report) -> Value {
+    let (trend, catch_up_seconds) = match report.trend {
+        None => (None, None),
+        Some(Trend::KeepingUp) => (Some("keeping_up"), None),
+        Some(Trend::CatchingUp(seconds)) => (Some("catching_up"), Some(seconds)),
+        Some(Trend::NotCatchingUp) => (Some("not_catching_up"), None),
+        Some(Trend::FallingBehind) => (Some("falling_behind"), None),
+    };
+    json!({
+        "trend": trend,
+        "catch_up_seconds": catch_up_seconds,
+        "arrivals_per_second": report.arrival_rate,
+        "call_seconds": report.call_time.map(|time| time.as_secs_f64()),
+        "slots": report.slots,
+    })
 }
 
 fn object<'a>(statistics: impl Iterator<Item = (&'static str, Measure<'a>)>) -> Value {

@@ -5,8 +5,22 @@ const REQUEST_TIMEOUT_MS = 4000
 const MAX_CHART_POINTS = 300
 const WORST_PARTITIONS = 20
 const LISTED_TOPICS = 5
-const TREND_SECONDS = 60
-const MIN_TREND_SECONDS = 20
+const LISTED_WARNINGS = 5
+
+const HEADLINES = {
+  waiting: 'Records are waiting',
+  stuck: 'A record is stuck',
+  paused: 'Partitions are paused',
+  fetching: 'Records are fetched too slowly',
+  cpu: 'The process is out of CPU',
+  event_loop: 'Handlers block the event loop',
+  rate_limit: 'The rate limit is reached',
+  concurrency: 'Every slot is busy',
+  retries: 'Retries hold up records',
+  ordering: 'Records wait for earlier ones',
+  application: 'The poll loop is too slow',
+  unknown: 'Records are late',
+}
 
 // A proxy may serve the page under a prefix, with or without a final slash.
 const base = location.origin + location.pathname.replace(/\/?$/, '/')
@@ -22,6 +36,18 @@ function formatDuration(seconds) {
   if (seconds < 120) return `${Math.round(seconds)} s`
   if (seconds < 7200) return `${Math.round(seconds / 60)} min`
   return `${Math.round(seconds / 3600)} h`
+}
+
+/** @param {number | null} perSecond */
+function formatRate(perSecond) {
+  return perSecond > 0 && perSecond < 10 ? perSecond.toFixed(1) : formatNumber(perSecond)
+}
+
+/** @param {number | null} seconds */
+function formatCallTime(seconds) {
+  if (seconds === null) return '–'
+  if (seconds < 0.001) return `${formatRate(seconds * 1e6)} µs`
+  return seconds < 1 ? `${formatRate(seconds * 1e3)} ms` : `${formatRate(seconds)} s`
 }
 
 /**
@@ -85,11 +111,17 @@ class Chart {
 }
 
 /** @typedef {{ name: string, lag: number | null, committed_lag: number | null }} Partition */
-/** @typedef {{ time: number, records: number, lag: number | null }} Sample */
 /** @typedef {{ live: boolean, ready: boolean, reason: string | null }} Health */
 /**
  * @typedef {{
- *   group: string | null, topics: string[], health: Health, processed: number, waiting: number, statistics: any
+ *   trend: string | null, catch_up_seconds: number | null, arrivals_per_second: number | null,
+ *   call_seconds: number | null, slots: number | null
+ * }} Throughput
+ */
+/**
+ * @typedef {{
+ *   group: string | null, topics: string[], health: Health, processed: number, waiting: number, warnings: string[],
+ *   throughput: Throughput | null, statistics: any
  * }} Report
  */
 
@@ -138,10 +170,12 @@ class PartitionTable {
   }
 }
 
-/** @param {Health} health */
-function verdict({ live, ready }) {
-  if (!live) return 'Not live'
-  return ready ? 'Ready' : 'Not ready'
+/** @param {Report} report */
+function verdict({ health, warnings, statistics }) {
+  if (!health.live) return 'Not live'
+  if (!health.ready) return 'Not ready'
+  if (statistics?.bottleneck) return 'Ready, but behind'
+  return warnings.length > 0 ? 'Ready, with warnings' : 'Ready'
 }
 
 /** @param {Partition[]} partitions */
@@ -150,21 +184,21 @@ function totalLag(partitions) {
   return known.length === 0 ? null : known.reduce((sum, { lag }) => sum + lag, 0)
 }
 
-/**
- * @param {Sample[]} samples
- * @param {Report} report
- */
-function describeTrend(samples, { health, waiting }) {
-  const last = samples.at(-1)
+/** @param {Report} report */
+function describeTrend({ health, waiting, throughput }) {
   // The lag may be out of date while the consumer is not ready, and the reason says more.
-  if (last.lag === null || !health.ready) return ''
-  const first = samples.find(({ lag }) => lag !== null)
-  const seconds = last.time - first.time
-  const recordsPerSecond = (last.records - first.records) / (seconds || 1)
-  if (last.lag <= recordsPerSecond) return waiting === 0 ? 'keeping up' : ''
-  if (seconds < MIN_TREND_SECONDS) return ''
-  if (last.lag === first.lag) return 'not falling'
-  return last.lag < first.lag ? 'catching up' : 'falling behind'
+  if (!health.ready || !throughput?.trend) return ''
+  if (throughput.trend === 'keeping_up' && waiting > 0) return ''
+  const trend = throughput.trend.replaceAll('_', ' ')
+  const seconds = throughput.catch_up_seconds
+  return seconds === null ? trend : `${trend}, about ${formatDuration(seconds)} to go`
+}
+
+/** @param {string[]} warnings */
+function describeWarnings(warnings) {
+  const lines = warnings.slice(0, LISTED_WARNINGS).map((warning) => `Warning: ${warning}`)
+  if (warnings.length > LISTED_WARNINGS) lines.push(`/stats has ${warnings.length - LISTED_WARNINGS} more.`)
+  return lines.join('\n')
 }
 
 /** The section of one consumer. */
@@ -173,7 +207,8 @@ class ConsumerView {
   rate = new Chart(this.section.querySelector('.rate'))
   lag = new Chart(this.section.querySelector('.lag'))
   table = new PartitionTable(this.section)
-  samples = []
+  /** @type {{ time: number, records: number } | undefined} */
+  previous
 
   /**
    * @param {string} selector
@@ -189,6 +224,7 @@ class ConsumerView {
     const entries = Object.entries(report.statistics?.partitions ?? {})
     const partitions = entries.map(([name, partition]) => ({ name, ...partition }))
     this.showHeading(report, partitions.length)
+    this.showProblems(report)
     this.showCharts(report, totalLag(partitions))
     this.showCounts(report)
     this.table.update(partitions)
@@ -198,16 +234,30 @@ class ConsumerView {
    * @param {Report} report
    * @param {number} partitions
    */
-  showHeading({ group, topics, health, statistics }, partitions) {
+  showHeading(report, partitions) {
+    const { group, topics, statistics } = report
     const state = statistics?.state ?? 'closed'
     const subscription = topics.length > LISTED_TOPICS ? `${topics.length} topics` : topics.join(', ')
     const assignment = partitions === 1 ? '1 partition' : `${formatNumber(partitions)} partitions`
     this.show('h1', group ?? 'No group')
     this.show('.summary', [state, subscription, assignment].filter(Boolean).join(' · '))
-    this.show('.verdict', verdict(health))
+    this.show('.verdict', verdict(report))
+    this.section.dataset.verdict = verdict(report)
+  }
+
+  /** @param {Report} report */
+  showProblems({ health, warnings, statistics }) {
     this.show('.reason', health.reason ?? '')
     this.section.querySelector('.reason').hidden = health.ready
-    this.section.dataset.verdict = verdict(health)
+
+    const bottleneck = statistics?.bottleneck ?? ''
+    this.show('.bottleneck span', HEADLINES[bottleneck] ?? '')
+    this.show('.bottleneck code', bottleneck)
+    this.show('.bottleneck p', statistics?.bottleneck_detail ?? '')
+    this.section.querySelector('.bottleneck').hidden = bottleneck === ''
+
+    this.show('.warnings', describeWarnings(warnings))
+    this.section.querySelector('.warnings').hidden = warnings.length === 0
   }
 
   /**
@@ -218,21 +268,21 @@ class ConsumerView {
     const time = performance.now() / 1000
     const records = report.processed
     // The counter of a restarted service begins again.
-    if (records < this.samples.at(-1)?.records) this.samples = []
-    const previous = this.samples.at(-1)
+    const previous = records < this.previous?.records ? undefined : this.previous
+    this.previous = { time, records }
     this.rate.add(time, previous ? (records - previous.records) / (time - previous.time) : null)
     this.lag.add(time, lag)
-
-    this.samples = this.samples.filter((sample) => time - sample.time <= TREND_SECONDS)
-    this.samples.push({ time, records, lag })
-    this.show('.trend', describeTrend(this.samples, report))
+    this.show('.trend', lag === null ? '' : describeTrend(report))
   }
 
   /** @param {Report} report */
-  showCounts({ waiting, statistics }) {
+  showCounts({ waiting, throughput, statistics }) {
     const waited = statistics?.handler_backoff_seconds
     const deadLetters = statistics?.dead_letters ?? null
-    this.show('.running b', formatNumber(statistics?.handlers_in_flight ?? null))
+    const running = formatNumber(statistics?.handlers_in_flight ?? null)
+    this.show('.arriving b', formatRate(throughput?.arrivals_per_second ?? null))
+    this.show('.call b', formatCallTime(throughput?.call_seconds ?? null))
+    this.show('.running b', throughput?.slots ? `${running} of ${formatNumber(throughput.slots)}` : running)
     this.show('.waiting b', formatNumber(waiting))
     this.show('.waiting small', waited ? `the oldest for ${formatDuration(waited)}` : 'for a dependency or the budget')
     this.show('.dead b', formatNumber(deadLetters))
@@ -252,8 +302,9 @@ function showReports(reports) {
     document.querySelector('main').replaceChildren(...views.map((view) => view.section))
   }
   for (const [index, report] of reports.entries()) views[index].update(report)
-  const worst = reports.find(({ health }) => !health.ready) ?? reports[0]
-  document.title = `${verdict(worst.health)} · ${worst.group ?? 'consumer'}`
+  const troubled = reports.filter((report) => verdict(report) !== 'Ready')
+  const worst = troubled.find(({ health }) => !health.ready) ?? troubled[0] ?? reports[0]
+  document.title = `${verdict(worst)} · ${worst.group ?? 'consumer'}`
   answeredAt = new Date()
 }
 
