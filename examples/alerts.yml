@@ -12,7 +12,13 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Group {{ $labels.group }} is falling behind on {{ $labels.topic }}-{{ $labels.partition }}."
+          # The cause is no label of the alert, because a change of it would restart the 15 minutes.
+          summary: >-
+            Group {{ $labels.group }} is falling behind on {{ $labels.topic }}-{{ $labels.partition }}.
+            {{- $lag := printf "cursus_consumer_lag{job=%q, group=%q, topic=%q, partition=%q}" $labels.job $labels.group $labels.topic $labels.partition }}
+            {{- with printf "cursus_consumer_bottleneck == 1 and on (job, instance, consumer) %s" $lag | query }}
+            Its bottleneck is {{ . | first | label "cause" }}.
+            {{- end }}
 
       # `unless` also covers a partition that has no committed offset yet.
       - alert: CursusConsumerCommitsStalled
@@ -72,3 +78,12 @@ groups:
           severity: critical
         annotations:
           summary: "A consumer of group {{ $labels.group }} on {{ $labels.instance }} is not ready."
+
+      # Nothing else shows a mistyped topic, or partitions that no member reads, because neither has any lag.
+      - alert: CursusConsumerWarnings
+        expr: max by (job, group) (cursus_consumer_warnings and cursus_consumer_ready == 1) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.group }} is ready, but has lasting failures. Its members' status pages list them."

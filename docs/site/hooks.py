@@ -23,6 +23,7 @@ LEXERS = {
     ".hpp": "cpp",
     ".rs": "rust",
     ".yml": "yaml",
+    ".json": "json",
 }
 TABS = {"python": "Python", "js": "Node", "c": "C", "cpp": "C++", "rust": "Rust"}
 CODE_BLOCK = rf"^```({'|'.join(TABS)})(?: title=.*)?\n(?:(?!```).*\n)*```\n*"

@@ -11,6 +11,12 @@ tests:
         values: 0+200x19 stale
       - series: cursus_consumer_lag{group="moved",topic="orders",partition="0",instance="b"}
         values: _x20 4000+200x10
+      - series: cursus_consumer_bottleneck{group="moved",instance="a",cause="cpu"}
+        values: 1+0x30
+      - series: cursus_consumer_bottleneck{group="moved",instance="b",cause="cpu"}
+        values: 1+0x24 0+0x5
+      - series: cursus_consumer_bottleneck{group="moved",instance="b",cause="ordering"}
+        values: 0+0x24 1+0x5
       - series: cursus_consumer_lag{group="small",topic="orders",partition="0"}
         values: 0+10x30
       - series: cursus_consumer_lag{group="steady",topic="orders",partition="0"}
@@ -27,7 +33,7 @@ tests:
           - exp_labels: { severity: warning, group: growing, topic: "orders", partition: "0" }
             exp_annotations: { summary: Group growing is falling behind on orders-0. }
           - exp_labels: { severity: warning, group: moved, topic: "orders", partition: "0" }
-            exp_annotations: { summary: Group moved is falling behind on orders-0. }
+            exp_annotations: { summary: Group moved is falling behind on orders-0. Its bottleneck is ordering. }
 
   - name: uncommitted records fire until a commit succeeds
     interval: 1m
@@ -154,3 +160,25 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, group: broken }
             exp_annotations: { summary: "Group broken has records that keep waiting: a dependency is down, or its handler is broken." }
+
+  - name: the warnings of a ready consumer fire
+    interval: 1m
+    input_series:
+      - series: cursus_consumer_warnings{group="mistyped"}
+        values: 1+0x10
+      - series: cursus_consumer_ready{group="mistyped"}
+        values: 1+0x10
+      - series: cursus_consumer_warnings{group="brief"}
+        values: 0+0x7 1 1 1
+      - series: cursus_consumer_ready{group="brief"}
+        values: 1+0x10
+      - series: cursus_consumer_warnings{group="outage"}
+        values: 1+0x10
+      - series: cursus_consumer_ready{group="outage"}
+        values: 0+0x10
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: CursusConsumerWarnings
+        exp_alerts:
+          - exp_labels: { severity: warning, group: mistyped }
+            exp_annotations: { summary: "Group mistyped is ready, but has lasting failures. Its members' status pages list them." }

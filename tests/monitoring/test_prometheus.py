@@ -1,6 +1,7 @@
 """A real Prometheus scrapes the example services. Run with `make check-monitoring`."""
 
 import json
+import math
 import os
 import subprocess
 import sys
@@ -58,7 +59,7 @@ def assert_status(services, path, status):
 def prometheus(folder, targets):
     """Scrape the targets, and yield a function that returns a query's values by one label."""
     configuration = {
-        "global": {"scrape_interval": "500ms"},
+        "global": {"scrape_interval": "500ms", "evaluation_interval": "1s"},
         "rule_files": [str(ROOT / "examples/alerts.yml")],
         "scrape_configs": [{"job_name": job, "static_configs": [{"targets": [it]}]} for job, it in targets.items()],
     }
@@ -70,7 +71,7 @@ def prometheus(folder, targets):
             status, text = get(address, "/api/v1/query?" + urlencode({"query": expression}))
             assert status == 200, text
             key = int if by == "partition" else str
-            return {key(it["metric"][by]): float(it["value"][1]) for it in json.loads(text)["data"]["result"]}
+            return {key(it["metric"].get(by)): float(it["value"][1]) for it in json.loads(text)["data"]["result"]}
 
         yield query
 
@@ -116,7 +117,7 @@ def test_examples_export_the_brokers_offsets_and_an_outage(cluster, services, tm
         eventually(caught_up)
         for address in services.values():
             promtool("check", "metrics", text=get(address, "/metrics")[1])
-        jobs = 'count by (__name__, le) ({__name__=~"cursus_consumer_.*", partition!="1"})'
+        jobs = 'count by (__name__, le) ({__name__=~"cursus_consumer_.*", partition!="1", cause=~"|cpu"})'
         assert query(f"{jobs} != {len(services)}", "__name__") == {}, "all export the same names and buckets"
         eventually(uncommitted_records_show)
 
@@ -153,3 +154,26 @@ def test_lag_of_a_paused_consumer_follows_the_broker(cluster, tmp_path):
         ):
             eventually(lag_shows)
             promtool("check", "metrics", text=get(server.address, "/metrics")[1])
+
+
+def test_every_query_of_the_dashboard_returns_data(cluster, tmp_path):
+    dashboard = json.loads((ROOT / "examples/dashboard.json").read_text())
+    expressions = [target["expr"] for panel in dashboard["panels"] for target in panel["targets"]]
+    assert len(expressions) >= len(dashboard["panels"]) > 0
+
+    def all_return_data():
+        for expression in expressions:
+            values = query(expression.replace("$group", "slow").replace("$__rate_interval", "10s"), "instance")
+            assert values, expression
+            assert not any(math.isnan(value) for value in values.values()), expression
+
+    cluster.produce("orders", ["v"] * 1000, 0)
+    settings = {"BROKERS": ",".join(cluster.brokers), "TOPIC": "orders", "GROUP_ID": "slow"}
+    env = os.environ | {f"CURSUS_CONSUMER_{name}": value for name, value in settings.items()}
+    command = [sys.executable, Path(__file__).with_name("slow_service.py"), "threads", "wait"]
+    with (
+        http_server(command, tmp_path / "slow.log", env=env) as address,
+        prometheus(tmp_path, {"slow": address}) as query,
+    ):
+        eventually(all_return_data)
+        assert query("cursus_consumer_bottleneck == 1", "cause") == {"ordering": 1}
