@@ -83,6 +83,7 @@ nav:
       - Specification: docs/internals/specification.md
       - docs/internals/fetching.md
       - docs/internals/scheduler.md
+      - docs/internals/diagnosis.md
       - docs/internals/wire-protocols.md
       - docs/internals/subscription-groups.md
       - docs/internals/bindings.md
