@@ -23,9 +23,9 @@ from cursus_consumer.errors import ForkedError
 REPEAT_WINDOW = 1.0
 """For how many seconds further signals count as the first. A launcher may forward one that its child also got."""
 
-_SIGNALS = [signal.SIGINT, signal.SIGTERM]
+STOP_SIGNALS = [signal.SIGINT, signal.SIGTERM]
 if sys.platform == "win32":
-    _SIGNALS.append(signal.SIGBREAK)
+    STOP_SIGNALS.append(signal.SIGBREAK)
 
 
 @dataclass
@@ -137,7 +137,7 @@ def stop_on_signals(consumer: BaseConsumer[Any, Any], timeout: float | None) -> 
     if consumer.state == State.CLOSED:
         return
     _registry.add(consumer, timeout)
-    for number in _SIGNALS:
+    for number in STOP_SIGNALS:
         if not isinstance(signal.getsignal(number), _Handler):
             signal.signal(number, _Handler(number))
             _watch_signal(number)
@@ -160,7 +160,7 @@ def restore_if_unused() -> None:
 
 
 def _installed_handlers() -> dict[int, _Handler]:
-    handlers = {number: signal.getsignal(number) for number in _SIGNALS}
+    handlers = {number: signal.getsignal(number) for number in STOP_SIGNALS}
     return {number: handler for number, handler in handlers.items() if isinstance(handler, _Handler)}
 
 

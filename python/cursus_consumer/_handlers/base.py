@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary
 
 from cursus_consumer._handlers import current_job
 from cursus_consumer._handlers.enclosing import enclosing_runs, runs_with
-from cursus_consumer._handlers.failures import CallErrors, Classifier
+from cursus_consumer._handlers.failures import CallErrors, Classifier, Failure
 from cursus_consumer._handlers.results import DeferredWork, reject_deferred
 from cursus_consumer._handlers.tracebacks import release_locals
 from cursus_consumer._native import BaseConsumer, Batch, Job
@@ -98,10 +98,14 @@ class BaseRun:
         if handler_error is not None and error is not handler_error and error.__context__ is None:
             # A frozen dataclass refuses a plain assignment.
             object.__setattr__(error, "__context__", handler_error)
+        self.report_failure(job, failure, CallErrors(error, handler_error))
+
+    def report_failure(self, job: Job, failure: Failure, errors: CallErrors) -> None:
+        """Pass a classified failure to the engine."""
         # A signal for the whole process group also ends a handler's child processes, which is not the record's fault.
         self.consumer._stop_if_signal_arrived()
-        if job.fail(failure, CallErrors(error, handler_error)):
-            release_locals(error)
+        if job.fail(failure, errors):
+            release_locals(errors.cause)
 
     def take_errors(self, job: Job) -> CallErrors:
         """Return why the job's record or batch failed. Another job may have made that call."""

@@ -155,16 +155,17 @@ def _explicit_chain(error: BaseException) -> list[BaseException]:
 
 
 def _summarize(error: BaseException) -> str:
-    return _describe_members(error, _summarize) if isinstance(error, _GROUP) else _headline(error)
+    return _describe_members(error, _summarize) if isinstance(error, _GROUP) else headline(error)
 
 
 def _describe_members(group: Any, describe: Callable[[Exception], str]) -> str:
     members = "; ".join(map(describe, group.exceptions[:_MAX_DESCRIBED]))
     # An `asyncio.TaskGroup` wraps even a single error.
-    return members if len(group.exceptions) == 1 else f"{_headline(group)} [{members}]"
+    return members if len(group.exceptions) == 1 else f"{headline(group)} [{members}]"
 
 
-def _headline(error: BaseException) -> str:
+def headline(error: BaseException) -> str:
+    """Return an error's type and message."""
     try:
         message = str(error)
     except Exception:

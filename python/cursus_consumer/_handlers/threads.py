@@ -2,6 +2,7 @@
 
 import sys
 import time
+from collections.abc import Callable
 from contextvars import Context
 from inspect import iscoroutinefunction
 from threading import Thread
@@ -58,15 +59,9 @@ class ThreadRun(BaseRun):
 
     def work(self, job: Job) -> None:
         """Call the handler for each of the job's records or batches on the current thread, and handle failures."""
-        handler, new_context = self.handler, self.context_for(job).copy
+        new_context = self.context_for(job).copy
         while True:
-            try:
-                for item in job:
-                    if (result := new_context().run(handler, item)) is not None:
-                        reject_deferred(result, self.search_width)
-            except Exception as error:
-                self.call_failed(job, error)
-                continue
+            self.make_calls(job, new_context)
             match job.action:
                 case "report":
                     self._report(job, self.take_errors(job).cause, new_context())
@@ -74,6 +69,19 @@ class ThreadRun(BaseRun):
                     self.fail(job)
                 case _:
                     return
+
+    def make_calls(self, job: Job, new_context: Callable[[], Context]) -> None:
+        """Call the handler and report its failures, until the job has another action."""
+        handler = self.handler
+        while True:
+            try:
+                for item in job:
+                    if (result := new_context().run(handler, item)) is not None:
+                        reject_deferred(result, self.search_width)
+            except Exception as error:
+                self.call_failed(job, error)
+            else:
+                return
 
     def _report(self, job: Job, cause: Exception, context: Context) -> None:
         assert self.on_failure is not None

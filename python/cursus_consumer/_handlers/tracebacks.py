@@ -27,7 +27,7 @@ def frames_of(error: BaseException) -> list[Frame]:
     return [(frame, line) for frame, line in frames if not frame.f_code.co_filename.startswith(_PACKAGE)]
 
 
-def _causes_of(error: BaseException) -> list[BaseException]:
+def causes_of(error: BaseException) -> list[BaseException]:
     """Return the errors that Python's own traceback would show, the original one last."""
     chain = {id(error): error}
     while True:
@@ -39,7 +39,7 @@ def _causes_of(error: BaseException) -> list[BaseException]:
 
 def release_locals(error: BaseException) -> None:
     """Free the variables that an error's traceback keeps alive, such as a connection that earlier records need."""
-    for part in (error, error.__context__, *_causes_of(error)):
+    for part in (error, error.__context__, *causes_of(error)):
         for frame, _ in islice(walk_tb(part.__traceback__ if part is not None else None), _MAX_FRAMES):
             # Clearing a suspended coroutine's frame would close it. A running function's frame refuses.
             if not frame.f_code.co_flags & (CO_GENERATOR | CO_COROUTINE | CO_ASYNC_GENERATOR):
@@ -61,7 +61,7 @@ def format_traceback(frames: list[Frame], error: BaseException) -> str:
 
     The causes' messages are left out, because a wrapper may exist to hide a secret in them.
     """
-    causes = _causes_of(error)
+    causes = causes_of(error)
     del causes[_MAX_CAUSES - 1 : -1]
     share = _MAX_BYTES // (len(causes) + 1)
     text = ""
