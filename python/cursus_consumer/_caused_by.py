@@ -1,6 +1,7 @@
 """Matches the causes of an error against exception types and predicates."""
 
 from collections.abc import Callable
+from functools import partial
 
 from cursus_consumer._handlers.matching import CAUSE_PREDICATE, Matcher
 from cursus_consumer._network_errors import with_causes
@@ -16,12 +17,14 @@ def caused_by(*tests: ErrorTypes) -> Callable[[BaseException], bool]:
     if not tests:
         raise TypeError("caused_by was given nothing to match: pass an exception type or a predicate")
     matchers = [Matcher("an argument of caused_by", test) for test in tests]
+    # Unlike a closure, this can be pickled for a worker process.
+    predicate = partial(_is_caused_by, matchers)
+    setattr(predicate, CAUSE_PREDICATE, True)
+    return predicate
 
-    def is_caused_by(error: BaseException) -> bool:
-        return any(_matches(matcher, link, error) for link in with_causes(error) for matcher in matchers)
 
-    setattr(is_caused_by, CAUSE_PREDICATE, True)
-    return is_caused_by
+def _is_caused_by(matchers: list[Matcher], error: BaseException) -> bool:
+    return any(_matches(matcher, link, error) for link in with_causes(error) for matcher in matchers)
 
 
 def _matches(matcher: Matcher, link: BaseException, outermost: BaseException) -> bool:
