@@ -1,52 +1,58 @@
-"""CPU-bound processing in a process pool: parallel across partitions, and in order within each.
+"""CPU-bound processing on every core: worker processes handle the records, in order for each key.
 
     python examples/process_pool.py BROKERS TOPIC GROUP
 
-- `run_batches` calls the handler for one batch per partition at a time. The handler waits for a worker process, which
-  preserves order and provides backpressure.
-- A batch is committed after its worker finishes. If the partition was lost meanwhile, the new owner processes the
-  records again.
-- If a worker dies, the pool fails every later batch. That is no fault of those records, so the program exits instead of
-  giving up on them. Have a supervisor restart it.
-- Workers are spawned, because a forked child could inherit locks held by other threads.
+Each record's value is a product name, which is matched against a catalogue. Create the topic TOPIC.failed first. It
+gets the records that keep failing, that take longer than 30 s, or that crash their worker.
+
+Each worker imports this file, so only imports and definitions may be outside the `__main__` guard.
 """
 
-import signal
+import logging
+import os
 import sys
-from concurrent.futures import BrokenExecutor, ProcessPoolExecutor
-from multiprocessing import get_context
-from zlib import crc32
+from difflib import SequenceMatcher
+from itertools import product
 
-from cursus_consumer import Batch, Consumer
+from cursus_consumer import Consumer, PermanentError, Record, is_network_error
+
+catalogue: list[str] = []
 
 
-def work(batch: Batch) -> str:
-    """Process records in order. This runs in a worker process, on a pickled copy of the batch."""
-    checksum = 0
-    for record in batch:
-        checksum = crc32(record.value, checksum)
-    return f"{checksum:08x}"
+def load_catalogue() -> None:
+    """Run once in each worker. This is the place to load a model or to open a connection."""
+    colours = ("black", "blue", "green", "red", "white")
+    articles = ("backpack", "bicycle", "jacket", "kettle", "umbrella")
+    catalogue.extend(f"{colour} {article}" for colour, article in product(colours, articles))
+
+
+def match(record: Record) -> None:
+    """Print the catalogue's closest entry. The worker flushes its output before the record can be committed."""
+    if not record.value:
+        raise PermanentError("the product name is empty")
+    name = record.value.decode()
+    closest = max(catalogue, key=lambda entry: SequenceMatcher(None, name, entry).ratio())
+    # A single write, so that the lines of the workers do not mix.
+    sys.stdout.write(f"{record.topic_partition}@{record.offset}: {closest}\n")
 
 
 def main(brokers: str, topic: str, group: str) -> None:
-    """Submit work until SIGTERM or Ctrl-C, then finish and commit the batches in progress."""
-    # Ctrl-C also reaches the workers, which must finish their batches.
-    pool = ProcessPoolExecutor(
-        mp_context=get_context("spawn"), initializer=signal.signal, initargs=(signal.SIGINT, signal.SIG_IGN)
-    )
-
-    def handle(batch: Batch) -> None:
-        try:
-            result = pool.submit(work, batch).result()
-        except BrokenExecutor as error:
-            raise SystemExit(f"a worker process died, so restart this program: {error}") from error
-        last = batch[-1]
-        # A single write, so that the lines of concurrent handlers do not mix.
-        print(f"{last.topic_partition}: {len(batch)} records up to {last.offset}, {result}\n", end="", flush=True)
-
-    with pool, Consumer(brokers=brokers, topic=topic, group_id=group) as consumer:
+    """Consume until SIGTERM or Ctrl-C, then finish and commit the calls in progress."""
+    logging.basicConfig()
+    with Consumer(brokers=brokers, topic=topic, group_id=group) as consumer:
         consumer.stop_on_signals()
-        consumer.run_batches(handle, handler_timeout=120)
+        consumer.run(
+            match,
+            # In a container, this counts the host's cores. Use the container's CPU limit instead.
+            processes=os.cpu_count() or 1,
+            initializer=load_catalogue,
+            ordering="key",
+            handler_timeout=30,
+            max_retries=3,
+            unavailable_on=is_network_error,
+            max_failure_ratio=0.02,
+            dead_letter_topic=f"{topic}.failed",
+        )
 
 
 if __name__ == "__main__":

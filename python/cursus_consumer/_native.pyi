@@ -48,6 +48,7 @@ __all__ = [
     "YieldToLoop",
     "__version__",
     "_error_table",
+    "_exit_with_parent",
     "_forget_signal",
     "_raise_error",
     "_read_file",
@@ -677,6 +678,8 @@ class Consumer(BaseConsumer[_K, _V]):
         on_failure: Callable[[Record[_K, _V], Exception], object] | None = None,
         unavailable_on: ErrorTypes | None = None,
         permanent_on: ErrorTypes | None = None,
+        processes: int | None = None,
+        initializer: Callable[[], object] | None = None,
         **options: Unpack[RunOptions],
     ) -> None:
         """Call `handler(record)` for each record on a pool of threads, until the consumer is stopped or closed.
@@ -696,6 +699,11 @@ class Consumer(BaseConsumer[_K, _V]):
 
         Each call starts with its own copy of the context variables of the caller of `run`.
 
+        With `processes`, that many worker processes make the calls instead, one at a time each. A cancelled call is
+        then killed, and a crash fails only its own call. Each worker imports the main module and calls `initializer()`.
+        It shares no variables with the caller, in whose process `on_failure` runs. The handler, the initializer, the
+        deserializers and the predicates must be picklable, so define them at the top level of a module.
+
         Ctrl-C cancels the running calls and waits up to a second for them. So does a handler that raises `SystemExit`,
         or that returns a coroutine, an unfinished future or a generator, which is a `TypeError`. The consumer then
         stays open, and delivers the unfinished records again.
@@ -710,6 +718,8 @@ class Consumer(BaseConsumer[_K, _V]):
         on_failure: Callable[[Batch[_K, _V], Exception], object] | None = None,
         unavailable_on: ErrorTypes | None = None,
         permanent_on: ErrorTypes | None = None,
+        processes: int | None = None,
+        initializer: Callable[[], object] | None = None,
         **options: Unpack[RunOptions],
     ) -> None:
         """Like `run`, but call `handler(batch)` and `on_failure(batch, cause)`. A batch succeeds or fails as a whole.
@@ -865,6 +875,10 @@ class Runner:
     def consumer_id(self) -> int:
         """The id that the consumer's `close` passes to `is_inside_run`."""
 
+    @property
+    def deserializers(self) -> tuple[Callable[[bytes], Any] | None, Callable[[bytes], Any] | None]:
+        """The consumer's key deserializer and value deserializer. Either may be None."""
+
     def next_job(self, consumer: BaseConsumer[Any, Any]) -> Job | None:
         """Block until there is a job for which no worker thread is idle. Returns None if the run ends.
 
@@ -920,6 +934,12 @@ class Job:
 
     def set_timeout_paused(self, is_paused: bool) -> None:
         """Pause or resume the timeout of the running handler call."""
+
+    def postpone(self) -> None:
+        """Withdraw the current handler call, so that it spends no attempt, and stop its timeout.
+
+        Iterating again returns the same record or batch, unless a stop, a seek or a rebalance has come between.
+        """
 
     def finish(self) -> None:
         """Report that the current action is done.
@@ -1230,6 +1250,12 @@ def _read_setting(name: str, object: Any, /) -> Any:
 
 def _redact_for_span(text: str, values: list[bytes], /) -> str:
     """Return an error's message or traceback with `<value>` in place of these record values."""
+
+def _exit_with_parent(parent: int, /) -> None:
+    """Kill this process once its parent has ended, even if a thread keeps the GIL.
+
+    `parent` is the parent's process id, or on Windows its handle.
+    """
 
 def _run_command(words: list[str], *, is_stdout_closed: bool, ignores_interrupts: bool) -> int:
     """Run the command with the arguments after the program's name, and return its exit status."""

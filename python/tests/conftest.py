@@ -151,3 +151,16 @@ def run(request: pytest.FixtureRequest) -> Iterator[Run]:
     loop.close()
     gc.collect()
     assert (left, messages) == (set(), [])
+
+
+@pytest.fixture(scope="module")
+def spawning() -> Iterator[None]:
+    """Start the helper process of `multiprocessing` for a whole module. It warns if the end of a test kills it."""
+    if sys.platform == "win32":
+        yield
+        return
+    from multiprocessing import resource_tracker
+
+    resource_tracker.ensure_running()
+    yield
+    resource_tracker._resource_tracker._stop()

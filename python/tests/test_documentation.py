@@ -2,6 +2,7 @@
 
 import json
 import logging
+import os
 import re
 import signal
 import sqlite3
@@ -69,6 +70,16 @@ def begun(cluster: EmbeddedCluster, monkeypatch: pytest.MonkeyPatch) -> list[Con
     cluster.produce("orders", ["hello"], partition=1)
     monkeypatch.setattr(cursus_consumer, "Consumer", here)
     return made
+
+
+def test_the_program_with_worker_processes(cluster: EmbeddedCluster, tmp_path: Path) -> None:
+    cluster.produce("orders", ["aples"], 0)
+    program = tmp_path / "score.py"
+    program.write_text(EXAMPLES["processes-0"])
+    settings = {"BROKERS": ",".join(cluster.brokers), "TOPIC": "orders", "GROUP_ID": "g", "STOP_AT_END": "true"}
+    env = os.environ | {f"CURSUS_CONSUMER_{name}": value for name, value in settings.items()}
+    done = subprocess.run([sys.executable, program], env=env, capture_output=True, text=True, timeout=TIMEOUT)
+    assert (done.returncode, done.stdout, done.stderr) == (0, "0 ['apples']\n", "")
 
 
 def test_the_first_example_reads(begun: list[Consumer], capfd: pytest.CaptureFixture[str]) -> None:

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -34,7 +33,7 @@ def rebalance_once(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> Reb
     return rebalance
 
 
-@pytest.mark.parametrize("name", ["database_sink", "exactly_once", "process_pool", "tracing"])
+@pytest.mark.parametrize("name", ["database_sink", "exactly_once", "tracing"])
 def test_a_blocking_example(
     cluster: EmbeddedCluster,
     group: str,
@@ -65,9 +64,6 @@ def test_a_blocking_example(
                 rebalance_once(self.consumer)
             return batch
 
-        def run_batches(self, handler: Callable[[Batch], None], **options: Any) -> None:
-            self.consumer.run_batches(lambda batch: (rebalance_once(self.consumer), handler(batch)), **options)
-
     def process(record: Record) -> str:
         return {b"1": "done"}[record.value]
 
@@ -77,8 +73,7 @@ def test_a_blocking_example(
         return int(database.execute("select total(position) from progress").fetchone()[0])
 
     example, file = load(name), str(tmp_path / "orders.db")
-    vars(example).update(Consumer=Interrupted, process=process, work=lambda batch: list(map(process, batch)))
-    vars(example).update(ProcessPoolExecutor=lambda **_: ThreadPoolExecutor())
+    vars(example).update(Consumer=Interrupted, process=process)
     cluster.create_topic("out", 1)
     arguments = {"database_sink": [group, file], "exactly_once": ["out", group, "tx"]}.get(name, [group])
     with closing(load("database_sink").Sink(file).connection) as database:

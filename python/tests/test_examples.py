@@ -113,45 +113,30 @@ def test_web_service_logs_why_its_run_failed(
     asyncio.run(serve())
 
 
-def test_the_pool_keeps_the_order_of_each_partition(cluster: EmbeddedCluster, start: Start, group: str) -> None:
-    cluster.fill("orders", 20_000, 10)
-    pool = start("process_pool", "orders", group)
-    events: dict[str, list[int]] = {}
-    while sum(offsets[-1] + 1 for offsets in events.values()) < 20_000:
-        partition, _, rest = line_of(pool).partition(": ")
-        events.setdefault(partition, []).append(int(rest.split()[4].rstrip(",")))
-    assert all(offsets == sorted(offsets) for offsets in events.values())
-    pool.send_signal(signal.SIGTERM)
-    assert pool.communicate(timeout=TIMEOUT) == ("", "")
-    assert pool.returncode == 0
-    assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
-
-
-def test_the_pool_exits_without_a_dead_letter_if_a_worker_is_killed(
-    cluster: EmbeddedCluster, group: str, tmp_path: Path
+def test_the_pool_keeps_the_order_and_outlasts_a_bad_record_and_a_killed_worker(
+    cluster: EmbeddedCluster, start: Start, group: str
 ) -> None:
     import psutil
 
-    options = "max_retries=3, max_failure_ratio=0.02, dead_letter_topic='failed', handler_timeout="
-    program = tmp_path / "process_pool.py"
-    program.write_text((EXAMPLES / program.name).read_text().replace("handler_timeout=", options))
-    cluster.create_topic("failed", 1)
-    cluster.produce("orders", ["first"], 0)
-    command: list[Any] = [sys.executable, program, ",".join(cluster.brokers), "orders", group]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as pool:
-        try:
-            line_of(pool)
-            workers = [child for child in psutil.Process(pool.pid).children() if "spawn_main" in str(child.cmdline())]
-            for worker in workers:
-                worker.kill()
-            assert workers and not psutil.wait_procs(workers, TIMEOUT)[1]
-            cluster.fill("orders", 40, 10)
-            _, messages = pool.communicate(timeout=TIMEOUT)
-        finally:
-            pool.kill()
-    assert pool.returncode == 1 and "a worker process died" in messages, messages
-    assert cluster.end_offsets("failed") == {0: 0}
-    assert sum(cluster.committed(group, "orders").values()) == 1
+    cluster.create_topic("orders.failed", 1)
+    cluster.produce("orders", ["blu jaket"] * 200 + [""] + ["red ketle"] * 200, 0)
+    pool = start("process_pool", "orders", group)
+    lines = [line_of(pool)]
+    workers = [child for child in psutil.Process(pool.pid).children() if "spawn_main" in str(child.cmdline())]
+    workers[0].kill()
+    while not lines[-1].startswith("orders-0@400:"):
+        lines.append(line_of(pool))
+    for process in [*workers[1:], pool]:
+        process.terminate()
+    _, errors = pool.communicate(timeout=TIMEOUT)
+
+    assert pool.returncode == 0, errors
+    expected = [f"orders-0@{offset}: blue jacket" for offset in range(200)]
+    expected += [f"orders-0@{offset}: red kettle" for offset in range(201, 401)]
+    # The kill may repeat one call.
+    assert list(dict.fromkeys(lines)) == expected
+    assert cluster.committed(group, "orders")[0] == 401
+    assert cluster.end_offsets("orders.failed") == {0: 1}
 
 
 @pytest.fixture(params=["sqlite", "postgresql"])

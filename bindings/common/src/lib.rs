@@ -16,6 +16,7 @@ pub mod logging;
 mod monitoring;
 mod network;
 pub mod panic;
+pub mod parent_process;
 pub mod poll;
 mod resources;
 pub mod run;

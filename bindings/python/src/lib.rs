@@ -40,7 +40,7 @@ mod _native {
         convert::partition::TopicPartition,
         convert::settings::{read_file, read_setting, read_variable, setting_names},
         convert::statistics::statistic_names,
-        handlers::{Job, Runner, redact_for_span},
+        handlers::{Job, Runner, exit_with_parent, redact_for_span},
         interop::async_result::AsyncResult,
         interop::errors::{error_table, raise_error},
         interop::interpreter::shutdown,

@@ -51,6 +51,7 @@ class BaseRun:
         options: Mapping[str, object],
     ) -> None:
         self.check_host()
+        self.check_options(options)
         self.check_function("handler", handler)
         if on_failure is not None:
             self.check_function("on_failure", on_failure)
@@ -71,6 +72,9 @@ class BaseRun:
 
     def check_host(self) -> None:
         """Raise an error if this process cannot run handlers."""
+
+    def check_options(self, options: Mapping[str, object]) -> None:
+        """Raise `TypeError` for an argument that only another kind of run takes."""
 
     def check_function(self, name: str, function: Any) -> None:
         """Raise `TypeError` if calling the function would not run it."""

@@ -1,7 +1,7 @@
 """Runs handlers on asyncio tasks."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from functools import cached_property, partial
 from inspect import isawaitable
 from types import CoroutineType, coroutine
@@ -28,6 +28,15 @@ class TaskRun(BaseRun):
     def _waiting_places(self) -> CallNotes[str]:
         """Where cancelled calls were waiting. After a timeout, another job reports the failure."""
         return CallNotes()
+
+    def check_options(self, options: Mapping[str, object]) -> None:
+        """Refuse the arguments for worker processes."""
+        for name in ("processes", "initializer"):
+            if name in options:
+                raise TypeError(
+                    f"AsyncConsumer does not take {name}, because its handlers run on the event loop: "
+                    "for worker processes, use Consumer with a plain function"
+                )
 
     async def run(self, next_event: Callable[[], Awaitable[Job | CancelJob | End]]) -> None:
         """Start and cancel handler tasks until the run ends."""

@@ -67,11 +67,20 @@ struct RunCallbacks<'a, 'py> {
     permanent_on: Option<&'a Bound<'py, PyAny>>,
 }
 
-/// Implements `run` and `run_batches` with the Python package's `ThreadRun`, which calls the handler on its
-/// threads. Blocks until the run ends. `batching` is the tuple `(max_records, max_wait)` that `ThreadRun` takes.
+/// The arguments of a run that calls its handler in worker processes. `ProcessRun` checks them.
+#[derive(Clone, Copy)]
+struct ProcessArguments<'a, 'py> {
+    processes: Option<&'a Bound<'py, PyAny>>,
+    initializer: Option<&'a Bound<'py, PyAny>>,
+}
+
+/// Implements `run` and `run_batches` with the Python package's `ThreadRun`, which calls the handler on its threads, or
+/// `ProcessRun`, whose threads pass the calls to worker processes. Blocks until the run ends. `batching` is the tuple
+/// `(max_records, max_wait)` that both take.
 fn run_on_threads<'py>(
     consumer: &Bound<'py, Consumer>,
     callbacks: RunCallbacks<'_, 'py>,
+    workers: ProcessArguments<'_, 'py>,
     batching: Option<(Option<usize>, Option<f64>)>,
     options: Option<Bound<'py, PyDict>>,
 ) -> PyResult<()> {
@@ -81,9 +90,20 @@ fn run_on_threads<'py>(
     let arguments =
         (consumer, handler, on_failure, unavailable_on, permanent_on, batching, options).into_pyobject(py)?;
 
+    let keywords = PyDict::new(py);
+    let has_workers = workers.processes.is_some() || workers.initializer.is_some();
+    if has_workers {
+        keywords.set_item("processes", workers.processes)?;
+        keywords.set_item("initializer", workers.initializer)?;
+    }
+
     let run = call_python(|| {
-        let class = py.import("cursus_consumer._handlers.threads")?.getattr("ThreadRun")?;
-        class.call1(&arguments)?.getattr("run")
+        let class = if has_workers {
+            py.import("cursus_consumer._handlers.processes.run")?.getattr("ProcessRun")?
+        } else {
+            py.import("cursus_consumer._handlers.threads")?.getattr("ThreadRun")?
+        };
+        class.call(&arguments, Some(&keywords))?.getattr("run")
     })?;
     call_python(|| run.call0())?;
     Ok(())
@@ -297,28 +317,37 @@ impl Consumer {
     ///
     /// Each call starts with its own copy of the context variables of the caller of `run`.
     ///
+    /// With `processes`, that many worker processes make the calls instead, one at a time each. A cancelled call is
+    /// then killed, and a crash fails only its own call. Each worker imports the main module and calls `initializer()`.
+    /// It shares no variables with the caller, in whose process `on_failure` runs. The handler, the initializer, the
+    /// deserializers and the predicates must be picklable, so define them at the top level of a module.
+    ///
     /// Ctrl-C cancels the running calls and waits up to a second for them. So does a handler that raises `SystemExit`,
     /// or that returns a coroutine, an unfinished future or a generator, which is a `TypeError`. The consumer then
     /// stays open, and delivers the unfinished records again.
-    #[pyo3(signature = (handler, *, on_failure=None, unavailable_on=None, permanent_on=None, **options))]
+    #[pyo3(signature = (handler, *, on_failure=None, unavailable_on=None, permanent_on=None, processes=None, initializer=None, **options))]
+    #[expect(clippy::too_many_arguments, reason = "they are Python's keyword arguments")]
     fn run<'py>(
         slf: &Bound<'py, Self>,
         handler: &Bound<'py, PyAny>,
         on_failure: Option<&Bound<'py, PyAny>>,
         unavailable_on: Option<&Bound<'py, PyAny>>,
         permanent_on: Option<&Bound<'py, PyAny>>,
+        processes: Option<&Bound<'py, PyAny>>,
+        initializer: Option<&Bound<'py, PyAny>>,
         options: Option<Bound<'py, PyDict>>,
     ) -> PyResult<()> {
         let callbacks = RunCallbacks { handler, on_failure, unavailable_on, permanent_on };
-        run_on_threads(slf, callbacks, None, options)
+        let workers = ProcessArguments { processes, initializer };
+        run_on_threads(slf, callbacks, workers, None, options)
     }
 
     /// Like `run`, but call `handler(batch)` and `on_failure(batch, cause)`. A batch succeeds or fails as a whole.
     ///
     /// `max_records` and `max_wait` are as for `batches`. Each batch has records of one partition.
     #[pyo3(
-        signature = (handler, *, max_records=None, max_wait=Seconds::ZERO, on_failure=None, unavailable_on=None, permanent_on=None, **options),
-        text_signature = "($self, handler, *, max_records=None, max_wait=0.0, on_failure=None, unavailable_on=None, permanent_on=None, **options)"
+        signature = (handler, *, max_records=None, max_wait=Seconds::ZERO, on_failure=None, unavailable_on=None, permanent_on=None, processes=None, initializer=None, **options),
+        text_signature = "($self, handler, *, max_records=None, max_wait=0.0, on_failure=None, unavailable_on=None, permanent_on=None, processes=None, initializer=None, **options)"
     )]
     #[expect(clippy::too_many_arguments, reason = "they are Python's keyword arguments")]
     fn run_batches<'py>(
@@ -329,12 +358,15 @@ impl Consumer {
         on_failure: Option<&Bound<'py, PyAny>>,
         unavailable_on: Option<&Bound<'py, PyAny>>,
         permanent_on: Option<&Bound<'py, PyAny>>,
+        processes: Option<&Bound<'py, PyAny>>,
+        initializer: Option<&Bound<'py, PyAny>>,
         options: Option<Bound<'py, PyDict>>,
     ) -> PyResult<()> {
         let max_records = max_records.map(|limit| limit.0);
         let max_wait = max_wait.0.limit().map(|wait| wait.as_secs_f64());
         let callbacks = RunCallbacks { handler, on_failure, unavailable_on, permanent_on };
-        run_on_threads(slf, callbacks, Some((max_records, max_wait)), options)
+        let workers = ProcessArguments { processes, initializer };
+        run_on_threads(slf, callbacks, workers, Some((max_records, max_wait)), options)
     }
 
     /// Iterate over batches until the consumer is closed, continuing across rebalances.

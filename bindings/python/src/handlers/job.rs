@@ -330,6 +330,16 @@ impl Job {
         self.update(py, |active| active.job.set_timeout_paused(is_paused))
     }
 
+    /// Withdraw the current handler call, so that it spends no attempt, and stop its timeout.
+    ///
+    /// Iterating again returns the same record or batch, unless a stop, a seek or a rebalance has come between.
+    fn postpone(&self, py: Python<'_>) -> PyResult<()> {
+        self.update(py, |active| {
+            active.in_call = false;
+            active.job.suspend();
+        })
+    }
+
     /// Report that the current action is done.
     ///
     /// If `action` is `fail`, calling this ends the run with `HandlerFailedError`.

@@ -4,7 +4,9 @@ mod failure;
 mod job;
 mod run_options;
 mod runner;
+mod worker_process;
 
 pub(crate) use failure::redact_for_span;
 pub(crate) use job::Job;
 pub(crate) use runner::Runner;
+pub(crate) use worker_process::exit_with_parent;

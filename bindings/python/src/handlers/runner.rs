@@ -14,6 +14,7 @@ use super::run_options::run_options;
 use crate::convert::arguments::{MaxRecords, Seconds};
 use crate::interop::errors::OrRaise;
 use crate::interop::runtime::{detached, enter, handles_signals};
+use crate::records::Part;
 use crate::state::Shared;
 
 /// How often `run` checks for signals that do not interrupt its wait, such as those of `_thread.interrupt_main`. It is
@@ -75,6 +76,13 @@ impl Runner {
     #[getter]
     fn consumer_id(&self) -> usize {
         self.shared.id()
+    }
+
+    /// The consumer's key deserializer and value deserializer. Either may be None.
+    #[getter]
+    fn deserializers(&self, py: Python<'_>) -> (Option<Py<PyAny>>, Option<Py<PyAny>>) {
+        let function = |part| self.shared.deserializers.get(part).map(|function| function.clone_ref(py));
+        (function(Part::Key), function(Part::Value))
     }
 
     /// Block until there is a job for which no worker thread is idle. Returns None if the run ends.

@@ -11,6 +11,6 @@ mod record_pool;
 
 pub(crate) use arrow::Columns;
 pub(crate) use batch::{Batch, BatchIterator, unpack_batch};
-pub(crate) use deserializers::DeserializersRef;
+pub(crate) use deserializers::{DeserializersRef, Part};
 pub(crate) use record::{Record, SharedLease, Source, unpack_record};
 pub(crate) use record_pool::RecordPool;

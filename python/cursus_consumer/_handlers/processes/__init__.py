@@ -1,0 +1,5 @@
+"""Runs handlers in worker processes. To the engine, each call is that of a handler thread, which waits for a worker.
+
+In the parent, `run` passes each call to a `worker` from the `pool`. `child` is what a worker executes, with the
+application's `program`. `messages`, `sent_errors` and `logs` define what travels between the two.
+"""

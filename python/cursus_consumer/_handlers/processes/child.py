@@ -1,0 +1,187 @@
+"""What a worker process executes: it loads the program, and then makes one handler call at a time."""
+
+import math
+import os
+import pickle
+import signal
+import sys
+import time
+from contextlib import suppress
+from contextvars import copy_context
+from datetime import timedelta
+from multiprocessing import parent_process
+from multiprocessing.connection import Connection
+from types import FrameType
+
+from cursus_consumer._handlers import current_job
+from cursus_consumer._handlers.failures import headline
+from cursus_consumer._handlers.processes.logs import Forwarder
+from cursus_consumer._handlers.processes.messages import BOOTED, CANCEL, DONE, EXIT, Failed
+from cursus_consumer._handlers.processes.program import Program, unpickle_program
+from cursus_consumer._handlers.processes.sent_errors import SentError
+from cursus_consumer._handlers.results import DeferredWork, reject_deferred
+from cursus_consumer._native import _exit_with_parent, _unpack_batch, _unpack_record
+from cursus_consumer._signals import STOP_SIGNALS
+from cursus_consumer._typing import Timeout
+from cursus_consumer.errors import InvalidArgumentError, InvalidStateError
+
+_LONGEST_POLL = 3600.0
+"""In seconds. The system's limit for one wait is a few weeks."""
+
+
+def serve(calls: Connection, logs: Connection) -> None:
+    """Answer the parent's messages until it dismisses this worker."""
+    _watch_parent()
+    _outlive_signals()
+    _keep_from_children(calls, logs)
+    # The pipe breaks only once the parent has ended.
+    with suppress(EOFError, OSError):
+        calls.send_bytes(BOOTED)
+        program = _load(calls, Forwarder(logs.send_bytes))
+        while (message := calls.recv_bytes()) != EXIT:
+            if message != CANCEL and program is not None:
+                calls.send_bytes(_answer(program, message, calls))
+
+
+def _watch_parent() -> None:
+    parent = parent_process()
+    assert parent is not None
+    assert parent.pid is not None
+    _exit_with_parent(parent.sentinel if sys.platform == "win32" else parent.pid)
+
+
+def _outlive_signals() -> None:
+    """Leave signals for the whole process group to the parent, which lets the running calls finish.
+
+    With `SIG_IGN`, the programs that a handler starts would ignore them too.
+    """
+    numbers = [number for number in STOP_SIGNALS if signal.getsignal(number) != signal.SIG_IGN]
+    for number in numbers:
+        signal.signal(number, _do_nothing)
+    if sys.platform == "win32":
+        return
+
+    def restore_defaults() -> None:
+        for number in numbers:
+            if signal.getsignal(number) is _do_nothing:
+                signal.signal(number, signal.SIG_DFL)
+
+    os.register_at_fork(after_in_child=restore_defaults)
+    for number in numbers:
+        # Native libraries may not expect an interrupted system call.
+        signal.siginterrupt(number, False)
+    # The parent has started this process with these signals blocked.
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+
+
+def _do_nothing(number: int, frame: FrameType | None) -> None:
+    pass
+
+
+def _keep_from_children(calls: Connection, logs: Connection) -> None:
+    """Make the call pipe close with this process, even if a handler's child process lives on."""
+    if sys.platform != "win32":
+        os.set_inheritable(calls.fileno(), False)
+        os.set_inheritable(logs.fileno(), False)
+        os.register_at_fork(after_in_child=calls.close)
+
+
+def _load(calls: Connection, forwarder: Forwarder) -> Program | None:
+    """Receive the program, run its initializer and tell the parent how that went."""
+    pickled, levels = pickle.loads(calls.recv_bytes())
+    try:
+        program = unpickle_program(pickled)
+    except BaseException as error:
+        calls.send_bytes(pickle.dumps(Failed(SentError(error), None)))
+        return None
+
+    forwarder.install(levels)
+    try:
+        if program.initializer is not None:
+            program.initializer()
+        _flush_output()
+    except BaseException as error:
+        problem = InvalidStateError(
+            f"the initializer of a worker process failed with {headline(error)}: fix that error, which is the cause "
+            "of this one"
+        )
+        problem.__cause__ = error
+        failure = _describe(program, error).failure
+        calls.send_bytes(pickle.dumps(Failed(SentError(problem), failure)))
+        return None
+    calls.send_bytes(DONE)
+    return program
+
+
+def _answer(program: Program, message: bytes, calls: Connection) -> bytes:
+    """Make one handler call."""
+    packed, attempt, waited = pickle.loads(message)
+    unpack = _unpack_batch if program.is_batched else _unpack_record
+    item = unpack(packed, program.key_deserializer, program.value_deserializer)
+    call = _Call(calls, attempt, waited)
+    context = copy_context()
+    context.run(current_job.set, call)
+    try:
+        result = context.run(program.handler, item)
+        reject_deferred(result, program.search_width)
+        # The record may be committed as soon as the parent has the answer, and a kill would lose buffered output.
+        _flush_output()
+    except BaseException as error:
+        with suppress(Exception):
+            _flush_output()
+        return pickle.dumps(_describe(program, error))
+    finally:
+        call.has_ended = True
+    return DONE
+
+
+def _describe(program: Program, error: BaseException) -> Failed:
+    """Classify an error here, where it still has its causes, its attributes and its frames."""
+    if isinstance(error, DeferredWork):
+        return Failed(SentError(TypeError(*error.args)), None)
+    if not isinstance(error, Exception):
+        return Failed(SentError(error), None)
+    try:
+        return Failed(SentError(error), program.classifier.failure(error))
+    except BaseException as problem:
+        return Failed(SentError(problem), None)
+
+
+def _flush_output() -> None:
+    for stream in (sys.stdout, sys.stderr):
+        if stream is not None and not getattr(stream, "closed", False):
+            stream.flush()
+
+
+class _Call:
+    """What `handler_context()` reads in a worker. The call is cancelled once the pipe has a message."""
+
+    def __init__(self, calls: Connection, attempt: int, waited: float) -> None:
+        self._calls = calls
+        self._waiting_since = time.monotonic() - waited if waited else None
+        self._is_cancelled = False
+        self.attempt = attempt
+        self.has_ended = False
+
+    @property
+    def waited(self) -> float:
+        return 0.0 if self._waiting_since is None else time.monotonic() - self._waiting_since
+
+    @property
+    def cancelled(self) -> bool:
+        return self.wait_cancelled(0)
+
+    def wait_cancelled(self, timeout: Timeout, /) -> bool:
+        seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
+        if seconds is not None and not seconds >= 0:
+            raise InvalidArgumentError(f"timeout={timeout} is not accepted: it must be 0 or more, or None")
+        deadline = time.monotonic() + (math.inf if seconds is None else seconds)
+
+        # A thread that the handler has started may outlive the call, and must not take the next one for a cancellation.
+        while not (self._is_cancelled or self.has_ended or self._calls.closed):
+            remaining = max(deadline - time.monotonic(), 0)
+            if self._calls.poll(min(remaining, _LONGEST_POLL)) and not self.has_ended:
+                self._is_cancelled = True
+            if remaining <= _LONGEST_POLL:
+                break
+        return self._is_cancelled

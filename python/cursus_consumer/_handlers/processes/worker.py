@@ -1,0 +1,237 @@
+"""The parent's side of one worker process."""
+
+import math
+import pickle
+import select
+import signal
+import sys
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from multiprocessing import get_context, resource_tracker
+from multiprocessing.connection import wait
+from threading import Lock
+from typing import Any
+
+from cursus_consumer._handlers.processes.child import serve
+from cursus_consumer._handlers.processes.logs import current_levels, handle_record
+from cursus_consumer._handlers.processes.messages import CANCEL, DONE, EXIT, Failed
+from cursus_consumer._native import Job
+from cursus_consumer._signals import STOP_SIGNALS
+
+CANCEL_GRACE = 0.5
+"""For how many seconds a cancelled call may go on. The kill must come before the engine abandons it, after 1 s."""
+
+CHECK_INTERVAL = 0.05
+"""How often a thread that waits for a worker looks for a cancellation or a stop, in seconds."""
+
+_EXIT_CHECK_INTERVAL = 0.5
+"""How often to ask for a worker's exit status, in seconds. Its own child may keep its pipes open after its death."""
+
+
+class WorkerDiedError(RuntimeError):
+    """A worker process has ended without an answer. The message names its signal or exit status."""
+
+    def __init__(self, exit_code: int | None) -> None:
+        super().__init__(exit_code)
+        self.exit_code = exit_code
+        """As in `multiprocessing`: the status, or the negative number of the signal."""
+
+    @property
+    def code(self) -> str | int | None:
+        """The name of the signal, or the status. The monitoring server shows it."""
+        if self.exit_code is None or self.exit_code >= 0:
+            return self.exit_code
+        with suppress(ValueError):
+            return signal.Signals(-self.exit_code).name
+        return f"signal {-self.exit_code}"
+
+    def __str__(self) -> str:
+        if self.code is None:
+            return "the worker process ended with an unknown status"
+        if isinstance(self.code, str):
+            return f"the worker process was killed by {self.code}"
+        # Windows reports a crash as a status such as 0xC0000005.
+        status = f"0x{self.code:X}" if self.code > 0xFFFF else self.code
+        return f"the worker process exited with status {status}"
+
+
+class Worker:
+    """One thread of the pool loads, watches and closes a worker. The handler threads take turns to call it."""
+
+    def __init__(self, name: str) -> None:
+        # A forked child could inherit locks that other threads hold.
+        context = get_context("spawn")
+        with ExitStack() as child_ends, ExitStack() as own_ends:
+            self._calls, child_calls = context.Pipe()
+            own_ends.enter_context(self._calls)
+            child_ends.enter_context(child_calls)
+            self._logs, child_logs = context.Pipe(duplex=False)
+            own_ends.enter_context(self._logs)
+            child_ends.enter_context(child_logs)
+            self._process = context.Process(target=serve, args=(child_calls, child_logs), name=name, daemon=False)
+            with _stop_signals_blocked():
+                self._process.start()
+            own_ends.pop_all()
+
+        self._sentinel = self._process.sentinel
+        self._has_answer = _poller(self._calls)
+        self._calls_lock = Lock()
+        self._process_lock = Lock()
+        self._exit_code: int | None = None
+        self._has_ended = False
+        self._is_ready = False
+        self.has_booted = False
+
+    def load(self, program: bytes) -> Failed | None:
+        """Send the program, and wait until the initializer has run. Raises `WorkerDiedError`."""
+        try:
+            self._receive_while_loading()
+            self.has_booted = True
+            self._calls.send_bytes(pickle.dumps((program, current_levels())))
+            answer = self._receive_while_loading()
+        except (EOFError, OSError):
+            raise self.reap() from None
+        self._is_ready = answer == DONE
+        return _decode(answer)
+
+    def _receive_while_loading(self) -> bytes:
+        if not self._forward_logs_until(self._calls):
+            raise EOFError
+        return self._calls.recv_bytes()
+
+    def watch(self) -> None:
+        """Forward the worker's log records until it ends."""
+        self._forward_logs_until()
+
+    def _forward_logs_until(self, *pipes: Any) -> bool:
+        """Return True once one of the pipes is readable, or False once the worker has ended."""
+        while True:
+            logs = [] if self._logs.closed else [self._logs]
+            readable = wait([*logs, *pipes, self._sentinel], _EXIT_CHECK_INTERVAL)
+            if self._logs in readable:
+                self._forward_record()
+            elif any(pipe in readable for pipe in pipes):
+                return True
+            elif readable or not self._is_alive():
+                return False
+
+    def _forward_record(self) -> None:
+        try:
+            message = self._logs.recv_bytes()
+        except (EOFError, OSError):
+            self._logs.close()
+            return
+        try:
+            handle_record(message)
+        except Exception:
+            # A filter of the application has failed. `logging` reports a handler's failure in the same way.
+            traceback.print_exc()
+
+    def _is_alive(self) -> bool:
+        with self._process_lock:
+            return not self._has_ended and self._process.is_alive()
+
+    def can_be_called(self) -> bool:
+        """Return False if an idle worker has ended, which is the only thing that makes its call pipe readable."""
+        with self._calls_lock, suppress(OSError):
+            return not self._has_ended and not self._has_answer(0)
+        return False
+
+    def call(self, job: Job, item: Any) -> Failed | None:
+        """Have the worker call the handler. Raises `WorkerDiedError`, also after killing a cancelled call."""
+        # This leaves out the deserializers, which the worker has already.
+        _, (packed, *_) = item.__reduce__()
+        message = pickle.dumps((packed, job.attempt, job.waited))
+        with self._calls_lock, suppress(EOFError, OSError):
+            self._calls.send_bytes(message)
+            if self._wait_for_answer(job):
+                return _decode(self._calls.recv_bytes())
+            self.kill()
+        raise self.reap()
+
+    def _wait_for_answer(self, job: Job) -> bool:
+        kill_at = math.inf
+        while not self._has_answer(CHECK_INTERVAL):
+            if self._has_ended or time.monotonic() >= kill_at:
+                return False
+            if kill_at == math.inf and job.cancelled:
+                self._calls.send_bytes(CANCEL)
+                kill_at = time.monotonic() + CANCEL_GRACE
+        return True
+
+    def dismiss(self) -> None:
+        """Let an idle worker exit normally, so that its exit handlers run. Kill any other."""
+        if not (self._is_ready and self._calls_lock.acquire(blocking=False)):
+            self.kill()
+            return
+        try:
+            with suppress(OSError):
+                self._calls.send_bytes(EXIT)
+        finally:
+            self._calls_lock.release()
+
+    def kill(self) -> None:
+        """Kill the worker, without waiting for it."""
+        with self._process_lock:
+            if not self._has_ended:
+                self._process.kill()
+
+    def reap(self) -> WorkerDiedError:
+        """Wait for a worker that is ending, and return the error that says how it ended."""
+        with self._process_lock:
+            if not self._has_ended:
+                self._exit_code = self._wait_for_exit_code()
+                self._has_ended = True
+        return WorkerDiedError(self._exit_code)
+
+    def _wait_for_exit_code(self) -> int | None:
+        # An interpreter that shuts down closes its pipes first, and an immediate kill would replace its status.
+        self._process.join(CANCEL_GRACE)
+        self._process.kill()
+        self._process.join()
+        if self._process.exitcode is None:
+            # A thread that starts a process also reaps those that have ended, and has yet to store the status.
+            time.sleep(CHECK_INTERVAL)
+        return self._process.exitcode
+
+    def close(self) -> None:
+        """Kill the worker unless it has ended, and free its descriptors."""
+        self.kill()
+        self.reap()
+        self._logs.close()
+        with self._calls_lock:
+            self._calls.close()
+        # Without a status, as in a program that ignores SIGCHLD, `multiprocessing` takes the worker for alive.
+        with suppress(ValueError):
+            self._process.close()
+
+
+def _decode(answer: bytes) -> Failed | None:
+    failed: Failed | None = None if answer == DONE else pickle.loads(answer)
+    return failed
+
+
+def _poller(pipe: Any) -> Callable[[float], object]:
+    """Return a function like `pipe.poll`, which itself builds a selector for each wait."""
+    if sys.platform == "win32" or not hasattr(select, "poll"):
+        return lambda seconds: pipe.poll(seconds)
+    poller = select.poll()
+    poller.register(pipe, select.POLLIN)
+    return lambda seconds: poller.poll(seconds * 1000)
+
+
+@contextmanager
+def _stop_signals_blocked() -> Iterator[None]:
+    """Let a new process inherit a mask that protects it until it has installed its signal handlers."""
+    if sys.platform == "win32":
+        yield
+        return
+    # Starting this helper of `multiprocessing` unblocks the signals, so it must not happen later.
+    resource_tracker.ensure_running()
+    previous = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+    try:
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, previous)

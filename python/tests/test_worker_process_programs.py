@@ -1,0 +1,232 @@
+"""Whole programs with `run(processes=…)`: their main module, output, signals and exit."""
+
+import os
+import signal
+import subprocess
+import sys
+import textwrap
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+import pytest
+from cursus_consumer.testing import EmbeddedCluster
+from support import STRICT_WARNINGS, TIMEOUT, until
+from worker_handlers import Journal
+
+pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="needs process groups")
+
+Start = Callable[..., "subprocess.Popen[str]"]
+
+PRELUDE = """\
+import logging, os, signal, subprocess, sys, threading
+from pathlib import Path
+from cursus_consumer import Consumer
+from worker_handlers import Journal, Service
+
+journal = Journal(Path(sys.argv[2]))
+service = Service(journal)
+
+def connect(**settings):
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    return Consumer(brokers=sys.argv[1], topic="orders", group_id="g", fetch_wait_ms=100, **settings)
+"""
+
+SERVICE = """
+if __name__ == "__main__":
+    with connect() as consumer:
+        consumer.stop_on_signals()
+        consumer.run(service, processes=2, ordering="none")
+"""
+
+
+@pytest.fixture
+def journal(tmp_path: Path) -> Journal:
+    return Journal(tmp_path)
+
+
+def members_of(program: "subprocess.Popen[str]") -> list[int]:
+    """The running processes of a program's session, even if the program itself has ended."""
+    members = []
+    for process in psutil.process_iter():
+        with suppress(psutil.Error, OSError):
+            if os.getsid(process.pid) == program.pid and process.status() != psutil.STATUS_ZOMBIE:
+                members.append(process.pid)
+    return members
+
+
+@pytest.fixture
+def start(cluster: EmbeddedCluster, tmp_path: Path) -> Iterator[Start]:
+    """Start programs in sessions of their own, and check that they leave no process behind."""
+    programs: list[subprocess.Popen[str]] = []
+
+    def start(code: str, *values: str, has_file: bool = True) -> "subprocess.Popen[str]":
+        cluster.produce("orders", values, 0)
+        source = PRELUDE + textwrap.dedent(code)
+        script = tmp_path / "program.py"
+        script.write_text(source)
+        words = [str(script)] if has_file else ["-c", source]
+        command = [sys.executable, *STRICT_WARNINGS, *words, ",".join(cluster.brokers), str(tmp_path)]
+        env = os.environ | {"PYTHONPATH": str(Path(__file__).parent), "PYTHONUNBUFFERED": ""}
+        pipe = subprocess.PIPE
+        programs.append(subprocess.Popen(command, env=env, stdout=pipe, stderr=pipe, text=True, start_new_session=True))
+        return programs[-1]
+
+    yield start
+    for program in programs:
+        with program:
+            try:
+                until(lambda: not members_of(program), "every process has ended")  # noqa: B023
+            finally:
+                if members_of(program):
+                    os.killpg(program.pid, signal.SIGKILL)
+
+
+def result_of(program: "subprocess.Popen[str]") -> tuple[int, str, str]:
+    output, errors = program.communicate(timeout=TIMEOUT)
+    return program.returncode, output, errors
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_a_signal_for_every_process_lets_the_calls_finish(
+    start: Start, journal: Journal, cluster: EmbeddedCluster, number: int
+) -> None:
+    program = start(SERVICE, "hold", "hold")
+    until(lambda: len(journal.read("call")) == 2, "both calls run")
+    os.killpg(program.pid, number)
+    journal.set("go")
+    assert result_of(program) == (0, "", "")
+    assert len(journal.read("call")) == 2
+    assert cluster.committed("g", "orders")[0] == 2
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_a_signal_while_workers_start_is_an_ordinary_stop(start: Start, journal: Journal, number: int) -> None:
+    slow_import = 'if __name__ != "__main__":\n    journal.write("import")\n    journal.wait_for("go")\n'
+    program = start(slow_import + SERVICE, "good")
+    until(lambda: len(journal.read("import")) == 2, "the workers import the main module")
+    os.killpg(program.pid, number)
+    assert result_of(program) == (0, "", "")
+    assert journal.read("call") == []
+
+
+def test_an_initializer_that_the_signal_breaks_does_not_fail_the_stop(start: Start, journal: Journal) -> None:
+    download = """
+def download():
+    with subprocess.Popen([sys.executable, "-c", "import time; time.sleep(60)"]) as child:
+        journal.write("download")
+    assert child.returncode == 0
+"""
+    program = start(download + SERVICE.replace("processes=2", "processes=1, initializer=download"), "good")
+    until(lambda: journal.read("download"), "the initializer runs")
+    os.killpg(program.pid, signal.SIGTERM)
+    assert result_of(program) == (0, "", "")
+
+
+def test_a_call_that_the_signal_breaks_is_not_given_up(
+    start: Start, journal: Journal, cluster: EmbeddedCluster
+) -> None:
+    convert = """
+def service(record):
+    with subprocess.Popen([sys.executable, "-c", "import time; time.sleep(60)"]) as child:
+        journal.write("convert")
+    assert child.returncode == 0
+
+logging.disable()
+"""
+    program = start(convert + SERVICE.replace("processes=2", "processes=1, on_failure=print"), "good")
+    until(lambda: journal.read("convert"), "the call runs")
+    os.killpg(program.pid, signal.SIGTERM)
+    assert result_of(program) == (0, "", "")
+    assert not any(cluster.committed("g", "orders").values())
+
+
+def test_ctrl_c_without_a_graceful_stop_kills_the_calls(start: Start, journal: Journal) -> None:
+    program = start(SERVICE.replace("consumer.stop_on_signals()", "pass"), "keep_the_gil")
+    until(lambda: journal.read("call"), "the call runs")
+    os.killpg(program.pid, signal.SIGINT)
+    status, _, errors = result_of(program)
+    assert (status, errors.count("Traceback")) == (-signal.SIGINT, 1), errors
+
+
+def test_workers_end_with_their_parent_even_if_they_keep_the_gil(start: Start, journal: Journal) -> None:
+    program = start(SERVICE, "keep_the_gil")
+    until(lambda: journal.read("call"), "the call runs")
+    program.kill()
+    assert result_of(program) == (-signal.SIGKILL, "", "")
+
+
+def test_a_run_on_a_daemon_thread_does_not_keep_the_program_from_exiting(start: Start, journal: Journal) -> None:
+    code = """
+        if __name__ == "__main__":
+            consumer = connect()
+            threading.Thread(target=lambda: consumer.run(service, processes=2), daemon=True).start()
+            journal.wait_for("end")
+    """
+    program = start(code, "keep_the_gil")
+    until(lambda: journal.read("call"), "the call runs")
+    journal.set("end")
+    assert result_of(program) == (0, "", "")
+
+
+def test_the_output_of_a_finished_call_survives_a_later_crash(start: Start) -> None:
+    code = """
+        if __name__ == "__main__":
+            with connect(stop_at_end=True) as consumer:
+                consumer.run(service, processes=1)
+    """
+    status, output, errors = result_of(start(code, "speak", "crash_once"))
+    assert (status, output) == (0, "handled 0\n"), errors
+
+
+def test_the_main_module_keeps_its_logger_and_its_errors(start: Start) -> None:
+    code = """
+        logging.basicConfig(format="%(name)s: %(message)s")
+        logger = logging.getLogger(__name__)
+
+        class BadOrder(Exception):
+            pass
+
+        def handle(record):
+            logger.info("offset %d", record.offset)
+            raise BadOrder
+
+        if __name__ == "__main__":
+            logger.setLevel(logging.INFO)
+            logging.getLogger("cursus_consumer").setLevel(logging.CRITICAL)
+            with connect(stop_at_end=True) as consumer:
+                consumer.run(handle, processes=1, on_failure=lambda _, cause: print(type(cause) is BadOrder))
+    """
+    assert result_of(start(code, "any")) == (0, "True\n", "__main__: offset 0\n")
+
+
+def test_a_missing_guard_is_named(start: Start, journal: Journal) -> None:
+    code = """
+        with connect() as consumer:
+            consumer.run(service, processes=2)
+    """
+    status, _, errors = result_of(start(code, "good"))
+    assert (status, errors.count("Traceback")) == (1, 1), errors
+    assert 'called run again there: keep everything but imports and definitions under `if __name__ == "__' in errors
+    assert journal.read("call") == []
+
+
+def test_a_main_module_that_cannot_be_imported_twice_is_named(start: Start) -> None:
+    status, _, errors = result_of(start('assert journal.set("port"), "address in use"' + SERVICE, "good"))
+    assert status == 1
+    assert "address in use" in errors and "exited with status 1 while it imported the main module" in errors
+
+
+def test_a_function_of_a_notebook_is_named(start: Start, cluster: EmbeddedCluster) -> None:
+    code = """
+        def handle(record):
+            pass
+
+        with connect() as consumer:
+            consumer.run(handle, processes=1, on_failure=print)
+    """
+    status, output, errors = result_of(start(code, "good", has_file=False))
+    assert (status, output) == (1, "")
+    assert "TypeError: a worker process cannot import the handler" in errors and "not in a notebook" in errors
+    assert not any(cluster.committed("g", "orders").values())
