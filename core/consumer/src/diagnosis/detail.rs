@@ -213,19 +213,30 @@ impl Detail<'_> {
         let evidence = format!("{busy}{}{}.", self.call_time(), self.arrivals());
         let option = self.option("concurrency");
 
-        let per_record = self.totals.slot_seconds_per_record();
-        let needed = self.sample.arrival_rate.zip(per_record).map(|(rate, seconds)| (HEADROOM * rate * seconds).ceil());
-        let needed = needed.map(|needed| needed as usize).filter(|needed| *needed > slots);
-        let remedy = match needed {
+        let remedy = self.raise_slots(&option, slots);
+        let ordering = self.ordering_advice(run, slots);
+        format!("{evidence} {remedy}, if the dependency and its connection pool can take that many calls.{ordering}")
+    }
+
+    /// The number of slots that the arrival rate needs, if that is known and more than `slots`.
+    fn needed_slots(&self, slots: usize) -> Option<usize> {
+        let per_record = self.totals.slot_seconds_per_record()?;
+        let needed = (HEADROOM * self.sample.arrival_rate? * per_record).ceil() as usize;
+        (needed > slots).then_some(needed)
+    }
+
+    fn raise_slots(&self, option: &str, slots: usize) -> String {
+        match self.needed_slots(slots) {
             Some(needed) => format!("Raise {option} to about {needed}"),
             None => format!("To catch up sooner, raise {option}"),
-        };
+        }
+    }
 
-        let partitions = self.sample.partition_count;
-        let lacks_lanes = run.ordering == Ordering::Partition && needed.unwrap_or(slots + 1) > partitions;
-        let ordering =
-            if lacks_lanes { " Order by key too, because each partition has one call at a time." } else { "" };
-        format!("{evidence} {remedy}, if the dependency and its connection pool can take that many calls.{ordering}")
+    /// A sentence, or nothing if the ordering can use more slots.
+    fn ordering_advice(&self, run: RunSample, slots: usize) -> &'static str {
+        let wanted = self.needed_slots(slots).unwrap_or(slots + 1);
+        let lacks_lanes = run.ordering == Ordering::Partition && wanted > self.sample.partition_count;
+        if lacks_lanes { " Order by key too, because each partition has one call at a time." } else { "" }
     }
 
     fn retries(&self) -> String {
