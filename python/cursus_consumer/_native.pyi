@@ -891,6 +891,9 @@ class Runner:
     def watch_event_loop(self) -> None:
         """Leave the time in which the event loop is blocked out of the handler timeout."""
 
+    def declare_processes(self) -> None:
+        """Tell the diagnosis of a slow service that worker processes make the calls."""
+
     def abort(self) -> None:
         """End the run and its workers: cancel all jobs, and rewind each partition to its first unfinished record."""
 

@@ -51,6 +51,8 @@ def main(way, name):
         announce(consumer)
         if way == "threads":
             consumer.run(work)
+        elif way == "processes":
+            consumer.run(work, processes=1)
         else:
             for record in consumer:
                 work(record)

@@ -60,8 +60,10 @@ def diagnose(way, work, log, prefix):
 @pytest.mark.parametrize(
     ("way", "work", "cause", "advice"),
     [
-        ("threads", "compute", "cpu", "More slots will not help"),
+        ("threads", "compute", "cpu", "More slots will not help. Pass processes"),
         ("threads", "wait", "concurrency", "raise concurrency"),
+        ("processes", "compute", "concurrency", "raise processes. If the handler computes, more processes than"),
+        ("processes", "wait", "concurrency", "The only worker process is busy"),
         ("loop", "compute", "cpu", "Concurrent calls will not help"),
         ("loop", "wait", "application", "Use run"),
         ("asyncio", "compute", "cpu", "More slots will not help"),
@@ -99,3 +101,11 @@ def test_a_quota_is_the_cause_only_for_a_service_that_computes(way, work, cause,
         named, detail = diagnose(way, work, tmp_path / "service.log", prefix)
     assert named == cause, detail
     assert ("its CPU quota is 0.50" in detail) == (cause == "cpu")
+
+
+def test_more_processes_than_the_quota_allows_are_not_advised_for_computing(tmp_path):
+    with half_a_core() as prefix:
+        named, detail = diagnose("processes", "compute", tmp_path / "service.log", prefix)
+    assert named == "concurrency", detail
+    assert "more processes will not help, because the service's cores are limited to 0.5" in detail
+    assert "concurrency" not in detail

@@ -94,6 +94,13 @@ impl Runner {
         }
     }
 
+    /// See [`Run::declare_processes`].
+    pub fn declare_processes(&self) {
+        if let Ok(run) = self.run.get() {
+            run.declare_processes();
+        }
+    }
+
     /// Ends the run immediately; see [`Run::abort`]. Does nothing in a forked child.
     pub fn abort(&self) {
         if let Ok(run) = self.run.get() {

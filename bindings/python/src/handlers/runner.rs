@@ -132,6 +132,11 @@ impl Runner {
         self.runner.watch_event_loop();
     }
 
+    /// Tell the diagnosis of a slow service that worker processes make the calls.
+    fn declare_processes(&self) {
+        self.runner.declare_processes();
+    }
+
     /// End the run and its workers: cancel all jobs, and rewind each partition to its first unfinished record.
     fn abort(&self) {
         self.runner.abort();

@@ -6,6 +6,7 @@ use tokio::time::Duration;
 
 use super::bottleneck::Bottleneck;
 use super::sample::{CpuLimit, Held, LongWork, Obstacle, Sample, Totals, last};
+use crate::handler::Executor;
 
 /// The number of samples that a decision uses.
 pub(super) const WINDOW: usize = 20;
@@ -121,6 +122,10 @@ impl Limits {
         let is_executor_busy = totals.executor_load() >= busy_threshold;
 
         let mut limits = Self { is_rate_limited, is_out_of_cores: false, is_core_full: false, is_executor_busy };
+        // This process's CPU time says nothing about that of its workers, and its GIL does not limit them.
+        if recent.last().is_some_and(|sample| sample.has_executor(Executor::Processes)) {
+            return limits;
+        }
         let Some(limit) = recent.iter().rev().find_map(|sample| sample.cpu_limit) else { return limits };
         let Some(used) = totals.cores_used() else { return limits };
         // On a busy machine, a thread that computes spends part of its time waiting for a core. Threads that mostly sleep

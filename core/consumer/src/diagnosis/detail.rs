@@ -52,6 +52,7 @@ impl Detail<'_> {
             (Bottleneck::Waiting, _, Some(run)) => self.waiting(run),
             (Bottleneck::EventLoop, _, Some(run)) => self.event_loop(run),
             (Bottleneck::RateLimit, _, Some(run)) => self.rate_limit(run),
+            (Bottleneck::Concurrency, _, Some(run)) if run.executor == Executor::Processes => self.processes(run),
             (Bottleneck::Concurrency, _, Some(run)) => self.concurrency(run),
             (Bottleneck::Retries, ..) => self.retries(),
             (Bottleneck::Ordering, _, Some(run)) => self.ordering(run),
@@ -103,7 +104,9 @@ impl Detail<'_> {
         if self.sample.stuck_count > 1 {
             sentences.push(format!("In all, {} calls are stuck.", self.sample.stuck_count));
         }
-        if let Some(slots) = run.concurrency.filter(|slots| run.busy_slots >= *slots && *slots > 1) {
+        if let Some(slots) = run.concurrency.filter(|slots| run.busy_slots >= *slots && *slots > 1)
+            && run.executor != Executor::Processes
+        {
             sentences.push(format!(
                 "All {slots} slots are busy too, so the call may be starving in a connection pool that is smaller."
             ));
@@ -172,6 +175,10 @@ impl Detail<'_> {
             _ if self.sample.run.is_some_and(|run| run.executor == Executor::Tasks) => {
                 ("and its runtime's threads are all busy".to_owned(), "Give it more threads, make the work cheaper")
             }
+            _ if self.would_processes_help() => (
+                "and its code can use only one".to_owned(),
+                "Pass processes to run or run_batches, make the work cheaper",
+            ),
             _ => ("and its code can use only one".to_owned(), "Move the work to other processes, make it cheaper"),
         };
         let useless = if self.sample.run.is_some() { "More slots" } else { "Concurrent calls" };
@@ -179,6 +186,12 @@ impl Detail<'_> {
             "The process uses {used:.2} cores, {evidence}. {useless} will not help. {remedy}, or add members, up to the \
              number of partitions."
         )
+    }
+
+    /// Whether the GIL keeps a run's threads from cores that worker processes could use.
+    fn would_processes_help(&self) -> bool {
+        let has_unused_cores = self.sample.cpu_limit.is_some_and(|limit| limit.is_single_threaded && limit.cores > 1.0);
+        has_unused_cores && self.sample.has_executor(Executor::Threads)
     }
 
     fn event_loop(&self, run: RunSample) -> String {
@@ -216,6 +229,30 @@ impl Detail<'_> {
         let remedy = self.raise_slots(&option, slots);
         let ordering = self.ordering_advice(run, slots);
         format!("{evidence} {remedy}, if the dependency and its connection pool can take that many calls.{ordering}")
+    }
+
+    /// The workers' CPU time is unknown, so the advice covers both a handler that computes and one that waits.
+    fn processes(&self, run: RunSample) -> String {
+        let slots = run.concurrency.unwrap_or(run.busy_slots);
+        let busy = match slots {
+            1 => "The only worker process is busy".to_owned(),
+            _ => format!("All {slots} worker processes are busy"),
+        };
+        let evidence = format!("{busy}{}{}.", self.call_time(), self.arrivals());
+
+        let remedy = self.raise_slots("processes", slots);
+        let condition = match self.sample.cpu_limit.map(|limit| limit.cores) {
+            Some(cores) if cores <= slots as f64 => format!(
+                ", if the handler mostly waits. If it computes, more processes will not help, because the service's \
+                 cores are limited to {cores}. Then give it more cores, make the work cheaper, or add members, up to the \
+                 number of partitions."
+            ),
+            Some(cores) => {
+                format!(". If the handler computes, more processes than the service's {cores} cores will not help.")
+            }
+            None => ". If the handler computes, more processes than cores will not help.".to_owned(),
+        };
+        format!("{evidence} {remedy}{condition}{}", self.ordering_advice(run, slots))
     }
 
     /// The number of slots that the arrival rate needs, if that is known and more than `slots`.

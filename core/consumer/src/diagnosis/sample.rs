@@ -225,6 +225,10 @@ impl Sample {
         !self.held.is_empty()
     }
 
+    pub(super) fn has_executor(&self, executor: Executor) -> bool {
+        self.run.is_some_and(|run| run.executor == executor)
+    }
+
     pub(super) fn stuck_work(&self) -> Option<&LongWork> {
         self.long_work.as_ref().filter(|work| work.is_stuck)
     }

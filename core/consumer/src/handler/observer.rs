@@ -39,7 +39,7 @@ impl RunObserver {
         run.inspect(|scheduler, view| {
             let probe = scheduler.probe();
             match probe.executor {
-                Executor::Threads => {}
+                Executor::Threads | Executor::Processes => {}
                 Executor::Tasks if timer_delay > PROMPT_TIMER => probe.count_delayed(),
                 Executor::Tasks => probe.count_prompt(),
                 Executor::EventLoop => {

@@ -218,6 +218,12 @@ impl Run {
         self.0.with(|scheduler, _| scheduler.watch_event_loop());
     }
 
+    /// Declares that worker processes make the calls, for the diagnosis of a slow service.
+    #[doc(hidden)]
+    pub fn declare_processes(&self) {
+        self.0.inspect(|scheduler, _| scheduler.probe().executor = Executor::Processes);
+    }
+
     /// Declares that the jobs are Rust tasks.
     pub(crate) fn watch_tasks(&self) {
         self.0.inspect(|scheduler, _| scheduler.probe().executor = Executor::Tasks);

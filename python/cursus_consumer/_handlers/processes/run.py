@@ -68,6 +68,7 @@ class ProcessRun(ThreadRun):
         except BaseException:
             self.runner.abort()
             raise
+        self.runner.declare_processes()
         self._scopes = call_scopes.get(consumer)
         self._crashed_sizes = CallNotes[int]()
         """The size of each record or batch that has had its first crash."""

@@ -1,7 +1,8 @@
 //! The causes that depend on the CPU and the event loop, which a simulation does not have.
 
 use super::*;
-use crate::handler::Pings;
+use crate::diagnosis::sample::RunSample;
+use crate::handler::{Ordering, Pings};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -70,6 +71,26 @@ fn busy_slots_are_explained_by_the_cpu_or_the_event_loop() {
 fn a_computing_loop_is_advised_to_use_run_only_if_that_gives_it_more_cores() {
     assert_eq!(cause(Obstacle::Loop, Machine { used: 1.0, ..NATIVE }, None), Some(Bottleneck::Application));
     assert_eq!(cause(Obstacle::Loop, Machine { used: 1.0, ..PYTHON }, None), Some(Bottleneck::Cpu));
+}
+
+#[test]
+fn the_cpu_of_their_parent_does_not_explain_busy_worker_processes() {
+    let run = RunSample {
+        executor: Executor::Processes,
+        ordering: Ordering::Key,
+        concurrency: Some(2),
+        busy_slots: 2,
+        has_batches: false,
+        has_timeout: false,
+        can_give_up: false,
+        max_pending: 10_000,
+        rate_limit: None,
+        waits: None,
+    };
+    for machine in [Machine { used: 1.0, ..PYTHON }, Machine { used: 0.5, awaited: 1.5, cores: 2.0, ..PYTHON }] {
+        let samples = vec![Sample { run: Some(run), ..sample(Obstacle::Slots, machine) }; WINDOW];
+        assert_eq!(decide(&samples, None).map(|decision| decision.bottleneck), Some(Bottleneck::Concurrency));
+    }
 }
 
 #[test]

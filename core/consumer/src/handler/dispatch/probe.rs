@@ -13,6 +13,8 @@ pub(crate) enum Executor {
     /// A thread for each call.
     #[default]
     Threads,
+    /// A thread for each call, which waits for a worker process.
+    Processes,
     /// The event loop that also asks for the run's events.
     EventLoop,
     /// Rust tasks, usually on the engine's runtime.
