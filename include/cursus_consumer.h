@@ -453,11 +453,13 @@ void cursus_settings_set_brokers(cursus_settings_t *settings,
                                  const char *value);
 
 /**
- * The topic to read. Required without `group_id`; a group member may call `subscribe` instead.
+ * The topic to read. Required without `group_id`; a group member may set `topics` or call
+ * `subscribe` instead.
  *
  * Not set by default.
  */
-void cursus_settings_set_topic(cursus_settings_t *settings, const char *value);
+void cursus_settings_set_topic(cursus_settings_t *settings,
+                               const char *value);
 
 /**
  * The consumer group, whose members share the partitions. A classic group reads one topic. Without
@@ -849,6 +851,15 @@ void cursus_settings_set_address_map(cursus_settings_t *settings,
  */
 void cursus_settings_set_stop_at_end(cursus_settings_t *settings,
                                      bool value);
+
+/**
+ * The topics to read, instead of `topic`. It acts as a call of `subscribe` before the start, and
+ * requires `group_id`. Several topics also need a `group_template` or a multi-topic group.
+ *
+ * A comma-separated list. Not set by default.
+ */
+void cursus_settings_set_topics(cursus_settings_t *settings,
+                                const char *value);
 
 /**
  * Create a consumer, without connecting. The caller must free it.

@@ -52,6 +52,17 @@ TEST(an_invalid_variable_is_named_and_changes_nothing) {
 
 static std::string shared_settings(const std::string &name) { return SETTINGS_FOLDER "/" + name + ".toml"; }
 
+TEST(topics_come_from_a_file_a_variable_or_their_setter) {
+  using names = std::vector<std::string>;
+  cursus::settings settings{{"brokers", "127.0.0.1:1"}};
+  CHECK(cursus::consumer(settings.load_file(shared_settings("topics"))).subscription() == names({"orders", "refunds"}));
+  setenv("CURSUS_CONSUMER_TOPICS", "a, b", 1);
+  CHECK(cursus::consumer(settings.load_environment()).subscription() == names({"a", "b"}));
+  cursus_settings_set_topics(settings.get(), "c,d");
+  CHECK(cursus::consumer(settings).subscription() == names({"c", "d"}));
+  FAILS(CURSUS_ERR_INVALID_SETTING, "are both given", cursus::consumer{settings.set("topic", "t")});
+}
+
 TEST(the_shared_settings_files_load_below_the_environment) {
   cluster cluster(1);
   setenv("CURSUS_CONSUMER_TOPIC", "t", 1);

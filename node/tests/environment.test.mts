@@ -2,12 +2,20 @@
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
+import { join } from 'node:path'
 import { test, type TestContext } from 'node:test'
 import { inspect } from 'node:util'
 
-import { HandlerFailedError, InvalidSettingError, loadSettings, setLogger, TimedOutError } from 'cursus-consumer'
+import {
+  Consumer,
+  HandlerFailedError,
+  InvalidSettingError,
+  loadSettings,
+  setLogger,
+  TimedOutError,
+} from 'cursus-consumer'
 
-import { committed, consume, startCluster } from './support.mjs'
+import { committed, consume, PACKAGE, startCluster } from './support.mjs'
 
 void test('variables get their types, and options that are set override them', () => {
   const environment = {
@@ -131,4 +139,25 @@ void test('an invalid settings file is named', () => {
   assert.throws(() => loadSettings({ file: sharedFile('unquoted-token') }), { name, message })
   assert.throws(() => loadSettings({ file: 'missing.toml' }), { name, message: /missing.toml/ })
   assert.throws(() => loadSettings({ file: 7 as never }), TypeError)
+})
+
+void test('topics come from a file or a variable', async (t) => {
+  const cluster = await startCluster(t)
+  for (const topic of ['orders', 'refunds', 'returns']) {
+    await cluster.createTopic(topic, 1)
+    await cluster.produce(topic, ['x'])
+  }
+  const file = join(PACKAGE, '../tests/settings/topics.toml')
+  for (const [variable, expected] of [
+    ['', ['orders', 'refunds']],
+    ['returns, refunds', ['returns']],
+  ] as const) {
+    const environment = { CURSUS_CONSUMER_TOPICS: variable }
+    const job = new Consumer(loadSettings({ file, environment, brokers: cluster.brokers, stopAtEnd: true }))
+    t.after(() => job.close())
+    const topics: string[] = []
+    // The second job has the same group for refunds, which has committed its record.
+    for await (const record of job) topics.push(record.topic)
+    assert.deepEqual(topics.sort(), expected)
+  }
 })

@@ -9,7 +9,7 @@ class OptionalSettings(TypedDict, total=False):
     """The optional keys of `ConsumerSettings`."""
 
     topic: str | None
-    """The topic to read. Required without `group_id`; a group member may call `subscribe` instead.
+    """The topic to read. Required without `group_id`; a group member may set `topics` or call `subscribe` instead.
     Not set by default.
     """
     group_id: str | None
@@ -210,6 +210,11 @@ class OptionalSettings(TypedDict, total=False):
     """Whether to stop after the records that existed when the consumer started. Once those are processed, the consumer
     commits and closes as after `stop`, so loops and runs end. Later records are not delivered.
     False by default.
+    """
+    topics: Sequence[str] | str | None
+    """The topics to read, instead of `topic`. It acts as a call of `subscribe` before the start, and requires
+    `group_id`. Several topics also need a `group_template` or a multi-topic group.
+    Not set by default.
     """
     concurrency: int | None
     """The option `concurrency` of each run that does not pass it. The maximum number of handler calls that run at the

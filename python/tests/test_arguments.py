@@ -26,7 +26,7 @@ NEEDED: dict[str, Any] = {"brokers": ["127.0.0.1:9000"], "topic": "orders", "gro
     ("settings", "message"),
     [
         ({"grup_id": "x"}, 'no setting "grup_id": did you mean group_id'),
-        ({"topics": ["a", "b"]}, "To read several topics, call subscribe"),
+        ({"topic": ["a", "b"]}, "To read several topics, set topics"),
         ({"bootstrap_servers": "x"}, "The settings are brokers, topic, group_id"),
         ({"mode": "push"}, "it must be one of auto, polling, streaming"),
         (

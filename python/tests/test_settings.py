@@ -80,7 +80,7 @@ def test_process_environment_is_the_default(cluster: EmbeddedCluster, monkeypatc
     [
         ("CURSUS_CONSUMER_MAX_POLL_RECORDS", "many", "it must be a whole number from 1"),
         ("CURSUS_CONSUMER_TLS", "perhaps", "it must be true or false"),
-        ("CURSUS_CONSUMER_TOPICS", "a,b", "To read several topics, call subscribe instead."),
+        ("CURSUS_CONSUMER_TOPICS", "a,b*", "it is a pattern"),
         ("CURSUS_CONSUMER_GROUP", "billing", "did you mean CURSUS_CONSUMER_GROUP_ID?"),
     ],
 )
@@ -184,11 +184,25 @@ def test_unset_values_and_kubernetes_services_override_nothing(file: Path) -> No
 def test_the_hint_for_a_list_of_topics_is_a_complete_remedy(cluster: EmbeddedCluster) -> None:
     topics = ["orders", "refunds"]
     cluster.create_topic("refunds", 1)
-    hint = 'call subscribe instead. Set group_id too, and set group_template to "(.*?)"'
+    hint = 'set topics instead. Set group_id too, and set group_template to "(.*?)"'
     with pytest.raises(InvalidSettingError, match=hint) as raised:
         Consumer(brokers=cluster.brokers, topic=topics)  # type: ignore[arg-type]
     [template] = re.findall(hint, str(raised.value))
-    with Consumer(brokers=cluster.brokers, group_id="billing", group_template=template) as consumer:
-        consumer.subscribe(topics)
+    with Consumer(brokers=cluster.brokers, topics=topics, group_id="billing", group_template=template) as consumer:
         consumer.start(timeout=TIMEOUT)
         assert {partition.topic for partition in consumer.assignment()} == set(topics)
+
+
+@pytest.mark.parametrize("variable", ["", "refunds, returns"])
+def test_topics_come_from_a_file_or_a_variable(cluster: EmbeddedCluster, variable: str) -> None:
+    for topic in ("orders", "refunds", "returns"):
+        cluster.create_topic(topic, 4)
+        cluster.produce(topic, ["x"], 0)
+    file = Path(__file__).parents[2] / "tests/settings/topics.toml"
+    environment = {"CURSUS_CONSUMER_TOPICS": variable}
+    with Consumer(**load_settings(file, environment=environment, brokers=cluster.brokers, stop_at_end=True)) as job:
+        topics = sorted(record.topic for record in job)
+    assert topics == (["refunds", "returns"] if variable else ["orders", "refunds"])
+    assert cluster.committed("billing.refunds", "refunds") == {0: 1}
+    with pytest.raises(InvalidSettingError, match=r"topic=orders and topics=.* are both given"):
+        Consumer(**load_settings(file, environment=environment, brokers=cluster.brokers, topic="orders"))

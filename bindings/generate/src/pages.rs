@@ -23,7 +23,7 @@ pub(crate) fn cell(text: &str) -> String {
 /// The sections of the settings page, with the common settings first. The table itself keeps the order in which the
 /// settings were added.
 const SETTING_GROUPS: [(&str, &str); 6] = [
-    ("Common settings", "brokers topic group_id commit_mode auto_offset_reset stop_at_end"),
+    ("Common settings", "brokers topic topics group_id commit_mode auto_offset_reset stop_at_end"),
     (
         "Polls and commits",
         "max_poll_records max_poll_bytes max_poll_interval_ms auto_commit_interval_ms enable_auto_commit",

@@ -8,7 +8,10 @@
 export interface ConsumerSettings {
   /** The bootstrap brokers, as one or more `host:port` addresses. The consumer discovers the rest of the cluster. */
   readonly brokers: readonly string[] | string
-  /** The topic to read. Required without `groupId`; a group member may call `subscribe` instead. Not set by default. */
+  /**
+   * The topic to read. Required without `groupId`; a group member may set `topics` or call `subscribe` instead. Not set by
+   * default.
+   */
   readonly topic?: string | null | undefined
   /**
    * The consumer group, whose members share the partitions. A classic group reads one topic. Without a group, the consumer reads
@@ -201,6 +204,11 @@ export interface ConsumerSettings {
    * closes as after `stop`, so loops and runs end. Later records are not delivered. `false` by default.
    */
   readonly stopAtEnd?: boolean | null | undefined
+  /**
+   * The topics to read, instead of `topic`. It acts as a call of `subscribe` before the start, and requires `groupId`. Several
+   * topics also need a `groupTemplate` or a multi-topic group. Not set by default.
+   */
+  readonly topics?: readonly string[] | string | null | undefined
   /**
    * The option `concurrency` of each run that does not pass it. The maximum number of handler calls that run at the same time.
    * Each running call occupies one slot. Default: 16.

@@ -97,7 +97,7 @@ impl Consumer {
         let (messages, idle) = mpsc::unbounded_channel();
         let has_group_topic = settings.topic().is_some() && settings.group_id().is_some();
         let has_source = AtomicBool::new(has_group_topic || settings.topic_glob().is_some());
-        Self(Arc::new(Handle {
+        let consumer = Self(Arc::new(Handle {
             shared: Arc::new(Shared::new(settings, environment)),
             diagnosis: Arc::default(),
             messages,
@@ -110,7 +110,11 @@ impl Consumer {
             streams: Mutex::new(0),
             assigning: Mutex::new(()),
             callbacks: OnceLock::new(),
-        }))
+        }));
+        if let Some(topics) = consumer.settings().topics() {
+            consumer.subscribe(topics).expect("the settings have validated their topics");
+        }
+        consumer
     }
 
     pub(crate) fn shared(&self) -> &Arc<Shared> {

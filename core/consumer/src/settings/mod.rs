@@ -39,7 +39,7 @@ pub use spelling::Spelling;
 pub(crate) use tls::{TlsFiles, TlsLoader, server_name};
 pub use value::Value;
 pub(crate) use value::cut;
-use value::{Brokers, Context, Features, Field, FilePath, GroupTemplate};
+use value::{Brokers, Context, Features, Field, FilePath, GroupTemplate, Topics};
 
 /// The type of a setting's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -163,7 +163,7 @@ settings! {
     /// The bootstrap brokers, as one or more `host:port` addresses. The consumer discovers the rest of the
     /// cluster.
     brokers: Brokers => &[String] = Kind::List, None;
-    /// The topic to read. Required without `group_id`; a group member may call `subscribe` instead.
+    /// The topic to read. Required without `group_id`; a group member may set `topics` or call `subscribe` instead.
     topic: Option<Topic> => Option<&Topic> = Kind::Text, Some("");
     /// The consumer group, whose members share the partitions. A classic group reads one topic. Without a group,
     /// the consumer reads the partitions passed to `assign` and cannot commit.
@@ -295,6 +295,9 @@ settings! {
     /// Whether to stop after the records that existed when the consumer started. Once those are processed, the consumer
     /// commits and closes as after `stop`, so loops and runs end. Later records are not delivered.
     stop_at_end: bool => bool = Kind::Boolean, Some("false");
+    /// The topics to read, instead of `topic`. It acts as a call of `subscribe` before the start, and requires
+    /// `group_id`. Several topics also need a `group_template` or a multi-topic group.
+    topics: Option<Topics> => Option<&[String]> = Kind::List, Some("");
 }
 
 /// The group protocol that the settings select.
@@ -403,6 +406,7 @@ impl Settings {
             return contradiction(format!("{template} is given without {group}: set both"));
         }
         self.check_group_protocol().or_else(contradiction)?;
+        self.check_topics().or_else(contradiction)?;
         if self.topic.is_none() && self.group_id.is_none() {
             let topic = self.spelled("topic");
             let group = self.spelled("group_id");
@@ -612,6 +616,38 @@ impl Settings {
             let glob = self.spelled("topic_glob");
             let topic = self.spelled("topic");
             return Err(format!("{glob} needs {name}=multi_topic, and cannot be combined with {topic}"));
+        }
+        Ok(())
+    }
+
+    /// Rejects every list that `subscribe` would reject before the start.
+    fn check_topics(&self) -> Result<(), String> {
+        let Some(topics) = &self.topics else { return Ok(()) };
+        if let Some(topic) = &self.topic {
+            let listed = cut(&topics.given().join(","));
+            return Err(format!("topic={topic} and topics={listed} are both given: unset one of them"));
+        }
+        if self.topic_glob.is_some() {
+            return Err(format!("topics and {} are both given: unset one of them", self.spelled("topic_glob")));
+        }
+        if self.group_id.is_none() {
+            let group = self.spelled("group_id");
+            return Err(format!("topics is given without {group}: set {group}, or set topic to read without a group"));
+        }
+
+        let count = topics.names().len();
+        let reads_one_topic = matches!(self.protocol(), GroupKind::Classic | GroupKind::Cooperative);
+        if count > 1 && reads_one_topic && self.group_template.is_none() {
+            return Err(format!(
+                "topics has {count} topics, but a group with {}={} reads one: set {} to \"{{group}}.{{topic}}\", which \
+                 gives each topic its own group",
+                self.spelled("group_protocol"),
+                self.group_protocol,
+                self.spelled("group_template")
+            ));
+        }
+        for topic in topics.names() {
+            self.group_of(topic).map_err(|error| error.to_string())?;
         }
         Ok(())
     }

@@ -99,10 +99,15 @@ fn list<'a>(entries: impl IntoIterator<Item = &'a str>) -> Value {
         // Do not split an entry that may contain credentials, so that the error message can recognise and hide all of
         // it.
         let may_be_secret = entry.contains(['@', '?', '=']);
-        entry.split(move |c: char| !may_be_secret && (c == ',' || c == ';' || c.is_whitespace()))
+        entry.split(move |c: char| !may_be_secret && is_separator(c))
     });
     let words: Vec<_> = words.filter(|word| !word.is_empty()).map(|word| without_scheme(word).to_owned()).collect();
     if words.is_empty() { Value::Unset } else { Value::List(words) }
+}
+
+/// Whether a character separates the entries of a list that is given as text.
+pub(super) fn is_separator(c: char) -> bool {
+    c == ',' || c == ';' || c.is_whitespace()
 }
 
 fn without_scheme(address: &str) -> &str {

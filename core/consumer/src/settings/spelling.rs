@@ -48,20 +48,14 @@ const KAFKA_NAMES: [(&str, &str); 8] = [
 
 /// Returns a sentence for an unknown name that the [nearest] setting alone does not replace, or else an empty string.
 pub(super) fn usage_hint(typed: &str, spelling: Spelling) -> String {
-    if typed.eq_ignore_ascii_case("topics") {
-        format!("{}. ", several_topics_hint(spelling))
-    } else if nearest(typed, &[]) == Some("tls") {
-        format!("{}. ", tls_hint(spelling))
-    } else {
-        String::new()
-    }
+    if nearest(typed, &[]) == Some("tls") { format!("{}. ", tls_hint(spelling)) } else { String::new() }
 }
 
 /// Tells how to read several topics in a way that works with every broker.
 pub(super) fn several_topics_hint(spelling: Spelling) -> String {
     let [group, template] = ["group_id", "group_template"].map(|name| spelling.spell(name));
     format!(
-        "To read several topics, call subscribe instead. Set {group} too, and set {template} to \
+        "To read several topics, set topics instead. Set {group} too, and set {template} to \
          \"{{group}}.{{topic}}\", which gives each topic its own group"
     )
 }

@@ -79,7 +79,6 @@ fn misspelled_name_gets_a_suggestion() {
         let message = refused(&[(typed, "x".into())]);
         assert!(message.contains(&format!("did you mean {meant}? The settings are brokers, topic")), "{message}");
     }
-    assert!(refused(&[("topics", "x".into())]).contains("did you mean topic? To read several topics, call subscribe"));
     assert!(refused(&[("x", "x".into())]).contains("\"x\": The settings are"));
 }
 
@@ -102,7 +101,7 @@ fn invalid_value_error_lists_the_accepted_values() {
         ("enable_auto_commit", "maybe".into(), "true or false"),
         ("enable_auto_commit", 2u64.into(), "true or false"),
         ("group_id", true.into(), "it must be text"),
-        ("topic", vec!["a", "b"].into(), "To read several topics, call subscribe"),
+        ("topic", vec!["a", "b"].into(), "To read several topics, set topics"),
         ("request_timeout_ms", "5s".into(), "milliseconds, without a unit"),
         ("max_buffered_bytes", "64 MB".into(), "bytes, without a unit"),
         ("max_poll_records", "1,000".into(), "separator is ambiguous"),
@@ -313,4 +312,45 @@ fn special_files_are_rejected_and_errors_omit_secrets() {
     assert!(message.starts_with("brokers has an entry with '?', which is not host:port"), "{message}");
     let message = refused(&[("tls", "true"), ("tls_server_name", "localhost:9000")]);
     assert!(message.ends_with("give the host without a port"), "{message}");
+}
+
+#[test]
+fn topics_are_a_list_without_repetitions() {
+    let texts = ["env=prod,b", " env=prod; b env=prod,", r#"["env=prod", "b"]"#].map(Value::from);
+    for value in texts.into_iter().chain([vec!["env=prod", "b", "b"].into()]) {
+        let settings = with(&[("topic", Value::Unset), ("topics", value)]).unwrap();
+        assert_eq!(settings.topics().unwrap(), ["env=prod", "b"]);
+    }
+    assert_eq!(with(&[("topics", " ".into())]).unwrap().topics(), None);
+}
+
+#[test]
+fn topics_that_cannot_be_subscribed_to_are_rejected() {
+    assert!(refused(&[("topics", "a,b".into())]).contains("topic=orders and topics=a,b are both given"));
+    let long = "x".repeat(255);
+    let cases = [
+        ("a,b*", vec![], "it is a pattern"),
+        ("'a','b'", vec![], "topics is not accepted"),
+        ("a", vec![("group_id", Value::Unset)], "topics is given without group_id"),
+        ("a,b", vec![("group_protocol", "classic".into())], "set group_template"),
+        ("a,b", vec![("group_protocol", "cooperative".into())], "set group_template"),
+        ("a", vec![("group_protocol", "multi_topic".into()), ("topic_glob", "a*".into())], "topics and topic_glob"),
+        (long.as_str(), vec![("group_template", "{group}.{topic}".into())], "invalid group name"),
+    ];
+    for (topics, more, expected) in cases {
+        let message = refused(&[vec![("topic", Value::Unset), ("topics", topics.into())], more].concat());
+        assert!(message.contains(expected), "{topics}: {message}");
+    }
+}
+
+#[tokio::test]
+async fn a_consumer_subscribes_to_the_topics_of_a_file_or_a_variable() {
+    let subscription = |builder: SettingsBuilder| {
+        crate::Consumer::new(builder.build().unwrap(), crate::Environment::current()).subscription()
+    };
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/settings/topics.toml");
+    let mut builder = Settings::builder().brokers("127.0.0.1:9000").load_file(file).unwrap();
+    assert_eq!(subscription(builder.clone()), ["orders", "refunds"]);
+    builder.set_variable("CURSUS_CONSUMER_TOPICS", "a, b").unwrap();
+    assert_eq!(subscription(builder), ["a", "b"]);
 }

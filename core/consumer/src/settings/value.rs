@@ -6,7 +6,7 @@ use cursus_wire::name::Secret;
 use cursus_wire::{Group, InvalidName, Member, Principal, Text, Topic};
 use zeroize::Zeroizing;
 
-use super::normalize::hint;
+use super::normalize::{hint, is_separator};
 use super::spelling::{several_topics_hint, tls_hint};
 use super::{Kind, Setting, Spelling};
 use crate::address::Address;
@@ -416,6 +416,41 @@ impl Field for Features {
             Some(names) => Ok(Self { written, names }),
             None => context.reject(&Value::List(written), "expected feature names such as subscription_groups_v1"),
         }
+    }
+
+    fn given(&self) -> &[String] {
+        &self.written
+    }
+}
+
+/// The value of `topics`, without repetitions.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Topics {
+    written: Vec<String>,
+    names: Vec<Topic>,
+}
+
+impl Topics {
+    pub(super) fn names(&self) -> &[Topic] {
+        &self.names
+    }
+}
+
+impl Field for Topics {
+    type Borrowed<'a> = &'a [String];
+
+    fn from_value(context: Context, value: Value) -> Result<Self> {
+        let entries = context.list(value)?;
+        // Normalization does not split an entry that could be a credential, such as `env=prod,env=test`.
+        let words = entries.iter().flat_map(|entry| entry.split(is_separator));
+        let mut names = Vec::new();
+        for word in words.filter(|word| !word.is_empty()) {
+            let topic = Topic::from_value(context, word.into())?;
+            if !names.contains(&topic) {
+                names.push(topic);
+            }
+        }
+        Ok(Self { written: names.iter().map(ToString::to_string).collect(), names })
     }
 
     fn given(&self) -> &[String] {

@@ -13,7 +13,7 @@ pub extern "C" fn cursus_settings_set_brokers(settings: Option<&cursus_settings_
     cursus_settings_t::set_deferred(settings, "brokers", value);
 }
 
-/// The topic to read. Required without `group_id`; a group member may call `subscribe` instead.
+/// The topic to read. Required without `group_id`; a group member may set `topics` or call `subscribe` instead.
 ///
 /// Not set by default.
 #[unsafe(no_mangle)]
@@ -413,4 +413,13 @@ pub extern "C" fn cursus_settings_set_address_map(settings: Option<&cursus_setti
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_stop_at_end(settings: Option<&cursus_settings_t>, value: bool) {
     cursus_settings_t::set_deferred(settings, "stop_at_end", value);
+}
+
+/// The topics to read, instead of `topic`. It acts as a call of `subscribe` before the start, and requires
+/// `group_id`. Several topics also need a `group_template` or a multi-topic group.
+///
+/// A comma-separated list. Not set by default.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_settings_set_topics(settings: Option<&cursus_settings_t>, value: Text<'_>) {
+    cursus_settings_t::set_deferred(settings, "topics", value);
 }
