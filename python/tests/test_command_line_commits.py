@@ -1,6 +1,5 @@
 """The command's commits when a broker refuses one."""
 
-import pytest
 from command_line import cli, started
 from support import TIMEOUT, line_of
 
@@ -36,12 +35,18 @@ def test_follow_repeats_a_refused_commit_without_further_records(cluster):
         cluster.wait_for(lambda: cluster.committed("g", "orders") == {0: 1}, TIMEOUT)
 
 
-@pytest.mark.parametrize("refusals", [1, 1000])
-def test_reading_to_the_end_commits_everything_or_gives_the_cause(cluster, refusals):
+def read_to_the_end(cluster, refusals):
     cluster.fill("orders", 4, 10)
     cluster.fail_next("BATCH_COMMIT", refusals, DISK_FULL)
-    result = cli(cluster, "orders", "-gg", "-Xmax_poll_records=1")
-    if result.status == 0:
-        assert cluster.committed("g", "orders") == cluster.end_offsets("orders")
-    else:
-        assert "disk_full" in result.errors.splitlines()[-1]
+    return cli(cluster, "orders", "-gg", "-Xmax_poll_records=1")
+
+
+def test_reading_to_the_end_repeats_a_refused_commit(cluster):
+    result = read_to_the_end(cluster, 1)
+    assert (result.status, result.errors) == (0, "")
+    assert cluster.committed("g", "orders") == cluster.end_offsets("orders")
+
+
+def test_reading_to_the_end_gives_the_cause_of_lasting_refusals(cluster):
+    result = read_to_the_end(cluster, 1000)
+    assert result.status == 1 and "disk_full" in result.errors.splitlines()[-1]

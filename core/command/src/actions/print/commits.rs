@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use cursus_consumer::{Batch, Commit, Consumer, Error, ErrorKind, Record, Result, TopicPartition};
-use futures_util::future::{BoxFuture, FutureExt, Shared, try_join_all};
+use futures_util::future::{BoxFuture, FutureExt, Shared, join_all, try_join_all};
 use tokio::time::{Duration, Instant, timeout};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -71,6 +71,14 @@ impl<'a> Commits<'a> {
             }
             self.unconfirmed.insert(partition, last);
         }
+    }
+
+    /// Waits for the commits that are under way, and sends the failed ones again.
+    pub(super) async fn retry_when_answered(&mut self) {
+        let outcomes = self.unconfirmed.values().map(|last| last.outcome.clone());
+        // `confirm` reports a commit that stays unanswered.
+        let _ = timeout(self.timeout, join_all(outcomes)).await;
+        self.retry_failed();
     }
 
     /// Waits for each partition's last commit. A failed one gets one more attempt.

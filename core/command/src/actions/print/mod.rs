@@ -76,6 +76,10 @@ impl Printer<'_> {
             self.printed += batch.len() as u64;
             if self.arguments.group.is_some() {
                 self.commits.start(&batch)?;
+                // If the next poll finds no records, it may end the job, and then it is too late for a retry.
+                if !self.arguments.follow && self.consumer.statistics().buffered_bytes == 0 {
+                    self.commits.retry_when_answered().await;
+                }
             }
         } else if !self.arguments.follow {
             check_reachable(self.consumer, self.arguments.timeout).await?;
