@@ -294,6 +294,21 @@ def test_multi_topic_example_reads_the_second_topic(cluster: EmbeddedCluster) ->
     assert topics == ["refunds"]
 
 
+def test_the_service_example_calls_the_handler_of_each_topic(
+    cluster: EmbeddedCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    page = (REPOSITORY / "docs/groups.md").read_text()
+    [settings] = re.findall(r"```toml\n(.*?)```", page, re.DOTALL)
+    [program] = re.findall(r'```python title="service.py"\n(.*?)```', page, re.DOTALL)
+    cluster.create_topic("refunds", 1)
+    cluster.produce("orders", ['{"id": 7, "cents": 250}'])
+    cluster.produce("refunds", ['{"order_id": 7}'])
+    (tmp_path / "service.toml").write_text(f'{settings}brokers = "{cluster.brokers[0]}"\nstop_at_end = true')
+    monkeypatch.chdir(tmp_path)
+    exec(program, {"__name__": __name__})
+    assert sorted(capsys.readouterr().out.splitlines()) == ["charge 7 250", "repay 7"]
+
+
 def test_fault_example_commits_on_the_retry(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
     cluster.produce("orders", ["hello"], partition=0)
     run_example(example_with("fail_next"), cluster=cluster, consumer=consumer)

@@ -151,6 +151,11 @@ impl Shared {
         self.registered.get_or_init(|| topics.clone());
     }
 
+    /// Whether the consumer has found its group to be a multi-topic group.
+    pub(crate) fn is_multi_topic(&self) -> bool {
+        self.registered.get().is_some()
+    }
+
     /// Checks a new subscription against everything that is known about the group. `None` stands for a pattern.
     pub(crate) fn check_subscription(&self, topics: Option<&BTreeSet<Topic>>) -> Result<()> {
         let invalid = |message: String| Error::new(ErrorKind::InvalidState, message);

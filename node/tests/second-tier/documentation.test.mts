@@ -199,6 +199,30 @@ void test('every example type-checks', async (t) => {
   )
 })
 
+void test('the TypeScript service compiles and calls the handler of each topic', async (t) => {
+  const folder = join(PACKAGE, 'build/service')
+  await mkdir(folder, { recursive: true })
+  t.after(() => rm(folder, { recursive: true }))
+  const page = await readFile(join(DOCS, 'groups.md'), 'utf8')
+  await writeFile(join(folder, 'service.mts'), /```ts title="service.mts"\n([^]*?)```/.exec(page)![1]!)
+  const strict = ['--strict', '--target', 'es2022', '--module', 'node20', '--types', 'node', '--skipLibCheck']
+  const files = ['--rootDir', folder, join(folder, 'service.mts')]
+  assert.deepEqual(await run(join(PACKAGE, 'node_modules/.bin/tsc'), [...strict, ...files], PACKAGE), {
+    code: 0,
+    out: '',
+  })
+
+  const cluster = await startCluster(t)
+  for (const [topic, value] of Object.entries({ orders: { id: 7, cents: 250 }, refunds: { order_id: 7 } })) {
+    await cluster.createTopic(topic, 1)
+    await cluster.produce(topic, [JSON.stringify(value)])
+  }
+  const settings = /```toml\n([^]*?)```/.exec(page)![1]!
+  await writeFile(join(folder, 'service.toml'), `${settings}brokers = "${cluster.brokers.join()}"\nstop_at_end = true`)
+  const { code, out } = await run(process.execPath, ['service.mjs'], folder)
+  assert.deepEqual([code, out.trim().split('\n').sort()], [0, ['charge 7 250', 'repay 7']])
+})
+
 void test('the TLS example connects', async (t) => {
   const cluster = await startOrders(t)
   const folder = await mkdtemp(join(tmpdir(), 'cursus-'))

@@ -37,7 +37,13 @@ type Diagnoses = BTreeMap<Address, Diagnosis>;
 impl Admin {
     /// Checks the bootstrap brokers. If one works, also checks the configured group and the given topic.
     pub async fn check(&self, topic: Option<&str>) -> Result<Vec<CheckResult>> {
-        let topic: Option<Topic> = topic.map(name).transpose()?;
+        self.check_topics(topic.as_slice()).await
+    }
+
+    /// Like [`check`](Self::check), for any number of topics and the groups that read them.
+    pub async fn check_topics(&self, topics: &[&str]) -> Result<Vec<CheckResult>> {
+        let topics: Vec<Topic> = topics.iter().copied().map(name).collect::<Result<_>>()?;
+        let groups = self.groups_of(&topics)?;
         let bootstrap = self.cx.settings.bootstrap();
         let diagnoses = join_all(bootstrap.iter().map(|address| self.diagnose(address))).await;
         let is_usable = diagnoses.iter().any(|diagnosis| diagnosis.failed.is_none());
@@ -53,13 +59,30 @@ impl Admin {
             }
         }
 
-        if is_usable && let Some(group) = self.configured_group() {
-            results.extend(self.check_group(&group, topic.as_ref(), &known).await);
+        if !is_usable {
+            return Ok(results);
         }
-        if is_usable && let Some(topic) = &topic {
+        for (group, topics) in &groups {
+            results.extend(self.check_group(group, topics, &known).await);
+        }
+        for topic in &topics {
             results.extend(self.check_topic(topic, &known).await);
         }
         Ok(results)
+    }
+
+    /// Sorts topics by the group that reads them. Without topics, returns the configured group.
+    pub(super) fn groups_of(&self, topics: &[Topic]) -> Result<BTreeMap<Group, Vec<Topic>>> {
+        if topics.is_empty() {
+            return Ok(self.configured_group().into_iter().map(|group| (group, Vec::new())).collect());
+        }
+        let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for topic in topics {
+            if let Some(group) = self.cx.settings.group_of(topic)? {
+                groups.entry(group).or_default().push(topic.clone());
+            }
+        }
+        Ok(groups)
     }
 
     /// Checks one broker layer by layer. Each call starts with fresh client state, so that the wire version detected
@@ -122,7 +145,7 @@ impl Admin {
         }
     }
 
-    async fn check_group(&self, group: &Group, topic: Option<&Topic>, known: &Diagnoses) -> Vec<CheckResult> {
+    async fn check_group(&self, group: &Group, topics: &[Topic], known: &Diagnoses) -> Vec<CheckResult> {
         let address = match self.cx.pool.call_any(&FindCoordinator { group: group.clone() }).await {
             Ok((found, source)) => self.cx.pool.routes().locate_coordinator(found, &source),
             Err(error) => return vec![CheckResult::new("coordinator", group, Err(explain(&error)))],
@@ -138,7 +161,8 @@ impl Admin {
             Err(reason) => return vec![CheckResult::new("coordinator", &address, Err(reason))],
         };
 
-        let outcome = check_summary(found.as_ref(), topic);
+        let is_whole_subscription = self.cx.settings.topics().is_some();
+        let outcome = check_summary(found.as_ref(), topics, is_whole_subscription);
         let coordinator = CheckResult::new("coordinator", &address, Ok(format!("coordinates {group}{caveat}")));
         vec![coordinator, CheckResult::new("group", group, outcome)]
     }
@@ -221,16 +245,23 @@ fn explain(error: &RequestError) -> String {
     }
 }
 
-/// Checks that a group exists, and that it reads the topic if its topics are known.
-fn check_summary(found: Option<&GroupSummary>, topic: Option<&Topic>) -> Result<String, String> {
+/// Checks that a group exists and, if its topics are known, that it reads the wanted ones.
+fn check_summary(
+    found: Option<&GroupSummary>,
+    wanted: &[Topic],
+    is_whole_subscription: bool,
+) -> Result<String, String> {
     let Some(GroupSummary { topics, .. }) = found else {
         return Err("no such group: check its name, unless no consumer has joined it yet".to_owned());
     };
-    if let Some(topic) = topic
+    let read = topics.join(", ");
+    if let Some(topic) = wanted.iter().find(|topic| !topics.contains(&topic.to_string()))
         && !topics.is_empty()
-        && !topics.contains(&topic.to_string())
     {
-        return Err(format!("the group reads {}, not {topic}: use another group", topics.join(", ")));
+        return Err(format!("the group reads {read}, not {topic}: use another group"));
+    }
+    if is_whole_subscription && topics.len() > wanted.len() {
+        return Err(format!("the group reads {read}: list all of them in topics, or use another group"));
     }
     Ok("exists".to_owned())
 }

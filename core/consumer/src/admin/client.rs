@@ -56,6 +56,11 @@ impl Admin {
         }
     }
 
+    /// Returns the group that reads `topic`: `group_id`, or `group_template` expanded for that topic.
+    pub fn group_of(&self, topic: &str) -> Result<Option<Group>> {
+        self.cx.settings.group_of(&name(topic)?)
+    }
+
     pub(super) fn coordinator(&self, group: &Group) -> Coordinator {
         Coordinator::new(group.clone(), self.cx.pool.clone(), self.cx.health.clone())
     }

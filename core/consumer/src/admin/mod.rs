@@ -5,7 +5,9 @@ mod client;
 mod groups;
 mod replay;
 mod topics;
+mod unread;
 
+pub use crate::replay_command::ReplayCommand;
 pub use check::CheckResult;
 pub use client::Admin;
 pub use groups::{GroupListing, GroupSummary};

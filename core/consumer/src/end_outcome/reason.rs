@@ -27,7 +27,11 @@ pub(crate) enum Reason {
     /// A log was truncated, and no record shows where.
     UnlocatedLoss(TopicPartition),
     /// The group never assigns these partitions.
-    Unassigned(Vec<TopicPartition>),
+    Unassigned {
+        partitions: Vec<TopicPartition>,
+        /// How to move to a new group.
+        steps: String,
+    },
     FlushFailed,
     FlushTimedOut,
     FlushRebalanced,
@@ -91,9 +95,9 @@ impl Reason {
                 "the log of {partition} was truncated, and the job may not have gone back far enough. Replay that \
                  partition from its beginning"
             )),
-            Self::Unassigned(partitions) => format!(
+            Self::Unassigned { partitions, steps } => format!(
                 "the job ends without {}, because its group assigns only the partitions that existed when it was \
-                 created. To consume them, move to a new group with `cursus-consumer --replay`",
+                 created. To consume them, move to a new group: {steps}",
                 listed(partitions)
             ),
             Self::FlushFailed => incomplete(

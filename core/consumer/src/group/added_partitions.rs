@@ -7,7 +7,7 @@ use cursus_wire::{BrokerError, Group, Topic};
 use tokio::time::{Duration, sleep};
 
 use crate::error::{Error, ErrorKind};
-use crate::replay_command::{new_group, replay_command};
+use crate::replay_command::ReplayCommand;
 use crate::{offsets::QueryClient, settings::Settings};
 
 /// How long membership requests must fail before the partition counts are compared. Routine failures end sooner.
@@ -33,13 +33,10 @@ pub(super) async fn check(client: QueryClient, is_cooperative: bool) -> Option<E
 }
 
 pub(super) fn error(settings: &Settings, group: &Group, topic: &Topic) -> Error {
-    let command = replay_command(settings, topic);
-    let new = new_group(settings);
-    let setting = settings.spelled("group_id");
-    let repeat = if settings.group_template().is_some() { " and likewise for each other topic" } else { "" };
+    let steps = ReplayCommand::new(settings, topic).steps(settings, false);
     let message = format!(
         "the broker has permanently disabled cooperative group {:?}, because partitions were added to topic {:?}. Move \
-         to a new group: stop all members, copy the offsets with `{command}`{repeat}, and set {setting} to {new:?}",
+         to a new group: {steps}",
         group.as_str(),
         topic.as_str()
     );

@@ -9,7 +9,7 @@ use tokio::time::{Duration, Instant, sleep};
 use super::client::{LogClient, MetadataError, MetadataSnapshot, Watermarks};
 use crate::context::{Context, Spawner};
 use crate::logging;
-use crate::replay_command::replay_command;
+use crate::replay_command::ReplayCommand;
 use crate::types::{OffsetMap, TopicPartition};
 use crate::{address::Address, batch::AssignmentEpoch, delivery::Refetch, health::Operation, transport::Coordinator};
 
@@ -254,10 +254,10 @@ impl LogMonitor {
             return self.cx.health.recovered(&operation);
         }
 
-        let command = replay_command(&self.cx.settings, topic);
+        let steps = ReplayCommand::new(&self.cx.settings, topic).steps(&self.cx.settings, self.cx.is_multi_topic());
         let reason = format!(
             "topic {topic} has {count} partitions, but group {group} assigns only the {assigned} that existed when it was created. \
-             To consume the others, stop all members, and move to a new group with `{command}`"
+             To consume the others, move to a new group: {steps}"
         );
         let is_known = self.cx.health.status().failures.contains(&operation);
         // A job names the unread partitions when it ends.

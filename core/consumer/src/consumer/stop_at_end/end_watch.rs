@@ -166,7 +166,7 @@ impl EndWatch {
         let flush_timeout = (settings.max_poll_interval() / 3 * 4).max(CLOSE_TIMEOUT);
         let timeout = end.may_flush_in_stop().then_some(flush_timeout);
         let deadline = close_deadline(timeout);
-        let has_begun = end.begin_stop(&self.status, unassigned(&peers), deadline);
+        let has_begun = end.begin_stop(&self.status, unassigned(consumer.shared(), &peers), deadline);
         if has_begun {
             log_unfinished(&peers);
             logging::info!(target: "cursus_consumer::reading", "stopping, because every partition has reached its end");

@@ -7,7 +7,7 @@ use tokio::time::{Duration, Instant};
 
 use crate::logging;
 use crate::offsets::{Holder, Peers};
-use crate::{end_outcome::Reason, shared::Shared, types::listed};
+use crate::{end_outcome::Reason, replay_command::ReplayCommand, shared::Shared, types::listed};
 
 /// How many different heartbeat timestamps show that a member is alive. Two do not, because a coordinator that restarts
 /// or takes over renews every session once.
@@ -97,7 +97,9 @@ pub(super) fn log_unfinished(peers: &Peers) {
 }
 
 /// Returns the reason why a job is incomplete if no member will ever read some of these partitions.
-pub(super) fn unassigned(peers: &Peers) -> Option<Reason> {
+pub(super) fn unassigned(shared: &Shared, peers: &Peers) -> Option<Reason> {
     let partitions = Vec::from_iter(peers.keys().filter(|name| peers[name] == Holder::Nobody).cloned());
-    (!partitions.is_empty()).then_some(Reason::Unassigned(partitions))
+    let command = ReplayCommand::new(&shared.settings, &partitions.first()?.topic);
+    let steps = command.steps(&shared.settings, shared.is_multi_topic());
+    Some(Reason::Unassigned { partitions, steps })
 }

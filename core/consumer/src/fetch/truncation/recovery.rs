@@ -3,7 +3,7 @@
 use crate::end_outcome::{Event, Reason};
 use crate::error::{Error, ErrorKind, Result};
 use crate::logging;
-use crate::{context::Context, replay_command::replay_command, settings::Reset, types::TopicPartition};
+use crate::{context::Context, replay_command::ReplayCommand, settings::Reset, types::TopicPartition};
 
 /// How many records are repeated on the mere suspicion that a loss began earlier than the log shows. A replay below the
 /// committed offset cannot be committed, so a restart in its middle leaves the application with outdated values.
@@ -51,10 +51,10 @@ impl Truncation {
 
         let mut message = format!("{problem}. Reading continues at offset {offset}");
         if evidence != Evidence::Located && offset > earliest {
-            let command = replay_command(&cx.settings, &partition.topic);
-            let number = partition.partition;
+            let from = Some(format!("{}:{earliest}", partition.partition));
+            let command = ReplayCommand { from, ..ReplayCommand::new(&cx.settings, &partition.topic) };
             let remedy = match cx.settings.group_id() {
-                Some(_) => format!("move to a new group with `{command} --from {number}:{earliest}`"),
+                Some(_) => format!("move to a new group: {}", command.steps(&cx.settings, cx.is_multi_topic())),
                 None => format!("seek to offset {earliest}"),
             };
             message = format!("{message}. If earlier records were replaced too, {remedy}");

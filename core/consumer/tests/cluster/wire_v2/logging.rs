@@ -70,7 +70,7 @@ async fn the_warning_about_an_unlocated_loss_has_the_replay_command() {
     cluster.fill("t", 3, 10).unwrap();
     within_timeout("a record", second.poll(None)).await.unwrap();
     let warnings = log.containing("Reading continues at offset 3");
-    assert!(warnings[0].ends_with("--group g --replay g-2 --from 0:0`"), "{warnings:?}");
+    assert!(warnings[0].contains("--group g --replay g-2 --from 0:0 --brokers"), "{warnings:?}");
     second.close(None).await;
 }
 

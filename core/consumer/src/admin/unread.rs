@@ -1,0 +1,71 @@
+//! Finds partitions that were added after a group was created, and that the group therefore never assigns.
+
+use cursus_wire::{Group, Topic, reply::GroupStatus};
+
+use super::client::{Admin, name};
+use crate::error::Result;
+use crate::replay_command::ReplayCommand;
+use crate::settings::GroupKind;
+
+impl Admin {
+    /// Returns a warning for each group of these topics that has unread partitions. Without topics, it looks at the
+    /// configured group. `settings_file` is repeated in the suggested commands.
+    ///
+    /// A failed lookup gives no warning, because [`check_topics`](Self::check_topics) reports it.
+    pub async fn unread_partitions(
+        &self,
+        topics: &[&str],
+        settings_file: Option<&str>,
+    ) -> Result<Vec<(Group, String)>> {
+        let topics: Vec<Topic> = topics.iter().copied().map(name).collect::<Result<_>>()?;
+        let settings = &self.cx.settings;
+        let mut warnings = Vec::new();
+        for group in self.groups_of(&topics)?.into_keys() {
+            let Ok(status) = self.coordinator(&group).status().await else { continue };
+            let Some((topic, count)) = self.count_partitions(&status).await else { continue };
+            if !(1..count).contains(&status.partition_count) {
+                continue;
+            }
+
+            let mut command = ReplayCommand::new(settings, &topic);
+            command.settings_file = settings_file.map(str::to_owned);
+            // Without a topic, the template has not been applied to the group's name.
+            if topics.is_empty() && command.template.is_some() {
+                command.template = Some(String::new());
+            }
+            let steps = command.steps(settings, !status.topics.is_empty());
+            let problem = self.describe_unread(&status, count);
+            warnings.push((group, format!("{problem}. Move to a new group: {steps}")));
+        }
+        Ok(warnings)
+    }
+
+    /// Returns the group's first topic, and the number of partitions that all its topics have now.
+    async fn count_partitions(&self, status: &GroupStatus) -> Option<(Topic, usize)> {
+        let names = if status.topics.is_empty() { std::slice::from_ref(&status.topic_name) } else { &status.topics };
+        let mut count = 0;
+        for name in names {
+            let topic = Topic::new(name).ok()?;
+            count += self.queries(None, &topic).partitions().await.ok()?.len();
+        }
+        Some((Topic::new(names.first()?).ok()?, count))
+    }
+
+    fn describe_unread(&self, status: &GroupStatus, count: usize) -> String {
+        let assigned = status.partition_count;
+        let unread =
+            format!("the group reads only the {assigned} of {count} partitions that existed when it was created");
+        // In any other kind of group, a join raises the generation.
+        let has_group_kinds = self.cx.negotiator.protocol().has_group_kinds();
+        let may_be_cooperative = has_group_kinds && status.topics.is_empty() && status.generation == 0;
+        if !may_be_cooperative {
+            return unread;
+        }
+        if status.members.is_empty() && self.cx.settings.protocol() != GroupKind::Cooperative {
+            return format!("{unread}. If it is cooperative, the broker has permanently disabled it");
+        }
+        format!(
+            "the broker has permanently disabled this cooperative group, because its topic grew from {assigned} to {count} partitions"
+        )
+    }
+}
