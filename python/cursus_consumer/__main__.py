@@ -3,21 +3,66 @@
 import os
 import signal
 import sys
+import threading
+from collections.abc import Callable, Generator
+from contextlib import ExitStack, contextmanager
+from typing import TextIO
 
 from cursus_consumer._native import _run_command
 
+_EXIT_STATUSES: dict[int, int] = {signal.SIGINT: 130, signal.SIGTERM: 143}
+if sys.platform == "win32":
+    _EXIT_STATUSES[signal.SIGBREAK] = 130
+
 
 def main() -> int:
-    """Run the command and return its exit status."""
+    """Run the command and return its exit status. It writes to `sys.stdout` and `sys.stderr`."""
     # A socket must not take the descriptor of a closed standard stream, to which the command would then write.
     for stream in (sys.__stdin__, sys.__stdout__, sys.__stderr__):
         if stream is None:
             os.open(os.devnull, os.O_RDWR)
-    ignores_interrupts = signal.getsignal(signal.SIGINT) == signal.SIG_IGN
-    if not ignores_interrupts:
-        # Python's handler would raise KeyboardInterrupt after the command has dealt with the signal.
-        signal.signal(signal.SIGINT, signal.SIG_DFL)
-    return _run_command(sys.argv[1:], is_stdout_closed=sys.__stdout__ is None, ignores_interrupts=ignores_interrupts)
+    with _catching_signals() as statuses:
+        return _run_command(
+            sys.argv[1:],
+            is_stdout_closed=sys.stdout is None,
+            statuses=statuses,
+            write_stdout=_writer(sys.stdout, sys.__stdout__),
+            write_stderr=_writer(sys.stderr, sys.__stderr__),
+        )
+
+
+@contextmanager
+def _catching_signals() -> Generator[list[int], None, None]:
+    """Return a list that receives the exit status for each signal, and restore the handlers afterwards."""
+    statuses: list[int] = []
+    is_main_thread = threading.current_thread() is threading.main_thread()
+    with ExitStack() as restoring:
+        for number in _EXIT_STATUSES:
+            previous = signal.getsignal(number)
+            # A script's background jobs ignore SIGINT. None stands for a handler that Python could not restore.
+            is_ignored = number == signal.SIGINT and previous == signal.SIG_IGN
+            if is_main_thread and previous is not None and not is_ignored:
+                signal.signal(number, lambda caught, _: statuses.append(_EXIT_STATUSES[caught]))
+                restoring.callback(signal.signal, number, previous)
+        yield statuses
+
+
+def _writer(stream: TextIO | None, original: TextIO | None) -> Callable[[bytes], None] | None:
+    """Return a function that writes to a replaced stream, or None if the command can write to the descriptor."""
+    if stream is None:
+        return lambda _: None
+    stream.flush()
+    if stream is original:
+        return None
+
+    def write(data: bytes) -> None:
+        if hasattr(stream, "buffer"):
+            stream.buffer.write(data)
+        else:
+            stream.write(data.decode(errors="backslashreplace").replace(os.linesep, "\n"))
+        stream.flush()
+
+    return write
 
 
 if __name__ == "__main__":

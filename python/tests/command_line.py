@@ -43,7 +43,7 @@ def cli(cluster: EmbeddedCluster, *options: str) -> Result:
     """Run the command with JSON output."""
     with started(cluster, "-J", *options) as process:
         output, errors = process.communicate(timeout=TIMEOUT)
-    assert "Traceback" not in errors
+    assert "Traceback" not in errors and "panicked" not in errors, errors
     return Result(process.returncode, [json.loads(line) for line in output.splitlines()], errors)
 
 
@@ -68,15 +68,15 @@ class Terminal:
 
 
 @contextmanager
-def on_terminal(cluster, *options, rows=30, columns=80):
-    """Run the command with all three standard streams on a pseudo-terminal."""
+def on_terminal(cluster, *options, rows=30, columns=80, stdout=None):
+    """Run the command with its standard streams on a pseudo-terminal, except for a given `stdout`."""
     fcntl, termios = pytest.importorskip("fcntl"), pytest.importorskip("termios")
     ours, theirs = os.openpty()
     fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("4H", rows, columns, 0, 0))
     with subprocess.Popen(
         [sys.executable, "-m", "cursus_consumer", "-b", ",".join(cluster.brokers), *options],
         stdin=theirs,
-        stdout=theirs,
+        stdout=stdout or theirs,
         stderr=theirs,
         # A test run started in the background ignores SIGINT, and its children would inherit that.
         preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),

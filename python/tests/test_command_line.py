@@ -2,7 +2,6 @@
 
 import json
 import os
-import signal
 import subprocess
 import sys
 import sysconfig
@@ -12,7 +11,7 @@ from pathlib import Path
 import pytest
 from cursus_consumer import __version__
 from cursus_consumer.testing import EmbeddedCluster
-from support import TIMEOUT, line_of
+from support import TIMEOUT
 
 Run = Callable[..., "subprocess.CompletedProcess[str]"]
 DISK_FULL = 'disk_full class=internal reason="no space"'
@@ -144,51 +143,6 @@ def test_a_commit_that_is_rejected_is_an_error(cluster: EmbeddedCluster, run: Ru
 def test_a_topic_that_does_not_exist_is_an_error(run: Run) -> None:
     found = run(topic="returns")
     assert found.returncode == 1 and found.stderr == "there is no topic returns\n"
-
-
-@pytest.mark.skipif(sys.platform == "win32", reason="requires a Unix shell")
-@pytest.mark.parametrize("closed", [">&-", "2>&-", ">&- 2>&-"])
-def test_closed_stdout_is_silent(run: Run, cluster: EmbeddedCluster, closed: str) -> None:
-    command = f'exec "$0" -m cursus_consumer orders --brokers {",".join(cluster.brokers)} {closed}'
-    found = subprocess.run(["sh", "-c", command, sys.executable], capture_output=True, timeout=TIMEOUT, check=False)
-    assert (found.returncode, found.stderr) == (0, b"")
-    assert (found.stdout == b"") == closed.startswith(">")
-
-
-def test_broken_pipe_is_silent(cluster: EmbeddedCluster) -> None:
-    cluster.fill("orders", 100_000, 100)
-    reading = subprocess.Popen(
-        [*COMMAND, "orders", "--follow", "--brokers", ",".join(cluster.brokers)],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-    )
-    assert reading.stdout is not None and reading.stderr is not None
-    line_of(reading)
-    reading.stdout.close()
-    assert (reading.wait(TIMEOUT), reading.stderr.read()) == (0, "")
-    reading.stderr.close()
-
-
-@pytest.mark.skipif(sys.platform == "win32", reason="requires Unix signals; see tests/windows/test_console.py")
-@pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGTERM])
-def test_follow_commits_when_stopped_by_a_signal(cluster: EmbeddedCluster, ending: signal.Signals) -> None:
-    reading = subprocess.Popen(
-        [*COMMAND, "orders", "--follow", "--group=billing", "--brokers", ",".join(cluster.brokers)],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
-        text=True,
-        # A test run started in the background ignores SIGINT, and its children would inherit that.
-        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.default_int_handler),
-    )
-    for i in range(3):
-        cluster.produce("orders", [str(i)], partition=0)
-        assert line_of(reading) == str(i)
-    cluster.wait_for(lambda: cluster.committed("billing", "orders") == {0: 3})
-    reading.send_signal(ending)
-    assert reading.communicate(timeout=TIMEOUT) == ("", "")
-    assert reading.returncode == 128 + ending
-    assert not (found := cluster.group("billing")) or not found.members, "it has left the group"
 
 
 def test_terminal_gets_progress_and_escaped_control_characters(cluster: EmbeddedCluster) -> None:

@@ -2,6 +2,7 @@
 
 import shlex
 import signal
+import subprocess
 
 import pytest
 from command_line import cli, group_changes, on_terminal, started
@@ -39,8 +40,9 @@ def test_resuming_a_group_warns_only_beside_another_member(cluster, make_consume
         assert f"has another member. This command {WARNING}" in read_line(process.stderr)
 
 
-def test_ctrl_c_on_a_terminal_cancels_before_the_join(cluster):
-    with on_terminal(cluster, "orders", "-gg", "--watch") as terminal:
+@pytest.mark.parametrize("stdout", [None, subprocess.PIPE], ids=["terminal", "pipe"])
+def test_ctrl_c_on_a_terminal_cancels_before_the_join(cluster, stdout):
+    with on_terminal(cluster, "orders", "-gg", "--watch", stdout=stdout) as terminal:
         assert "add --lag" in terminal.read_until("Press Ctrl-C")
         terminal.process.send_signal(signal.SIGINT)
         assert terminal.process.wait(TIMEOUT) == 130

@@ -1,6 +1,7 @@
 //! Creates the actions' consumers and administrative clients.
 
 use std::cell::RefCell;
+use std::rc::Rc;
 
 use cursus_consumer::{Consumer, Environment, admin::Admin};
 
@@ -16,12 +17,17 @@ pub(crate) struct Clients<'a> {
 }
 
 impl<'a> Clients<'a> {
-    pub(crate) fn new(arguments: &'a Arguments) -> Result<Self> {
-        Ok(Self { arguments, loaded: Configuration::load(arguments)?, consumers: RefCell::default() })
+    pub(crate) fn new(arguments: &'a Arguments, loaded: Configuration) -> Self {
+        Self { arguments, loaded, consumers: RefCell::default() }
     }
 
     pub(crate) fn configuration(&self, group: Option<&str>) -> Result<Configuration> {
         Ok(self.loaded.clone().with_arguments(self.arguments, group)?)
+    }
+
+    /// Returns the settings of the file and the environment, without the command line's.
+    pub(crate) fn service(&self) -> &Configuration {
+        &self.loaded
     }
 
     pub(crate) fn consumer(&self, configuration: Configuration) -> Result<Consumer> {
@@ -41,6 +47,7 @@ impl<'a> Clients<'a> {
         if group.is_none() && configuration.text("topic").is_none() {
             // Validation requires a topic or a group. This placeholder is never sent to a broker.
             configuration.set("topic", "unused");
+            configuration.remove("topics");
         }
         Ok(Admin::new(configuration.build()?, Environment::current(), self.arguments.timeout))
     }
@@ -48,7 +55,7 @@ impl<'a> Clients<'a> {
     pub(crate) fn group(&self, group: Option<&str>) -> Result<GroupClient> {
         let admin = self.admin(group)?;
         let name = admin.configured_group().map(|group| group.to_string()).unwrap_or_default();
-        Ok(GroupClient { admin, name })
+        Ok(GroupClient { admin: Rc::new(admin), name })
     }
 
     pub(crate) async fn close(&self) {
@@ -61,12 +68,18 @@ impl<'a> Clients<'a> {
 
 /// An administrative client for one group.
 pub(crate) struct GroupClient {
-    pub(crate) admin: Admin,
+    pub(crate) admin: Rc<Admin>,
     /// The group's name after `group_template` is applied.
     pub(crate) name: String,
 }
 
 impl GroupClient {
+    /// Returns the client for the group that `group_template` names for `topic`.
+    pub(crate) fn for_topic(&self, topic: &str) -> Result<Self> {
+        let name = self.admin.group_of(topic)?.map(|group| group.to_string()).unwrap_or_default();
+        Ok(Self { admin: Rc::clone(&self.admin), name })
+    }
+
     /// Checks that the group exists and reads `topic`. Returns that topic or, if it is empty, all of the group's.
     pub(crate) async fn topics(&self, topic: &str) -> Result<Vec<String>> {
         let group = &self.name;

@@ -1,6 +1,7 @@
 //! Merges the settings. The command line overrides the environment, which overrides the file.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use cursus_consumer::settings::{RUN_OPTIONS, SETTINGS, toml_file};
 use cursus_consumer::{Result, Settings, Value};
@@ -18,10 +19,10 @@ pub(crate) struct Configuration(BTreeMap<String, Value>);
 
 impl Configuration {
     /// Reads the file and the environment.
-    pub(crate) fn load(arguments: &Arguments) -> Result<Self> {
+    pub(crate) fn load(file: Option<&Path>) -> Result<Self> {
         let mut loaded = Self::default();
         loaded.set("auto_offset_reset", "earliest");
-        if let Some(path) = &arguments.settings_file {
+        if let Some(path) = file {
             for (name, value) in toml_file::read(path, toml_file::DEFAULT_TABLE)? {
                 loaded.set(name, value);
             }
@@ -64,6 +65,7 @@ impl Configuration {
         }
         if !arguments.topic.is_empty() {
             self.set("topic", arguments.topic.as_str());
+            self.remove("topics");
         }
         if let Some(brokers) = arguments.brokers.as_deref().filter(|brokers| !brokers.is_empty()) {
             self.set("brokers", brokers);
@@ -109,6 +111,23 @@ impl Configuration {
             Value::Text(text) => Some(text),
             _ => None,
         }
+    }
+
+    /// Returns the topics that the settings name. Fails if they are invalid, or conflict with `topic`.
+    pub(crate) fn topics(&self) -> Result<Vec<String>> {
+        if !self.has("topics") {
+            return Ok(Vec::from_iter(self.text("topic").map(str::to_owned)));
+        }
+        // Validation requires brokers and a group. These placeholders are never used.
+        let mut builder = Settings::builder().brokers("localhost:9000").group_id("unused");
+        for name in ["topic", "topics"] {
+            builder.set(name, self.0.get(name).cloned().unwrap_or(Value::Unset))?;
+        }
+        Ok(builder.build()?.topics().unwrap_or_default().to_vec())
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.0.get(name).is_some_and(|value| *value != Value::Unset)
     }
 
     pub(crate) fn build(self) -> Result<Settings> {

@@ -5,6 +5,7 @@ pub(crate) fn for_option(option: &str) -> Option<&'static str> {
     Some(match option {
         "-C" => "leave it out, because printing records is the default",
         "-e" => "leave it out, because the command stops at the end unless you pass --follow",
+        "-q" => "leave it out, because only records go to standard output",
         "--from-beginning" => "use --from earliest",
         "--reset-offsets" | "--to-earliest" | "--to-latest" | "--to-offset" => {
             "brokers cannot rewind a group, so create one with --replay NEW_GROUP --from POSITION"

@@ -9,9 +9,11 @@ mod clients;
 mod configuration;
 mod failure;
 mod hints;
+mod host;
 mod output;
 mod positions;
 mod reading;
+mod service;
 mod signals;
 
 use std::ffi::OsString;
@@ -19,30 +21,22 @@ use std::time::Duration;
 
 use arguments::{Action, Arguments, Request};
 use clients::Clients;
+use configuration::Configuration;
 use failure::Result;
+pub use host::{Host, Redirects, Signals, Stdout, Writer};
 use output::{log::Log, report};
 
 const USAGE_ERROR: u8 = 2;
 /// How long a write that a signal has abandoned may still take.
 const LAST_WRITE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The state in which the process was started, as far as its language's runtime can tell.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Host {
-    /// Standard output was closed, and now leads to the null device.
-    pub is_stdout_closed: bool,
-    /// SIGINT is ignored, as it is in a script's background jobs.
-    pub ignores_interrupts: bool,
-}
-
 /// Runs the command with the arguments after the program's name, and returns its exit status.
-///
-/// The process should then exit, because the command has taken over its log, SIGINT and SIGTERM. Earlier handlers of
-/// those signals are still called, so they must not end the process.
 pub fn run(words: &[OsString], host: Host) -> u8 {
+    let Host { stdout, signals, redirects } = host;
+    output::redirect(redirects);
     match arguments::parse(words) {
         Ok(Request::Run(arguments)) => {
-            run_on_own_runtime(&arguments, host).unwrap_or_else(|failure| failure.report(Some(&arguments)))
+            run_on_own_runtime(&arguments, stdout, signals).unwrap_or_else(|failure| failure.report(Some(&arguments)))
         }
         Ok(Request::Print(text)) => match output::print_blocking(text) {
             Ok(()) => 0,
@@ -56,28 +50,33 @@ pub fn run(words: &[OsString], host: Host) -> u8 {
     }
 }
 
-fn run_on_own_runtime(arguments: &Arguments, host: Host) -> Result<u8> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+fn run_on_own_runtime(arguments: &Arguments, stdout: Stdout, signals: Signals) -> Result<u8> {
+    if arguments.action == Action::Print
+        && let Some(group) = &arguments.group
+    {
+        stdout.check_before_committing(group)?;
+    }
+
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let log = Log::install(&arguments.action, &mut builder);
+    let runtime = builder.worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start: {error}. Raise the limits on threads and files"))?;
-    let status = runtime.block_on(run_until_signal(arguments, host));
+    let status = runtime.block_on(run_until_signal(arguments, signals, log));
     runtime.shutdown_timeout(LAST_WRITE_TIMEOUT);
     status
 }
 
-async fn run_until_signal(arguments: &Arguments, host: Host) -> Result<u8> {
-    if host.is_stdout_closed
-        && arguments.action == Action::Print
-        && let Some(group) = &arguments.group
-    {
-        let null = if cfg!(windows) { "nul" } else { "/dev/null" };
-        let problem = format!("standard output is closed, so group {group} would commit records that were not written");
-        return Err(format!("{problem}: to discard them, redirect the output to {null}").into());
-    }
+async fn run_until_signal(arguments: &Arguments, signals: Signals, mut log: Log) -> Result<u8> {
+    let mut signal = signals::listen(signals).map_err(|error| format!("cannot listen for signals: {error}"))?;
+    // This may wait for a settings file that is a pipe.
+    let file = arguments.settings_file.clone();
+    let loading = tokio::task::spawn_blocking(move || Configuration::load(file.as_deref()));
+    let loaded = tokio::select! {
+        loaded = loading => loaded.map_err(|error| format!("cannot load the settings: {error}"))?,
+        Ok(status) = &mut signal => return Ok(status),
+    };
 
-    let mut log = Log::install(&arguments.action);
-    // This may wait for a settings file that is a pipe, so signals keep their default action until it returns.
-    let clients = Clients::new(arguments)?;
-    let signal = signals::listen(host).map_err(|error| format!("cannot listen for signals: {error}"))?;
+    let clients = Clients::new(arguments, loaded?);
     let work = async {
         let result = Box::pin(actions::run(arguments, &clients)).await;
         clients.close().await;

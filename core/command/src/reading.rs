@@ -29,7 +29,10 @@ pub(crate) fn check_end(consumer: &Consumer) -> Result<()> {
     }
     match consumer.fatal_error() {
         Some(error) => Err(error.into()),
-        None => Err("the consumer stopped before the end: run the command again".to_owned().into()),
+        // The library has logged the reason, and only some reasons pass with time.
+        None => {
+            Err("the consumer stopped before the end: the warning above has the cause and the remedy".to_owned().into())
+        }
     }
 }
 

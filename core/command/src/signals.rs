@@ -6,7 +6,7 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, timeout, timeout_at};
 
-use crate::Host;
+use crate::Signals;
 
 const INTERRUPTED: u8 = 128 + 2;
 /// A terminal signals the whole process group, and `npx` forwards the signal too.
@@ -15,8 +15,11 @@ const REPEAT_WINDOW: Duration = Duration::from_secs(1);
 const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns the exit status of the first signal. A second signal ends the process at once.
-pub(crate) fn listen(host: Host) -> io::Result<oneshot::Receiver<u8>> {
-    let mut statuses = statuses(host)?;
+pub(crate) fn listen(signals: Signals) -> io::Result<oneshot::Receiver<u8>> {
+    let mut statuses = match signals {
+        Signals::Forwarded(mut receiver) => stream::poll_fn(move |cx| receiver.poll_recv(cx)).boxed(),
+        own => statuses(&own)?,
+    };
     let (sender, receiver) = oneshot::channel();
     tokio::spawn(async move {
         let Some(first) = statuses.next().await else { return };
@@ -31,14 +34,14 @@ pub(crate) fn listen(host: Host) -> io::Result<oneshot::Receiver<u8>> {
 }
 
 #[cfg(unix)]
-fn statuses(host: Host) -> io::Result<BoxStream<'static, u8>> {
+fn statuses(signals: &Signals) -> io::Result<BoxStream<'static, u8>> {
     use tokio::signal::unix::{SignalKind, signal};
 
     const TERMINATED: u8 = 128 + 15;
 
     let mut terminate = signal(SignalKind::terminate())?;
     let terminations = stream::poll_fn(move |cx| terminate.poll_recv(cx)).map(|()| TERMINATED);
-    if host.ignores_interrupts {
+    if matches!(signals, Signals::TerminationOnly) {
         return Ok(terminations.boxed());
     }
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -47,7 +50,7 @@ fn statuses(host: Host) -> io::Result<BoxStream<'static, u8>> {
 }
 
 #[cfg(windows)]
-fn statuses(_host: Host) -> io::Result<BoxStream<'static, u8>> {
+fn statuses(_signals: &Signals) -> io::Result<BoxStream<'static, u8>> {
     let mut ctrl_c = tokio::signal::windows::ctrl_c()?;
     let mut ctrl_break = tokio::signal::windows::ctrl_break()?;
     let interrupts = stream::poll_fn(move |cx| ctrl_c.poll_recv(cx));

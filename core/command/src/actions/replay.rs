@@ -1,9 +1,9 @@
 //! Creates a new group at chosen offsets, because brokers cannot rewind an existing one.
 
-use cursus_consumer::{Topic, TopicPartition};
+use cursus_consumer::{Topic, TopicPartition, admin::ReplayCommand};
 
 use crate::arguments::Arguments;
-use crate::clients::Clients;
+use crate::clients::{Clients, GroupClient};
 use crate::failure::Result;
 use crate::output::report;
 use crate::output::table::{Table, row};
@@ -22,7 +22,8 @@ pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>, name: &str
     let configuration = clients.configuration(Some(name))?;
     if let Some(protocol @ ("multi_topic" | "subscription")) = configuration.text("group_protocol") {
         let problem = format!("--replay creates a classic group, which group_protocol={protocol} cannot join");
-        return Err(format!("{problem}: unset group_protocol").into());
+        let program = ReplayCommand::default().multi_topic_program();
+        return Err(format!("{problem}: unset group_protocol or, for a multi-topic group, use {program}").into());
     }
     let group = clients.group(Some(name))?;
     let starts = choose_starts(arguments, clients, &group.name).await?;
@@ -82,6 +83,7 @@ async fn copy_offsets(arguments: &Arguments, clients: &Clients<'_>, begins: &Off
     let Some(name) = &arguments.group else { return Ok(Offsets::new()) };
     let source = clients.group(Some(name))?;
     source.topics(&arguments.topic).await?;
+    warn_of_other_topics(arguments, clients, &source).await?;
     let committed = source.admin.committed(&source.name, &arguments.topic).await?;
     let mut offsets = begins.clone();
     for (partition, offset) in &mut offsets {
@@ -90,4 +92,30 @@ async fn copy_offsets(arguments: &Arguments, clients: &Clients<'_>, begins: &Off
         }
     }
     Ok(offsets)
+}
+
+/// The new group reads one topic, so it alone cannot replace a source with several.
+async fn warn_of_other_topics(arguments: &Arguments, clients: &Clients<'_>, source: &GroupClient) -> Result<()> {
+    let topic = &arguments.topic;
+    let registered = source.admin.find_group_once(&source.name).await?.unwrap_or_default().topics;
+    if registered.len() > 1 {
+        report(&format!(
+            "warning: group {} reads {}, but --replay creates a classic group of {topic} alone, which a service with all \
+             those topics cannot join. To move that service, use {}",
+            source.name,
+            registered.join(", "),
+            ReplayCommand::default().multi_topic_program()
+        ));
+        return Ok(());
+    }
+
+    let mut others = clients.service().topics().unwrap_or_default();
+    others.retain(|other| other != topic);
+    if !others.is_empty() && clients.configuration(Some(&source.name))?.has("group_template") {
+        report(&format!(
+            "warning: the service also reads {}. Copy the offsets of each topic before it starts with the new name",
+            others.join(", ")
+        ));
+    }
+    Ok(())
 }

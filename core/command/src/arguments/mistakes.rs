@@ -17,7 +17,7 @@ pub(super) fn explain(error: &clap::Error, words: &[OsString]) -> String {
         return format!("{option}: {problem}");
     }
     match error.kind() {
-        ErrorKind::UnknownArgument => explain_unknown(&option, words),
+        ErrorKind::UnknownArgument => explain_unknown(&option, &context(ContextKind::SuggestedArg), words),
         ErrorKind::ArgumentConflict => format!("{option} is not allowed with {}", context(ContextKind::PriorArg)),
         ErrorKind::TooManyValues => format!("{option} takes no value"),
         ErrorKind::InvalidValue => match context(ContextKind::ValidValue).as_str() {
@@ -28,7 +28,7 @@ pub(super) fn explain(error: &clap::Error, words: &[OsString]) -> String {
     }
 }
 
-fn explain_unknown(word: &str, words: &[OsString]) -> String {
+fn explain_unknown(word: &str, suggestion: &str, words: &[OsString]) -> String {
     // Clap stops at the first unknown word, but a command line from another tool has several.
     let mut names: Vec<_> = words.iter().filter_map(|each| each.to_str()?.split('=').next()).collect();
     if !names.contains(&word) {
@@ -41,11 +41,31 @@ fn explain_unknown(word: &str, words: &[OsString]) -> String {
     }
 
     let is_name = |name: &str| name.chars().all(|character| character.is_ascii_lowercase() || "_-".contains(character));
-    if word.strip_prefix("--").is_some_and(is_name) {
-        return format!("unrecognized or ambiguous option ({word}): give each setting as --set NAME=VALUE. See --help");
+    if let Some(name) = word.strip_prefix("--").filter(|name| is_name(name)) {
+        let remedy = if suggestion.is_empty() || is_setting(name) {
+            "give each setting as --set NAME=VALUE.".to_owned()
+        } else {
+            format!("did you mean {suggestion}?")
+        };
+        return format!("unrecognized or ambiguous option ({word}): {remedy} See --help");
+    }
+    if is_short_option(word, words) {
+        return format!("{word} is not an option. See --help");
     }
     let hint = hints::for_topic(names[0]).unwrap_or_default();
     format!("unrecognized argument: give one topic, and each setting as --set NAME=VALUE. See --help{hint}")
+}
+
+/// Whether the unknown letter was typed alone or with a few others. A longer word may be a token.
+fn is_short_option(word: &str, words: &[OsString]) -> bool {
+    let Some(letter) = word.strip_prefix('-').filter(|letter| letter.len() == 1) else { return false };
+    let mut clusters = words.iter().filter_map(|each| each.to_str()?.strip_prefix('-'));
+    clusters.any(|letters| letters.len() <= 3 && letters.contains(letter))
+}
+
+fn is_setting(name: &str) -> bool {
+    let name = name.replace('-', "_");
+    Settings::builder().with_run_options().rows().any(|row| row.name == name)
 }
 
 /// Rejects a topic that may be a token or a setting, before a message or a request can show it.
@@ -61,10 +81,9 @@ pub(super) fn check_topic(options: &Options, words: &[OsString]) -> Result<(), &
     // A real topic may be named like `env=prod`.
     let topic = options.positional_topic.as_deref().unwrap_or_default();
     let Some((name, _)) = topic.split_once('=') else { return Ok(()) };
-    let name = name.trim().to_lowercase().replace('-', "_");
+    let name = name.trim().to_lowercase();
     let may_follow_set = !options.set.is_empty() && words[0] != topic;
-    let is_setting = Settings::builder().with_run_options().rows().any(|row| row.name == name);
-    if may_follow_set || is_setting || name.contains("token") {
+    if may_follow_set || is_setting(&name) || name.contains("token") {
         return Err("the topic looks like a setting: give each setting its own --set, or the topic as --topic");
     }
     Ok(())

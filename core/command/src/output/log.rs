@@ -1,9 +1,11 @@
 //! Prints the library's default warnings like the command's own messages.
 
+use std::cell::Cell;
 use std::fmt::{Debug, Write};
 use std::pin::pin;
 
-use tokio::sync::mpsc;
+use tokio::{runtime, sync::mpsc};
+use tracing::dispatcher::{self, DefaultGuard, Dispatch};
 use tracing::{Event, Level, Subscriber, field::Field};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::{Registry, filter::Targets};
@@ -13,11 +15,21 @@ use crate::arguments::Action;
 
 const MAX_QUEUED: usize = 1000;
 
+thread_local! {
+    /// Keeps the log installed on one of the runtime's threads.
+    static INSTALLED: Cell<Option<DefaultGuard>> = const { Cell::new(None) };
+}
+
 /// A queue of messages. The engine's threads must not write them, because a full pipe would stop the heartbeats.
-pub(crate) struct Log(mpsc::Receiver<String>);
+pub(crate) struct Log {
+    messages: mpsc::Receiver<String>,
+    _installed: DefaultGuard,
+}
 
 impl Log {
-    pub(crate) fn install(action: &Action) -> Self {
+    /// Takes the messages of this thread and of the runtime's. The host keeps its own subscriber, and may run the command
+    /// again.
+    pub(crate) fn install(action: &Action, runtime: &mut runtime::Builder) -> Self {
         let targets = Targets::new()
             .with_target("cursus_consumer::stalled", Level::WARN)
             .with_target("cursus_consumer::handlers", Level::WARN);
@@ -26,10 +38,12 @@ impl Log {
             Action::Print | Action::DeadLetters => targets.with_target("cursus_consumer::end", Level::INFO),
             _ => targets.with_target("cursus_consumer::outage", Level::WARN),
         };
-        let (sender, receiver) = mpsc::channel(MAX_QUEUED);
-        // This fails if the host has a subscriber, which then gets the messages.
-        let _ = tracing::subscriber::set_global_default(Registry::default().with(QueueLayer(sender)).with(targets));
-        Self(receiver)
+        let (sender, messages) = mpsc::channel(MAX_QUEUED);
+        let dispatch = Dispatch::new(Registry::default().with(QueueLayer(sender)).with(targets));
+        let installed = dispatcher::set_default(&dispatch);
+        runtime.on_thread_start(move || INSTALLED.set(Some(dispatcher::set_default(&dispatch))));
+        runtime.on_thread_stop(|| INSTALLED.set(None));
+        Self { messages, _installed: installed }
     }
 
     /// Awaits `work`, and prints the messages that are logged until it ends.
@@ -37,11 +51,11 @@ impl Log {
         let mut work = pin!(work);
         let result = loop {
             tokio::select! {
-                Some(message) = self.0.recv() => report(&message),
+                Some(message) = self.messages.recv() => report(&message),
                 result = &mut work => break result,
             }
         };
-        while let Ok(message) = self.0.try_recv() {
+        while let Ok(message) = self.messages.try_recv() {
             report(&message);
         }
         result

@@ -1,18 +1,17 @@
 //! Prints records, one on each line.
 
 use std::fmt::Write;
-use std::io::{self, IsTerminal};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use cursus_consumer::Batch;
 
-use super::{json::JsonLines, print, streams::erase_progress, text::push_escaped, write};
+use super::{is_stdout_terminal, json::JsonLines, print, streams::erase_progress, text::push_escaped, write};
 use crate::arguments::Format;
 use crate::failure::Result;
 
 /// Returns once the whole batch is written.
 pub(crate) async fn print_batch(batch: &Batch, format: Format) -> Result<()> {
-    let is_terminal = io::stdout().is_terminal();
+    let is_terminal = is_stdout_terminal();
     if is_terminal {
         erase_progress();
     }

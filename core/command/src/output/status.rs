@@ -1,14 +1,13 @@
 //! Reports progress and outages on standard error.
 
 use std::fmt::Display;
-use std::io::{self, IsTerminal};
 
 use console::Term;
 use cursus_consumer::{Consumer, Statistics};
 use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tokio::time::{Duration, Instant};
 
-use super::report;
+use super::{is_stderr_terminal, report};
 
 /// How long a failure must last to be reported as an outage, so that a quick reconnect is not.
 const OUTAGE_SECONDS: f64 = 2.0;
@@ -53,7 +52,7 @@ impl<'a> Progress<'a> {
     pub(crate) fn new(consumer: &'a Consumer, topic: &'a str) -> Self {
         let style = ProgressStyle::with_template("{wide_msg}").expect("a valid template");
         let line = ProgressBar::hidden().with_style(style);
-        if io::stderr().is_terminal() {
+        if is_stderr_terminal() {
             // The default target shows nothing if TERM is unset.
             line.set_draw_target(ProgressDrawTarget::term_like(Box::new(Term::buffered_stderr())));
         }

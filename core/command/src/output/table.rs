@@ -65,11 +65,26 @@ impl Table {
         text
     }
 
-    /// Returns the header and the rows for a terminal that is `width` columns wide. The widest columns are cut to fit.
-    pub(crate) fn fitted_lines(&self, width: usize) -> Vec<String> {
+    /// Returns the width that the table takes on a terminal if nothing is cut.
+    pub(crate) fn width(&self) -> usize {
+        let widths = widths(&self.cells(), measure_text_width);
+        widths.iter().sum::<usize>() + GAP * (widths.len() - 1)
+    }
+
+    pub(crate) fn column_width(&self, column: usize) -> usize {
+        widths(&self.cells(), measure_text_width)[column]
+    }
+
+    /// Returns the header and the rows for a terminal that is `width` columns wide. To fit, the column `cut_first` shrinks
+    /// as far as its header allows, and then the widest columns do.
+    pub(crate) fn fitted_lines(&self, width: usize, cut_first: Option<usize>) -> Vec<String> {
         let cells = self.cells();
         let mut widths = widths(&cells, measure_text_width);
         let available = width.saturating_sub(GAP * (widths.len() - 1));
+        if let Some(column) = cut_first {
+            let excess = widths.iter().sum::<usize>().saturating_sub(available);
+            widths[column] = widths[column].saturating_sub(excess).max(self.columns[column].len());
+        }
         while widths.iter().sum::<usize>() > available
             && let Some(widest) = widths.iter_mut().max()
         {
@@ -80,7 +95,7 @@ impl Table {
         for row in &cells {
             let mut line = String::new();
             for (cell, width) in row.iter().zip(&widths) {
-                line += &pad_str(&fit(cell, *width), width + GAP, Alignment::Left, None);
+                line += &pad_str(&fit_cell(cell, *width), width + GAP, Alignment::Left, None);
             }
             lines.push(fit(line.trim_end(), width));
         }
@@ -98,6 +113,16 @@ impl Table {
 /// Cuts text that is wider than `width` columns of a terminal.
 pub(crate) fn fit(text: &str, width: usize) -> String {
     truncate_str(text, width.max(1), "…").into_owned()
+}
+
+/// Cuts the middle, because partitions and members differ at the ends of their names.
+fn fit_cell(text: &str, width: usize) -> String {
+    if measure_text_width(text) <= width {
+        return text.to_owned();
+    }
+    let mut endings = text.char_indices().map(|(start, _)| &text[start..]);
+    let ending = endings.find(|ending| measure_text_width(ending) <= width / 2).unwrap_or_default();
+    fit(text, width - measure_text_width(ending)) + ending
 }
 
 fn widths(cells: &[Vec<String>], measure: fn(&str) -> usize) -> Vec<usize> {

@@ -2,17 +2,16 @@
 
 mod summary;
 
-use std::io::{self, IsTerminal};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use chrono::DateTime;
-use console::{Term, measure_text_width};
+use console::Term;
 
 use crate::arguments::{Arguments, Format, Position};
 use crate::clients::Clients;
 use crate::failure::Result;
 use crate::output::table::{Table, fit, row};
-use crate::output::{print, report, status::Progress, text::escape};
+use crate::output::{is_stdout_terminal, print, report, status::Progress, text::escape};
 use crate::positions::start_offsets;
 use crate::reading::Scan;
 use summary::{Origin, Summary, Tally};
@@ -26,7 +25,7 @@ pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<
     let (summary, other_records) = summarise(arguments, &scan).await?;
 
     let rows = summary.rows();
-    if arguments.format == Format::Text && io::stdout().is_terminal() {
+    if arguments.format == Format::Text && is_stdout_terminal() {
         print(for_terminal(&rows)).await?;
     } else {
         table(&rows, COLUMNS).print(arguments.format).await?;
@@ -63,19 +62,27 @@ async fn summarise(arguments: &Arguments, scan: &Scan) -> Result<(Summary, u64)>
     Ok((summary, other_records))
 }
 
-/// If the table is too wide, each row's location and cause move to lines below it, where little of them is cut.
+/// If the table is too wide, each row's location and cause move to lines below it, where little of them is cut. If it
+/// is still too wide, so do the times.
 fn for_terminal(rows: &[(&Origin, &Tally)]) -> String {
     let (_, width) = Term::stdout().size();
     let width = usize::from(width);
-    let whole = table(rows, COLUMNS).text();
-    if whole.lines().all(|line| measure_text_width(line) <= width) {
-        return whole;
+    let whole = table(rows, COLUMNS);
+    if whole.width() <= width {
+        return whole.text();
     }
 
-    let narrow = table(rows, &COLUMNS[..COLUMNS.len() - 2]).fitted_lines(width);
+    let with_times = table(rows, &COLUMNS[..COLUMNS.len() - 2]);
+    let has_room_for_times = with_times.width() <= width;
+    let narrow = if has_room_for_times { with_times } else { table_without_times(rows) };
+    let narrow = narrow.fitted_lines(width, None);
     let mut lines = vec![narrow[0].clone()];
     for ((origin, tally), line) in rows.iter().zip(&narrow[1..]) {
         lines.push(line.clone());
+        let times = tally.first.and_then(format_time).zip(tally.last.and_then(format_time));
+        if !has_room_for_times && let Some((first, last)) = times {
+            lines.push(fit(&format!("  from {first} to {last}"), width));
+        }
         lines.push(fit(&format!("  {}", escape(&tally.cause)), width));
         if let Some(location) = &origin.location {
             lines.push(fit(&format!("  at {}", escape(location)), width));
@@ -90,6 +97,14 @@ fn table(rows: &[(&Origin, &Tally)], columns: &'static [&'static str]) -> Table 
         let first = tally.first.and_then(format_time);
         let last = tally.last.and_then(format_time);
         table.push(row![group, topic.as_str(), tally.letters, first, last, tally.example, location, tally.cause]);
+    }
+    table
+}
+
+fn table_without_times(rows: &[(&Origin, &Tally)]) -> Table {
+    let mut table = Table::new(&["group", "topic", "letters", "example"]);
+    for (Origin { group, topic, .. }, tally) in rows {
+        table.push(row![group, topic.as_str(), tally.letters, tally.example]);
     }
     table
 }

@@ -9,19 +9,20 @@ use cursus_consumer::ErrorKind;
 use tokio::time::{Duration, sleep};
 
 use crate::arguments::Arguments;
-use crate::clients::{Clients, GroupClient};
+use crate::clients::Clients;
 use crate::failure::{Failure, Result};
-use crate::output::status::Outage;
+use crate::output::{is_stdout_terminal, status::Outage};
+use crate::service::{self, Source};
 use snapshot::Snapshot;
-use trend::History;
+use trend::{History, Trend};
 use view::View;
 
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<()> {
-    let group = clients.group(arguments.group.as_deref())?;
+    let sources = service::sources(arguments, clients).await?;
     let mut view = View::new(arguments);
-    let first = Snapshot::take(arguments, &group).await?;
+    let first = Snapshot::take(arguments, &sources).await?;
     view.show(&first, None).await?;
     if !arguments.watch {
         return Ok(());
@@ -31,22 +32,30 @@ pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<
     history.add(first.taken, first.total() as f64);
     let count = arguments.count.unwrap_or(u64::MAX);
     for number in 2..=count {
-        let snapshot = next_snapshot(arguments, &group).await?;
+        let snapshot = next_snapshot(arguments, &sources).await?;
         history.add(snapshot.taken, snapshot.total() as f64);
-        // Without members, no commit disturbs the trend. A script that takes a few tables expects one in the last.
-        let shows_trend = history.is_settled() || snapshot.members == 0 || number == count;
-        let trend = if shows_trend { history.trend() } else { None };
+        let trend = if !is_stdout_terminal() {
+            // Scripts expect a rate in every table after the first, and nothing after the members.
+            history.last_change()
+        } else if snapshot.members == 0 {
+            // No commit disturbs the trend, and nobody is catching up.
+            history.trend().map(|trend| Trend { time_to_catch_up: None, ..trend })
+        } else if history.is_settled() || number == count {
+            history.trend()
+        } else {
+            None
+        };
         view.show(&snapshot, trend).await?;
     }
     Ok(())
 }
 
 /// Waits for the interval, and through any outage.
-async fn next_snapshot(arguments: &Arguments, group: &GroupClient) -> Result<Snapshot> {
+async fn next_snapshot(arguments: &Arguments, sources: &[Source]) -> Result<Snapshot> {
     let mut outage = Outage::default();
     loop {
         sleep(arguments.interval.unwrap_or(DEFAULT_INTERVAL)).await;
-        match Snapshot::take(arguments, group).await {
+        match Snapshot::take(arguments, sources).await {
             Ok(snapshot) => {
                 outage.end();
                 return Ok(snapshot);

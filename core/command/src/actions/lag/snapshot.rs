@@ -4,9 +4,9 @@ use cursus_consumer::{PartitionDescription, TopicPartition};
 use tokio::time::Instant;
 
 use crate::arguments::Arguments;
-use crate::clients::GroupClient;
 use crate::failure::Result;
 use crate::positions::select;
+use crate::service::Source;
 
 pub(super) struct Snapshot {
     pub(super) partitions: Vec<(TopicPartition, PartitionDescription)>,
@@ -15,14 +15,17 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) async fn take(arguments: &Arguments, group: &GroupClient) -> Result<Self> {
+    pub(super) async fn take(arguments: &Arguments, sources: &[Source]) -> Result<Self> {
         let mut partitions = Vec::new();
         let mut members = 0;
-        for topic in group.topics(&arguments.topic).await? {
-            let mut description = group.admin.describe_group(&group.name, &topic).await?;
-            members = description.members.len();
-            for partition in select(description.partitions.keys(), &arguments.partitions)? {
-                partitions.extend(description.partitions.remove_entry(&partition));
+        for Source { group, topic } in sources {
+            for topic in group.topics(topic).await? {
+                let mut description = group.admin.describe_group(&group.name, &topic).await?;
+                // Each instance of a service is a member of all its groups.
+                members = description.members.len().max(members);
+                for partition in select(description.partitions.keys(), &arguments.partitions)? {
+                    partitions.extend(description.partitions.remove_entry(&partition));
+                }
             }
         }
         Ok(Self { partitions, members, taken: Instant::now() })

@@ -8,11 +8,13 @@ use tokio::time::{Duration, Instant};
 const WINDOW: Duration = Duration::from_secs(60);
 /// Several times the default interval of automatic commits.
 const SETTLING_TIME: Duration = Duration::from_secs(15);
+/// Twice the default interval of automatic commits. A service that has not lowered its lag for longer may have stopped.
+const STALL_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Trend {
     pub(super) per_second: f64,
-    /// `None` unless the lag falls by more than it fluctuates.
+    /// `None` unless the lag falls by more than it fluctuates, and has fallen recently.
     pub(super) time_to_catch_up: Option<Duration>,
 }
 
@@ -50,10 +52,24 @@ impl History {
 
         let fluctuation = self.mean(|sample| (y(sample) - per_second * x(sample)).powi(2)).sqrt();
         let fall = -per_second * seconds(last);
-        let is_catching_up = last.lag > 0.0 && fall > 3.0 * fluctuation;
+        let is_catching_up = last.lag > 0.0 && fall > 3.0 * fluctuation && self.has_fallen_recently(last.time);
         let time_to_catch_up =
             if is_catching_up { Duration::try_from_secs_f64(last.lag / -per_second).ok() } else { None };
         Some(Trend { per_second, time_to_catch_up })
+    }
+
+    /// The change between the last two samples, without an estimate.
+    pub(super) fn last_change(&self) -> Option<Trend> {
+        let mut newest_first = self.0.iter().rev();
+        let last = newest_first.next()?;
+        let previous = newest_first.next().filter(|previous| previous.time < last.time)?;
+        let per_second = (last.lag - previous.lag) / (last.time - previous.time).as_secs_f64();
+        Some(Trend { per_second, time_to_catch_up: None })
+    }
+
+    fn has_fallen_recently(&self, now: Instant) -> bool {
+        let mut pairs = self.0.iter().zip(self.0.iter().skip(1));
+        pairs.any(|(earlier, later)| later.lag < earlier.lag && now - later.time < STALL_TIME)
     }
 
     fn mean(&self, value: impl Fn(&Sample) -> f64) -> f64 {
@@ -85,6 +101,14 @@ mod tests {
             let trends = trends(2, |second| 200 * ((second + phase) % 5));
             assert!(trends.iter().all(|it| it.per_second.abs() < 25.0 && it.time_to_catch_up.is_none()), "{trends:?}");
             assert!(trends.last().unwrap().per_second.abs() < 3.0);
+        }
+    }
+
+    #[test]
+    fn the_time_to_catch_up_disappears_soon_after_the_service_stops() {
+        for (stop, has_estimate) in [(116, true), (110, false), (96, false)] {
+            let last = trends(2, |second| 42_000 - 100 * second.min(stop)).pop().unwrap();
+            assert_eq!(last.time_to_catch_up.is_some(), has_estimate, "{stop}: {last:?}");
         }
     }
 

@@ -1,7 +1,5 @@
 //! Prints lag tables.
 
-use std::io::{self, IsTerminal};
-
 use console::Term;
 use indicatif::{HumanCount, HumanDuration};
 
@@ -9,7 +7,7 @@ use super::{screen, snapshot::Snapshot, trend::Trend};
 use crate::arguments::{Arguments, Format};
 use crate::failure::Result;
 use crate::output::table::{Table, row};
-use crate::output::{print, status::time_of_day};
+use crate::output::{is_stdout_terminal, print, status::time_of_day};
 
 pub(super) struct View<'a> {
     arguments: &'a Arguments,
@@ -34,7 +32,7 @@ impl<'a> View<'a> {
         }
 
         let title = format!("{} at {}", self.arguments.group.as_deref().unwrap_or_default(), time_of_day());
-        if io::stdout().is_terminal() {
+        if is_stdout_terminal() {
             return print(screen::draw(snapshot, &title, &summary)).await;
         }
         let separator = if self.has_printed { "\n" } else { "" };

@@ -1,15 +1,15 @@
-//! Warns before the command takes the records of a group that may belong to a service. It never asks or refuses, because
-//! scripts do that on purpose.
+//! Warns before the command takes the records of a group that may belong to a service. It never asks, because scripts do
+//! that on purpose, and refuses only what would lock the service out of its group.
 
 use std::io::{self, IsTerminal};
 
-use cursus_consumer::ErrorKind;
+use cursus_consumer::{ErrorKind, admin::ReplayCommand};
 use tokio::time::{Duration, sleep};
 
 use crate::arguments::{Arguments, Position};
 use crate::clients::{Clients, GroupClient};
 use crate::failure::Result;
-use crate::output::report;
+use crate::output::{is_stderr_terminal, report};
 
 const TIME_TO_CANCEL: Duration = Duration::from_secs(5);
 
@@ -17,6 +17,9 @@ pub(super) async fn before_joining(arguments: &Arguments, clients: &Clients<'_>)
     let group = clients.group(arguments.group.as_deref())?;
     let name = &group.name;
     let summary = unless_refused(group.admin.find_group_once(name).await)?;
+    if summary.is_none() {
+        check_registration(arguments, clients)?;
+    }
     let members = summary.and_then(|summary| summary.members).unwrap_or(0);
     let may_be_mistaken = arguments.start.is_some() || arguments.watch;
     if members == 0 && !may_be_mistaken {
@@ -38,22 +41,47 @@ pub(super) async fn before_joining(arguments: &Arguments, clients: &Clients<'_>)
     if arguments.watch {
         report("To watch the group's lag without joining it, add --lag.");
     }
+    let advice = Advice::new(arguments, clients, &group).await?;
     if has_commits && let Some(start) = arguments.start.as_ref().and_then(Position::keyword) {
         report(
             "Brokers cannot rewind a group: --from applies only to partitions without a commit. For a new group, run:",
         );
-        report(&replay_command(arguments, start));
+        if advice.is_multi_topic {
+            let bound = if start == "latest" { u64::MAX } else { 0 };
+            advice.report(offsets_within_logs(&group, &arguments.topic, &vec![Some(bound); committed.len()]).await);
+        } else {
+            advice.report(start.to_owned());
+        }
     }
     if !committed.is_empty() {
-        let offsets = current_offsets(&group, &arguments.topic, &committed).await;
+        let offsets = offsets_within_logs(&group, &arguments.topic, &committed).await;
         report("To get the taken records back, move the service to a new group at the current offsets:");
-        report(&replay_command(arguments, &offsets));
+        advice.report(offsets);
     }
-    if io::stdin().is_terminal() && io::stdout().is_terminal() {
+    if io::stdin().is_terminal() && is_stderr_terminal() {
         report(&format!("Joining in {} seconds. Press Ctrl-C to cancel.", TIME_TO_CANCEL.as_secs()));
         sleep(TIME_TO_CANCEL).await;
     }
     Ok(())
+}
+
+/// The first member of a multi-topic group fixes its topics, and the command reads only one.
+fn check_registration(arguments: &Arguments, clients: &Clients<'_>) -> Result<()> {
+    let group = arguments.group.as_deref();
+    let registers = clients.configuration(group)?.text("group_protocol") == Some("multi_topic");
+    let service = clients.service();
+    let topics = service.topics().unwrap_or_default();
+    if !registers || service.text("group_id") != group || topics.len() <= 1 {
+        return Ok(());
+    }
+    let message = format!(
+        "this command would permanently register group {} for {} alone, but its service reads {}: leave out --group, \
+         or name another group",
+        group.unwrap_or_default(),
+        arguments.topic,
+        topics.join(", ")
+    );
+    Err(message.into())
 }
 
 /// Brokers refuse a lookup if the group does not exist yet, or if the principal may only join it.
@@ -64,12 +92,12 @@ fn unless_refused<T: Default>(result: cursus_consumer::Result<T>) -> cursus_cons
     }
 }
 
-/// Returns the group's offsets as `--from` takes them: within each log, and for every partition, because a replay starts
+/// Returns offsets as `--from` takes them: within each log, and for every partition, because a replay starts
 /// any other at its end.
-async fn current_offsets(group: &GroupClient, topic: &str, committed: &[Option<u64>]) -> String {
+async fn offsets_within_logs(group: &GroupClient, topic: &str, offsets: &[Option<u64>]) -> String {
     let (logs, _) = group.admin.partitions(topic).await.unwrap_or_default();
     let mut entries = Vec::new();
-    for (partition, offset) in committed.iter().enumerate() {
+    for (partition, offset) in offsets.iter().enumerate() {
         let (begin, end) = logs.get(partition).and_then(|log| log.offsets).unwrap_or((0, u64::MAX));
         let offset = offset.unwrap_or(begin).max(begin).min(end);
         entries.push(format!("{partition}:{offset}"));
@@ -77,18 +105,42 @@ async fn current_offsets(group: &GroupClient, topic: &str, committed: &[Option<u
     entries.join(",")
 }
 
-fn replay_command(arguments: &Arguments, position: &str) -> String {
-    let quote = |word: &str| shlex::try_quote(word).unwrap_or_default().into_owned();
-    let mut command = format!("  cursus-consumer {} --replay NEW_GROUP --from {position}", quote(&arguments.topic));
-    if let Some(brokers) = &arguments.brokers {
-        command += &format!(" --brokers {}", quote(brokers));
+/// How to create a new group for the service.
+struct Advice {
+    command: ReplayCommand,
+    is_multi_topic: bool,
+    has_overrides: bool,
+}
+
+impl Advice {
+    async fn new(arguments: &Arguments, clients: &Clients<'_>, group: &GroupClient) -> Result<Self> {
+        let configuration = clients.configuration(arguments.group.as_deref())?;
+        let command = ReplayCommand {
+            topic: arguments.topic.clone(),
+            // The groups of a template's other topics are copied from the source.
+            source: arguments.group.clone().filter(|_| configuration.has("group_template")),
+            new_group: "NEW_GROUP".to_owned(),
+            from: None,
+            brokers: arguments.brokers.clone(),
+            settings_file: arguments.settings_file.as_ref().map(|path| path.to_string_lossy().into_owned()),
+            template: configuration.text("group_template").map(str::to_owned),
+        };
+        let is_multi_topic = configuration.text("group_protocol") == Some("multi_topic")
+            || unless_refused(group.admin.is_multi_topic(&group.name).await)?;
+        Ok(Self { command, is_multi_topic, has_overrides: !arguments.overrides.is_empty() })
     }
-    if let Some(path) = &arguments.settings_file {
-        command += &format!(" --settings {}", quote(&path.to_string_lossy()));
+
+    fn report(&self, position: String) {
+        let command = ReplayCommand { from: Some(position), ..self.command.clone() };
+        if self.is_multi_topic {
+            report(&format!("  {}", command.multi_topic_program()));
+            return;
+        }
+        // They are not repeated, because they may include a token.
+        let comment = if self.has_overrides { "  # with the same --set options" } else { "" };
+        report(&format!("  {command}{comment}"));
+        if command.template.is_some() {
+            report("Run it for each of the service's other topics too, without --from.");
+        }
     }
-    // They are not repeated, because they may include a token.
-    if !arguments.overrides.is_empty() {
-        command += "  # with the same --set options";
-    }
-    command
 }

@@ -1,0 +1,104 @@
+//! What the command needs to know about the process that runs it.
+
+use std::io;
+use std::sync::Arc;
+
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+use crate::failure::Result;
+use crate::output::report;
+
+/// The state of the process, as far as its language's runtime can tell.
+#[derive(Default)]
+pub struct Host {
+    /// How standard output was passed to the process.
+    pub stdout: Stdout,
+    /// The signals that end the command.
+    pub signals: Signals,
+    /// The host's replacements for the standard streams.
+    pub redirects: Redirects,
+}
+
+/// How standard output was passed to the process.
+#[derive(Debug, Clone, Copy, Default)]
+pub enum Stdout {
+    /// It is open.
+    #[default]
+    Open,
+    /// It was closed, and now leads to the null device.
+    Closed,
+    /// The runtime does not tell. If it was closed, the runtime has opened the null device for reading and writing.
+    Unknown,
+}
+
+impl Stdout {
+    /// Fails or warns if `group` would commit records that nobody receives, unless the user has asked for that.
+    pub(crate) fn check_before_committing(self, group: &str) -> Result<()> {
+        match self {
+            Self::Closed => {
+                let null = if cfg!(windows) { "nul" } else { "/dev/null" };
+                let problem =
+                    format!("standard output is closed, so group {group} would commit records that were not written");
+                return Err(format!("{problem}: to discard them, redirect the output to {null}").into());
+            }
+            Self::Unknown if may_replace_closed_stdout() => report(&format!(
+                "warning: standard output is closed or is /dev/null, so this command discards the records of group \
+                 {group} and commits them"
+            )),
+            Self::Unknown | Self::Open => {}
+        }
+        Ok(())
+    }
+}
+
+/// A shell's `>/dev/null` opens the device only for writing, which tells it from a runtime's replacement.
+#[cfg(unix)]
+fn may_replace_closed_stdout() -> bool {
+    use rustix::fs::{OFlags, fcntl_getfl, fstat, stat};
+
+    let (Ok(output), Ok(null)) = (fstat(io::stdout()), stat("/dev/null")) else { return false };
+    let is_null = output.st_dev == null.st_dev && output.st_ino == null.st_ino;
+    is_null && fcntl_getfl(io::stdout()).is_ok_and(|flags| flags.contains(OFlags::RDWR))
+}
+
+#[cfg(windows)]
+fn may_replace_closed_stdout() -> bool {
+    false
+}
+
+/// The signals that end the command.
+#[derive(Debug, Default)]
+pub enum Signals {
+    /// The command takes over SIGINT and SIGTERM for the rest of the process's life. Earlier handlers are still called,
+    /// so they must not end the process.
+    #[default]
+    Both,
+    /// Likewise, but SIGINT stays ignored, as it is in a script's background jobs.
+    TerminationOnly,
+    /// The host handles the signals, and sends the exit status for each.
+    Forwarded(UnboundedReceiver<u8>),
+}
+
+impl Signals {
+    /// Returns [`Forwarded`](Self::Forwarded), and the function that takes the exit status for a signal.
+    pub fn forwarded() -> (Self, impl Fn(u8)) {
+        let (sender, receiver) = unbounded_channel();
+        let forward = move |status| {
+            // This fails only if the command has ended.
+            let _ = sender.send(status);
+        };
+        (Self::Forwarded(receiver), forward)
+    }
+}
+
+/// Writes and flushes all the bytes. It is called on any thread.
+pub type Writer = Arc<dyn Fn(&[u8]) -> io::Result<()> + Send + Sync>;
+
+/// Replacements for the standard streams, which never count as terminals.
+#[derive(Default)]
+pub struct Redirects {
+    /// Replaces standard output.
+    pub stdout: Option<Writer>,
+    /// Replaces standard error.
+    pub stderr: Option<Writer>,
+}

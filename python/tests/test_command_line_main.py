@@ -1,0 +1,70 @@
+"""A Python program that calls the command's `main`."""
+
+import signal
+import sys
+
+import pytest
+from support import TIMEOUT, line_of, run_python, start_python
+
+PRELUDE = """
+import contextlib, io
+from cursus_consumer.__main__ import main
+
+brokers = sys.argv[1]
+
+def command(*options):
+    sys.argv = ["cursus-consumer", "-b", brokers, *options]
+    return main()
+"""
+
+
+def test_redirected_streams_get_the_output_and_the_messages_of_every_call(cluster):
+    cluster.produce("orders", ["hällo"], partition=0)
+    assert run_python(PRELUDE + "print(command('orders', '-gg', '-n1'))", cluster.brokers[0]).endswith("llo\n0")
+    cluster.create_topic("orders", 5)
+    cluster.produce("orders", ["unread"], partition=4)
+    program = """
+for _ in range(2):
+    with contextlib.redirect_stdout(io.StringIO()) as output, contextlib.redirect_stderr(io.StringIO()) as errors:
+        assert (command("orders", "-p0"), command("orders", "-gg")) == (0, 1)
+    assert output.getvalue() == "h\\xe4llo\\n", output.getvalue()
+    assert "the job ends without orders-4" in errors.getvalue(), errors.getvalue()
+"""
+    assert run_python(PRELUDE + program, cluster.brokers[0]) == ""
+
+
+def test_records_that_a_redirected_stream_refuses_are_not_committed(cluster):
+    cluster.produce("orders", ["a"], partition=0)
+    program = """
+class Full(io.StringIO):
+    def write(self, text):
+        raise OSError("no space")
+
+with contextlib.redirect_stdout(Full()), contextlib.redirect_stderr(io.StringIO()) as errors:
+    status = command("orders", "-gg")
+print(status, errors.getvalue())
+"""
+    assert run_python(PRELUDE + program, cluster.brokers[0]).startswith("1 cannot write to standard output")
+    assert not any(cluster.committed("g", "orders").values())
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="requires Unix signals")
+@pytest.mark.parametrize("last", [signal.SIGINT, signal.SIGTERM])
+def test_signals_end_each_call_and_then_the_program(cluster, last):
+    cluster.produce("orders", ["a"], partition=0)
+    program = """
+for _ in range(2):
+    print(command("orders", "--follow"))
+while True:
+    time.sleep(0.05)
+"""
+    with start_python(PRELUDE + program, cluster.brokers[0]) as process:
+        try:
+            for number in (signal.SIGTERM, signal.SIGINT):
+                assert line_of(process) == "a"
+                process.send_signal(number)
+                assert line_of(process) == str(128 + number)
+            process.send_signal(last)
+            assert process.wait(TIMEOUT) == -last
+        finally:
+            process.kill()

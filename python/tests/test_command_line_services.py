@@ -1,0 +1,226 @@
+"""The command on services with several topics, and the advice that it and the library give for each kind of group."""
+
+import json
+import re
+import shlex
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+from command_line import cli, group_changes
+from cursus_consumer import Consumer, GroupTopicMismatchError, load_settings
+from support import TIMEOUT, until
+
+MANUAL = Path(__file__).parents[2] / "docs/groups.md"
+BOTH = ["orders", "refunds"]
+TEMPLATE = "{group}.{topic}"
+KINDS = {
+    "classic": {"topics": ["orders"]},
+    "cooperative": {"topics": ["orders"], "group_protocol": "cooperative"},
+    "template": {"topics": BOTH, "group_template": TEMPLATE},
+    "cooperative-template": {"topics": BOTH, "group_template": TEMPLATE, "group_protocol": "cooperative"},
+    "multi-topic": {"topics": BOTH, "group_protocol": "multi_topic"},
+    "multi-topic-of-one": {"topics": ["orders"], "group_protocol": "multi_topic"},
+}
+every_kind = pytest.mark.parametrize("kind", KINDS)
+
+
+class Service:
+    """A service of the group `billing`, and its settings file."""
+
+    def __init__(self, cluster, file, settings):
+        self.cluster, self.file, self.topics = cluster, file, settings["topics"]
+        self.configure(settings)
+
+    def configure(self, settings):
+        quick = {"heartbeat_interval_ms": 50, "metadata_refresh_ms": 100, "fetch_wait_ms": 50}
+        settings = {"brokers": self.cluster.brokers, "group_id": "billing", **quick, **settings}
+        lines = [f"{name} = {json.dumps(value)}" for name, value in settings.items()]
+        self.file.write_text("\n".join(["[cursus_consumer]", *lines]))
+
+    def consumer(self, **settings):
+        return Consumer(**load_settings(self.file, environment={}, **settings))
+
+    def serve(self, **settings):
+        """Run to the end, and return the processed values."""
+        with self.consumer(stop_at_end=True, **settings) as job:
+            return sorted(record.value.decode() for record in job)
+
+    def command(self, *options):
+        return cli(self.cluster, f"--settings={self.file}", "-gbilling", *options)
+
+    def produce(self, value):
+        """Write a record to each topic, and return their values."""
+        for topic in self.topics:
+            self.cluster.produce(topic, [f"{value} {topic}"], 0)
+        return [f"{value} {topic}" for topic in self.topics]
+
+    def follow(self, advice):
+        """Take the steps of a message, and return what the service then processes."""
+        if "Moving to a multi-topic group" in advice:
+            assert "--replay" not in advice
+            self.run_the_manuals_program(advice)
+            return self.serve(group_id="billing-2", auto_offset_reset="latest")
+
+        [line] = re.findall(r"cursus-consumer ([^`\n]+)", advice)
+        words = shlex.split(line, comments=True)
+        self.run(words)
+        if re.search("each (of the service's )?other topic", advice):
+            self.run(["refunds", *shlex.split(re.sub(r"--from \S+", "", line), comments=True)[1:]])
+        return self.serve(group_id=words[words.index("--replay") + 1], auto_offset_reset="latest")
+
+    def run(self, words):
+        subprocess.run([sys.executable, "-m", "cursus_consumer", *words], check=True, timeout=TIMEOUT)
+
+    def run_the_manuals_program(self, advice):
+        [program] = re.findall(r'```python title="copy_offsets.py"\n(.*?)```', MANUAL.read_text(), re.DOTALL)
+        program = program.replace("127.0.0.1:9000", self.cluster.brokers[0])
+        program = re.sub("old_groups = .*", f"old_groups = {dict.fromkeys(self.topics, 'billing')}", program)
+        for line in re.findall("`(starts = .*?)`", advice):
+            program = program.replace("starts = {}", line)
+        exec(program, {})
+
+
+@pytest.fixture
+def cluster(make_cluster):
+    cluster = make_cluster(cooperative_groups=True, strict_cooperative_groups=True)
+    for topic in BOTH:
+        cluster.create_topic(topic, 1)
+    return cluster
+
+
+@pytest.fixture
+def service(cluster, tmp_path, kind):
+    """The service has committed one record of each topic, and is stopped."""
+    service = Service(cluster, tmp_path / "service.toml", KINDS[kind])
+    assert service.produce("old") == service.serve()
+    return service
+
+
+def add_a_partition(service):
+    """Return the values that the service has not processed."""
+    service.cluster.create_topic("orders", 2)
+    service.cluster.produce("orders", ["added"], 1)
+    return ["added", *service.produce("new")]
+
+
+def targets(result, step):
+    return [row["target"] for row in result.rows if row["step"] == step]
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_listed"), [("template", True), ("template", False), ("multi-topic", True), ("classic", True)]
+)
+def test_lag_and_check_cover_the_whole_service(service, kind, is_listed):
+    service.produce("new")
+    assert cli(service.cluster, "orders", "--replay=billing-other.orders", "--from=0").status == 0
+    if not is_listed:
+        service.configure({"group_template": TEMPLATE})
+    service.cluster.clear_requests()
+
+    lag = service.command("--lag")
+    assert list(zip(lag.column("topic"), lag.column("lag"), strict=True)) == [(topic, 1) for topic in service.topics]
+    check = service.command("--check")
+    assert set(check.column("result")) == {"ok"} and targets(check, "topic") == service.topics
+    assert targets(check, "group") == (["billing.orders", "billing.refunds"] if kind == "template" else ["billing"])
+    assert not group_changes(service.cluster)
+
+
+@pytest.mark.parametrize("kind", ["template"])
+def test_the_argument_overrides_topics_and_topic(service):
+    assert service.command("refunds", "--lag").column("topic") == ["refunds"]
+    assert service.command("refunds", "--check").status == 0
+    assert cli(service.cluster, f"-F{service.file}", "refunds").column("value") == ["old refunds"]
+    assert set(cli(service.cluster, f"-F{service.file}", "--list-topics").column("topic")) >= set(BOTH)
+    assert targets(cli(service.cluster, f"-F{service.file}", "--check"), "topic") == BOTH
+
+    service.configure({**KINDS["template"], "topic": "orders"})
+    assert service.command("refunds", "--lag").column("topic") == ["refunds"]
+    assert "are both given" in service.command("--check").errors
+
+
+@pytest.mark.parametrize("kind", ["template"])
+def test_an_existing_group_is_shown_by_its_exact_name(service):
+    service.configure({"group_template": TEMPLATE})
+    assert service.command("--lag", "-gbilling.refunds").column("topic") == ["refunds"]
+    assert "there is no group biling" in service.command("--lag", "-gbiling").errors
+
+
+@pytest.mark.parametrize(
+    ("kind", "topics", "problem"),
+    [("multi-topic", "orders", "list all of them"), ("template", "orders,returns", "no such group")],
+)
+def test_check_fails_if_the_topics_do_not_fit_the_groups(service, topics, problem):
+    check = service.command("--check", f"-Xtopics={topics}")
+    assert check.status == 1 and any(problem in row["detail"] for row in check.rows)
+
+
+def test_the_argument_does_not_register_a_services_group_with_one_of_its_topics(cluster, tmp_path):
+    service = Service(cluster, tmp_path / "service.toml", KINDS["multi-topic"])
+    values = service.produce("new")
+    refused = service.command("orders")
+    assert refused.status == 1 and "permanently register" in refused.errors
+    assert service.command("orders", "-gscratch").column("value") == ["new orders"]
+    assert service.serve() == values
+
+
+@every_kind
+def test_the_advice_of_the_check_reads_an_added_partition(service, kind):
+    pending = add_a_partition(service)
+    check = service.command("--check")
+    [warning] = [row["detail"] for row in check.rows if row["result"] == "warning"]
+    assert check.status == 0 and ("permanently disabled" in warning) == ("cooperative" in kind)
+    assert service.follow(warning) == pending
+
+
+@every_kind
+def test_the_advice_of_a_running_service_reads_an_added_partition(service, kind, caplog):
+    with suppress(GroupTopicMismatchError), service.consumer(commit_mode="manual") as member:
+        member.start(TIMEOUT)
+        pending = add_a_partition(service)
+        until(lambda: "new group" in caplog.text or member.state == "closed", "the service has noticed")
+        if "cooperative" in kind:
+            with pytest.raises(GroupTopicMismatchError) as raised:
+                member.poll(TIMEOUT)
+    advice = str(raised.value) if "cooperative" in kind else caplog.messages[-1]
+    assert service.follow(advice) == pending
+
+
+@pytest.mark.parametrize("kind", ["classic", "template", "multi-topic-of-one"])
+def test_the_advice_of_an_incomplete_read_reaches_an_added_partition(service):
+    pending = add_a_partition(service)
+    result = service.command("orders")
+    assert result.status == 1 and "again" not in result.errors
+    pending.remove("new orders")
+    assert service.follow(result.errors) == pending
+
+
+@every_kind
+@pytest.mark.parametrize("goal", ["rewind", "undo"])
+def test_the_advice_of_the_notice_works(service, goal):
+    pending = service.produce("new")
+    errors = service.command("orders", "--from=earliest").errors
+    rewind, undo = errors.split("To get the taken records back")
+    assert service.follow(rewind if goal == "rewind" else undo) == pending + ["old orders"] * (goal == "rewind")
+
+
+@pytest.mark.parametrize("kind", ["template", "multi-topic"])
+def test_the_advice_after_lost_records_rereads_the_partition(service, caplog):
+    service.cluster.produce("orders", ["early"] * 600 + ["lost"] * 5, 0)
+    service.serve()
+    service.cluster.lose_tail("orders", 0, 601)
+    with service.consumer() as member:
+        until(lambda: member.poll(0.05) is not None and "new group" in caplog.text, "the service has noticed")
+    [advice] = [message for message in caplog.messages if "new group" in message]
+    assert service.follow(advice) == ["early"] * 600 + ["old orders"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "warning"), [("multi-topic", "reads orders, refunds"), ("template", "also reads refunds"), ("classic", "")]
+)
+def test_replay_warns_if_its_source_has_several_topics(service, warning):
+    result = service.command("orders", "--replay=billing-2", "-Xgroup_protocol=", "--dry-run")
+    assert result.status == 0 and warning in result.errors
+    assert ("warning" in result.errors) == bool(warning)
