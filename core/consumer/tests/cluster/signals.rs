@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cursus_consumer::{Consumer, Handler, Record, RunOptions, State};
+use cursus_consumer::{Consumer, Handler, Record, RunOptions, State, StopSignal};
 use cursus_embedded::Cluster;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::low_level::raise;
@@ -71,19 +71,25 @@ fn each_signal_stops_the_consumers_that_made_the_call() {
 #[test]
 fn a_call_that_the_signal_breaks_is_not_given_up() {
     in_child(None, async |cluster| {
-        // The failure races with the thread that listens for signals.
-        for _ in 0..20 {
-            let consumer = consumer(cluster);
-            consumer.stop_on_signals(None).unwrap();
-            let handler = Handler::each_record(async |_: Record| {
-                raise(SIGTERM)?;
-                Err(anyhow::anyhow!("the child process was killed"))
-            });
-            let handler = handler.on_failure(async |_, _| Ok(()));
-            let run = consumer.run_with(RunOptions::default().max_retries(0), handler);
-            within_timeout("the stop", run).await.unwrap();
-            assert_eq!(consumer.statistics().dead_letters, 0);
-        }
+        // The thread that listens for signals logs before it stops a consumer. Holding it there makes it lose the race.
+        let hold_listener = || {
+            while std::thread::current().name() == Some("cursus-signals") {
+                std::thread::park();
+            }
+            std::io::sink()
+        };
+        tracing_subscriber::fmt().with_writer(hold_listener).init();
+
+        let consumer = consumer(cluster);
+        consumer.stop_on_signals(None).unwrap();
+        let handler = Handler::each_record(async |_: Record| {
+            raise(SIGTERM)?;
+            Err(anyhow::anyhow!("the child process was killed"))
+        });
+        let handler = handler.on_failure(async |_, _| panic!("the record was given up"));
+        let run = consumer.run_with(RunOptions::default().max_retries(0), handler);
+        within_timeout("the stop", run).await.unwrap();
+        assert_eq!(consumer.stop_signal(), Some(StopSignal::Terminate));
     });
 }
 
