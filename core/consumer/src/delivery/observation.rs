@@ -31,7 +31,9 @@ pub(crate) struct PartitionObservation {
     pub(crate) position: u64,
     /// The offset after the fetched records.
     pub(crate) fetched: u64,
-    /// The last known end of the log, or the position if no record lies between the two.
+    /// The first offset from the position on that may hold a record. Those before it seem to have none.
+    pub(crate) next_record: u64,
+    /// The last known end of the log.
     pub(crate) end: Option<u64>,
     /// The end offset that the leader last reported, and when it was requested.
     pub(crate) reported_end: Option<(u64, Instant)>,
@@ -95,17 +97,10 @@ fn observe_partition(inner: &Inner, name: &TopicPartition, state: &PartitionStat
     let claimed_end = leases.filter_map(|lease| lease.claimed()).map(|claimed| claimed.next_offset()).max();
     let position = state.progress.position().max(claimed_end.unwrap_or(0));
 
-    let has_fetched_records = !state.queue.is_empty() || position < state.progress.dequeued_end();
-    // A job leaves the records after its end offset unread.
-    let has_nothing_to_fetch = state.is_fetched_to_end() || state.log_end.is_stream_idle_at(state.fetched);
-    let has_reached_end = has_nothing_to_fetch && !has_fetched_records;
-    let end = match state.log_end.lag(position) {
-        _ if has_reached_end => Some(position),
-        Some(0) => Some(position),
-        Some(_) => state.log_end.offset(),
-        None if has_fetched_records => Some(state.fetched),
-        None => None,
-    };
+    let is_queued = position < state.progress.dequeued_end();
+    let has_fetched_records = is_queued || !state.queue.is_empty();
+    let end = state.log_end.offset().or(has_fetched_records.then_some(state.fetched));
+    let next_record = if is_queued { position } else { next_undequeued(state, position) };
 
     let first_open = state.progress.first_open();
     PartitionObservation {
@@ -113,6 +108,7 @@ fn observe_partition(inner: &Inner, name: &TopicPartition, state: &PartitionStat
         epoch: state.epoch,
         position,
         fetched: state.fetched,
+        next_record,
         end,
         reported_end: state.log_end.reported(),
         has_fetched_records,
@@ -122,6 +118,19 @@ fn observe_partition(inner: &Inner, name: &TopicPartition, state: &PartitionStat
         finished_end: state.progress.finished_end(),
         fetch_time: state.fetch_time,
     }
+}
+
+/// The first offset from `position` on that may hold a record, if none is queued for handlers.
+fn next_undequeued(state: &PartitionState, position: u64) -> u64 {
+    if let Some(buffered) = state.queue.front() {
+        return position.max(buffered.first_offset());
+    }
+    // A job leaves the records after its end offset unread.
+    if state.is_fetched_to_end() || state.log_end.is_stream_idle_at(state.fetched) {
+        return u64::MAX;
+    }
+    let (Some(end), Some(lag)) = (state.log_end.offset(), state.log_end.lag(position)) else { return position };
+    position.max(end - lag)
 }
 
 fn observe_polls(inner: &Inner) -> PollObservation {

@@ -26,7 +26,9 @@ pub(super) struct Backlog {
     /// The end offsets beyond the position, oldest first. Leaving one out only makes its records look younger.
     ends: VecDeque<KnownEnd>,
     position: Option<u64>,
-    /// The number of offsets from the position to the highest known end.
+    /// A slow stream's keep-alive can make offsets seem empty for a while, so `ends` keeps them.
+    next_record: u64,
+    /// The number of offsets from the next record to the highest known end.
     pub(super) lag: u64,
     /// How far the position has moved since the previous update.
     pub(super) progress: u64,
@@ -40,6 +42,7 @@ impl Backlog {
         let position = partition.position;
         self.progress = self.position.map_or(0, |previous| position.saturating_sub(previous));
         self.position = Some(position);
+        self.next_record = partition.next_record;
 
         self.ends.retain(|known| known.offset > position);
         // After a rebalance, the history knows more than the partition does until its leader reports again.
@@ -52,7 +55,7 @@ impl Backlog {
 
         let known_end = self.ends.back().map_or(position, |known| known.offset);
         let end = partition.end.unwrap_or(0).max(known_end);
-        self.lag = end - position;
+        self.lag = end.saturating_sub(partition.next_record);
         if end > known_end {
             self.remember(KnownEnd { offset: end, time: now });
         }
@@ -79,13 +82,14 @@ impl Backlog {
         }
     }
 
-    /// How long the record at the position has been known to exist, if there is one.
+    /// How long the next record has been known to exist, if there is one.
     pub(super) fn age(&self, now: Instant) -> Option<Duration> {
-        self.ends.front().map(|oldest| now - oldest.time)
+        self.age_at(self.next_record, now)
     }
 
     /// Like [`age`](Self::age), for the record at a later offset.
     pub(super) fn age_at(&self, offset: u64, now: Instant) -> Option<Duration> {
+        let offset = offset.max(self.next_record);
         self.ends.iter().find(|known| known.offset > offset).map(|known| now - known.time)
     }
 }
@@ -104,6 +108,7 @@ mod tests {
             epoch: AssignmentEpoch(1),
             position,
             fetched: end,
+            next_record: position,
             end: Some(end),
             reported_end: Some((end, now)),
             has_fetched_records: true,
