@@ -56,6 +56,13 @@ impl Statistics {
         }
     }
 
+    /// Records that a stream has begun to send records after a keep-alive.
+    pub(crate) fn on_records_announced(&self, partition: &TopicPartition) {
+        if let Some(state) = self.0.lock_keeping_leases().buffer.get_mut(partition) {
+            state.log_end.on_records_announced();
+        }
+    }
+
     /// Records how long a fetch request that brought records took.
     pub(crate) fn on_fetched(&self, partition: &TopicPartition, took: Duration) {
         if let Some(state) = self.0.lock_keeping_leases().buffer.get_mut(partition) {

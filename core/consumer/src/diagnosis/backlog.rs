@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use tokio::time::{Duration, Instant};
 
+use crate::batch::AssignmentEpoch;
 use crate::delivery::PartitionObservation;
 
 const MAX_ENDS: usize = 64;
@@ -13,6 +14,9 @@ const USUAL_ENDS: u32 = 32;
 
 /// The arrival rate is measured between two reports of the leader that are at least this far apart.
 const MIN_ARRIVAL_SPAN: Duration = Duration::from_secs(9);
+
+/// A slow stream's keep-alive can make offsets seem empty until its next frame begins. Their history lasts this long.
+const EMPTY_MEMORY: Duration = Duration::from_secs(60);
 
 /// An end offset, and a time at which the log is known to have reached it.
 #[derive(Debug, Clone, Copy)]
@@ -26,7 +30,7 @@ pub(super) struct Backlog {
     /// The end offsets beyond the position, oldest first. Leaving one out only makes its records look younger.
     ends: VecDeque<KnownEnd>,
     position: Option<u64>,
-    /// A slow stream's keep-alive can make offsets seem empty for a while, so `ends` keeps them.
+    epoch: AssignmentEpoch,
     next_record: u64,
     /// The number of offsets from the next record to the highest known end.
     pub(super) lag: u64,
@@ -42,9 +46,16 @@ impl Backlog {
         let position = partition.position;
         self.progress = self.position.map_or(0, |previous| position.saturating_sub(previous));
         self.position = Some(position);
-        self.next_record = partition.next_record;
 
+        // A new assignment has yet to find out again which offsets are empty.
+        if self.epoch != partition.epoch {
+            self.ends.retain(|known| known.offset > self.next_record);
+        }
+        self.epoch = partition.epoch;
+        self.next_record = partition.next_record;
         self.ends.retain(|known| known.offset > position);
+        self.ends.retain(|known| known.offset > self.next_record || now - known.time < EMPTY_MEMORY);
+
         // After a rebalance, the history knows more than the partition does until its leader reports again.
         if let Some(end) = partition.end
             && let Some((offset, time)) = partition.reported_end
@@ -99,7 +110,6 @@ mod tests {
     use cursus_wire::Topic;
 
     use super::*;
-    use crate::batch::AssignmentEpoch;
     use crate::types::TopicPartition;
 
     fn partition(position: u64, end: u64, now: Instant) -> PartitionObservation {

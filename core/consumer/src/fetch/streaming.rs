@@ -84,7 +84,10 @@ async fn read(fetcher: &mut Fetcher, permit: &StreamPermit) -> Result<End, Reque
         if head.is_empty() {
             permit.idle.fetch_add(1, Ordering::Relaxed);
         } else {
-            permit.idle.store(0, Ordering::Relaxed);
+            let was_idle = permit.idle.swap(0, Ordering::Relaxed) > 0;
+            if was_idle {
+                fetcher.delivery.statistics.on_records_announced(&fetcher.partition);
+            }
         }
 
         let download = Download::new(fetcher.health.clone());

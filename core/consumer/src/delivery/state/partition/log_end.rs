@@ -54,6 +54,12 @@ impl LogEnd {
         }
     }
 
+    /// Withdraws what keep-alives have shown, because they may have overtaken the records of a slow stream.
+    pub(crate) fn on_records_announced(&mut self) {
+        self.empty = 0..0;
+        self.keep_alive = None;
+    }
+
     pub(crate) fn on_keep_alive(&mut self, offset: u64) {
         self.keep_alive = Some((offset, Instant::now()));
     }
