@@ -36,6 +36,9 @@ const STILL_EXHAUSTED: f64 = 0.7;
 const COMPUTING: f64 = 0.6;
 const STILL_COMPUTING: f64 = 0.5;
 
+/// On a busy machine, a process that gets less than this share of a core may be computing or only waking up.
+const MIN_GRANTED: f64 = 0.35;
+
 /// Code that uses more cores than this is evidently not limited to one. The engine's own threads need the excess.
 pub(super) const MAX_SINGLE_CORE: f64 = 1.4;
 
@@ -102,6 +105,8 @@ struct Limits {
     is_out_of_cores: bool,
     /// The application's code can use only one core, and uses all of it.
     is_core_full: bool,
+    /// The evidence for the last two is mostly time in the run queue.
+    is_cpu_doubtful: bool,
     is_executor_busy: bool,
 }
 
@@ -121,7 +126,13 @@ impl Limits {
         let busy_threshold = threshold(Bottleneck::EventLoop).min(threshold(Bottleneck::Cpu));
         let is_executor_busy = totals.executor_load() >= busy_threshold;
 
-        let mut limits = Self { is_rate_limited, is_out_of_cores: false, is_core_full: false, is_executor_busy };
+        let mut limits = Self {
+            is_rate_limited,
+            is_out_of_cores: false,
+            is_core_full: false,
+            is_cpu_doubtful: false,
+            is_executor_busy,
+        };
         // This process's CPU time says nothing about that of its workers, and its GIL does not limit them.
         if recent.last().is_some_and(|sample| sample.has_executor(Executor::Processes)) {
             return limits;
@@ -137,6 +148,14 @@ impl Limits {
         } else {
             limit.is_single_threaded && wanted >= threshold(Bottleneck::Cpu) && used <= MAX_SINGLE_CORE
         };
+
+        // The previous answer stands until the use has moved well past the limit.
+        let least_use = match previous {
+            Some(Bottleneck::Cpu) => MIN_GRANTED * STILL_EXHAUSTED,
+            Some(Bottleneck::Unknown) => MIN_GRANTED / STILL_EXHAUSTED,
+            _ => MIN_GRANTED,
+        };
+        limits.is_cpu_doubtful = used < least_use * limit.cores.min(1.0);
         limits
     }
 
@@ -149,6 +168,7 @@ impl Limits {
             Obstacle::Other => Bottleneck::Unknown,
             Obstacle::Fetch if !self.is_out_of_cores => Bottleneck::Fetching,
             Obstacle::Slots | Obstacle::Start | Obstacle::Order if self.is_rate_limited => Bottleneck::RateLimit,
+            _ if is_cpu_bound && self.is_cpu_doubtful => Bottleneck::Unknown,
             _ if is_cpu_bound => Bottleneck::Cpu,
             _ if self.is_executor_busy => Bottleneck::EventLoop,
             Obstacle::Slots => Bottleneck::Concurrency,

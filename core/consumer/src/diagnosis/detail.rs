@@ -351,7 +351,7 @@ impl Detail<'_> {
         let place = if self.held.partitions.is_empty() { String::new() } else { format!(" in {}", self.partitions()) };
         format!(
             "Records are late{place}, for none of the causes that the consumer can recognise. Check its health and its \
-             log, for example for a slow rebalance callback or dead-letter topic."
+             log for a slow rebalance callback or dead-letter topic, and whether the machine is overloaded."
         )
     }
 

@@ -46,12 +46,13 @@ fn cause(obstacle: Obstacle, machine: Machine, previous: Option<Bottleneck>) -> 
 
 #[test]
 fn busy_slots_are_explained_by_the_cpu_or_the_event_loop() {
-    use Bottleneck::{Concurrency, Cpu, EventLoop};
+    use Bottleneck::{Concurrency, Cpu, EventLoop, Unknown};
     let table = [
         ("Python threads that wait", PYTHON, Concurrency),
         ("Python threads that compute", Machine { used: 1.0, ..PYTHON }, Cpu),
         ("the same on a busy machine", Machine { used: 0.4, awaited: 0.7, ..PYTHON }, Cpu),
         ("waiting threads on a busy machine", Machine { used: 0.1, awaited: 3.0, ..PYTHON }, Concurrency),
+        ("either on an overloaded machine", Machine { used: 0.25, awaited: 3.0, ..PYTHON }, Unknown),
         ("Python threads that release the GIL", Machine { used: 3.0, ..PYTHON }, Concurrency),
         ("native threads with cores to spare", Machine { used: 1.0, ..NATIVE }, Concurrency),
         ("native threads on every core", Machine { used: 7.5, ..NATIVE }, Cpu),
