@@ -55,13 +55,18 @@ def test_the_probes_cover_every_consumer_while_the_event_loop_is_blocked(cluster
     run(main())
 
 
-def test_a_stopped_consumer_fails_no_probe_while_another_is_open(cluster, consumer):
+@pytest.mark.parametrize(("is_job", "status"), [(True, 200), (False, 503)])
+def test_only_a_finished_job_fails_no_probe_while_another_consumer_is_open(cluster, consumer, is_job, status):
     consumer.start(TIMEOUT)
-    other = Consumer(brokers=cluster.brokers, **SETTINGS)
+    other = Consumer(brokers=cluster.brokers, stop_at_end=is_job, **SETTINGS)
     with serve_monitoring([consumer, other], ANY_PORT) as server:
         with other:
-            other.stop()
-        assert get(server.address, "/livez") == get(server.address, "/readyz") == (200, "ok")
+            if is_job:
+                other.run(lambda _: None)
+            else:
+                # As in a `finally` block after an error.
+                other.stop()
+        assert get(server.address, "/livez")[0] == get(server.address, "/readyz")[0] == status
         consumer.close()
         assert get(server.address, "/livez")[0] == 503
 

@@ -67,7 +67,7 @@ struct Handle {
     has_source: AtomicBool,
     /// The timeout of the stop, if it closed the consumer before the application had finished.
     expired_stop: OnceLock<Duration>,
-    /// Whether a stop or the end of a job has begun the close. The monitoring server also reads it after the drop.
+    /// Whether a signal or the stop of a job has begun the close. The monitoring server also reads it after the drop.
     was_stopped: Arc<AtomicBool>,
     stop_signal: OnceLock<StopSignal>,
     /// Shared by polls and iterators, because an application may create a new one for each record.

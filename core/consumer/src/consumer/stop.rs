@@ -106,7 +106,9 @@ pub(super) fn late_commit_error(consumer: &Consumer) -> Error {
 
 /// Completes, in the background, a stop that has begun. `timeout` is the one that gave its deadline.
 pub(super) fn close_when_settled(consumer: &Consumer, deadline: Instant, timeout: Option<Duration>, wait_for: WaitFor) {
-    if wait_for == WaitFor::RecordsAndCallback {
+    // The application may call `stop` itself in its cleanup after an error.
+    let is_planned = consumer.stop_signal().is_some() || consumer.settings().stop_at_end();
+    if wait_for == WaitFor::RecordsAndCallback && is_planned {
         consumer.0.was_stopped.store(true, Ordering::Release);
     }
     let runtime = &consumer.shared().environment.runtime;

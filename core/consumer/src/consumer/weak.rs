@@ -25,7 +25,7 @@ impl Consumer {
         WeakConsumer(Arc::downgrade(&self.0))
     }
 
-    /// Returns a flag that outlives the consumer. A stop or the end of a job sets it, and a plain close does not.
+    /// Returns a flag that outlives the consumer. A signal or the stop of a job sets it.
     #[cfg(feature = "monitoring")]
     pub(crate) fn stopped_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.0.was_stopped)

@@ -35,7 +35,7 @@ use routes::Routes;
 /// | `/stats` | The health and statistics as JSON |
 /// | `/` | A status page |
 ///
-/// While another consumer is open, the probes ignore one that a [stop](Consumer::stop) or the end of its job has closed.
+/// While another consumer is open, the probes ignore one that a signal or the end of its job has closed.
 ///
 /// `address` is `host:port`, and port 0 selects a free port. The call blocks while it looks up a host name.
 /// The server has its own threads and no authentication. Its reasons therefore give the type, code and location of a
