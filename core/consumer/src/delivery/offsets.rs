@@ -10,6 +10,7 @@ use super::state::{FinishRule, Inner, Monitor, PartitionState};
 use crate::batch::{AssignmentEpoch, FencedOffset, FencedOffsets, FramePart, Slice};
 use crate::end_outcome;
 use crate::error::{Error, ErrorKind, Result};
+use crate::logging;
 use crate::types::{OffsetMap, State, TopicPartition, listed};
 
 pub(crate) struct Offsets(pub(super) Arc<Monitor>);
@@ -94,7 +95,31 @@ impl Offsets {
     /// before the first unfinished one. They stop before `undelivered` records, which a binding has not passed to the
     /// application yet, and before a record that an ended iterator left unprocessed.
     pub(crate) fn of_all(&self, undelivered: &[FramePart]) -> Result<FencedOffsets> {
-        self.of_assignment(|inner, partition, state| offset_of_all(inner, partition, state, undelivered))
+        let offsets =
+            self.of_assignment(|inner, partition, state| offset_of_all(inner, partition, state, undelivered))?;
+        self.warn_of_distrusted_records();
+        Ok(offsets)
+    }
+
+    /// The commit succeeds, so nothing else tells the application that a failure has kept it from covering records.
+    fn warn_of_distrusted_records(&self) {
+        let mut inner = self.0.lock_keeping_leases();
+        let cause = if inner.polls.has_failed_revocation {
+            "a revocation callback has failed"
+        } else if inner.polls.is_closing_after_error {
+            "an error is closing the consumer"
+        } else {
+            return;
+        };
+        let has_left_out =
+            !inner.rule().reports_each_record() && inner.buffer.values().any(|state| state.progress.has_open());
+        if has_left_out {
+            let message = format!(
+                "a commit without arguments left out polled records, because {cause} and they may not have been written. \
+                 They may be delivered again: pass the written records to commit"
+            );
+            inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
+        }
     }
 
     /// Like [`of_all`](Self::of_all), but covers only the records that are marked as processed.
