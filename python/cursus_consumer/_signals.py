@@ -108,14 +108,16 @@ class _Handler:
     def __init__(self, number: int) -> None:
         # Python cannot restore a handler that native code installed, and reports it as None.
         self.previous = signal.getsignal(number) or signal.SIG_DFL
-        self._has_stopped = False
+        self._loop_has_turned: threading.Event | None = None
+        """Whether the event loop has run since the signal that stopped the consumers, if it interrupted one."""
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
         try:
             has_stopped = _registry.stop_consumers(number)
         finally:
             _forget_signal(number)
-        self._has_stopped |= has_stopped
+        if has_stopped:
+            self._loop_has_turned = _watch_event_loop()
         if has_stopped or _registry.expects_repeats():
             return
         if number == signal.SIGTERM and _registry.open_consumers():
@@ -123,7 +125,8 @@ class _Handler:
 
         is_installed = signal.getsignal(number) is self
         restore_if_unused()
-        if self._has_stopped and _would_cancel_in_vain(self.previous):
+        is_loop_blocked = self._loop_has_turned is not None and not self._loop_has_turned.is_set()
+        if is_loop_blocked and _is_asyncio_handler(self.previous):
             raise KeyboardInterrupt
         if callable(self.previous):
             self.previous(number, frame)
@@ -164,20 +167,26 @@ def _installed_handlers() -> dict[int, _Handler]:
     return {number: handler for number, handler in handlers.items() if isinstance(handler, _Handler)}
 
 
-def _would_cancel_in_vain(handler: object) -> bool:
-    """Return True for the SIGINT handler of `asyncio.run`, if a task is running and so may be blocking the loop.
-
-    At the first Ctrl-C that it sees, that handler only cancels the main task.
-    """
+def _watch_event_loop() -> threading.Event | None:
+    """Return an event that this thread's event loop sets in its next turn, or None if no loop is running."""
     asyncio: Any = sys.modules.get("asyncio")
+    try:
+        loop = asyncio.get_running_loop()
+    except (AttributeError, RuntimeError):
+        return None
+    has_turned = threading.Event()
+    loop.call_soon_threadsafe(has_turned.set)
+    return has_turned
+
+
+def _is_asyncio_handler(handler: object) -> bool:
+    """Return True for the SIGINT handler of `asyncio.run`.
+
+    At the first Ctrl-C that it sees, it only cancels the main task, which has no effect on a blocked loop.
+    """
     owner = getattr(getattr(handler, "func", None), "__self__", None)
     # Python 3.10 has neither the class nor the handler.
-    if not isinstance(owner, getattr(asyncio, "Runner", ())):
-        return False
-    try:
-        return asyncio.current_task() is not None
-    except RuntimeError:
-        return False
+    return isinstance(owner, getattr(sys.modules.get("asyncio"), "Runner", ()))
 
 
 def _is_open(consumer: BaseConsumer[Any, Any]) -> bool:

@@ -234,6 +234,27 @@ pressing = threading.Thread(target=press_twice)
     assert not cluster.committed("children", "orders").get(0)
 
 
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="asyncio.run has no handler of its own")
+def test_a_second_ctrl_c_cancels_the_main_task_if_the_event_loop_is_not_blocked(broker):
+    program = """
+async def main():
+    consumer = AsyncConsumer(**SETTINGS)
+    consumer.stop_on_signals()
+    raise_signal(SIGINT)
+    await consumer.close()
+    await asyncio.sleep(0)
+    pass_time(1.1)
+    try:
+        raise_signal(SIGINT)
+        await asyncio.sleep(600)
+    except asyncio.CancelledError:
+        print("cleaned up")
+
+asyncio.run(main())
+"""
+    assert ending_of(program, broker) == (0, "cleaned up\n")
+
+
 PREVIOUS = {
     "own_handler": (0, "stopping\nSIGINT\n"),
     "signal.SIG_IGN": (0, "stopping\n"),
