@@ -109,7 +109,10 @@ function numberOf(signal: NodeJS.Signals): number {
 export function stopIfSignalArrived(): void {
   if (!registrations.some(isUnsignalled)) return
   const signal = native.arrivedSignal()
-  if (signal !== null) stopConsumers(signal)
+  if (signal === null) return
+  // The program may have taken the signal over by removing our listener.
+  const name = signal === constants.signals.SIGINT ? 'SIGINT' : 'SIGTERM'
+  if (process.listeners(name).includes(listeners.get(name)!)) stopConsumers(signal)
 }
 
 /** `delivered` is missing if a test calls `process.emit`. */
