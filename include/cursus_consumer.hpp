@@ -385,9 +385,12 @@ private:
   }
 
   cursus_error_t *close_handle(std::int64_t timeout_ms) noexcept {
-    if (std::uncaught_exceptions() > 0) return cursus_consumer_close_after_error(get(), timeout_ms);
+    if (std::uncaught_exceptions() > earlier_exceptions_) return cursus_consumer_close_after_error(get(), timeout_ms);
     return cursus_consumer_close(get(), timeout_ms);
   }
+
+  /** A consumer that a destructor creates during unwinding has not failed. */
+  int earlier_exceptions_ = std::uncaught_exceptions();
 
   static void check_with_callbacks(cursus_error_t *error) {
     if (detail::pending_exception()) {
