@@ -50,7 +50,8 @@ _MONGO_STATE_CHANGE_CODES = (
 )
 # The reply with which a mail server closes a connection, because it is stopping or has too many.
 _SMTP_CLOSING = 421
-_SMTP_REJECTIONS = range(500, 600)
+_SMTP_REJECTIONS = set(range(500, 600)) - {530, 534, 535, 538}
+"""The replies that refuse a mail. A refused login says nothing about it, or about a fallback server's outage."""
 _MYSQL_CODES = (
     1040,  # ER_CON_COUNT_ERROR
     1053,  # ER_SERVER_SHUTDOWN
@@ -189,7 +190,7 @@ def _is_mysql_outage(error: BaseException, classes: set[tuple[str, str]]) -> boo
 def _is_mongo_state_change(error: BaseException) -> bool:
     """Recognise a shutdown or step-down during a write. pymongo reports any other as a `ConnectionFailure`."""
     details: dict[str, list[dict[str, object]]] = getattr(error, "details", None) or {}
-    parts = [*details.get("writeErrors", ()), *details.get("writeConcernErrors", ())]
+    parts = [*(details.get("writeErrors") or ()), *(details.get("writeConcernErrors") or ())]
     codes = [getattr(error, "code", None), *(part.get("code") for part in parts)]
     return any(code in _MONGO_STATE_CHANGE_CODES for code in codes)
 

@@ -393,6 +393,7 @@ def test_a_connection_that_closes_between_the_statements_of_a_transaction_is_an_
         ("pymongo.errors", "OperationFailure", {"code": 65, "details": {"writeConcernErrors": [{"code": 189}]}}, True),
         ("pymongo.errors", "OperationFailure", {"code": 65, "details": {"writeErrors": [{"code": 11602}]}}, True),
         ("pymongo.errors", "OperationFailure", {"code": 65, "details": {"writeErrors": [{"code": 11000}]}}, False),
+        ("pymongo.errors", "OperationFailure", {"code": 2, "details": {"writeErrors": None}}, False),
         ("pymongo.errors", "OperationFailure", {"code": 11000, "details": None}, False),
         ("elastic_transport", "ConnectionError", {}, True),
         ("elastic_transport", "ConnectionTimeout", {}, True),
@@ -533,3 +534,10 @@ def test_groups_and_cycles():
     if group := getattr(builtins, "ExceptionGroup", None):
         assert is_network_error(group("", [cycle, group("", [TimeoutError()])]))
         assert not is_network_error(group("", [cycle]))
+
+
+@pytest.mark.parametrize(("code", "is_outage"), [(535, True), (554, False)])
+def test_a_refused_login_does_not_hide_the_outage_of_a_fallback_mail_server(code, is_outage):
+    error = smtplib.SMTPServerDisconnected("Connection unexpectedly closed")
+    error.__context__ = smtplib.SMTPResponseException(code, b"refused")
+    assert is_network_error(error) is is_outage
