@@ -20,7 +20,7 @@ def caused_by(*tests: ErrorTypes) -> Callable[[BaseException], bool]:
     # Unlike a closure, this can be pickled for a worker process.
     predicate = partial(_is_caused_by, matchers)
     setattr(predicate, CAUSE_PREDICATE, True)
-    vars(predicate)["__name__"] = "matches"
+    vars(predicate)["__name__"] = "is_caused_by"
     return predicate
 
 
