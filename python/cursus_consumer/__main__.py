@@ -1,11 +1,14 @@
 """Starts the `cursus-consumer` command, which is part of the extension."""
 
+import io
 import os
 import signal
 import sys
 import threading
 from collections.abc import Callable, Generator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
+from types import FrameType
 from typing import TextIO
 
 from cursus_consumer._native import _run_command
@@ -42,17 +45,27 @@ def _catching_signals() -> Generator[list[int], None, None]:
             # A script's background jobs ignore SIGINT. None stands for a handler that Python could not restore.
             is_ignored = number == signal.SIGINT and previous == signal.SIG_IGN
             if is_main_thread and previous is not None and not is_ignored:
-                signal.signal(number, lambda caught, _: statuses.append(_EXIT_STATUSES[caught]))
+                signal.signal(number, partial(_on_signal, statuses, previous))
                 restoring.callback(signal.signal, number, previous)
         yield statuses
+
+
+def _on_signal(statuses: list[int], previous: object, number: int, frame: FrameType | None) -> None:
+    statuses.append(_EXIT_STATUSES[number])
+    # Python's own SIGINT handler would raise KeyboardInterrupt, although the command deals with the signal.
+    if number == signal.SIGTERM and callable(previous):
+        previous(number, frame)
 
 
 def _writer(stream: TextIO | None, original: TextIO | None) -> Callable[[bytes], None] | None:
     """Return a function that writes to a replaced stream, or None if the command can write to the descriptor."""
     if stream is None:
         return lambda _: None
-    stream.flush()
-    if stream is original:
+    if getattr(stream, "closed", False):
+        return None
+    _flush(stream)
+    # The command notices signals even while a descriptor's pipe is full, which a write through Python would not.
+    if stream is original or _wraps_same_descriptor(stream, original):
         return None
 
     def write(data: bytes) -> None:
@@ -60,9 +73,22 @@ def _writer(stream: TextIO | None, original: TextIO | None) -> Callable[[bytes],
             stream.buffer.write(data)
         else:
             stream.write(data.decode(errors="backslashreplace").replace(os.linesep, "\n"))
-        stream.flush()
+        _flush(stream)
 
     return write
+
+
+def _flush(stream: TextIO) -> None:
+    # An adapter for a logger may have only `write`.
+    if hasattr(stream, "flush"):
+        stream.flush()
+
+
+def _wraps_same_descriptor(stream: TextIO, original: TextIO | None) -> bool:
+    """Recognise `io.TextIOWrapper(sys.stdout.buffer)`, with which programs change the encoding."""
+    with suppress(OSError, ValueError):
+        return type(stream) is io.TextIOWrapper and original is not None and stream.fileno() == original.fileno()
+    return False
 
 
 if __name__ == "__main__":
