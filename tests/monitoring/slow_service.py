@@ -4,7 +4,7 @@ import asyncio
 import sys
 import time
 
-from cursus_consumer import AsyncConsumer, Consumer, load_settings, serve_monitoring
+from cursus_consumer import AsyncConsumer, Consumer, load_settings, serve_monitoring, to_thread
 
 CALL_SECONDS = 0.05
 
@@ -28,7 +28,7 @@ async def await_io(_record):
 
 
 async def use_to_thread(record):
-    await asyncio.to_thread(wait, record)
+    await to_thread(wait, record)
 
 
 def announce(consumer):

@@ -108,7 +108,8 @@ impl Detail<'_> {
             && run.executor != Executor::Processes
         {
             sentences.push(format!(
-                "All {slots} slots are busy too, so the call may be starving in a connection pool that is smaller."
+                "All {slots} slots are busy too, so the call may be starving in a smaller connection pool. If so, give \
+                 that pool {slots} connections."
             ));
         }
         if self.decision.is_executor_busy && run.executor == Executor::EventLoop {
@@ -121,6 +122,10 @@ impl Detail<'_> {
             Some(_) if run.has_timeout => format!("Give the handler's requests timeouts, or lower {timeout}."),
             Some(_) => format!("Give the handler's requests timeouts, or set {timeout}."),
         });
+        if !run.can_give_up && !run.has_timeout {
+            let topic = self.option("dead_letter_topic");
+            sentences.push(format!("Set {topic} too, or a record that keeps timing out ends the run."));
+        }
         sentences.join(" ")
     }
 
@@ -198,7 +203,7 @@ impl Detail<'_> {
         let (executor, remedy) = match run.executor {
             Executor::Tasks => ("the runtime's threads", "move the blocking call to spawn_blocking"),
             _ if self.is_javascript() => ("the event loop", "move the blocking call to a worker thread"),
-            _ => ("the event loop", "move the blocking call to asyncio.to_thread"),
+            _ => ("the event loop", "move the blocking call to cursus_consumer.to_thread"),
         };
         let used = self.totals.cores_used().map(|used| format!(", while the process uses only {used:.2} cores"));
         format!(
@@ -228,7 +233,10 @@ impl Detail<'_> {
 
         let remedy = self.raise_slots(&option, slots);
         let ordering = self.ordering_advice(run, slots);
-        format!("{evidence} {remedy}, if the dependency and its connection pool can take that many calls.{ordering}")
+        format!(
+            "{evidence} {remedy}, if the dependency and its connection pool can take that many calls. If calls then get \
+             slower, one of those is the limit.{ordering}"
+        )
     }
 
     /// The workers' CPU time is unknown, so the advice covers both a handler that computes and one that waits.
@@ -244,8 +252,8 @@ impl Detail<'_> {
         let condition = match self.sample.cpu_limit.map(|limit| limit.cores) {
             Some(cores) if cores <= slots as f64 => format!(
                 ", if the handler mostly waits. If it computes, more processes will not help, because the service's \
-                 cores are limited to {cores}. Then give it more cores, make the work cheaper, or add members, up to the \
-                 number of partitions."
+                 cores are limited to {cores}. In that case give it more cores, make the work cheaper, or add members, up to \
+                 the number of partitions."
             ),
             Some(cores) => {
                 format!(". If the handler computes, more processes than the service's {cores} cores will not help.")
