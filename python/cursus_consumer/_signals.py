@@ -109,15 +109,15 @@ class _Handler:
         # Python cannot restore a handler that native code installed, and reports it as None.
         self.previous = signal.getsignal(number) or signal.SIG_DFL
         self._loop_has_turned: threading.Event | None = None
-        """Whether the event loop has run since the signal that stopped the consumers, if it interrupted one."""
+        """Whether the event loop has run since the last signal, if that interrupted one."""
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
+        is_loop_blocked = self._loop_has_turned is not None and not self._loop_has_turned.is_set()
+        self._loop_has_turned = _watch_event_loop()
         try:
             has_stopped = _registry.stop_consumers(number)
         finally:
             _forget_signal(number)
-        if has_stopped:
-            self._loop_has_turned = _watch_event_loop()
         if has_stopped or _registry.expects_repeats():
             return
         if number == signal.SIGTERM and _registry.open_consumers():
@@ -125,7 +125,6 @@ class _Handler:
 
         is_installed = signal.getsignal(number) is self
         restore_if_unused()
-        is_loop_blocked = self._loop_has_turned is not None and not self._loop_has_turned.is_set()
         if is_loop_blocked and _is_asyncio_handler(self.previous):
             raise KeyboardInterrupt
         if callable(self.previous):

@@ -238,8 +238,7 @@ pressing = threading.Thread(target=press_twice)
 def test_a_second_ctrl_c_cancels_the_main_task_if_the_event_loop_is_not_blocked(broker):
     program = """
 async def main():
-    consumer = AsyncConsumer(**SETTINGS)
-    consumer.stop_on_signals()
+    consumer = make(AsyncConsumer)
     raise_signal(SIGINT)
     await consumer.close()
     await asyncio.sleep(0)
