@@ -94,6 +94,24 @@ TEST(the_last_callback_commits_polled_records_unless_an_exception_causes_the_clo
   }
 }
 
+TEST(a_consumer_that_is_created_during_unwinding_closes_normally) {
+  struct final_drain {
+    const sink_cluster &cluster;
+    ~final_drain() {
+      cursus::consumer sink(cluster.settings());
+      sink.on_revoked([&](auto &) { sink.commit_all(); });
+      poll_until_empty(sink);
+    }
+  };
+  const sink_cluster cluster;
+  try {
+    const final_drain drain{cluster};
+    throw failed_write();
+  } catch (const failed_write &) {
+  }
+  EQUAL(cluster.committed(), 20u);
+}
+
 TEST(the_records_of_a_failed_handover_are_not_committed_before_the_next_poll) {
   const sink_cluster cluster;
   cursus::consumer sink(cluster.settings()), other(cluster.settings());

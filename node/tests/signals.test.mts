@@ -181,6 +181,19 @@ const PROGRAMS: [name: string, source: string, code: number | string, out: strin
     '',
     3,
   ],
+  [
+    'a signal that the program has taken over does not stop the consumer at its next failure',
+    `consumer = create({ stopAtEnd: true })
+    consumer.stopOnSignals()
+    const own = () => print('own')
+    process.on('SIGTERM', own)
+    for (const listener of process.listeners('SIGTERM')) if (listener !== own) process.off('SIGTERM', listener)
+    await deliver('SIGTERM')
+    await consumer.run(() => Promise.reject(new Error()), { maxRetries: 0, onFailure() {} })`,
+    0,
+    'own\n',
+    3,
+  ],
   ['the call does not keep the process alive', 'consumer.stopOnSignals()', 0, '', 0],
   [
     'a dropped consumer is collected, which restores the signals',

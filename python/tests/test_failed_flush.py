@@ -78,6 +78,15 @@ def test_a_program_that_polls_again_after_the_error_commits_as_before(make_consu
     assert committed() == 20
 
 
+def test_a_commit_that_leaves_out_records_because_of_an_error_warns(make_consumer, caplog):
+    with suppress(OSError), make_consumer(**SETTINGS) as sink:
+        sink.on_revoked(lambda *_: sink.commit())
+        poll_records(sink, 40)
+        assert not sink.poll(0)
+        raise OSError
+    until(lambda: "left out polled records, because an error is closing" in caplog.text, "it has warned")
+
+
 @pytest.mark.parametrize(("ending", "count"), ENDINGS)
 def test_only_an_error_that_leaves_with_keeps_the_last_callback_from_committing(
     make_consumer, committed, ending, count

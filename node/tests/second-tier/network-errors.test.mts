@@ -301,6 +301,7 @@ void test("Prisma 6's errors without a code count by their words, unless the log
     failed('Too many database connections opened: FATAL: sorry, too many clients already'),
     failed(starting),
     failed(`Error in connector: ${starting}`, 'PrismaClientUnknownRequestError'),
+    { name: 'PrismaClientUnknownRequestError', code: 'P1017' },
   ]
   const others = [
     failed('Authentication failed against database server, the provided database credentials for `app` are not valid.'),
