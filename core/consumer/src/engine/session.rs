@@ -103,9 +103,20 @@ impl Session {
             }
             Event::Evicted => self.revocations.clear(),
             Event::Resumed => self.refresh_committed(),
-            Event::Uncommitted(offsets) => self.report_abandoned(offsets, committer::REBALANCE_CAME_FIRST),
+            Event::Uncommitted(offsets) => self.on_uncommitted(offsets),
             Event::Failed(error) => _ = self.fatal.get_or_insert(error),
         }
+    }
+
+    /// Reports offsets that the member has given up. If a commit of their partition is pending, it may still succeed, so
+    /// the report is left to the end of the close.
+    fn on_uncommitted(&mut self, offsets: OffsetMap) {
+        if self.cx.delivery.lifecycle.state() != State::Closing {
+            return;
+        }
+        let (pending, lost) = offsets.into_iter().partition(|(partition, _)| self.committer.is_pending(partition));
+        self.member.handover.discard(pending);
+        self.report_abandoned(lost, committer::REBALANCE_CAME_FIRST);
     }
 
     pub(super) fn on_response(&mut self, response: Response) {

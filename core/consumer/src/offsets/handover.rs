@@ -93,6 +93,14 @@ impl Handover {
     pub(crate) fn note_committed(&mut self, partition: &TopicPartition, offset: u64) {
         let known = self.known.entry(partition.clone()).or_insert(offset);
         *known = (*known).max(offset);
+        if self.discarded.get(partition).is_some_and(|discarded| *discarded <= offset) {
+            self.discarded.remove(partition);
+        }
+    }
+
+    /// Keeps offsets that must not be committed again, for a close to report unless a pending commit of them succeeds.
+    pub(crate) fn discard(&mut self, offsets: OffsetMap) {
+        self.discarded.extend(offsets);
     }
 
     /// Discards all offsets, because the group no longer exists.
@@ -136,6 +144,16 @@ mod tests {
         assert!(!handover.is_carrying(), "the group is gone");
         handover.carry([(a.clone(), 4)].into());
         assert_eq!(handover.take_carried(), [(a, 4)].into(), "its committed offsets are forgotten too");
+    }
+
+    #[test]
+    fn a_discarded_offset_is_not_reported_once_it_is_committed() {
+        let [a, b] = [0, 1].map(|number| TopicPartition::new(Topic::new("t").unwrap(), number));
+        let mut handover = Handover::default();
+        handover.discard([(a.clone(), 5), (b.clone(), 5)].into());
+        handover.note_committed(&a, 5);
+        handover.note_committed(&b, 4);
+        assert_eq!(handover.take_uncommitted(), [(b, 5)].into());
     }
 
     #[test]

@@ -81,6 +81,26 @@ async fn a_close_warns_if_its_member_has_expired() {
 }
 
 #[tokio::test]
+async fn a_close_warns_if_a_heartbeat_finds_its_member_expired_while_it_commits() {
+    for protocol in ["classic", "cooperative", "multi_topic"] {
+        let log = Log::capture();
+        let cluster = cooperative_cluster().await;
+        let consumer = process_record(&cluster, protocol).await;
+        let member = consumer.statistics().member;
+        let commit = cluster.hold("BATCH_COMMIT");
+        tokio::join!(closed(&consumer), async {
+            commit.reached().await;
+            cluster.expire_member("g", member.as_ref().unwrap()).unwrap();
+            wait_until(protocol, &consumer, |consumer| consumer.statistics().member != member).await;
+            commit.release();
+        });
+        assert!(cluster.committed("g", "t").is_empty(), "{protocol}");
+        assert_eq!(consumer.statistics().given_up, ["committing t-0 at 1: a rebalance came first"], "{protocol}");
+        assert_eq!(log.count(INCOMPLETE), 1, "{protocol}");
+    }
+}
+
+#[tokio::test]
 async fn a_close_warns_if_its_member_has_expired_and_is_joining_again() {
     let log = Log::capture();
     let (cluster, consumer) = with_uncommitted_record().await;
