@@ -42,7 +42,7 @@ function shows(page: Page, selector: string, hasText: string | RegExp): Promise<
 
 void test('the page follows a service through an outage, and shows markup as text', { skip }, async (t) => {
   const group = '<i>billing</i>'
-  const cause = '<img src=x onerror=alert(1)> is down'
+  const cause = 'https://billing.example/?token=secret is down'
   const cluster = await startCluster(t, { partitions: 2, records: 10 })
   await cluster.createTopic('dead', 1)
   const consumer = consume(cluster, { groupId: group, enableAutoCommit: true })
@@ -65,11 +65,12 @@ void test('the page follows a service through an outage, and shows markup as tex
 
   isDown = true
   await produce(cluster, 8)
-  await shows(page, '.reason', cause)
+  await shows(page, '.reason', 'UnavailableError')
+  assert.doesNotMatch((await page.textContent('body'))!, /token=secret/)
   await shows(page, '.verdict', 'Not ready')
   await shows(page, '.waiting b', /^2$/)
   await shows(page, '.lag b', /^6$/)
-  assert.equal(await page.locator('i, img').count(), 0)
+  assert.equal(await page.locator('i').count(), 0)
   assert.match((await page.getAttribute('.lag polyline', 'points'))!, / 100,0$/)
 
   isDown = false
