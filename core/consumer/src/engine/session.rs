@@ -108,8 +108,8 @@ impl Session {
         }
     }
 
-    /// Reports offsets that the member has given up. If a commit of their partition is pending, it may still succeed, so
-    /// the report is left to the end of the close.
+    /// Reports offsets that the member has given up. If a commit of their partition is pending, it may still succeed,
+    /// so the report is left to the end of the close.
     fn on_uncommitted(&mut self, offsets: OffsetMap) {
         if self.cx.delivery.lifecycle.state() != State::Closing {
             return;
