@@ -13,6 +13,9 @@ from typing import TextIO
 
 from cursus_consumer._native import _run_command
 
+# `SIG_DFL` and `SIG_IGN` are integers.
+_Handler = Callable[[int, FrameType | None], object] | int
+
 _EXIT_STATUSES: dict[int, int] = {signal.SIGINT: 130, signal.SIGTERM: 143}
 if sys.platform == "win32":
     _EXIT_STATUSES[signal.SIGBREAK] = 130
@@ -50,10 +53,10 @@ def _catching_signals() -> Generator[list[int], None, None]:
         yield statuses
 
 
-def _on_signal(statuses: list[int], previous: object, number: int, frame: FrameType | None) -> None:
+def _on_signal(statuses: list[int], previous: _Handler, number: int, frame: FrameType | None) -> None:
     statuses.append(_EXIT_STATUSES[number])
     # Python's own SIGINT handler would raise KeyboardInterrupt, although the command deals with the signal.
-    if number == signal.SIGTERM and callable(previous):
+    if number == signal.SIGTERM and not isinstance(previous, int):
         previous(number, frame)
 
 
