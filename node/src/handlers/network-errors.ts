@@ -324,7 +324,8 @@ function isRedisLoading(error: ErrorFields): boolean {
 function isPrismaOutage({ name, message, code, errorCode, cause }: ErrorFields): boolean {
   if (name === 'DriverAdapterError') return PRISMA_ADAPTER_KINDS.has((Object(cause) as ErrorFields).kind)
   const mayLackCode = name === 'PrismaClientInitializationError' || name === 'PrismaClientUnknownRequestError'
-  if (mayLackCode && (code ?? errorCode) === undefined) return PRISMA_MESSAGES.some((start) => start.test(String(message)))
+  if (mayLackCode && (code ?? errorCode) === undefined)
+    return PRISMA_MESSAGES.some((start) => start.test(String(message)))
   return String(name).startsWith('PrismaClient') && PRISMA_CODES.has(code ?? errorCode)
 }
 
