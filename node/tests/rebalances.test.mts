@@ -149,7 +149,9 @@ for (const next of ['poll', 'close']) {
       assert.ok(error instanceof RebalancingError, String(error))
     })
     assert.equal((await cluster.committed('g', 't')).size, 0)
-    assert.equal(warn.mock.callCount(), 1)
+    // The close may also warn of its commit, depending on how far the rebalance has got.
+    const warnings = warn.mock.calls.map((call) => String(call.arguments[0]))
+    assert.equal(warnings.filter((warning) => warning.startsWith('a listener failed')).length, 1)
   })
 }
 
