@@ -1,4 +1,4 @@
-//! What the command needs to know about the process that runs it.
+//! Describes the process that runs the command.
 
 use std::io;
 use std::sync::Arc;

@@ -49,7 +49,7 @@ pub(crate) struct PartitionObservation {
     pub(crate) fetch_time: Option<Duration>,
 }
 
-/// What the application's polls and loops are doing.
+/// The state of the application's polls and loops.
 pub(crate) struct PollObservation {
     /// The records that have left the buffer.
     pub(crate) records: u64,

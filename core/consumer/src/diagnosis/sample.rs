@@ -1,4 +1,4 @@
-//! What the diagnosis knows about one second, and the rates over several of them.
+//! The measurements of one second, and the rates over several seconds.
 
 use std::ops::AddAssign;
 
@@ -7,7 +7,7 @@ use tokio::time::Duration;
 use crate::handler::{Executor, FrequentKey, Ordering, Pings, WaitObservation};
 use crate::types::TopicPartition;
 
-/// What keeps a partition's next records from the application at the moment of a sample.
+/// The reason why a partition's next records have not reached the application when a sample is taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Obstacle {
     /// A record waits for a dependency or the failure budget.

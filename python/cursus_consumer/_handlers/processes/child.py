@@ -1,4 +1,4 @@
-"""What a worker process executes: it loads the program, and then makes one handler call at a time."""
+"""A worker process loads the program, and then makes one handler call at a time."""
 
 import math
 import os
@@ -154,7 +154,7 @@ def _flush_output() -> None:
 
 
 class _Call:
-    """What `handler_context()` reads in a worker. The call is cancelled once the pipe has a message."""
+    """The source of `handler_context()` in a worker. The call is cancelled once the pipe has a message."""
 
     def __init__(self, calls: Connection, attempt: int, waited: float) -> None:
         self._calls = calls

@@ -1,4 +1,4 @@
-"""What a parent and its worker send through their call pipe.
+"""The messages that a parent and its worker send through their call pipe.
 
 The worker sends `BOOTED`, receives the program, and answers `DONE` or a `Failed`. It then answers each call in the
 same way. Every message other than these constants is a pickle.

@@ -7,7 +7,7 @@ use tokio::time::{Duration, Instant};
 /// An idle event loop answers sooner. A busy one needs longer, because the handlers' time slice is 2 ms.
 const PROMPT_ANSWER: Duration = Duration::from_millis(1);
 
-/// What makes the calls of a run.
+/// The kind of worker that makes a run's handler calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Executor {
     /// A thread for each call.

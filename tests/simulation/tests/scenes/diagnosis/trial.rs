@@ -11,7 +11,7 @@ use super::service::{Description, SECOND, SECRET, Service, Trouble, Way};
 /// The time from the start of the trouble in which the diagnosis must name its cause.
 const DEADLINE: u32 = 40;
 
-/// What happens besides the trouble.
+/// The events that accompany a scene's bottleneck.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Noise {
     None,
