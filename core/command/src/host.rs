@@ -56,7 +56,8 @@ impl Stdout {
 fn may_replace_closed_stdout() -> bool {
     use rustix::fs::{OFlags, fcntl_getfl, fstat, stat};
 
-    let (Ok(output), Ok(null)) = (fstat(io::stdout()), stat("/dev/null")) else { return false };
+    let Ok(output) = fstat(io::stdout()) else { return false };
+    let Ok(null) = stat("/dev/null") else { return false };
     let is_null = output.st_dev == null.st_dev && output.st_ino == null.st_ino;
     is_null && fcntl_getfl(io::stdout()).is_ok_and(|flags| flags.contains(OFlags::RDWR))
 }

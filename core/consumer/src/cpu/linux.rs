@@ -40,7 +40,8 @@ fn quota(groups: &str, root: &Path) -> Option<f64> {
     let mut quotas = Vec::new();
     for line in groups.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
-        let (Some(controllers), Some(path)) = (fields.next(), fields.next()) else { continue };
+        let Some(controllers) = fields.next() else { continue };
+        let Some(path) = fields.next() else { continue };
         for group in Path::new(path.trim_start_matches('/')).ancestors() {
             if controllers.is_empty() {
                 quotas.extend(quota_v2(&root.join(group)));

@@ -129,7 +129,8 @@ fn next_undequeued(state: &PartitionState, position: u64) -> u64 {
     if state.is_fetched_to_end() || state.log_end.is_stream_idle_at(state.fetched) {
         return u64::MAX;
     }
-    let (Some(end), Some(lag)) = (state.log_end.offset(), state.log_end.lag(position)) else { return position };
+    let Some(end) = state.log_end.offset() else { return position };
+    let Some(lag) = state.log_end.lag(position) else { return position };
     position.max(end - lag)
 }
 

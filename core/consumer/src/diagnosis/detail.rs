@@ -26,7 +26,9 @@ pub(super) fn describe(decision: &Decision<'_>, samples: &[Sample], settings: &S
     let totals = if recent.calls > 0 { recent } else { Totals::of(samples) };
     let detail = Detail { decision, held: decision.held, sample: decision.sample, totals, settings };
     let mut sentences = vec![detail.cause()];
-    if let Some(work) = decision.stuck.filter(|_| decision.bottleneck != Bottleneck::Stuck) {
+    if decision.bottleneck != Bottleneck::Stuck
+        && let Some(work) = decision.stuck
+    {
         sentences.push(format!("Also, {}.", detail.stuck_record(work)));
     }
     sentences.join(" ")

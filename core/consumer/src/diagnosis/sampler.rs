@@ -198,7 +198,8 @@ impl Sampler {
     fn measure_cpu(&mut self, sample: &mut Sample, shared: &Shared, has_interpreter_lock: bool) {
         let reading = if sample.is_behind() { (shared.environment.cpu_meter)() } else { None };
         let before = std::mem::replace(&mut self.counters.cpu, reading);
-        let (Some(before), Some(reading)) = (before, reading) else { return };
+        let Some(before) = before else { return };
+        let Some(reading) = reading else { return };
 
         sample.totals.cpu_time = sample.totals.time;
         sample.totals.cpu_used = reading.used.saturating_sub(before.used);
