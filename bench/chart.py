@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Draw the README's chart from the figures in chart.json.
 
-frameworks.py, throughput.py and clients.py each replace the panels that they measure, so one chart can show them all.
+frameworks.py and clients.py each replace the panels that they measure, so one chart can show them all.
 """
 
 import json
@@ -15,7 +15,7 @@ from measuring import HERE, Program
 
 FIGURES = HERE / "chart.json"
 # From top to bottom.
-PANELS = ("frameworks-parse", "frameworks-wait", "confluent-kafka", "cursus-client")
+PANELS = ("frameworks-parse", "frameworks-wait", "cursus-client")
 
 WIDTH, MARGIN, BARS_LEFT, LONGEST_BAR, ROW = 760, 20, 250, 420, 24
 OURS, PEER, TEXT, CAPTION = "#2f6fbd", "#d9822b", "#1f2328", "#57606a"

@@ -55,7 +55,9 @@ def services(workload: str) -> list[Service]:
     faststream = program("Python: FastStream on aiokafka", FRAMEWORKS_PYTHON, "faststream_service.py")
     node = program("Node: service, by key", "node", "cursus-service.mjs")
     kafkajs = program("Node: kafkajs eachMessage", "node", "kafkajs-service.mjs")
+    loop = program("Python: loop", sys.executable, "cursus_loop.py")
     return [
+        *([] if waits else [Service(loop)]),
         Service(python),
         Service(confluent, ours=python),
         Service(quix, records=2_000 if waits else RDKAFKA_RECORDS, ours=python),

@@ -8,8 +8,9 @@ from statistics import median
 from threading import Event, Thread
 
 from cursus_consumer import Consumer, Record
-from poll import THREADS, Meter
+from poll import Meter
 
+THREADS = 64
 WARM_UP = 2.0
 """How long after the first record the measurement starts, in seconds."""
 FIRST_RECORD_TIMEOUT = 30.0

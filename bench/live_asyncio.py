@@ -3,8 +3,7 @@
 import asyncio
 
 from cursus_consumer import AsyncConsumer, Record
-from live import Measurement, parsed
-from poll import THREADS
+from live import THREADS, Measurement, parsed
 
 
 async def main() -> None:

@@ -2,7 +2,6 @@
 
 import argparse
 import asyncio
-import importlib
 import itertools
 import json
 import resource
@@ -17,8 +16,6 @@ from cursus_consumer import AsyncConsumer, Batch, Consumer, Record, handler_cont
 # An empty poll of this length fails the benchmark.
 POLL_TIMEOUT = 10.0
 CONCURRENCY, DELAY = 256, 0.01
-# The workload that is compared with a thread pool.
-THREADS, SHORT_DELAY = 64, 0.001
 # The options of each handler that parses JSON.
 HANDLERS: dict[str, Any] = {
     "handler": {},
@@ -34,10 +31,8 @@ SETTINGS: dict[str, Any] = {
     "parse": {"enable_auto_commit": True},
     "cpu-loop": {"enable_auto_commit": True},
     "ack": {"commit_mode": "ack"},
-    **{name: {"commit_mode": "ack"} for name in [*HANDLERS, *CPU_BOUND, "batch-handler", "slow", "wait"]},
+    **{name: {"commit_mode": "ack"} for name in [*HANDLERS, *CPU_BOUND, "batch-handler", "slow"]},
 }
-
-Parser = Callable[[bytes], Any]
 
 
 class Meter:
@@ -118,10 +113,10 @@ def ack(consumer: Consumer, records: int) -> None:
             break
 
 
-def parse(loads: Parser, consumer: Consumer, records: int) -> None:
+def parse(consumer: Consumer, records: int) -> None:
     """Iterate over the consumer, and parse every value."""
     for record in consumer:
-        loads(record.value)
+        json.loads(record.value)
         records -= 1
         if not records:
             break
@@ -141,12 +136,12 @@ def batch_handler(consumer: Consumer, records: int) -> None:
     consumer.run_batches(handle)
 
 
-def handler(options: Any, loads: Parser, consumer: Consumer, records: int) -> None:
+def handler(options: Any, consumer: Consumer, records: int) -> None:
     """Run a handler that parses the value."""
     countdown = itertools.count(records - 1, -1)
 
     def handle(record: Record) -> None:
-        loads(record.value)
+        json.loads(record.value)
         if not next(countdown):
             consumer.stop()
 
@@ -174,19 +169,6 @@ def cpu_bound_handler(concurrency: int, consumer: Consumer, records: int) -> Non
             consumer.stop()
 
     consumer.run(handle, ordering="key", concurrency=concurrency)
-
-
-def waiting_handler(consumer: Consumer, records: int) -> None:
-    """Run a keyed handler that parses the value and waits, as for a database."""
-    countdown = itertools.count(records - 1, -1)
-
-    def handle(record: Record) -> None:
-        json.loads(record.value)
-        time.sleep(SHORT_DELAY)
-        if not next(countdown):
-            consumer.stop()
-
-    consumer.run(handle, ordering="key", concurrency=THREADS)
 
 
 def bad_records(retries: int, consumer: Consumer, records: int) -> None:
@@ -336,16 +318,12 @@ PROGRAMS: dict[str, Callable[[Consumer, int], None]] = {
     "iterate": iterate,
     "ack": ack,
     "batch-handler": batch_handler,
-    "wait": waiting_handler,
+    "parse": parse,
+    **{name: partial(handler, options) for name, options in HANDLERS.items()},
     "cpu-loop": cpu_bound_loop,
     **{name: partial(cpu_bound_handler, concurrency) for name, concurrency in CPU_BOUND.items()},
     "bad": partial(bad_records, 0),
     "bad-retries": partial(bad_records, 3),
-}
-# These take the parser that `--parser` selects.
-PARSING: dict[str, Callable[[Parser, Consumer, int], None]] = {
-    "parse": parse,
-    **{name: partial(handler, options) for name, options in HANDLERS.items()},
 }
 
 
@@ -374,19 +352,12 @@ def parsed(programs: Iterable[str]) -> argparse.Namespace:
     parser.add_argument("--group", required=True)
     parser.add_argument("--most", type=int, default=500, help="how many records a poll returns at most")
     parser.add_argument("--metrics", action="store_true", help="scrape a blocking consumer's metrics meanwhile")
-    parser.add_argument("--parser", choices=("json", "orjson"), default="json", help="for a blocking loop or handler")
     return parser.parse_args()
-
-
-def selected_parser(arguments: argparse.Namespace) -> Parser:
-    """Import the JSON parser. Call it before the measurement starts."""
-    loads: Parser = importlib.import_module(arguments.parser).loads
-    return loads
 
 
 def main() -> None:
     """Measure one program."""
-    arguments = parsed([*PROGRAMS, *PARSING, *ASYNC])
+    arguments = parsed([*PROGRAMS, *ASYNC])
     settings: Any = {
         "brokers": arguments.brokers.split(","),
         "topic": arguments.topic,
@@ -399,7 +370,7 @@ def main() -> None:
     if arguments.program in ASYNC:
         print(json.dumps(asyncio.run(measure(ASYNC[arguments.program], arguments.records, settings))))
         return
-    program = PROGRAMS.get(arguments.program) or partial(PARSING[arguments.program], selected_parser(arguments))
+    program = PROGRAMS[arguments.program]
     with Consumer(**settings) as consumer:
         scrapes = scraper(consumer) if arguments.metrics else None
         left = arguments.records - finish_first(consumer, poll(consumer), settings)

@@ -19,11 +19,7 @@ HANDLERS = {
     f"{HANDLER}, unordered": "unordered",
     f"batch {HANDLER}": "batch-handler",
 }
-# `json.loads` takes most of a record's time, which hides the difference between clients.
-ORJSON_LOOP = f"{PARSING_LOOP} with orjson"
-ORJSON = {ORJSON_LOOP: "parse", f"{HANDLER} with orjson": "handler", f"{HANDLER} with orjson, by key": "key"}
 WITH_METRICS = f"{HANDLER}, metrics"
-WAITING = f"{HANDLER} and waits 1 ms, by key"
 CPU_BOUND_LOOP = f"{PARSING_LOOP} 3 times"
 CPU_BOUND = {f"{HANDLER} 3 times, by key": "cpu-key", f"{HANDLER} 3 times, by key, 1 thread": "cpu-key-serial"}
 # These need the embedded cluster's dead-letter topic.
@@ -40,7 +36,6 @@ PYTHON = {
     "record by record": "records",
     **WORKLOADS,
     **BAD_RECORDS,
-    WAITING: "wait",
     CPU_BOUND_LOOP: "cpu-loop",
     **CPU_BOUND,
 }
@@ -55,13 +50,12 @@ LANGUAGES = ("Rust", "C", "Python", "asyncio", "Node")
 
 # Parsing is slow, so the programs that parse read a smaller topic: `--records` divided by this number.
 PARSING_DIVISORS = {"Rust": 4, "C": 4, "Python": 10, "asyncio": 10, "Node": 4}
-# By default, that leaves as many records as the Kafka clients read.
 SLOWEST_DIVISOR = 40
 
 # Kafka clients read 100-byte records from librdkafka's mock cluster, up to its retention limit.
 RDKAFKA = HERE / "rdkafka"
 RDKAFKA_RECORDS = 100_000
-CONFLUENT, NODE_RDKAFKA = "confluent-kafka-python", "node-rdkafka"
+NODE_RDKAFKA = "node-rdkafka"
 
 # The formats of `cursus-bench precompressed`, and the consumer's setting for each.
 FORMATS = {"none": "none", "gzip": "gzip", "snappy": "snappy", "lz4": "lz4", "broker-lz4": "lz4"}
@@ -78,18 +72,7 @@ PAIRS = [
         for name, baseline in IN_EACH_LANGUAGE
         for language in LANGUAGES
     ),
-    *(
-        (name, f"{CONFLUENT}, record loop")
-        for name in ("Python, record loop", "Python, ack loop", "asyncio, record loop")
-    ),
-    *(
-        (f"{language}, {name}", f"{CONFLUENT}, {PARSING_LOOP}")
-        for language in ("Python", "asyncio")
-        for name in (PARSING_LOOP, *HANDLERS)
-    ),
-    *((f"Python, {name}", f"{CONFLUENT}, {ORJSON_LOOP}") for name in ORJSON),
     *((name, f"{NODE_RDKAFKA}, record loop") for name in ("Node, record by record", "Node, record loop")),
-    (f"Python, {WAITING}", f"{CONFLUENT}, {WAITING}"),
     *((f"Python, {name}", f"Python, {CPU_BOUND_LOOP}") for name in CPU_BOUND),
     *((f"Python, {name}", f"Python, {HANDLER}, by key") for name in BAD_RECORDS),
     ("Node, record loop", "plain JavaScript"),
@@ -124,7 +107,6 @@ def programs(tree: Path, binaries: Path, python: str) -> list[Program]:
     else:
         poll = [python, str(HERE / "poll.py")]
         found += [Program(f"Python, {name}", [*poll, workload]) for name, workload in PYTHON.items()]
-        found += [Program(f"Python, {name}", [*poll, workload, "--parser=orjson"]) for name, workload in ORJSON.items()]
         found.append(Program(f"Python, {WITH_METRICS}", [*poll, "handler", "--metrics"]))
         found += [Program(f"asyncio, {name}", [*poll, f"async-{workload}"]) for name, workload in WORKLOADS.items()]
     if (tree / "node/dist").exists():
@@ -149,7 +131,7 @@ def beside(tree: Path, binaries: Path) -> list[Program]:
 
 def divisor(program: Program) -> int:
     """Return the number that `--records` is divided by for a program."""
-    if program.name.endswith((WAITING, CPU_BOUND_LOOP, *CPU_BOUND)):
+    if program.name.endswith((CPU_BOUND_LOOP, *CPU_BOUND)):
         return SLOWEST_DIVISOR
     return PARSING_DIVISORS.get(program.name.partition(",")[0], 1) if "parses JSON" in program.name else 1
 
@@ -182,23 +164,12 @@ def precompressed(records: int, size: int, partitions: int, only: str) -> Iterat
 
 @contextmanager
 def rdkafka(source: list[str], records: int) -> Iterator[list[Program]]:
-    """Copy the topic that `source` reads to librdkafka's mock cluster, and yield the installed Kafka clients."""
-    confluent = [sys.executable, str(RDKAFKA / "consume.py")]
-    clients = {
-        f"{CONFLUENT}, record loop": [*confluent, "iterate"],
-        f"{CONFLUENT}, {PARSING_LOOP}": [*confluent, "parse"],
-        f"{CONFLUENT}, {ORJSON_LOOP}": [*confluent, "parse", "--parser=orjson"],
-        f"{CONFLUENT}, {WAITING}": [*confluent, "wait"],
-        f"{NODE_RDKAFKA}, record loop": ["node", str(RDKAFKA / "poll.cjs")],
-    }
-    if importlib.util.find_spec("confluent_kafka") is None:
-        print("skipping the Kafka clients: confluent-kafka is not installed (pip install -r bench/requirements.txt)\n")
-        yield []
-        return
+    """Copy the topic that `source` reads to librdkafka's mock cluster, and yield node-rdkafka if it is installed."""
     if not (RDKAFKA / "node_modules").exists():
         print("skipping node-rdkafka: not installed (npm ci in bench/rdkafka, some minutes)\n")
-        del clients[f"{NODE_RDKAFKA}, record loop"]
+        yield []
+        return
     copied = [f"--topic={TOPIC}", f"--records={min(records, RDKAFKA_RECORDS)}"]
     with process([sys.executable, str(RDKAFKA / "cluster.py"), source[0], *copied]) as ready:
         options = [f"--brokers={','.join(ready['brokers'])}", *copied]
-        yield [Program(name, command, elsewhere=options) for name, command in clients.items()]
+        yield [Program(f"{NODE_RDKAFKA}, record loop", ["node", str(RDKAFKA / "poll.cjs")], elsewhere=options)]

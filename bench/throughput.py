@@ -15,7 +15,6 @@ from pathlib import Path
 from statistics import median
 from uuid import uuid4
 
-import chart
 import readers
 from measuring import (
     HERE,
@@ -96,26 +95,6 @@ def table(measured: list[Program], others: list[Program]) -> str:
     return "\n".join(lines)
 
 
-def panels(measured: list[Program], arguments: argparse.Namespace) -> dict[str, chart.Panel]:
-    """Select the chart's programs. A panel is left out unless all of its programs have run."""
-    by_name = {program.name: program for program in measured}
-    server = f"{arguments.brokers} embedded" if arguments.on is None else "real"
-    workload = f"{arguments.size}-byte values from {server} Wire v{arguments.wire_version} brokers"
-    found = {}
-
-    labels = ("Loop", "Handler", "Handler, ordered by key")
-    ours = {label: f"Python, {name}" for label, name in zip(labels, readers.ORJSON, strict=True)}
-    peer = f"{readers.CONFLUENT}, {readers.ORJSON_LOOP}"
-    if all(name in by_name for name in (*ours.values(), peer)):
-        bars = [chart.bar(label, by_name[name]) for label, name in ours.items()]
-        found["confluent-kafka"] = chart.Panel(
-            title="Python beside confluent-kafka, parsing each value with orjson",
-            caption=f"{workload}. confluent-kafka reads them from librdkafka's mock cluster.",
-            bars=[*bars, chart.bar("confluent-kafka loop", by_name[peer], is_peer=True)],
-        )
-    return found
-
-
 def parsed() -> argparse.Namespace:
     """Read the command line."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
@@ -133,7 +112,6 @@ def parsed() -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--quick", action="store_true", help="a quarter of the records, two rounds")
     parser.add_argument("--only", default="", help="run only programs whose name matches this regular expression")
-    parser.add_argument("--chart", type=Path, help="update chart.json, and draw its chart in this file")
     parser.add_argument(
         "--beside",
         type=Path,
@@ -190,8 +168,6 @@ def main() -> None:
     print(table(measured, others), flush=True)
     if arguments.on is None and re.search(arguments.only, IDLE):
         print(f"\n{idle(arguments, binaries)}")
-    if arguments.chart:
-        chart.update(panels(measured, arguments), arguments.chart)
 
 
 if __name__ == "__main__":

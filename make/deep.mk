@@ -20,7 +20,7 @@ RUST_ONLY = $(filter wire groups stuck,$(WHAT))
 bench: $(if $(RUST_ONLY),,python node node/node_modules/.ready target/c/bench-poll $(VENV)/.test $(VENV)/.libraries) ## Measure throughput in each language; WHAT=frameworks, clients, cores, latency, probes, start, memory, scaling, wire, groups or stuck runs bench/WHAT.py instead
 	cargo build --release --locked -p cursus-bench -p cursus-embedded
 	@$(if $(RUST_ONLY),,$(PIP) -r bench/requirements.txt)
-	$(if $(RUST_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(or $(ARGS),$(if $(WHAT),,--chart docs/throughput.svg))
+	$(if $(RUST_ONLY),$(PYTHON),$(BIN)/python) bench/$(or $(WHAT),throughput).py $(ARGS)
 
 instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions per record in C and Rust, and per handler call; needs valgrind
 	cargo build --release --locked -p cursus-bench -p cursus-embedded

@@ -10,8 +10,7 @@ from confluent_kafka import Consumer
 
 sys.path.append(str(Path(__file__).parent.parent))
 
-from live import Measurement, parsed
-from poll import THREADS
+from live import THREADS, Measurement, parsed
 
 # The mock cluster holds an empty fetch for this whole time, even if a record arrives. The default is 500 ms.
 FETCH_WAIT_MS = 10
