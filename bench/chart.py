@@ -8,7 +8,6 @@ import json
 import sys
 from html import escape
 from pathlib import Path
-from statistics import median
 from typing import TypedDict
 
 from measuring import HERE, Program
@@ -22,7 +21,7 @@ OURS, PEER, TEXT, CAPTION = "#2f6fbd", "#d9822b", "#1f2328", "#57606a"
 
 
 class Bar(TypedDict):
-    """One program's median."""
+    """One program's rate."""
 
     label: str
     records_per_second: int
@@ -38,8 +37,8 @@ class Panel(TypedDict):
 
 
 def bar(label: str, program: Program, *, is_peer: bool = False) -> Bar:
-    """Round a program's median rate to two digits, as the manual does."""
-    return Bar(label=label, records_per_second=round(float(f"{median(program.rates):.2g}")), is_peer=is_peer)
+    """Round a program's rate to three digits, as the manual does."""
+    return Bar(label=label, records_per_second=round(float(f"{program.rate:.3g}")), is_peer=is_peer)
 
 
 def text(x: float, y: int, content: str, attributes: str = "") -> str:

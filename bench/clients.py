@@ -11,11 +11,10 @@ import sys
 from contextlib import ExitStack
 from importlib.metadata import version
 from pathlib import Path
-from statistics import median
 from uuid import uuid4
 
 import chart
-from measuring import HERE, Program, built, cluster, publish, spread
+from measuring import HERE, Program, built, cluster, factor, publish
 
 
 def programs() -> list[Program]:
@@ -30,14 +29,13 @@ def programs() -> list[Program]:
 
 
 def print_table(measured: list[Program]) -> None:
-    """Print each loop's rate, and how many times as fast ours was within a round."""
+    """Print each loop's rate, and how many times as fast ours was."""
     ours = measured[0]
     print(f"{'':<48}{'records/s':>10}{'':<24}ours is faster by")
     for program in measured:
         extremes = f" ({min(program.rates):,.0f} to {max(program.rates):,.0f})"
-        factors = [our_rate / rate for our_rate, rate in zip(ours.rates, program.rates, strict=True)]
-        factor = "" if program is ours else spread(factors).strip()
-        print(f"{program.name:<48}{median(program.rates):>10,.0f}{extremes:<24}{factor}".rstrip())
+        faster_by = "" if program is ours else factor(ours, program)
+        print(f"{program.name:<48}{program.rate:>10,.0f}{extremes:<24}{faster_by}".rstrip())
 
 
 def panel(measured: list[Program], arguments: argparse.Namespace) -> chart.Panel:

@@ -11,10 +11,10 @@ import subprocess
 import sys
 from dataclasses import dataclass
 from pathlib import Path
-from statistics import median
+from statistics import geometric_mean
 
 import chart
-from measuring import HERE, TOPIC, Program, keyed, process, spread
+from measuring import HERE, TOPIC, Program, factor, keyed, process
 from readers import RDKAFKA, RDKAFKA_RECORDS
 
 HANDLERS = HERE / "handlers"
@@ -93,15 +93,14 @@ def measure(measured: list[Service], rounds: int) -> None:
 
 
 def row(service: Service) -> str:
-    """Format a service's medians, and for a peer, our rate divided by its rate within each round."""
+    """Format a service's means, and for a peer, our rate divided by its rate."""
     program = service.program
     server = "librdkafka's mock" if service.is_peer else "embedded Wire v2"
-    rate = median(program.rates)
-    microseconds = median(program.costs) * 1e6
-    line = f"{program.name:<38}{server:<18}{service.records:>9,}{rate:>11,.0f}{microseconds:>9.1f} µs"
+    microseconds = geometric_mean(program.costs) * 1e6
+    line = f"{program.name:<38}{server:<18}{service.records:>9,}{program.rate:>11,.0f}{microseconds:>9.1f} µs"
     if service.ours is not None:
-        line += spread([ours / theirs for ours, theirs in zip(service.ours.rates, program.rates, strict=True)])
-    return line.rstrip()
+        line += f"    {factor(service.ours, program)}"
+    return line
 
 
 def print_table(workload: str, measured: list[Service]) -> None:
@@ -125,7 +124,7 @@ def panel(workload: str, measured: list[Service]) -> chart.Panel:
 def main() -> None:
     """Measure in rounds, and print a table for each workload."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
-    parser.add_argument("--rounds", type=int, default=3, help="runs of each service")
+    parser.add_argument("--rounds", type=int, default=16, help="runs of each service")
     parser.add_argument("--quick", action="store_true", help="a tenth of the records, one round")
     parser.add_argument("--chart", type=Path, help="update chart.json, and draw its chart in this file")
     arguments = parser.parse_args()
@@ -139,7 +138,7 @@ def main() -> None:
 
     install_frameworks()
     layout = "100-byte values, 4 partitions, 3 brokers"
-    print(f"{layout}; medians of {arguments.rounds} rounds; {os.cpu_count()} processors", flush=True)
+    print(f"{layout}; geometric means of {arguments.rounds} rounds; {os.cpu_count()} processors", flush=True)
     measure(all_services, arguments.rounds)
     for workload, measured in by_workload.items():
         print_table(workload, measured)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from statistics import median
+from statistics import geometric_mean, median
 from uuid import uuid4
 
 HERE = Path(__file__).resolve().parent
@@ -28,6 +28,11 @@ class Program:
     costs: list[float] = field(default_factory=list)
     delays: list[float] = field(default_factory=list)
     """The 99th percentile of event-loop delay, in milliseconds."""
+
+    @property
+    def rate(self) -> float:
+        """The geometric mean of the rates. Unlike medians, two of these divide to the mean of the rounds' ratios."""
+        return geometric_mean(self.rates)
 
     def measure(self, options: list[str]) -> None:
         """Read the topic once, in a group of its own."""
@@ -115,6 +120,12 @@ def ratios(program: Program, other: Program) -> str:
     """Give the ratios of two programs' rates and costs, round by round."""
     both = ((program.rates, other.rates), (program.costs, other.costs))
     return "   ".join(spread([here / there for here, there in zip(*each, strict=True)]) for each in both).rstrip()
+
+
+def factor(program: Program, other: Program) -> str:
+    """Format how many times as fast a program is as another, followed by the lowest and the highest round."""
+    each_round = [here / there for here, there in zip(program.rates, other.rates, strict=True)]
+    return f"{program.rate / other.rate:.3g} ({min(each_round):.2g} to {max(each_round):.2g})"
 
 
 def spread(ratios: list[float]) -> str:

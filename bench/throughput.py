@@ -157,14 +157,13 @@ def main() -> None:
         # The first read of freshly written memory is slower.
         for topic in topics.values():
             Program("warm-up", measured[0].command, in_group=False).measure(topic)
+        in_turn = [each for program in measured for each in (*measured, *others) if each.name == program.name]
         for number in range(arguments.rounds):
             if sys.stderr.isatty():
                 print(f"\rround {number + 1} of {arguments.rounds}", end="\r", file=sys.stderr, flush=True)
-            for program in measured:
-                pair = [program, *(other for other in others if other.name == program.name)]
-                # Alternate the order, because the first run affects the second.
-                for each in pair if number % 2 == 0 else reversed(pair):
-                    each.measure(topics[readers.divisor(each)])
+            # Alternate the order, because each run affects the next.
+            for program in reversed(in_turn) if number % 2 else in_turn:
+                program.measure(topics[readers.divisor(program)])
     print(table(measured, others), flush=True)
     if arguments.on is None and re.search(arguments.only, IDLE):
         print(f"\n{idle(arguments, binaries)}")
