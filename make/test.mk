@@ -31,7 +31,7 @@ SINGLE_MODE := addresses bounds callbacks front_example leaderless mapped_ports 
 
 # These select targets and not packages, which would change the dependencies' features. `--tests` omits those with `test = false`.
 RUST_TIER_1 := --tests
-RUST_TIER_2 := $(addprefix --test=,conformance exactly_once exporters real_broker replay service) $(addprefix --bin=,cursus-generate soak)
+RUST_TIER_2 := $(addprefix --test=,conformance exactly_once exporters hostile real_broker replay service) $(addprefix --bin=,cursus-generate soak)
 
 build-rust-tests: $(VENV)/pyvenv.cfg
 	$(if $(filter 1 all,$(TEST_TIER)),$(CARGO_TEST) --no-run --quiet $(RUST_TIER_1))

@@ -19,6 +19,7 @@ def test_case(path: Path) -> None:
     run_case(case, case.get("modes", ["auto"])[0])
 
 
+@pytest.mark.second_tier
 @pytest.mark.parametrize("path", FILES, ids=[path.stem for path in FILES])
 def test_case_on_an_event_loop(path: Path) -> None:
     case = load(path)
