@@ -32,7 +32,9 @@ def problems(tag: str) -> Iterator[str]:
     version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
     if tag != f"v{version}":
         yield f"The tag is '{tag}', but the version is {version}: tag v{version}, or change the version"
-    if f"## {version}" not in (ROOT / "CHANGELOG.md").read_text().splitlines():
+    # A heading may give the version's commit after the version.
+    headings = [line.split()[:2] for line in (ROOT / "CHANGELOG.md").read_text().splitlines()]
+    if ["##", version] not in headings:
         yield f"CHANGELOG.md has no section for {version}: add one"
 
     # npm rejects a package that names another repository than the workflow's. Elsewhere, the manifests must agree.

@@ -39,6 +39,8 @@ def problems(checkout, tag="v1.2.3", repository="owner/name"):
 def test_the_tag_and_the_changelog_must_have_the_version(checkout):
     assert problems(checkout) == ""
     assert "tag v1.2.3" in problems(checkout, tag="v1.2.4")
+    (checkout / "CHANGELOG.md").write_text("## 1.2.3 (commit 0123abcd)\n")
+    assert problems(checkout) == ""
     (checkout / "CHANGELOG.md").write_text("## Unreleased\n")
     assert "no section for 1.2.3" in problems(checkout)
 
