@@ -112,7 +112,7 @@ def test_group_prints_each_record_once_and_reports_lag(cluster: EmbeddedCluster,
         (["--set=grup_id=x"], 1, "did you mean group_id?"),
         (["--set=value_deserializer=x"], 1, "there is no setting"),
         (["-Xauth_token:secret"], 2, "an argument of --set is malformed"),
-        (["--settings=none.toml"], 1, "No such file"),
+        (["--settings=none.toml"], 1, 'cannot read the settings file "none.toml"'),
         (["--brokers=nowhere"], 1, "not host:port"),
     ],
 )
