@@ -390,15 +390,21 @@ mod tests {
     #[test]
     fn ever_new_kinds_do_not_flood_the_log() {
         let (mut log, now) = (FailureLog::default(), Instant::now());
-        (1..100).for_each(|length| log.failed(&failed(&"x".repeat(length), ""), now));
+        for length in 1..100 {
+            log.failed(&failed(&"x".repeat(length), ""), now);
+        }
         assert_eq!(lines(&mut log).len(), MAX_NEW_KINDS);
     }
 
     #[test]
     fn waiting_records_are_logged_once_a_minute_and_at_their_end() {
         let (mut log, now) = (FailureLog::default(), Instant::now());
-        (0..7).for_each(|review| log.waiting(Some("down"), now + INTERVAL * review));
-        (0..2).for_each(|_| log.waiting(None, now + MINUTE));
+        for review in 0..7 {
+            log.waiting(Some("down"), now + INTERVAL * review);
+        }
+        for _ in 0..2 {
+            log.waiting(None, now + MINUTE);
+        }
         log.waiting(Some("again"), now + MINUTE + INTERVAL);
         assert_eq!(lines(&mut log), ["down", "down", "records are no longer waiting", "again"]);
     }

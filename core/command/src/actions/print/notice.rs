@@ -115,10 +115,11 @@ struct Advice {
 impl Advice {
     async fn new(arguments: &Arguments, clients: &Clients<'_>, group: &GroupClient) -> Result<Self> {
         let configuration = clients.configuration(arguments.group.as_deref())?;
+        // The groups of a template's other topics are copied from the source.
+        let source = if configuration.has("group_template") { arguments.group.clone() } else { None };
         let command = ReplayCommand {
             topic: arguments.topic.clone(),
-            // The groups of a template's other topics are copied from the source.
-            source: arguments.group.clone().filter(|_| configuration.has("group_template")),
+            source,
             new_group: "NEW_GROUP".to_owned(),
             from: None,
             brokers: arguments.brokers.clone(),
