@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, final, overload
 from cursus_consumer._callbacks import finish
 from cursus_consumer._completion import await_result
 from cursus_consumer._group import GroupDescription
+from cursus_consumer._handlers.base import RunArguments
 from cursus_consumer._handlers.enclosing import without_inherited_runs
 from cursus_consumer._handlers.tasks import TaskRun
 from cursus_consumer._native import (
@@ -214,7 +215,8 @@ class AsyncConsumer(BaseConsumer[K, V]):
         cancelled. Its record is then not committed. A plain function runs on the event loop, so it must not block.
         Call blocking code through this package's `to_thread`.
         """
-        await self._run(TaskRun(self, handler, on_failure, unavailable_on, permanent_on, None, options))
+        arguments = RunArguments(self, handler, on_failure, unavailable_on, permanent_on, None, options)
+        await self._run(TaskRun(arguments))
 
     async def run_batches(
         self,
@@ -228,9 +230,9 @@ class AsyncConsumer(BaseConsumer[K, V]):
         **options: "Unpack[RunOptions]",
     ) -> None:
         """Like `run`, but await `handler(batch)`: see `Consumer.run_batches`."""
-        await self._run(
-            TaskRun(self, handler, on_failure, unavailable_on, permanent_on, (max_records, max_wait), options)
-        )
+        batching = (max_records, max_wait)
+        arguments = RunArguments(self, handler, on_failure, unavailable_on, permanent_on, batching, options)
+        await self._run(TaskRun(arguments))
 
     def batches(self, max_records: int | None = None, max_wait: Timeout = 0.0) -> "AsyncIterator[Batch[K, V]]":
         """Iterate over batches until the consumer is closed: see `Consumer.batches`."""

@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager
 from contextvars import Context, copy_context
 from functools import partial
 from inspect import isasyncgenfunction, isgeneratorfunction
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 from weakref import WeakKeyDictionary
 
 from cursus_consumer._handlers import current_job
@@ -37,19 +37,23 @@ call_scopes: "WeakKeyDictionary[BaseConsumer[Any, Any], CallScopes]" = WeakKeyDi
 """The consumers with tracing."""
 
 
+class RunArguments(NamedTuple):
+    """What every kind of run takes. `batching` is the `max_records` and `max_wait` of `run_batches`."""
+
+    consumer: BaseConsumer[Any, Any]
+    handler: Callable[[Any], Any]
+    on_failure: Callable[[Any, Exception], Any] | None
+    unavailable_on: ErrorTypes | None
+    permanent_on: ErrorTypes | None
+    batching: tuple[int | None, Timeout] | None
+    options: Mapping[str, object]
+
+
 class BaseRun:
     """One call of `run` or `run_batches`."""
 
-    def __init__(
-        self,
-        consumer: BaseConsumer[Any, Any],
-        handler: Callable[[Any], Any],
-        on_failure: Callable[[Any, Exception], Any] | None,
-        unavailable_on: ErrorTypes | None,
-        permanent_on: ErrorTypes | None,
-        batching: tuple[int | None, Timeout] | None,
-        options: Mapping[str, object],
-    ) -> None:
+    def __init__(self, arguments: RunArguments) -> None:
+        consumer, handler, on_failure, unavailable_on, permanent_on, batching, options = arguments
         self.check_host()
         self.check_options(options)
         self.check_function("handler", handler)

@@ -87,8 +87,7 @@ fn run_on_threads<'py>(
     let py = consumer.py();
     let RunCallbacks { handler, on_failure, unavailable_on, permanent_on } = callbacks;
     let options = options.unwrap_or_else(|| PyDict::new(py));
-    let arguments =
-        (consumer, handler, on_failure, unavailable_on, permanent_on, batching, options).into_pyobject(py)?;
+    let fields = (consumer, handler, on_failure, unavailable_on, permanent_on, batching, options).into_pyobject(py)?;
 
     let keywords = PyDict::new(py);
     let has_workers = workers.processes.is_some() || workers.initializer.is_some();
@@ -103,7 +102,8 @@ fn run_on_threads<'py>(
         } else {
             py.import("cursus_consumer._handlers.threads")?.getattr("ThreadRun")?
         };
-        class.call(&arguments, Some(&keywords))?.getattr("run")
+        let arguments = py.import("cursus_consumer._handlers.base")?.call_method1("RunArguments", &fields)?;
+        class.call((arguments,), Some(&keywords))?.getattr("run")
     })?;
     call_python(|| run.call0())?;
     Ok(())

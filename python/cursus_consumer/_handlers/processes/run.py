@@ -3,22 +3,21 @@
 import operator
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextvars import Context
 from multiprocessing import current_process
 from multiprocessing.util import Finalize
 from signal import Signals
 from typing import Any, NamedTuple
 
-from cursus_consumer._handlers.base import call_scopes
+from cursus_consumer._handlers.base import RunArguments, call_scopes
 from cursus_consumer._handlers.failures import CallErrors, CallNotes, Failure, headline
 from cursus_consumer._handlers.processes.messages import UNGUARDED_STATUS
 from cursus_consumer._handlers.processes.pool import Pool, logger
 from cursus_consumer._handlers.processes.program import Program, pickle_program
 from cursus_consumer._handlers.processes.worker import CHECK_INTERVAL, Worker, WorkerDiedError
 from cursus_consumer._handlers.threads import ThreadRun
-from cursus_consumer._native import BaseConsumer, Batch, Job
-from cursus_consumer._typing import ErrorTypes, Timeout
+from cursus_consumer._native import Batch, Job
 from cursus_consumer.errors import InvalidArgumentError
 
 _ANY_ATTEMPT = 0
@@ -38,38 +37,27 @@ class _Outcome(NamedTuple):
 class ProcessRun(ThreadRun):
     """One `run` or `run_batches` call with `processes`."""
 
-    def __init__(
-        self,
-        consumer: BaseConsumer[Any, Any],
-        handler: Callable[[Any], Any],
-        on_failure: Callable[[Any, Exception], Any] | None,
-        unavailable_on: ErrorTypes | None,
-        permanent_on: ErrorTypes | None,
-        batching: tuple[int | None, Timeout] | None,
-        options: Mapping[str, object],
-        *,
-        processes: object,
-        initializer: Callable[[], object] | None,
-    ) -> None:
+    def __init__(self, arguments: RunArguments, *, processes: object, initializer: Callable[[], object] | None) -> None:
         # `multiprocessing` sets this while a new process imports the main module. The parent reports the mistake.
         if getattr(current_process(), "_inheriting", False):
             raise SystemExit(UNGUARDED_STATUS)
-        count = _worker_count(processes, options.get("concurrency"))
+        count = _worker_count(processes, arguments.options.get("concurrency"))
         if initializer is not None:
             self.check_function("initializer", initializer)
 
-        options = {**options, "concurrency": count}
-        super().__init__(consumer, handler, on_failure, unavailable_on, permanent_on, batching, options)
+        options = {**arguments.options, "concurrency": count}
+        super().__init__(arguments._replace(options=options))
         try:
             keys, values = self.runner.deserializers
-            is_batched = batching is not None
+            handler = arguments.handler
+            is_batched = arguments.batching is not None
             program = Program(handler, initializer, keys, values, self._classifier, is_batched, self.search_width)
             self._pool = Pool(count, pickle_program(program), self._end_with)
         except BaseException:
             self.runner.abort()
             raise
         self.runner.declare_processes()
-        self._scopes = call_scopes.get(consumer)
+        self._scopes = call_scopes.get(self.consumer)
         self._crashed_sizes = CallNotes[int]()
         """The size of each record or batch that has had its first crash."""
 
