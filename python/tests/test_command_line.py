@@ -96,7 +96,7 @@ def test_group_prints_each_record_once_and_reports_lag(cluster: EmbeddedCluster,
         (
             ["-p", "0-99999999999999999999"],
             1,
-            "there is no partition 99999999999999999999: the topic has partitions 0 to 3",
+            "there is no partition 99999999999999999999: topic orders has partitions 0 to 3",
         ),
         (["-p0", "-gg"], 2, "a group assigns its own partitions"),
         (["--from=1:4"], 1, "offset 4 is outside the log of orders-1: use 0 to 3"),

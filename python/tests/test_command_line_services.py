@@ -148,6 +148,12 @@ def test_an_existing_group_is_shown_by_its_exact_name(service):
     assert "there is no group biling" in service.command("--lag", "-gbiling").errors
 
 
+@pytest.mark.parametrize("kind", ["template"])
+def test_lag_names_the_topic_that_lacks_a_partition(service):
+    service.cluster.create_topic("orders", 2)
+    assert "no partition 1: topic refunds has partitions 0 to 0" in service.command("--lag", "-p1").errors
+
+
 @pytest.mark.parametrize(
     ("kind", "topics", "problem"),
     [("multi-topic", "orders", "list all of them"), ("template", "orders,returns", "no such group")],

@@ -13,13 +13,14 @@ use crate::reading::{Offsets, Scan};
 
 /// Returns those of a topic's partitions whose numbers are in `ranges`, or all of them if `ranges` is empty.
 pub(crate) fn select<'a>(
+    topic: &str,
     partitions: impl ExactSizeIterator<Item = &'a TopicPartition>,
     ranges: &[RangeInclusive<u128>],
 ) -> Result<Vec<TopicPartition>> {
     let count = partitions.len() as u128;
     if let Some(range) = ranges.iter().find(|range| *range.end() >= count) {
         let last = count.saturating_sub(1);
-        return Err(format!("there is no partition {}: the topic has partitions 0 to {last}", range.end()).into());
+        return Err(format!("there is no partition {}: topic {topic} has partitions 0 to {last}", range.end()).into());
     }
     let is_selected = |number: u128| ranges.is_empty() || ranges.iter().any(|range| range.contains(&number));
     Ok(partitions.filter(|each| is_selected(each.partition.into())).cloned().collect())
@@ -34,7 +35,7 @@ pub(crate) async fn start_offsets(
 ) -> Result<Offsets> {
     let timeout = Some(arguments.timeout);
     let all = consumer.partitions_for(&Topic::new(&arguments.topic)?, timeout).await?;
-    let partitions = select(all.iter(), &arguments.partitions)?;
+    let partitions = select(&arguments.topic, all.iter(), &arguments.partitions)?;
     let begins = consumer.begin_offsets(&partitions, timeout).await?;
     let ends = consumer.end_offsets(&partitions, timeout);
     match position {

@@ -23,7 +23,7 @@ impl Snapshot {
                 let mut description = group.admin.describe_group(&group.name, &topic).await?;
                 // Each instance of a service is a member of all its groups.
                 members = description.members.len().max(members);
-                for partition in select(description.partitions.keys(), &arguments.partitions)? {
+                for partition in select(&topic, description.partitions.keys(), &arguments.partitions)? {
                     partitions.extend(description.partitions.remove_entry(&partition));
                 }
             }
