@@ -9,9 +9,9 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from command_line import cli, group_changes
+from command_line import cli, group_changes, started
 from cursus_consumer import Consumer, GroupTopicMismatchError, load_settings
-from support import TIMEOUT, until
+from support import TIMEOUT, line_of, until
 
 MANUAL = Path(__file__).parents[2] / "docs/groups.md"
 BOTH = ["orders", "refunds"]
@@ -142,10 +142,39 @@ def test_the_argument_overrides_topics_and_topic(service):
 
 
 @pytest.mark.parametrize("kind", ["template"])
-def test_an_existing_group_is_shown_by_its_exact_name(service):
-    service.configure({"group_template": TEMPLATE})
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_an_existing_group_is_shown_by_its_exact_name(service, is_listed):
+    if not is_listed:
+        service.configure({"group_template": TEMPLATE})
     assert service.command("--lag", "-gbilling.refunds").column("topic") == ["refunds"]
     assert "there is no group biling" in service.command("--lag", "-gbiling").errors
+
+
+@pytest.mark.parametrize(
+    ("kind", "problem"),
+    [("template", "there is no group billing.returns"), ("multi-topic", "group billing does not read returns")],
+)
+def test_lag_shows_the_listed_topics_and_names_the_missing_one(service, problem):
+    assert service.command("--lag", "-Xtopics=refunds").column("topic") == ["refunds"]
+    lag = service.command("--lag", "-Xtopics=refunds,returns")
+    assert [row["topic"] for row in lag.rows] == ["refunds"]
+    assert lag.status == 1 and problem in lag.errors
+
+
+@pytest.mark.parametrize("kind", ["template"])
+def test_a_watch_adds_a_group_that_appears(service):
+    options = [f"-F{service.file}", "-gbilling", "-Xtopics=orders,returns", "--lag", "--watch", "--interval=0.05"]
+    service.cluster.create_topic("returns", 1)
+    with started(service.cluster, *options) as process:
+        assert "there is no group billing.returns" in line_of(process)
+        service.serve(topics=["returns"])
+        until(lambda: line_of(process).startswith("returns-0"), "the table has the new group")
+
+
+@pytest.mark.parametrize("kind", ["classic"])
+def test_topics_do_not_hide_the_group_of_another_service(service):
+    service.serve(group_id="audit", topics=["refunds"])
+    assert service.command("--lag", "-gaudit").column("topic") == ["refunds"]
 
 
 @pytest.mark.parametrize("kind", ["template"])

@@ -11,7 +11,7 @@ use tokio::time::{Duration, sleep};
 use crate::arguments::Arguments;
 use crate::clients::Clients;
 use crate::failure::{Failure, Result};
-use crate::output::{is_stdout_terminal, status::Outage};
+use crate::output::{is_stdout_terminal, report, status::Outage};
 use crate::service::{self, Source};
 use snapshot::Snapshot;
 use trend::{History, Trend};
@@ -22,17 +22,21 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<()> {
     let sources = service::sources(arguments, clients).await?;
     let mut view = View::new(arguments);
-    let first = Snapshot::take(arguments, &sources).await?;
-    view.show(&first, None).await?;
+    let mut snapshot = Snapshot::take(arguments, &sources).await?;
+    view.show(&snapshot, None).await?;
     if !arguments.watch {
-        return Ok(());
+        return snapshot.check_complete();
+    }
+    // On a terminal, the next table erases this warning, so each title repeats it.
+    if !snapshot.missing.is_empty() {
+        report(&format!("warning: {}", service::describe_missing(&snapshot.missing)));
     }
 
     let mut history = History::default();
-    history.add(first.taken, first.total() as f64);
+    history.add(snapshot.taken, snapshot.total() as f64);
     let count = arguments.count.unwrap_or(u64::MAX);
     for number in 2..=count {
-        let snapshot = next_snapshot(arguments, &sources).await?;
+        snapshot = next_snapshot(arguments, &sources).await?;
         history.add(snapshot.taken, snapshot.total() as f64);
         let trend = if !is_stdout_terminal() {
             // Scripts expect a rate in every table after the first, and nothing after the members.
@@ -47,7 +51,7 @@ pub(super) async fn run(arguments: &Arguments, clients: &Clients<'_>) -> Result<
         };
         view.show(&snapshot, trend).await?;
     }
-    Ok(())
+    snapshot.check_complete()
 }
 
 /// Waits for the interval, and through any outage.

@@ -31,7 +31,10 @@ impl<'a> View<'a> {
             return print(format!("{}{summary}\n", text_table(snapshot))).await;
         }
 
-        let title = format!("{} at {}", self.arguments.group.as_deref().unwrap_or_default(), time_of_day());
+        let mut title = format!("{} at {}", self.arguments.group.as_deref().unwrap_or_default(), time_of_day());
+        if !snapshot.missing.is_empty() {
+            title += &format!(" ({})", snapshot.missing.join(", and "));
+        }
         if is_stdout_terminal() {
             return print(screen::draw(snapshot, &title, &summary)).await;
         }
