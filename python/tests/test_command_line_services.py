@@ -195,8 +195,11 @@ def test_check_fails_if_the_topics_do_not_fit_the_groups(service, topics, proble
 def test_the_argument_does_not_register_a_services_group_with_one_of_its_topics(cluster, tmp_path):
     service = Service(cluster, tmp_path / "service.toml", KINDS["multi-topic"])
     values = service.produce("new")
-    refused = service.command("orders")
-    assert refused.status == 1 and "permanently register" in refused.errors
+    attempts = [service.command("orders", *options) for options in ([], ["-Xgroup_protocol=classic"], ["-Xtopics="])]
+    attempts.append(cli(cluster, "orders", "-gbilling", "-Xtopics=orders,refunds", "-Xgroup_protocol=multi_topic"))
+    for refused in attempts:
+        assert refused.status == 1 and "permanently register" in refused.errors
+    assert not group_changes(cluster)
     assert service.command("orders", "-gscratch").column("value") == ["new orders"]
     assert service.serve() == values
 

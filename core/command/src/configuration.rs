@@ -74,7 +74,7 @@ impl Configuration {
     }
 
     /// Keeps the last value of each setting, except that some lists add up until an empty value discards their entries.
-    fn from_overrides(overrides: &[(String, String)]) -> Result<Self> {
+    pub(crate) fn from_overrides(overrides: &[(String, String)]) -> Result<Self> {
         let mut merged = Self::default();
         for (name, text) in overrides {
             let earlier = merged.0.remove(name);

@@ -8,6 +8,7 @@ use tokio::time::{Duration, sleep};
 
 use crate::arguments::{Arguments, Position};
 use crate::clients::{Clients, GroupClient};
+use crate::configuration::Configuration;
 use crate::failure::Result;
 use crate::output::{is_stderr_terminal, report};
 
@@ -65,13 +66,21 @@ pub(super) async fn before_joining(arguments: &Arguments, clients: &Clients<'_>)
     Ok(())
 }
 
-/// The first member of a multi-topic group fixes its topics, and the command reads only one.
+/// A group's first member fixes its kind and its topics, and the command reads only one topic.
 fn check_registration(arguments: &Arguments, clients: &Clients<'_>) -> Result<()> {
     let group = arguments.group.as_deref();
-    let registers = clients.configuration(group)?.text("group_protocol") == Some("multi_topic");
+    let configuration = clients.configuration(group)?;
+    // A template gives each topic its own group, and the topics of a subscription group can change.
+    if configuration.has("group_template") || configuration.text("group_protocol") == Some("subscription") {
+        return Ok(());
+    }
+
+    let mut topics = Configuration::from_overrides(&arguments.overrides)?.topics().unwrap_or_default();
     let service = clients.service();
-    let topics = service.topics().unwrap_or_default();
-    if !registers || service.text("group_id") != group || topics.len() <= 1 {
+    if topics.len() <= 1 && service.text("group_id") == group && !service.has("group_template") {
+        topics = service.topics().unwrap_or_default();
+    }
+    if topics.len() <= 1 {
         return Ok(());
     }
     let message = format!(
