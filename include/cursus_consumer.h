@@ -411,7 +411,7 @@ cursus_settings_t *cursus_settings_new(void);
  * not set them itself.
  *
  * Fails with `CURSUS_ERR_INVALID_SETTING` for an unknown name or an invalid value, and then changes
- * nothing. The message lists the valid choices.
+ * nothing. The message gives the remedy.
  */
 cursus_error_t *cursus_settings_set(cursus_settings_t *settings,
                                     const char *name,

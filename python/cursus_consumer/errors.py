@@ -91,7 +91,7 @@ class RetryableError(CursusError):
 
 
 class InvalidSettingError(CursusError, ValueError):
-    """A setting is unknown or has an invalid value. The message lists the valid choices."""
+    """A setting is unknown or has an invalid value. The message gives the remedy."""
 
     code = "ERR_INVALID_SETTING"
     number = 1

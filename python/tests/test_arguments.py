@@ -27,7 +27,8 @@ NEEDED: dict[str, Any] = {"brokers": ["127.0.0.1:9000"], "topic": "orders", "gro
     [
         ({"grup_id": "x"}, 'no setting "grup_id": did you mean group_id'),
         ({"topic": ["a", "b"]}, "To read several topics, set topics"),
-        ({"bootstrap_servers": "x"}, "The settings are brokers, topic, group_id"),
+        ({"bootstrap_servers": "x"}, r"did you mean brokers\?$"),
+        ({"colour": "x"}, "the manual lists the settings"),
         ({"mode": "push"}, "it must be one of auto, polling, streaming"),
         (
             {"max_poll_interval_ms": 99},

@@ -82,6 +82,7 @@ def test_process_environment_is_the_default(cluster: EmbeddedCluster, monkeypatc
         ("CURSUS_CONSUMER_TLS", "perhaps", "it must be true or false"),
         ("CURSUS_CONSUMER_TOPICS", "a,b*", "it is a pattern"),
         ("CURSUS_CONSUMER_GROUP", "billing", "did you mean CURSUS_CONSUMER_GROUP_ID?"),
+        ("CURSUS_CONSUMER_COLOUR", "red", "no such setting: the manual lists the settings (docs/settings.md)"),
     ],
 )
 def test_a_wrong_variable_is_named(variable: str, text: str, expected: str) -> None:

@@ -68,7 +68,7 @@ export class CursusError extends Error {
   }
 }
 
-/** A setting is unknown or has an invalid value. The message lists the valid choices. */
+/** A setting is unknown or has an invalid value. The message gives the remedy. */
 export class InvalidSettingError extends CursusError {
   /** @internal */
   static override readonly traits: Traits = { number: 1 }

@@ -150,7 +150,7 @@ export class Consumer<K = Buffer, V = Buffer>
   #watched: Promise<void> | undefined
   #latestRun: { readonly isCalling: boolean } | undefined
 
-  /** @throws {InvalidSettingError} for an unknown or invalid setting. The message lists the valid choices. */
+  /** @throws {InvalidSettingError} for an unknown or invalid setting. The message gives the remedy. */
   constructor(settings: ConsumerSettings & Deserializers<K, V>) {
     super()
     checkObject('settings', settings)

@@ -1,6 +1,6 @@
 //! Builds and validates settings.
 
-use super::spelling::{nearest, usage_hint};
+use super::spelling::{nearest, unknown_name_hint};
 use super::value::{Context, cut};
 use super::{RUN_OPTIONS, RunOption, SETTINGS, Setting, Settings, Spelling, Value, Values};
 use crate::error::{Error, ErrorKind, Result};
@@ -44,7 +44,7 @@ impl SettingsBuilder {
     /// # Errors
     ///
     /// [`ErrorKind::InvalidSetting`] if the name is not in [`rows`](Self::rows) or the value is invalid. The message
-    /// lists the valid choices, and the builder is unchanged.
+    /// gives the nearest name or the valid values, and the builder is unchanged.
     pub fn set(&mut self, name: &str, value: impl Into<Value>) -> Result<&mut Self> {
         if let Some(option) = self.run_options.iter().find(|row| self.spelling.spell(row.setting_name) == name) {
             match option.parse(value.into(), self.spelling)? {
@@ -70,13 +70,9 @@ impl SettingsBuilder {
             );
         }
 
-        let near = match nearest(name, self.run_options) {
-            Some(near) => format!("did you mean {}? ", self.spelling.spell(near)),
-            None => String::new(),
-        };
-        let hint = usage_hint(name, self.spelling);
-        let all = Vec::from_iter(self.rows().map(|row| self.spelling.spell(row.name))).join(", ");
-        format!("there is no setting {:?}: {near}{hint}The settings are {all}", cut(name))
+        let near = nearest(name, self.run_options).map(|near| self.spelling.spell(near));
+        let hint = unknown_name_hint(name, near.as_deref(), self.spelling);
+        format!("there is no setting {:?}: {hint}", cut(name))
     }
 
     /// Applies the defaults and returns the validated settings.

@@ -46,9 +46,14 @@ const KAFKA_NAMES: [(&str, &str); 8] = [
     ("sslkeylocation", "tls_key_file"),
 ];
 
-/// Returns a sentence for an unknown name that the [nearest] setting alone does not replace, or else an empty string.
-pub(super) fn usage_hint(typed: &str, spelling: Spelling) -> String {
-    if nearest(typed, &[]) == Some("tls") { format!("{}. ", tls_hint(spelling)) } else { String::new() }
+/// Returns the remedy for an unknown name. `near` is the [nearest] setting, as the user must write it.
+pub(super) fn unknown_name_hint(typed: &str, near: Option<&str>, spelling: Spelling) -> String {
+    let Some(near) = near else { return "the manual lists the settings (docs/settings.md)".to_owned() };
+    // This setting alone does not replace the TLS options of other clients.
+    if nearest(typed, &[]) == Some("tls") {
+        return format!("did you mean {near}? {}", tls_hint(spelling));
+    }
+    format!("did you mean {near}?")
 }
 
 /// Tells how to read several topics in a way that works with every broker.

@@ -77,9 +77,9 @@ fn misspelled_name_gets_a_suggestion() {
         ("ssl_keyfile", "tls_key_file"),
     ] {
         let message = refused(&[(typed, "x".into())]);
-        assert!(message.contains(&format!("did you mean {meant}? The settings are brokers, topic")), "{message}");
+        assert!(message.ends_with(&format!("did you mean {meant}?")), "{message}");
     }
-    assert!(refused(&[("x", "x".into())]).contains("\"x\": The settings are"));
+    assert!(refused(&[("x", "x".into())]).ends_with("\"x\": the manual lists the settings (docs/settings.md)"));
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn the_tls_options_of_other_clients_get_the_whole_remedy() {
     let object = || Value::Other("an object".to_owned());
     for name in ["ssl", "security.protocol"] {
         let message = refused(&[(name, object())]);
-        assert!(message.contains(&format!("did you mean tls? {remedy}. ")), "{message}");
+        assert!(message.ends_with(&format!("did you mean tls? {remedy}")), "{message}");
     }
     assert!(refused(&[("tls", object())]).ends_with(remedy));
 }
@@ -249,8 +249,7 @@ fn camel_case_applies_to_names_and_messages() {
     );
     for (typed, meant) in [("group_id", "groupId"), ("grupId", "groupId"), ("max.poll.records", "maxPollRecords")] {
         let message = camel().set(typed, "x").map(drop).unwrap_err().to_string();
-        let all = "The settings are brokers, topic, groupId, groupTemplate, groupProtocol, consumerId, mode,";
-        assert!(message.contains(&format!("did you mean {meant}? {all}")), "{message}");
+        assert!(message.ends_with(&format!("did you mean {meant}?")), "{message}");
     }
     let message = camel().set("maxPollRecords", 0u64).map(drop).unwrap_err().to_string();
     assert!(message.starts_with("maxPollRecords=0 is not accepted"), "{message}");

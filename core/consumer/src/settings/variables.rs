@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::spelling::{nearest, usage_hint};
+use super::spelling::{nearest, unknown_name_hint};
 use super::value::cut;
 use super::{RUN_OPTIONS, SettingsBuilder, Value};
 use crate::error::{Error, ErrorKind, Result};
@@ -44,11 +44,9 @@ impl SettingsBuilder {
 
         self.run_options = RUN_OPTIONS;
         let Some(row) = self.rows().find(|row| row.name.eq_ignore_ascii_case(suffix)) else {
-            let near =
-                nearest(suffix, RUN_OPTIONS).map(|name| format!("did you mean {PREFIX}{}? ", name.to_uppercase()));
-            let all = Vec::from_iter(self.rows().map(|row| row.name.to_uppercase())).join(", ");
-            let near = near.unwrap_or_default() + &usage_hint(suffix, self.spelling);
-            return Err(invalid(&format!("there is no such setting: {near}The names after {PREFIX} are {all}")));
+            let near = nearest(suffix, RUN_OPTIONS).map(|name| format!("{PREFIX}{}", name.to_uppercase()));
+            let hint = unknown_name_hint(suffix, near.as_deref(), self.spelling);
+            return Err(invalid(&format!("there is no such setting: {hint}")));
         };
 
         let name = self.spelling.spell(row.name);

@@ -104,7 +104,7 @@ pub extern "C" fn cursus_settings_new() -> Box<cursus_settings_t> {
 /// The run options are settings too, such as "handler_timeout_ms". They apply to each run that does not set them itself.
 ///
 /// Fails with `CURSUS_ERR_INVALID_SETTING` for an unknown name or an invalid value, and then changes nothing. The
-/// message lists the valid choices.
+/// message gives the remedy.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set(
     settings: Option<&cursus_settings_t>,
