@@ -176,6 +176,19 @@ def handle(record):
     assert cluster.committed("children", "orders") == {0: 1}
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells the main thread's mask")
+def test_a_signal_that_the_program_blocks_does_not_stop_it_at_a_failure(broker):
+    program = f"""
+        signal.pthread_sigmask(signal.SIG_BLOCK, [SIGTERM])
+        SETTINGS["stop_at_end"] = True
+        with make() as consumer:
+            os.kill(os.getpid(), SIGTERM)
+            consumer.run(lambda _: 1 / 0, {GIVING_UP})
+        print(consumer.stop_signal, SIGTERM in signal.sigpending())
+        """
+    assert words_of(program, broker) == ["given", "up"] * 3 + ["None", "True"]
+
+
 def test_a_handled_signal_does_not_stop_a_later_consumer_at_its_first_failure(broker):
     program = f"""
         with make():
