@@ -6,6 +6,7 @@ import json
 import re
 import socket
 import sys
+import warnings
 import weakref
 from contextlib import closing
 from http.client import HTTPConnection
@@ -75,11 +76,29 @@ class ApiError(Exception):
     response = SimpleNamespace(status_code=503)
 
 
+class SocketClosedError(Exception):
+    @property
+    def code(self):
+        warnings.warn("code is deprecated", DeprecationWarning, stacklevel=2)
+        return 1006
+
+
+class MongoError(Exception):
+    __module__ = "pymongo.errors"
+    code = property(lambda _: 11000)
+
+
 @pytest.mark.parametrize(
     ("cause", "code"),
-    [(OSError(errno.ECONNREFUSED, "hunter2"), " (ECONNREFUSED)"), (ApiError("hunter2"), " (503)"), (None, "")],
+    [
+        (OSError(errno.ECONNREFUSED, "hunter2"), " (ECONNREFUSED)"),
+        (ApiError("hunter2"), " (503)"),
+        (MongoError("hunter2"), " (11000)"),
+        (SocketClosedError("hunter2"), ""),
+        (None, ""),
+    ],
 )
-def test_the_routes_name_a_handlers_error_without_its_message(cluster, consumer, cause, code):
+def test_the_routes_name_a_handlers_error_without_its_message(cluster, consumer, cause, code, recwarn):
     def process(record):
         raise RuntimeError("cannot reach https://api.test/?token=hunter2") from cause
 
@@ -91,6 +110,7 @@ def test_the_routes_name_a_handlers_error_without_its_message(cluster, consumer,
         for path in ("/readyz", "/stats"):
             body = get(server.address, path)[1]
             assert f"RuntimeError{code} at test_serve_monitoring.py:" in body and "hunter2" not in body
+    assert not any("code is deprecated" in str(warning.message) for warning in recwarn)
 
 
 def test_a_dropped_consumer_counts_as_closed(cluster):

@@ -25,10 +25,19 @@ def _own_code(error: BaseException) -> str:
     # httpx and requests keep the status in the response.
     for holder in (error, getattr(error, "response", None)):
         for name in _ATTRIBUTES:
-            value = getattr(holder, name, None)
+            value = _attribute(holder, name)
             if isinstance(value, int) and value:
                 return str(int(value))
             # SQLAlchemy's `code` is in lower case. It names a page of its manual, and would hide the driver's code.
             if isinstance(value, str) and value and value == value.upper():
                 return value
     return ""
+
+
+def _attribute(holder: object, name: str) -> object:
+    # In aiohttp and websockets, `code` is a deprecated property that warns, and no thread can silence only its own
+    # warnings. pymongo has no other way to tell the code.
+    member = getattr(type(holder), name, None)
+    if name == "code" and isinstance(member, property) and not type(holder).__module__.startswith("pymongo."):
+        return None
+    return getattr(holder, name, None)
