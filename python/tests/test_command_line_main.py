@@ -68,3 +68,26 @@ while True:
             assert process.wait(TIMEOUT) == -last
         finally:
             process.kill()
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="requires Unix signals")
+def test_in_a_background_job_sigterm_ends_a_call_on_a_thread_and_then_the_program(cluster):
+    cluster.produce("orders", ["a"], partition=0)
+    program = """
+import threading
+
+signal.signal(signal.SIGINT, signal.SIG_IGN)
+threading.Thread(target=lambda: print(command("orders", "-gg", "--follow"))).start()
+while True:
+    time.sleep(0.05)
+"""
+    with start_python(PRELUDE + program, cluster.brokers[0]) as process:
+        try:
+            assert line_of(process) == "a"
+            process.terminate()
+            assert line_of(process) == "143"
+            assert not (group := cluster.group("g")) or not group.members
+            process.terminate()
+            assert process.wait(TIMEOUT) == -signal.SIGTERM
+        finally:
+            process.kill()

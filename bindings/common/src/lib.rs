@@ -24,6 +24,8 @@ pub mod runtime;
 pub mod signal_arrivals;
 pub mod signal_handlers;
 pub mod signals;
+#[cfg(unix)]
+pub mod termination;
 #[cfg(feature = "testing")]
 pub mod testing;
 pub mod timeout;

@@ -7,6 +7,8 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 use std::{io, panic, thread};
 
+#[cfg(unix)]
+use cursus_bindings_common::termination::Termination;
 use cursus_command::{Host, Redirects, Signals, Stdout, Writer};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
@@ -15,6 +17,8 @@ const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// That of a main thread, on which the other packages run the command.
 const STACK_SIZE: usize = 8 << 20;
 const INTERRUPTED: u8 = 128 + 2;
+#[cfg(unix)]
+const TERMINATED: u8 = 128 + 15;
 
 enum Event {
     Write { function: Arc<Py<PyAny>>, bytes: Vec<u8>, reply: Sender<io::Result<()>> },
@@ -42,6 +46,9 @@ pub(crate) fn run_command(
         stderr: write_stderr.as_ref().map(|function| writer(function, sender.clone())),
     };
     let stdout = if is_stdout_closed { Stdout::Closed } else { Stdout::Open };
+    // Outside the main thread, `main` cannot install a handler. Released versions catch SIGTERM there only in such a job.
+    #[cfg(unix)]
+    let termination = Termination::catch_in_background_job();
     let (signals, forward) = Signals::forwarded();
     let command = thread::Builder::new().stack_size(STACK_SIZE).spawn(move || {
         let status = cursus_command::run(&words, Host { stdout, signals, redirects });
@@ -60,6 +67,10 @@ pub(crate) fn run_command(
             }
             Ok(Event::Exit) => break,
             Err(_) => {}
+        }
+        #[cfg(unix)]
+        if termination.as_ref().is_some_and(Termination::take_arrival) {
+            forward(TERMINATED);
         }
         // If another handler raises, the command still commits and leaves its group first.
         if let Err(error) = forward_signals(statuses, &forward) {

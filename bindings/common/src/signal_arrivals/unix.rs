@@ -99,7 +99,7 @@ fn own_handler() -> sighandler_t {
     HANDLER as sighandler_t
 }
 
-fn current_action(number: c_int) -> sigaction {
+pub(crate) fn current_action(number: c_int) -> sigaction {
     // SAFETY: the struct is plain data, the new action may be null, and the output is a local variable.
     unsafe {
         let mut action = mem::zeroed();
