@@ -57,6 +57,15 @@ impl MonitoredConsumer {
         self.get().is_some_and(|consumer| consumer.fatal_error().is_some())
     }
 
+    /// Whether this consumer is closed and no longer counts, because a restart would only interrupt the open ones.
+    pub(super) fn is_retired(&self, all: &[Self]) -> bool {
+        if !self.is_closed() || self.has_failed() || all.iter().all(Self::is_closed) {
+            return false;
+        }
+        // An exception that ends one consumer's thread also closes it, and then only a restart brings it back.
+        self.was_stopped() || all.iter().all(Self::is_ending)
+    }
+
     /// The reason never has the message of an application's error.
     pub(super) fn health(&self) -> HealthReport {
         match self.get() {

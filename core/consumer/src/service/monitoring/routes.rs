@@ -45,7 +45,7 @@ impl Routes {
         let mut reasons = Vec::new();
         for consumer in self.consumers.iter() {
             let health = consumer.health();
-            if passes(&health) || self.is_retired(consumer) {
+            if passes(&health) || consumer.is_retired(&self.consumers) {
                 continue;
             }
             let reason = health.reason.unwrap_or_default();
@@ -58,15 +58,6 @@ impl Routes {
             return response(StatusCode::OK, TEXT, "ok");
         }
         response(StatusCode::SERVICE_UNAVAILABLE, TEXT, reasons.join("\n"))
-    }
-
-    /// Whether a closed consumer no longer counts, because a restart would only interrupt the open ones.
-    fn is_retired(&self, consumer: &MonitoredConsumer) -> bool {
-        if !consumer.is_closed() || consumer.has_failed() || self.consumers.iter().all(MonitoredConsumer::is_closed) {
-            return false;
-        }
-        // An exception that ends one consumer's thread also closes it, and then only a restart brings it back.
-        consumer.was_stopped() || self.consumers.iter().all(MonitoredConsumer::is_ending)
     }
 
     async fn report(&self, content_type: &'static str, format: fn(&[MonitoredConsumer]) -> String) -> Response<String> {
