@@ -115,6 +115,21 @@ void test('the page explains a slow service, and warns of a missing topic', { sk
   assert.deepEqual(problems, [])
 })
 
+void test('the title ignores a finished job while another consumer is open', { skip }, async (t) => {
+  const cluster = await startCluster(t, { partitions: 1, records: 1 })
+  const job = consume(cluster, { groupId: 'job', stopAtEnd: true, enableAutoCommit: true })
+  const service = consume(cluster, { groupId: 'service' })
+  const server = serveMonitoring([job, service], '127.0.0.1:0')
+  t.after(() => server.close())
+  await service.start()
+  await job.run(() => undefined)
+  await job.close()
+
+  const { page } = await open(t, `http://${server.address}/`)
+  await shows(page, '.verdict', /^Ready/)
+  assert.match(await page.title(), /^Ready.* · service$/)
+})
+
 void test('behind a path prefix, the page lists the worst of 2,000 partitions first', { skip }, async (t) => {
   const cluster = await startCluster(t, { partitions: 2000 })
   await cluster.produce('t', ['a', 'b', 'c'], 1234)

@@ -112,6 +112,9 @@ async fn a_finished_job_fails_no_probe_while_another_consumer_is_open() {
     within_timeout("the job", job.run_with(RunOptions::default(), handler)).await.unwrap();
     closed(&job).await;
     assert_eq!((get(&server, "/livez").0, get(&server, "/readyz").0), (200, 200));
+    let reports = stats(&server);
+    assert_eq!(reports[0]["retired"], false);
+    assert_eq!(reports[1]["retired"], true);
     drop(job);
     assert_eq!(get(&server, "/livez").0, 200);
 

@@ -11,11 +11,11 @@ use crate::{Consumer, HealthReport};
 const WITHHELD: &str = "last_error";
 
 pub(super) fn format(consumers: &[MonitoredConsumer]) -> String {
-    let consumers: Value = consumers.iter().map(describe).collect();
+    let consumers: Value = consumers.iter().map(|each| describe(each, consumers)).collect();
     Value::from_iter([("consumers", consumers)]).to_string()
 }
 
-fn describe(monitored: &MonitoredConsumer) -> Value {
+fn describe(monitored: &MonitoredConsumer, all: &[MonitoredConsumer]) -> Value {
     let consumer = monitored.get();
     let HealthReport { live, ready, reason } = monitored.health();
     let mut description = json!({
@@ -23,6 +23,7 @@ fn describe(monitored: &MonitoredConsumer) -> Value {
         "group": monitored.group,
         "topics": consumer.as_ref().map(Consumer::subscription).unwrap_or_default(),
         "health": { "live": live, "ready": ready, "reason": reason },
+        "retired": monitored.is_retired(all),
         "processed": 0,
         "waiting": 0,
         "warnings": [],

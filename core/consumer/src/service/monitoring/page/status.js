@@ -121,7 +121,7 @@ class Chart {
 /**
  * @typedef {{
  *   group: string | null, topics: string[], health: Health, processed: number, waiting: number, warnings: string[],
- *   throughput: Throughput | null, statistics: any
+ *   retired: boolean, throughput: Throughput | null, statistics: any
  * }} Report
  */
 
@@ -302,8 +302,10 @@ function showReports(reports) {
     document.querySelector('main').replaceChildren(...views.map((view) => view.section))
   }
   for (const [index, report] of reports.entries()) views[index].update(report)
-  const troubled = reports.filter((report) => verdict(report) !== 'Ready')
-  const worst = troubled.find(({ health }) => !health.ready) ?? troubled[0] ?? reports[0]
+  // Like the probes, the title ignores a finished job beside an open consumer.
+  const counted = reports.filter(({ retired }) => !retired)
+  const troubled = counted.filter((report) => verdict(report) !== 'Ready')
+  const worst = troubled.find(({ health }) => !health.ready) ?? troubled[0] ?? counted[0] ?? reports[0]
   document.title = `${verdict(worst)} · ${worst.group ?? 'consumer'}`
   answeredAt = new Date()
 }
