@@ -66,7 +66,7 @@ def diagnose(way, work, log, prefix):
         ("processes", "wait", "concurrency", "The only worker process is busy"),
         ("loop", "compute", "cpu", "Concurrent calls will not help"),
         ("loop", "wait", "application", "Use run"),
-        ("asyncio", "compute", "cpu", "More slots will not help"),
+        ("asyncio", "compute", "cpu", "More slots will not help. Await the work in a ProcessPoolExecutor"),
         ("asyncio", "wait", "event_loop", "cursus_consumer.to_thread"),
         ("asyncio", "block_briefly", "event_loop", "cursus_consumer.to_thread"),
         ("asyncio", "await_io", "concurrency", "raise concurrency"),
@@ -83,6 +83,7 @@ def test_a_slow_service_names_its_cause(way, work, cause, advice, tmp_path):
     named, detail = diagnose(way, work, tmp_path / "service.log", [])
     assert named == cause, detail
     assert advice in detail
+    assert way != "asyncio" or "processes" not in detail
 
 
 @pytest.mark.parametrize(

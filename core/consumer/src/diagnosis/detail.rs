@@ -182,6 +182,10 @@ impl Detail<'_> {
             _ if self.sample.run.is_some_and(|run| run.executor == Executor::Tasks) => {
                 ("and its runtime's threads are all busy".to_owned(), "Give it more threads, make the work cheaper")
             }
+            // `AsyncConsumer` refuses the argument `processes`, so the remedy must not sound like it.
+            _ if self.sample.has_executor(Executor::EventLoop) && !self.is_javascript() => {
+                ("and its code can use only one".to_owned(), "Await the work in a ProcessPoolExecutor, make it cheaper")
+            }
             _ if self.would_processes_help() => (
                 "and its code can use only one".to_owned(),
                 "Pass processes to run or run_batches, make the work cheaper",
