@@ -53,6 +53,7 @@ nav:
       - docs/languages.md
   - Recipes:
       - docs/services.md
+      - docs/poll-programs.md
       - docs/processes.md
       - HTTP: docs/http.md
       - PostgreSQL: docs/postgresql.md

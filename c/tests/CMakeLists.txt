@@ -143,7 +143,7 @@ set(shown ${CMAKE_CURRENT_BINARY_DIR}/readme)
 file(REMOVE_RECURSE ${shown})
 file(MAKE_DIRECTORY ${shown})
 execute_process(COMMAND awk -v "folder=${shown}/" "/^```(c|cpp)$/ { file = folder \"program\" ++n \".\" substr($0, 4); next }
-  /^```/ { file = \"\" } file { print > file }" ../../README.md ../README.md ../../docs/testing.md
+  /^```/ { file = \"\" } file { print > file }" ../README.md ../../docs/poll-programs.md ../../docs/testing.md
   WORKING_DIRECTORY ${PROJECT_SOURCE_DIR} COMMAND_ERROR_IS_FATAL ANY)
 file(GLOB programs ${shown}/*)
 foreach(program ${programs})
@@ -151,11 +151,12 @@ foreach(program ${programs})
   add_executable(${name} EXCLUDE_FROM_ALL ${program})
   add_dependencies(second_tier ${name})
 endforeach()
-set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ../README.md ../../README.md)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ../README.md)
 
 # The manual's C examples are static functions, so -Werror fails the build if manual.c does not call one.
 file(GLOB pages CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/../../docs/*.md)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${pages})
+list(FILTER pages EXCLUDE REGEX "/poll-programs\\.md$")
 execute_process(COMMAND awk "/^```/ { inside = /^```c$/; next } inside" ${pages}
   OUTPUT_FILE ${CMAKE_CURRENT_BINARY_DIR}/manual.inc COMMAND_ERROR_IS_FATAL ANY)
 add_executable(manual EXCLUDE_FROM_ALL manual.c)

@@ -44,6 +44,7 @@ BLOCKS = {
     f"{page.stem}-{number}": block
     for page in sorted((REPOSITORY / "docs").rglob("*.md"))
     if "site" not in page.relative_to(REPOSITORY).parts
+    if page.name != "poll-programs.md"  # test_readme_programs.py runs those.
     for number, block in enumerate(python_blocks(page))
     if "warehouse" not in block  # test_sinks.py runs those.
 }

@@ -1,4 +1,4 @@
-"""The manual's first programs run on both wire versions, and exit cleanly on a signal. Only addresses are replaced."""
+"""The READMEs' programs and the poll programs run, and exit cleanly on a signal. Only addresses and paths change."""
 
 import os
 import re
@@ -14,13 +14,18 @@ from support import TIMEOUT, line_of, until
 
 ROOT = Path(__file__).resolve().parents[2]
 ADDRESS = "127.0.0.1:9000"
-POLL_PROGRAMS = [("README.md", "python"), ("README.md", "js"), ("README.md", "c")]
+POLL_PAGE = "docs/poll-programs.md"
+POLL_PROGRAMS = [(POLL_PAGE, "python"), (POLL_PAGE, "js"), (POLL_PAGE, "c")]
+HANDLERS = [("python/README.md", "python"), ("node/README.md", "js"), ("c/README.md", "c"), ("c/README.md", "cpp")]
+
+
+def code_blocks(page: str, language: str) -> list[str]:
+    text = (ROOT / page).read_text("utf-8")
+    return re.findall(rf"^```{language}\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
 
 
 def first_program(page: str, language: str) -> str:
-    text = (ROOT / page).read_text("utf-8")
-    blocks: list[str] = re.findall(rf"^```{language}\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
-    return next(block for block in blocks if ADDRESS in block and "consumer.run(" not in block)
+    return next(block for block in code_blocks(page, language) if ADDRESS in block and "consumer.run(" not in block)
 
 
 def command(language: str, source: str, folder: Path) -> list[str]:
@@ -75,9 +80,30 @@ def test_the_first_program_prints_records_and_leaves_its_group_on_ctrl_c(
     assert cluster.committed("billing", "orders") == {0: 100 + len(rest.splitlines())}
 
 
-@pytest.mark.parametrize(("package", "language"), [("python", "python"), ("node", "js"), ("c", "c")])
-def test_each_package_has_the_readmes_program(package: str, language: str) -> None:
-    assert first_program(f"{package}/README.md", language) == first_program("README.md", language)
+@pytest.mark.second_tier
+@pytest.mark.parametrize(("page", "language"), HANDLERS)
+def test_a_packages_opening_handler_stores_and_commits_every_record(
+    cluster: EmbeddedCluster, page: str, language: str, tmp_path: Path
+) -> None:
+    values = [f"order-{i}" for i in range(20)]
+    cluster.create_topic("orders.failed", 1)
+    cluster.produce("orders", values, 0)
+    stored = tmp_path / "orders.jsonl"
+    source = code_blocks(page, language)[0].replace(ADDRESS, cluster.brokers[0])
+    arguments = command(language, source.replace(stored.name, stored.as_posix()), tmp_path)
+    # The C and C++ handlers write to standard output.
+    with (
+        stored.open("ab") as output,
+        subprocess.Popen(arguments, cwd=ROOT / "node", stdout=output, stderr=subprocess.PIPE) as program,
+    ):
+        try:
+            until(lambda: stored.read_text().splitlines() == values, "every record is stored")
+            program.send_signal(signal.SIGINT)
+            _, errors = program.communicate(timeout=TIMEOUT)
+        finally:
+            program.kill()
+    assert (program.returncode, errors) == (0, b"")
+    assert (cluster.committed("shipping", "orders"), members(cluster, "shipping")) == ({0: 20}, [])
 
 
 @pytest.mark.parametrize(("page", "language"), POLL_PROGRAMS)

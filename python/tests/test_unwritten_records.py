@@ -9,14 +9,15 @@ from pathlib import Path
 
 import pytest
 from support import TIMEOUT
-from test_readme_programs import ADDRESS, ROOT, command
+from test_readme_programs import ADDRESS, POLL_PAGE, ROOT, command, first_program
 from test_tutorial import Reader
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs /dev/full")
 
+READMES = [ROOT / folder / "README.md" for folder in (".", "python", "node", "c")]
 PROGRAMS = {
     f"{page.relative_to(ROOT)}-{language}-{number}": (language, source)
-    for page in [ROOT / "README.md", ROOT / "c/README.md", *sorted(ROOT.glob("docs/*.md"))]
+    for page in [*READMES, *sorted(ROOT.glob("docs/*.md"))]
     for number, (language, source) in enumerate(re.findall(r"```(\w+)\n(.*?)```", page.read_text("utf-8"), re.DOTALL))
     if language in ("python", "js", "c", "cpp") and ADDRESS in source
 }
@@ -66,9 +67,9 @@ def test_a_program_of_the_manual_commits_nothing_on_a_full_disk(cluster, start, 
     language, source = PROGRAMS[name]
     source = source.replace(ADDRESS, cluster.brokers[0]).replace(":8000", ":0")
     program = start(command(language, source.replace("orders.jsonl", "/dev/full"), tmp_path))
-    waits = re.search("UnavailableError|unavailable_on=OSError", source)
+    waits = re.search("(?i)unavailable", source)
     (assert_waits if waits else assert_fails)(cluster, program)
-    if name.startswith("README.md"):
+    if name.startswith(("README.md", POLL_PAGE)):
         assert not (cluster.group("billing") or cluster.group("shipping")).members
 
 
@@ -111,8 +112,8 @@ def test_a_complete_service_waits_for_a_full_disk(cluster, start, monkeypatch, s
     assert_waits(cluster, start(service))
 
 
-def test_the_readmes_node_program_commits_nothing_into_a_stalled_pipe(cluster, start, tmp_path):
-    source = next(source for language, source in PROGRAMS.values() if language == "js")
+def test_the_node_poll_program_commits_nothing_into_a_stalled_pipe(cluster, start, tmp_path):
+    source = first_program(POLL_PAGE, "js")
     # A timer runs only once the program has either begun to wait for the write, or has requested its commit.
     probe = "setInterval(() => process.stdout.writableLength && consumer.close().then(() => process.exit()), 10)\n"
     reader, writer = os.pipe2(os.O_NONBLOCK)

@@ -133,11 +133,6 @@ pub use types::{GroupDescription, GroupMember, Iteration, PartitionDescription, 
 pub use cursus_net as net;
 pub use cursus_wire::{BrokerError, ErrorClass, GroupMetadata, InvalidName, RecordDetails, Topic};
 
-/// Compiles the README's example as a doctest.
-#[cfg(doctest)]
-#[doc = include_str!("../../../README.md")]
-struct Readme;
-
 /// Compiles the manual's Rust examples as doctests.
 #[cfg(doctest)]
 mod manual {
@@ -147,6 +142,9 @@ mod manual {
     #[cfg(all(feature = "opentelemetry", feature = "prometheus"))]
     #[doc = include_str!("../../../docs/monitoring.md")]
     struct Monitoring;
+
+    #[doc = include_str!("../../../docs/poll-programs.md")]
+    struct PollPrograms;
 
     #[doc = include_str!("../../../docs/testing.md")]
     struct Testing;

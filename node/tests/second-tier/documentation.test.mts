@@ -29,8 +29,9 @@ const pages = [readme, ...(await Promise.all(names.map((name) => readFile(join(D
 const blocks = Array.from(pages.join('').matchAll(/```js\n([^]*?)```/g), ([, block]) => block!)
 const isProgram = (block: string) => block.startsWith('import') && !/\/(prometheus|opentelemetry)'/.test(block)
 
-/** The manual's complete programs for the local cluster. Each prints the partition and offset of every record. */
-const programs = blocks.filter((block) => block.includes('127.0.0.1:9000') && !readme.includes(block))
+/** The complete programs for the local cluster. */
+const programs = blocks.filter((block) => block.includes('127.0.0.1:9000'))
+const pollProgram = programs.find((block) => block.includes('the group rebalanced'))!
 
 function exampleWith(text: string): string {
   const found = blocks.filter((block) => block.includes(text) && !programs.includes(block))
@@ -361,8 +362,9 @@ void test('the PostgreSQL recipe leaves a read-only server, and gives up only on
   assert.deepEqual([ended, writes], [{ code: 0, out: '4 23514\n' }, 10])
 })
 
-// python/tests/test_sinks.py runs the sinks.
-for (const [i, program] of programs.filter((block) => !block.includes('warehouse')).entries()) {
+// In python/tests, test_sinks.py runs the sinks, and test_readme_programs.py the README's handler.
+const printsOffsets = (block: string) => block !== pollProgram && !/warehouse|orders\.jsonl/.test(block)
+for (const [i, program] of programs.filter(printsOffsets).entries()) {
   void test(`program ${i} of the manual prints and commits every record`, { timeout: 4 * TIMEOUT }, async (t) => {
     const cluster = await startOrders(t)
     const address = cluster.brokers[0]!
@@ -378,11 +380,9 @@ for (const [i, program] of programs.filter((block) => !block.includes('warehouse
   })
 }
 
-void test("the README's program prints a record", async (t) => {
+void test('the poll program prints a record', async (t) => {
   const cluster = await startOrders(t)
-  const ended = await runNode(
-    EXIT_AT_LOG + exampleWith('the group rebalanced').replace('127.0.0.1:9000', cluster.brokers[0]!),
-  )
+  const ended = await runNode(EXIT_AT_LOG + pollProgram.replace('127.0.0.1:9000', cluster.brokers[0]!))
   assert.deepEqual(ended, { code: 0, out: 'running 0 0 two apples\n' })
 })
 

@@ -1,4 +1,4 @@
-//! Runs the README's Rust program in a child process, and stops it with a signal as a user would.
+//! Runs the manual's Rust poll program in a child process, and stops it with a signal as a user would.
 #![cfg(unix)]
 #![allow(clippy::print_stdout)]
 
@@ -14,14 +14,14 @@ include!("program.rs");
 
 /// The broker addresses, which are set only in the child process.
 fn brokers() -> Option<String> {
-    std::env::var("README_BROKERS").ok()
+    std::env::var("POLL_PROGRAM_BROKERS").ok()
 }
 
 #[test]
-fn program_matches_the_readme_except_for_its_address() {
+fn program_matches_the_manual_except_for_its_address() {
     let program = include_str!("program.rs").replace("brokers()", "\"127.0.0.1:9000\"");
-    let readme = include_str!("../../../../../README.md");
-    assert!(readme.contains(&format!("\n{program}```")), "copy the README's Rust program to readme/program.rs");
+    let page = include_str!("../../../../../docs/poll-programs.md");
+    assert!(page.contains(&format!("\n{program}```")), "copy the manual's program to poll_program/program.rs");
 }
 
 #[test]
@@ -43,8 +43,8 @@ async fn run(version: WireVersion, signal: &str, in_outage: bool) {
     cluster.fill("orders", 5, 30).unwrap();
     cluster.lose_reply("BATCH_COMMIT", 1_000_000).unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "readme::program_runs_on_both_wire_versions", "--nocapture"])
-        .env("README_BROKERS", cluster.brokers().join(","))
+        .args(["--exact", "poll_program::program_runs_on_both_wire_versions", "--nocapture"])
+        .env("POLL_PROGRAM_BROKERS", cluster.brokers().join(","))
         .stdout(Stdio::piped())
         .kill_on_drop(true)
         .spawn()

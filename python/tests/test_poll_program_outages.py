@@ -1,4 +1,4 @@
-"""The README's programs survive outages. Only their addresses are replaced."""
+"""The manual's poll programs survive outages. Only their addresses are replaced."""
 
 import subprocess
 import sys
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, line_of, until
-from test_readme_programs import ADDRESS, ROOT, command, first_program, members
+from test_readme_programs import ADDRESS, POLL_PAGE, ROOT, command, first_program, members
 
 Program = subprocess.Popen[str]
 
@@ -20,7 +20,7 @@ def committing(request: pytest.FixtureRequest, cluster: EmbeddedCluster, tmp_pat
     """A program that has printed a value that is not UTF-8, and waits for a commit whose replies are all lost."""
     cluster.produce("orders", [b"\xff first"], 0)
     cluster.lose_reply("BATCH_COMMIT", 1_000_000)
-    source = first_program("README.md", request.param).replace(ADDRESS, cluster.brokers[0])
+    source = first_program(POLL_PAGE, request.param).replace(ADDRESS, cluster.brokers[0])
     arguments, pipe = command(request.param, source, tmp_path), subprocess.PIPE
     with subprocess.Popen(arguments, cwd=ROOT / "node", errors="replace", stdout=pipe, stderr=pipe) as program:
         try:
