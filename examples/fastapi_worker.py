@@ -9,7 +9,7 @@
 - `/livez` fails if the service needs a restart. `/readyz` also fails during a broker outage, and while a record keeps
   failing. Set `CURSUS_CONSUMER_DEAD_LETTER_TOPIC` to move such records aside.
 - `/metrics` serves Prometheus, and `/health` summarises a live worker.
-- Keep the probes and `/health` private. They quote the handler's errors, which may contain a URL with a token.
+- Only the log says why a probe fails, because a handler's error may contain a secret, such as a URL with a token.
 """
 
 import asyncio
@@ -82,9 +82,11 @@ def metrics() -> Response:
 async def livez() -> str:
     """Fail if the run has ended, or the consumer has failed or is stuck."""
     if app.state.running.done():
-        raise HTTPException(503, f"the worker has ended: {app.state.running.exception()!r}")
-    if not (status := app.state.worker.consumer.health()).live:
-        raise HTTPException(503, status.reason)
+        raise HTTPException(503, "the worker has ended")
+    status = app.state.worker.consumer.health()
+    if not status.live:
+        logger.warning("the consumer is not live: %s", status.reason)
+        raise HTTPException(503, "the consumer is not live")
     return "ok"
 
 
@@ -92,14 +94,16 @@ async def livez() -> str:
 async def readyz() -> str:
     """Fail unless the consumer can fetch and commit."""
     await livez()
-    if not (status := app.state.worker.consumer.health()).ready:
-        raise HTTPException(503, status.reason)
+    status = app.state.worker.consumer.health()
+    if not status.ready:
+        logger.warning("the consumer is not ready: %s", status.reason)
+        raise HTTPException(503, "the consumer is not ready")
     return "ok"
 
 
 @app.get("/health")
 async def health() -> dict[str, object]:
-    """Report the worker's state and its last error."""
+    """Report the worker's state and its number of partitions."""
     await livez()
     stats = app.state.worker.consumer.stats()
-    return {"state": stats.state, "partitions": len(stats.partitions), "last_error": stats.last_error}
+    return {"state": stats.state, "partitions": len(stats.partitions)}

@@ -22,6 +22,7 @@ from urllib.request import urlopen
 import pytest
 from cursus_consumer import Consumer, CursusError, Record
 from cursus_consumer.testing import EmbeddedCluster
+from fastapi import HTTPException
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
@@ -85,7 +86,7 @@ def test_web_service_consumes_while_serving_requests(cluster: EmbeddedCluster, g
                 return json.load(answer)
 
         until(lambda: get("/totals") == {"ann": 2, "ben": 1}, "all are counted")
-        assert get("/health") == {"state": "running", "partitions": 4, "last_error": None}
+        assert get("/health") == {"state": "running", "partitions": 4}
         assert get("/livez") == get("/readyz") == "ok"
         with urlopen(address + "/metrics", timeout=TIMEOUT) as response:
             assert re.search(rb"cursus_consumer_messages_received_total\{.*\} 3.0\n", response.read())
@@ -109,8 +110,44 @@ def test_web_service_logs_why_its_run_failed(
             async with example.lifespan(example.app):
                 await asyncio.wait([example.app.state.running], timeout=TIMEOUT)
                 assert re.search("the worker has ended: .*typo", caplog.text)
+                with pytest.raises(HTTPException) as refusal:
+                    await example.livez()
+                assert refusal.value.detail == "the worker has ended"
 
     asyncio.run(serve())
+
+
+def test_web_service_tells_only_the_log_what_a_handlers_error_says(
+    cluster: EmbeddedCluster, group: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    settings = {"BROKERS": ",".join(cluster.brokers), "TOPIC": "orders", "GROUP_ID": group}
+    for name, value in settings.items():
+        monkeypatch.setenv(f"CURSUS_CONSUMER_{name}", value)
+    cluster.produce("orders", ["an order"])
+    example = load("fastapi_worker")
+    monkeypatch.setattr(example, "register_metrics", lambda _: None)
+    replies: list[str] = []
+
+    async def fail(*_: object) -> None:
+        raise ConnectionError("token=hunter2")
+
+    async def probe() -> None:
+        while not any("hunter2" in record.getMessage() for record in caplog.records if record.name == "worker"):
+            await asyncio.sleep(0.05)
+            for route in (example.livez, example.readyz, example.health):
+                try:
+                    replies.append(str(await route()))
+                except HTTPException as refusal:
+                    replies.append(refusal.detail)
+
+    async def serve() -> None:
+        async with example.lifespan(example.app):
+            await asyncio.wait_for(probe(), TIMEOUT)
+
+    monkeypatch.setattr(example.Worker, "process", fail)
+    asyncio.run(serve())
+    assert "the consumer is not ready" in replies
+    assert "hunter2" not in str(replies)
 
 
 def test_the_pool_keeps_the_order_and_outlasts_a_bad_record_and_a_killed_worker(
