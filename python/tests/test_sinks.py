@@ -88,6 +88,16 @@ def test_a_failed_flush_commits_nothing(cluster, make_consumer, tmp_path, langua
     assert cluster.committed("warehouse", "orders") == {}
 
 
+def test_the_python_sink_does_not_repeat_a_failed_flush_while_it_closes(cluster, tmp_path):
+    source = recipe("python", "buffer").replace(ADDRESS, cluster.brokers[0])
+    source = replaced(source, r"(print\(record.*)", r"\1; raise OSError('the disk is full')")
+    cluster.fill("orders", 1000, 10)
+    done = subprocess.run(command("python", source, tmp_path), capture_output=True, text=True, timeout=TIMEOUT)
+    assert done.returncode == 1 and "the disk is full" in done.stderr, done.stderr
+    assert len(done.stdout.splitlines()) == 1
+    assert cluster.committed("warehouse", "orders") == {}
+
+
 @pytest.mark.skipif(sys.platform == "win32", reason="needs SIGTERM")
 @pytest.mark.parametrize("protocol", ["classic", "cooperative"])
 @pytest.mark.parametrize("kind", ["batches", "buffer"])
