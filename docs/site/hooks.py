@@ -13,7 +13,7 @@ from mkdocs.structure.pages import Page
 ROOT = Path(__file__).resolve().parents[2]
 MANUAL = ("docs/*.md", "docs/behaviour/*.md", "docs/internals/*.md")
 PAGES = ("*.md", "[a-z]*/README.md", "tests/*/README.md", "docs/*.svg", "docs/*.png", *MANUAL)
-EXAMPLES = ("examples/*", "node/examples/*", "c/examples/*")
+EXAMPLES = ("examples/*", "examples/deploy/*", "node/examples/*", "c/examples/*")
 LEXERS = {
     ".py": "python",
     ".mjs": "js",
@@ -24,6 +24,8 @@ LEXERS = {
     ".rs": "rust",
     ".yml": "yaml",
     ".json": "json",
+    ".service": "ini",
+    "Dockerfile": "docker",
 }
 TABS = {"python": "Python", "js": "Node", "c": "C", "cpp": "C++", "rust": "Rust"}
 CODE_BLOCK = rf"^```({'|'.join(TABS)})(?: title=.*)?\n(?:(?!```).*\n)*```\n*"
@@ -48,9 +50,10 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
     for path in find(PAGES):
         files.append(File(path.as_posix(), str(ROOT), config.site_dir, config.use_directory_urls))
     for path in find(EXAMPLES):
-        if path.suffix in LEXERS:
+        lexer = LEXERS.get(path.suffix or path.name)
+        if lexer:
             source = (ROOT / path).read_text(encoding="utf-8")
-            page = f"# {path.name}\n\n````{LEXERS[path.suffix]}\n{source}````\n"
+            page = f"# {path.name}\n\n````{lexer}\n{source}````\n"
             files.append(File.generated(config, f"{path}.md", content=page, inclusion=InclusionLevel.NOT_IN_NAV))
     return files
 
@@ -106,5 +109,5 @@ def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
         markdown = without_source_links(markdown, folder)
     markdown = re.sub(INCLUDED_FILES, lambda links: as_code_blocks(links[0], folder), markdown, flags=re.MULTILINE)
     markdown = markdown.replace("```rust,no_run", "```rust")
-    markdown = re.sub(r"\]\(([\w./]*examples/\w+\.\w+)\)", r"](\1.md)", markdown)
+    markdown = re.sub(r"\]\(([\w./]*examples/(?:deploy/[\w.]+|\w+\.\w+))\)", r"](\1.md)", markdown)
     return re.sub(rf"(?:{CODE_BLOCK}){{2,}}", as_tabs, markdown, flags=re.MULTILINE)
