@@ -358,6 +358,10 @@ def test_handler_test_example_passes() -> None:
     run_example(example_with("def test_an_empty"))["test_an_empty_order_is_dead_lettered"]()
 
 
+def test_optional_fields_example_passes() -> None:
+    run_example(example_with("produce_record"))["test_a_record_has_its_event_type"]()
+
+
 def test_loading_example_applies_the_run_options(
     cluster: EmbeddedCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

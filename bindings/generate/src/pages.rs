@@ -149,9 +149,12 @@ pub(crate) fn statistics() -> String {
 
 fn metrics(page: &mut String) {
     page.push_str(
-        "\n## Metrics\n\n`metrics()` and the exporters report these metrics. Each has the labels `group`, `topic` and `consumer`, \
-         which numbers the consumers of a process from 0. Per-partition metrics also have `partition`, and their series end when \
-         the partition is revoked. In the other metrics, `topic` is the setting of that name, and may be empty.\n\n\
+        "\n## Metrics\n\n`metrics()` and the exporters report these metrics. Each metric has these labels:\n\n\
+         - `group` is the consumer's group.\n\
+         - `consumer` tells the consumers of one process apart. They are numbered from 0.\n\
+         - `topic` is the partition's topic in a per-partition metric. In any other metric, it is the consumer's `topic` \
+         setting, which may be empty.\n\n\
+         A per-partition metric also has the label `partition`. Its series ends when the partition is revoked.\n\n\
          | Prometheus | OpenTelemetry | Type | Description |\n| --- | --- | --- | --- |\n",
     );
     for row in METRICS {
