@@ -107,19 +107,22 @@ impl Trigger {
 
 #[tokio::test]
 async fn a_failed_flush_commits_nothing_in_either_order_of_its_lines() {
-    IS_FULL.set(true);
     for trigger in [Trigger::Size, Trigger::Time, Trigger::Handover, Trigger::Stop] {
         for clears_first in [false, true] {
+            IS_FULL.set(true);
             let cluster = cooperative_cluster().await;
             let sink = member(&cluster, &[]);
             let program = async {
                 let result = if clears_first { clearing_first::run(&sink).await } else { consume(&sink).await };
+                // A second flush during the close would now succeed.
+                IS_FULL.set(false);
                 closed(&sink).await;
                 result
             };
             let (result, _other) = tokio::join!(within_timeout("the sink", program), trigger.fire(&cluster, &sink));
             assert_eq!(result.unwrap_err().root_cause().to_string(), "the disk is full", "{trigger:?}");
             assert!(cluster.committed("g", "t").is_empty(), "{trigger:?}, clears first: {clears_first}");
+            assert_eq!(WRITTEN.with_borrow(Seen::total), 0, "{trigger:?}, clears first: {clears_first}");
         }
     }
 }

@@ -4,6 +4,13 @@ async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
     let buffer = Buffer::default();
     let shared = buffer.clone();
     consumer.on_revoked(move |consumer, _| flush(consumer, shared.clone()))?;
+    let result = poll_and_flush(consumer, &buffer).await;
+    // After an error, closing would write these records again, too late to commit them.
+    buffer.lock().await.clear();
+    result
+}
+
+async fn poll_and_flush(consumer: &Consumer, buffer: &Buffer) -> anyhow::Result<()> {
     let mut flushed = Instant::now();
     loop {
         let batch = match consumer.poll(Some(Duration::from_secs(1))).await {
