@@ -59,11 +59,12 @@ test-windows: ## On Windows, build the packages from source and run the suites o
 	python tests/windows/run.py $(ARGS)
 
 # The tool writes a file beside every manifest. Wheels contain their own SBOM.
-sbom: target/tools/bin/cargo-cyclonedx ## Write a CycloneDX SBOM for each package to target/sbom
+sbom: target/tools/bin/cargo-cyclonedx ## Write a CycloneDX SBOM for each package and the command to target/sbom
 	@mkdir -p target/sbom
 	@target/tools/bin/cargo-cyclonedx cyclonedx --quiet --format json --override-filename shipped-sbom
 	@for package in python node c/consumer c/embedded; do \
 		mv bindings/$$package/shipped-sbom.json target/sbom/$$(echo $$package | tr / -).json || exit 1; \
 	done
+	@mv core/command/shipped-sbom.json target/sbom/command.json
 	@git clean --quiet --force -- '*shipped-sbom.json'
 	@ls target/sbom/*.json
