@@ -75,6 +75,7 @@ PROGRAMS = {
     "asyncio": [sys.executable, "-u", "-c", PRELUDE + ASYNCIO],
     "async handlers": [sys.executable, "-u", "-c", PRELUDE + ASYNC_HANDLERS],
     "handlers": [sys.executable, "-u", "-c", PRELUDE + HANDLERS],
+    "worker processes": [sys.executable, Path(__file__).with_name("worker_processes.py")],
     "node": [os.environ["CURSUS_NODE"], WORK / "node/worker.mjs"],
     "c": [WORK / "c/bin/poll.exe"],
 }
@@ -121,6 +122,14 @@ def test_ctrl_c_commits_and_leaves_the_group(cluster, name):
     with started(*PROGRAMS[name], cluster.brokers[0], "orders", "billing") as process:
         read_records(process)
         assert_stops(process, cluster)
+
+
+def test_worker_processes_end_with_a_killed_parent(cluster):
+    with started(*PROGRAMS["worker processes"], cluster.brokers[0], "orders", "billing") as process:
+        read_records(process)
+        process.kill()
+        # The workers share the pipes, which therefore end only when all of them have exited.
+        process.communicate(timeout=TIMEOUT)
 
 
 @pytest.mark.parametrize("key", [signal.CTRL_C_EVENT, signal.CTRL_BREAK_EVENT], ids=["ctrl-c", "ctrl-break"])
