@@ -28,7 +28,9 @@ instructions: target/c/bench-poll $(VENV)/pyvenv.cfg ## Count CPU instructions p
 
 ##@ Long test suites
 
-deep: ## Run all of the long test suites; takes most of a day
+# The bindings have one feature each, and `make lint` checks them with and without it.
+deep: target/tools/bin/cargo-hack ## Check each cargo feature alone, and run all of the long test suites; takes most of a day
+	target/tools/bin/cargo-hack hack check --locked --each-feature -p cursus-consumer -p cursus-embedded
 	$(MAKE) test-all
 	$(MAKE) simulations
 	$(MAKE) explore
