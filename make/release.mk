@@ -42,10 +42,10 @@ target/release/libcursus_consumer_c.a target/release/cursus-consumer:
 
 ##@ Releasing
 
-wheel: $(VENV)/.dist ## Build portable wheels for this architecture in target/wheel; LIBC=musl for Alpine
+wheel: $(VENV)/.dist target/tools/bin/cargo-bundle-licenses ## Build portable wheels for this architecture in target/wheel; LIBC=musl for Alpine
 	$(BIN)/python scripts/dist.py --wheels-only $(if $(filter musl,$(LIBC)),$(subst -gnu,-musl,$(HOST)),$(HOST))
 
-dist: $(VENV)/.dist $(NODE_TOOLS) ## Build all release artifacts and their checksums in target/dist; TARGETS='triple ...' selects Rust targets
+dist: $(VENV)/.dist $(NODE_TOOLS) target/tools/bin/cargo-bundle-licenses ## Build all release artifacts and their checksums in target/dist; TARGETS='triple ...' selects Rust targets
 	$(BIN)/python scripts/dist.py $(TARGETS)
 
 check-install: dev-python dist $(VENV)/.test $(VENV)/.libraries ## Install every package outside the checkout, from git and from target/dist, and run a consumer

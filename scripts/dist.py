@@ -10,6 +10,7 @@ import tempfile
 from pathlib import Path
 
 from cross import BIN, GLIBC, Toolchain
+from notices import write_notices
 from npm_tarballs import MANIFEST, pack_all
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -18,6 +19,7 @@ BUILD = ROOT / "target/cross"
 TARGETS = [target.replace("-msvc", "-gnu") for target in MANIFEST["napi"]["targets"]]
 # Free-threaded Python 3.14 has no stable ABI, so it needs a wheel of its own.
 FREE_THREADED = "python3.14t"
+C_PACKAGES = ["cursus-consumer-c", "cursus-embedded-c", "cursus-command"]
 
 
 def run(*command: str | Path, cwd: Path = ROOT, env: dict[str, str] | None = None) -> None:
@@ -38,16 +40,37 @@ def library_file(name: str, target: str) -> str:
     return f"lib{name}.{'so' if 'linux' in target else 'dylib'}"
 
 
+def add_licence_file(wheel: Path, file: Path, output: Path) -> None:
+    """Copy a wheel into `output`, with one more licence file.
+
+    Listing the file in pyproject.toml would make installs from source need it too.
+    """
+    with tempfile.TemporaryDirectory() as folder:
+        run(BIN / "wheel", "unpack", wheel, "--dest", folder)
+        [information] = Path(folder).glob("*/*.dist-info")
+        shutil.copy(file, information / "licenses")
+        metadata = information / "METADATA"
+        field = "License-File: LICENSE\n"
+        text = metadata.read_text("utf-8")
+        metadata.write_text(text.replace(field, f"{field}License-File: {file.name}\n", 1), "utf-8")
+        output.mkdir(exist_ok=True)
+        run(BIN / "wheel", "pack", information.parent, "--dest-dir", output)
+
+
 def build_wheels(target: str, tools: Toolchain, abi3_output: Path, free_threaded_output: Path) -> None:
     """Build the abi3 and free-threaded wheels. Maturin verifies their platform tag."""
     tag = "musllinux_1_2" if target.endswith("musl") else f"manylinux_{GLIBC.replace('.', '_')}"
     options = [*cargo_options(target), *([f"--compatibility={tag}"] if "linux" in target else [])]
+    notices = write_notices(["cursus-consumer-python"], target, BUILD / target / "python")
     for interpreter, output in (([], abi3_output), (["--interpreter", FREE_THREADED], free_threaded_output)):
-        run(BIN / "maturin", "build", *options, *interpreter, "--out", output, env=tools.environment)
+        with tempfile.TemporaryDirectory() as folder:
+            run(BIN / "maturin", "build", *options, *interpreter, "--out", folder, env=tools.environment)
+            [wheel] = Path(folder).glob("*.whl")
+            add_licence_file(wheel, notices, output)
 
 
 def build_addon(target: str, tools: Toolchain, folder: Path) -> None:
-    """Build the Node addon into `folder`."""
+    """Build the Node addon into `folder`, and write its notices beside it."""
     built = BUILD / target / "release"
     types = built / "napi-types"
     types.mkdir(parents=True, exist_ok=True)
@@ -55,14 +78,15 @@ def build_addon(target: str, tools: Toolchain, folder: Path) -> None:
     environment = tools.environment | {"NAPI_TYPE_DEF_TMP_FOLDER": str(types)}
     run("cargo", "build", *cargo_options(target), strip, "-p", "cursus-consumer-node", env=environment)
     library = built / library_file("cursus_consumer_node", target)
+    write_notices(["cursus-consumer-node"], target, folder)
     # The loader chooses the addon by the compiler that built Node.
     node_target = target.replace("windows-gnu", "windows-msvc")
     run("node", "node/scripts/package-addon.mjs", library, types, node_target, folder)
 
 
 def build_c_archive(target: str, tools: Toolchain, output: Path) -> None:
-    """Archive the files that `make install` installs."""
-    packages = ["-p", "cursus-consumer-c", "-p", "cursus-embedded-c", "-p", "cursus-command"]
+    """Archive the files that `make install` installs, with the licence and the notices."""
+    packages = [f"--package={name}" for name in C_PACKAGES]
     run("cargo", "build", *cargo_options(target), *packages, env=tools.environment)
     with tempfile.TemporaryDirectory() as folder:
         prefix = Path(folder, f"cursus-consumer-c-{MANIFEST['version']}-{target}")
@@ -79,6 +103,7 @@ def build_c_archive(target: str, tools: Toolchain, output: Path) -> None:
         run("cmake", "-S", "c", "-B", folder, *(f"-D{name}={value}" for name, value in variables.items()))
         run("cmake", "--install", folder, env=tools.environment)
         shutil.copy(ROOT / "LICENSE", prefix)
+        write_notices(C_PACKAGES, target, prefix)
         if "windows" in target:
             shutil.make_archive(str(output / prefix.name), "zip", folder, prefix.name)
         else:
@@ -105,7 +130,7 @@ def main() -> None:
         # With one wheel per folder, `pip install target/wheel/*.whl` works.
         build_wheels(target, tools, output, output / "free-threaded" if arguments.wheels_only else output)
         if not arguments.wheels_only:
-            build_addon(target, tools, addons)
+            build_addon(target, tools, addons / target)
             build_c_archive(target, tools, output)
     if arguments.wheels_only:
         return

@@ -7,6 +7,8 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+from notices import FILE_NAME as NOTICES
+
 PACKAGE = Path(__file__).resolve().parent.parent / "node"
 MANIFEST = json.loads((PACKAGE / "package.json").read_text())
 NAME, VERSION = MANIFEST["name"], MANIFEST["version"]
@@ -43,7 +45,10 @@ def addon_manifest(platform: str, file: str) -> dict[str, Any]:
 
 
 def pack_all(addons: Path, output: Path) -> None:
-    """Write one self-contained tarball per addon to `output`, and the registry's packages to its folder `npm`."""
+    """Write one self-contained tarball per addon to `output`, and the registry's packages to its folder `npm`.
+
+    `addons` has one folder per target, with the addon and its notices.
+    """
     registry = output / "npm"
     registry.mkdir()
     code = [file for pattern in MANIFEST["files"] for file in PACKAGE.glob(pattern) if file.suffix != ".node"]
@@ -51,10 +56,12 @@ def pack_all(addons: Path, output: Path) -> None:
 
     # The committed manifests cannot list these: `npm ci` and installs from git would look for unpublished versions.
     dependencies = {}
-    for addon in sorted(addons.iterdir()):
+    self_contained = MANIFEST | {"files": [*MANIFEST["files"], NOTICES]}
+    for addon in sorted(addons.glob("*/*.node")):
         platform = addon.name.split(".")[1]
-        pack(MANIFEST, [*code, addon], output / f"{NAME}-{VERSION}-{platform}.tgz")
+        notices = addon.with_name(NOTICES)
+        pack(self_contained, [*code, addon, notices], output / f"{NAME}-{VERSION}-{platform}.tgz")
         manifest = addon_manifest(platform, addon.name)
-        pack(manifest, [addon], registry / f"{manifest['name']}-{VERSION}.tgz")
+        pack(manifest, [addon, notices], registry / f"{manifest['name']}-{VERSION}.tgz")
         dependencies[manifest["name"]] = VERSION
     pack(MANIFEST | {"optionalDependencies": dependencies}, code, registry / f"{NAME}-{VERSION}.tgz")
