@@ -6,6 +6,7 @@
 #include <atomic>
 #include <cerrno>
 #include <fstream>
+#include <future>
 #include <thread>
 
 #include "fork.hpp"
@@ -61,9 +62,11 @@ TEST(signals_that_no_thread_has_taken_yet_keep_a_failed_call_from_being_given_up
   cluster.fill(3);
   cursus::consumer consumer(cluster.settings());
   consumer.stop_on_signals();
+  std::promise<void> ended;
+  std::thread receiver([end = ended.get_future()] { end.wait(); });
   const auto process = [](const cursus::record &record) {
     if (record.offset() != 1) return;
-    // The signal stays pending, as if the thread that must take it were waiting for a CPU.
+    // The signal stays pending, as if the receiver were waiting for a CPU.
     sigset_t all;
     sigfillset(&all);
     pthread_sigmask(SIG_BLOCK, &all, nullptr);
@@ -74,9 +77,33 @@ TEST(signals_that_no_thread_has_taken_yet_keep_a_failed_call_from_being_given_up
   options.max_retries = 0;
   consumer.run(process, options,
                [](const cursus::record &, std::exception_ptr) { fail(__FILE__, __LINE__, "given up"); });
+  ended.set_value();
+  receiver.join();
   EQUAL(consumer.stop_signal(), SIGTERM);
   EQUAL(cluster.committed(), 1u);
 }
+
+#ifdef __linux__
+TEST(signals_that_the_program_blocks_do_not_stop_it_at_a_failure) {
+  cluster cluster(1);
+  cluster.fill(3);
+  cursus::consumer consumer(cluster.settings().set("stop_at_end", true));
+  consumer.stop_on_signals();
+  sigset_t postponed;
+  sigemptyset(&postponed);
+  sigaddset(&postponed, SIGTERM);
+  pthread_sigmask(SIG_BLOCK, &postponed, nullptr);
+  kill(getpid(), SIGTERM);
+
+  cursus::run_options options;
+  options.max_retries = 0;
+  int given_up = 0;
+  consumer.run([](const cursus::record &) { throw std::runtime_error("a bad record"); }, options,
+               [&](const cursus::record &, std::exception_ptr) { given_up++; });
+  EQUAL(given_up, 3);
+  CHECK(consumer.reached_end());
+}
+#endif
 
 TEST(signals_stop_every_consumer_that_asked_and_no_other) {
   cluster cluster(1);

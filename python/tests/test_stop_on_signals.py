@@ -176,7 +176,7 @@ def handle(record):
     assert cluster.committed("children", "orders") == {0: 1}
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells the main thread's mask")
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells the masks of other threads")
 def test_a_signal_that_the_program_blocks_does_not_stop_it_at_a_failure(broker):
     program = f"""
         signal.pthread_sigmask(signal.SIG_BLOCK, [SIGTERM])

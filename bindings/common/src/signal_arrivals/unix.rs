@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::{fs, mem, ptr};
+use std::{mem, ptr};
 
 use libc::{SA_SIGINFO, SIG_DFL, SIG_IGN, SIGINT, SIGTERM, c_int, c_void, sigaction, sighandler_t, siginfo_t};
 
@@ -62,21 +62,10 @@ pub fn arrived() -> Option<c_int> {
     // Look in the order in which a signal travels, so that it cannot slip between the two checks.
     if let Some(number) = pending_stop_signal()
         && current_action(number).sa_sigaction == own_handler()
-        && !is_blocked_by_main_thread(number)
     {
         return Some(number);
     }
     WATCHES.iter().find(|watch| watch.has_arrived.load(SeqCst)).map(|watch| watch.number)
-}
-
-/// A program blocks a signal to postpone it, or to take it with `sigwait`, so a pending one is not on its way to the
-/// handler. Only Linux tells another thread's mask.
-fn is_blocked_by_main_thread(number: c_int) -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let digits = status.lines().find_map(|line| line.strip_prefix("SigBlk:")).unwrap_or_default();
-    let blocked = u128::from_str_radix(digits.trim(), 16).unwrap_or(0);
-    let bit = 1 << (number - 1);
-    blocked & bit != 0
 }
 
 extern "C" fn on_signal(number: c_int, info: *mut siginfo_t, context: *mut c_void) {
