@@ -27,10 +27,14 @@ def main() -> int:
     for stream in (sys.__stdin__, sys.__stdout__, sys.__stderr__):
         if stream is None:
             os.open(os.devnull, os.O_RDWR)
-    with _catching_signals() as statuses:
+    is_main_thread = threading.current_thread() is threading.main_thread()
+    # Python installs handlers only on the main thread. On others, released versions catch SIGTERM in a background job.
+    catches_sigterm = not is_main_thread and signal.getsignal(signal.SIGINT) == signal.SIG_IGN
+    with _catching_signals(is_main_thread) as statuses:
         return _run_command(
             sys.argv[1:],
             is_stdout_closed=sys.stdout is None,
+            catches_sigterm=catches_sigterm,
             statuses=statuses,
             write_stdout=_writer(sys.stdout, sys.__stdout__),
             write_stderr=_writer(sys.stderr, sys.__stderr__),
@@ -38,10 +42,9 @@ def main() -> int:
 
 
 @contextmanager
-def _catching_signals() -> Generator[list[int], None, None]:
+def _catching_signals(is_main_thread: bool) -> Generator[list[int], None, None]:
     """Return a list that receives the exit status for each signal, and restore the handlers afterwards."""
     statuses: list[int] = []
-    is_main_thread = threading.current_thread() is threading.main_thread()
     with ExitStack() as restoring:
         for number in _EXIT_STATUSES:
             previous = signal.getsignal(number)

@@ -1264,6 +1264,7 @@ def _run_command(
     words: list[str],
     *,
     is_stdout_closed: bool,
+    catches_sigterm: bool,
     statuses: list[int],
     write_stdout: Callable[[bytes], None] | None,
     write_stderr: Callable[[bytes], None] | None,

@@ -91,3 +91,30 @@ while True:
             assert process.wait(TIMEOUT) == -signal.SIGTERM
         finally:
             process.kill()
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="requires Unix signals")
+@pytest.mark.parametrize("handler", ["signal.SIG_DFL", "lambda *_: calls.append(1)"])
+def test_in_a_background_job_sigterm_ends_the_calls_of_all_threads(cluster, handler):
+    cluster.produce("orders", ["a"], partition=0)
+    program = f"""
+from concurrent.futures import ThreadPoolExecutor
+
+calls = []
+signal.signal(signal.SIGINT, signal.SIG_IGN)
+signal.signal(signal.SIGTERM, {handler})
+with ThreadPoolExecutor() as pool:
+    followers = [pool.submit(command, "orders", "--follow") for _ in range(2)]
+    input()
+    print(pool.submit(command, "orders", "-p1").result())
+print(*(follower.result() for follower in followers), len(calls))
+"""
+    with start_python(PRELUDE + program, cluster.brokers[0]) as process:
+        try:
+            assert [line_of(process), line_of(process)] == ["a", "a"]
+            print(file=process.stdin, flush=True)
+            assert line_of(process) == "0"
+            process.terminate()
+            assert line_of(process) == f"143 143 {handler.count('calls')}"
+        finally:
+            process.kill()

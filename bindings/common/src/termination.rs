@@ -1,58 +1,76 @@
 //! Catches SIGTERM for a limited time, on a thread where the language's runtime cannot.
-#![allow(unsafe_code)]
 
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use libc::{SA_RESTART, SIG_DFL, SIG_IGN, SIGINT, SIGTERM, c_int, sighandler_t};
+use libc::{SIG_DFL, SIGTERM};
+use signal_hook::{SigId, flag, low_level};
 
 use crate::signal_arrivals::current_action;
 
-static HAS_ARRIVED: AtomicBool = AtomicBool::new(false);
+/// Is `None` until SIGTERM is first caught.
+static CATCHERS: Mutex<Option<Catchers>> = Mutex::new(None);
 
-/// Keeps SIGTERM from ending the process until it is dropped.
+/// Counts the open [`Termination`] values.
+struct Catchers {
+    count: usize,
+    is_zero: Arc<AtomicBool>,
+}
+
+impl Catchers {
+    fn new() -> io::Result<Self> {
+        let is_zero = Arc::new(AtomicBool::new(true));
+        // signal-hook never removes its handler, so that must end the process whenever nobody catches the signal.
+        if current_action(SIGTERM).sa_sigaction == SIG_DFL {
+            flag::register_conditional_default(SIGTERM, Arc::clone(&is_zero))?;
+        }
+        Ok(Self { count: 0, is_zero })
+    }
+
+    fn set_count(&mut self, count: usize) {
+        self.count = count;
+        self.is_zero.store(count == 0, SeqCst);
+    }
+}
+
+/// Keeps SIGTERM from ending the process until it is dropped. A handler that the program has installed still runs.
 #[derive(Debug)]
-pub struct Termination(());
+pub struct Termination {
+    has_arrived: Arc<AtomicBool>,
+    registration: SigId,
+}
 
 impl Termination {
-    /// Returns `None` unless the process ignores SIGINT, as a script's background job does, and has no handler of SIGTERM.
-    pub fn catch_in_background_job() -> Option<Self> {
-        if current_action(SIGINT).sa_sigaction != SIG_IGN || current_action(SIGTERM).sa_sigaction != SIG_DFL {
-            return None;
-        }
-        HAS_ARRIVED.store(false, SeqCst);
-        set_handler(own_handler());
-        Some(Self(()))
+    /// Starts to catch the signal.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the system refuses the handler.
+    pub fn catch() -> io::Result<Self> {
+        let mut slot = CATCHERS.lock().unwrap_or_else(PoisonError::into_inner);
+        let catchers = match &mut *slot {
+            Some(catchers) => catchers,
+            None => slot.insert(Catchers::new()?),
+        };
+        let has_arrived = Arc::new(AtomicBool::new(false));
+        let registration = flag::register(SIGTERM, Arc::clone(&has_arrived))?;
+        catchers.set_count(catchers.count + 1);
+        Ok(Self { has_arrived, registration })
     }
 
     /// Whether SIGTERM has arrived since the last call.
     pub fn take_arrival(&self) -> bool {
-        HAS_ARRIVED.swap(false, SeqCst)
+        self.has_arrived.swap(false, SeqCst)
     }
 }
 
 impl Drop for Termination {
     fn drop(&mut self) {
-        // The program may have installed a handler of its own in the meantime.
-        if current_action(SIGTERM).sa_sigaction == own_handler() {
-            set_handler(SIG_DFL);
+        let mut slot = CATCHERS.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(catchers) = &mut *slot {
+            catchers.set_count(catchers.count - 1);
         }
+        low_level::unregister(self.registration);
     }
-}
-
-extern "C" fn on_signal(_number: c_int) {
-    HAS_ARRIVED.store(true, SeqCst);
-}
-
-fn own_handler() -> sighandler_t {
-    // A function's address may differ between its uses, whereas a static has one value.
-    static HANDLER: extern "C" fn(c_int) = on_signal;
-    HANDLER as sighandler_t
-}
-
-fn set_handler(handler: sighandler_t) {
-    let mut action = current_action(SIGTERM);
-    action.sa_sigaction = handler;
-    action.sa_flags = SA_RESTART;
-    // SAFETY: the handler is the default or only sets a flag, and the output may be null.
-    unsafe { libc::sigaction(SIGTERM, &raw const action, std::ptr::null_mut()) };
 }

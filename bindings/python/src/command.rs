@@ -29,11 +29,12 @@ enum Event {
 ///
 /// Signal handlers end it by appending an exit status to `statuses`. A `write_` function replaces that standard stream.
 #[pyfunction]
-#[pyo3(name = "_run_command", signature = (words, *, is_stdout_closed, statuses, write_stdout, write_stderr))]
+#[pyo3(name = "_run_command", signature = (words, *, is_stdout_closed, catches_sigterm, statuses, write_stdout, write_stderr))]
 pub(crate) fn run_command(
     py: Python<'_>,
     words: Vec<OsString>,
     is_stdout_closed: bool,
+    #[cfg_attr(not(unix), expect(unused_variables))] catches_sigterm: bool,
     statuses: &Bound<'_, PyList>,
     write_stdout: Option<Py<PyAny>>,
     write_stderr: Option<Py<PyAny>>,
@@ -46,9 +47,8 @@ pub(crate) fn run_command(
         stderr: write_stderr.as_ref().map(|function| writer(function, sender.clone())),
     };
     let stdout = if is_stdout_closed { Stdout::Closed } else { Stdout::Open };
-    // Outside the main thread, `main` cannot install a handler. Released versions catch SIGTERM there only in such a job.
     #[cfg(unix)]
-    let termination = Termination::catch_in_background_job();
+    let termination = if catches_sigterm { Some(Termination::catch()?) } else { None };
     let (signals, forward) = Signals::forwarded();
     let command = thread::Builder::new().stack_size(STACK_SIZE).spawn(move || {
         let status = cursus_command::run(&words, Host { stdout, signals, redirects });
