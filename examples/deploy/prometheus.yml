@@ -15,6 +15,7 @@ scrape_configs:
 
   # This job finds the pods of deployment.yml, including those that are not ready.
   # Prometheus must run in the cluster, with permission to get, list and watch pods.
+  # Debian 12's Prometheus has no Kubernetes discovery, and does not start unless you remove this job.
   - job_name: billing-pods
     kubernetes_sd_configs:
       - role: pod
