@@ -9,7 +9,7 @@ from collections.abc import Callable, Generator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from types import FrameType
-from typing import TextIO
+from typing import BinaryIO, TextIO, cast
 
 from cursus_consumer._native import _run_command
 
@@ -77,6 +77,8 @@ def _writer(stream: TextIO | None, original: TextIO | None) -> Callable[[bytes],
     def write(data: bytes) -> None:
         if hasattr(stream, "buffer"):
             stream.buffer.write(data)
+        elif isinstance(stream, (io.BufferedIOBase, io.RawIOBase)):
+            cast("BinaryIO", stream).write(data)
         else:
             stream.write(data.decode(errors="backslashreplace").replace(os.linesep, "\n"))
         _flush(stream)

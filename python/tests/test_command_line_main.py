@@ -33,6 +33,11 @@ for _ in range(2):
     assert run_python(PRELUDE + program, cluster.brokers[0]) == ""
 
 
+def test_a_binary_stream_gets_bytes(cluster):
+    cluster.produce("orders", ["hello"], partition=0)
+    assert run_python(PRELUDE + "sys.stdout = sys.stdout.buffer\ncommand('orders')", cluster.brokers[0]) == "hello"
+
+
 def test_records_that_a_redirected_stream_refuses_are_not_committed(cluster):
     cluster.produce("orders", ["a"], partition=0)
     program = """
