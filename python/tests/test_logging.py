@@ -37,6 +37,19 @@ def test_group_and_broker_events_are_logged(
     assert not [record for record in caplog.records if record.levelno < logging.INFO]
 
 
+def test_a_close_during_an_outage_logs_no_recovery(cluster, make_consumer, caplog):
+    caplog.set_level(logging.INFO, "cursus_consumer")
+    cluster.produce("orders", ["a"], partition=0)
+    consumer = make_consumer()
+    assert consumer.poll(timeout=TIMEOUT)
+    for broker in range(3):
+        cluster.kill_broker(broker)
+    wait_for_log(caplog, "cursus_consumer.brokers", logging.WARNING, "metadata request failed")
+    consumer.close(timeout=1.0)
+    wait_for_log(caplog, "cursus_consumer.brokers", logging.INFO, "metadata request is no longer retried")
+    assert "works again" not in caplog.text
+
+
 def test_the_logging_thread_keeps_its_thread_state(cluster: EmbeddedCluster) -> None:
     # Before Python 3.12, a child hangs if it is forked while another thread creates a thread state.
     # Thread-local values live in that state, so they show whether it is kept.

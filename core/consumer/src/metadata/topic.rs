@@ -97,20 +97,21 @@ impl TopicMetadata {
         if is_awaited || (is_unfetched && self.absence.duration().is_some()) {
             self.refresh();
         } else {
-            self.clear_failure();
+            self.cx.health.cancelled(&Operation::Topic(self.client.topic.clone()));
+            self.clear_absence();
         }
     }
 
     pub(crate) fn update(&mut self, snapshot: &MetadataSnapshot) -> Changes {
-        self.clear_failure();
+        self.cx.health.recovered(&Operation::Topic(self.client.topic.clone()));
+        self.clear_absence();
         self.has_warned = false;
         self.leaders.update(snapshot);
         let is_truncated = self.lifecycle.update(snapshot.lifecycle_epoch);
         Changes { has_reappeared: std::mem::take(&mut self.was_missing), is_truncated }
     }
 
-    fn clear_failure(&mut self) {
-        self.cx.health.recovered(&Operation::Topic(self.client.topic.clone()));
+    fn clear_absence(&mut self) {
         self.cx.delivery.subscription.set_missing(&self.client.topic, false);
         self.absence.clear();
         self.is_skipped = false;
