@@ -486,8 +486,9 @@ void cursus_settings_set_group_template(cursus_settings_t *settings,
  * cooperative permanently. `multi_topic`: a fixed set of topics; joining registers the group
  * permanently, which can block the deletion of its topics. `subscription`: topics that can change;
  * only the embedded test cluster supports it. `auto` joins an existing group of any kind, and never
- * converts or registers one. If the group does not exist, `auto` creates a classic group, or a
- * subscription group if the brokers offer that and `subscribe` was called before starting.
+ * converts or registers one. If the group does not exist, `auto` creates a classic group. The
+ * exception is a consumer that calls `subscribe` before it starts: it creates a subscription group,
+ * if the brokers support those.
  *
  * One of auto, classic, subscription, cooperative, multi_topic. Default: auto.
  */

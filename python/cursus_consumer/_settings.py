@@ -28,8 +28,8 @@ class OptionalSettings(TypedDict, total=False):
     and only moved partitions are revoked; joining makes the group cooperative permanently. `multi_topic`: a fixed set
     of topics; joining registers the group permanently, which can block the deletion of its topics. `subscription`:
     topics that can change; only the embedded test cluster supports it. `auto` joins an existing group of any kind, and
-    never converts or registers one. If the group does not exist, `auto` creates a classic group, or a subscription
-    group if the brokers offer that and `subscribe` was called before starting.
+    never converts or registers one. If the group does not exist, `auto` creates a classic group. The exception is a
+    consumer that calls `subscribe` before it starts: it creates a subscription group, if the brokers support those.
     `auto` by default.
     """
     consumer_id: str | None
