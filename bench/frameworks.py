@@ -124,7 +124,7 @@ def panel(workload: str, measured: list[Service]) -> chart.Panel:
 def main() -> None:
     """Measure in rounds, and print a table for each workload."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
-    parser.add_argument("--rounds", type=int, default=16, help="runs of each service")
+    parser.add_argument("--rounds", type=int, default=10, help="runs of each service")
     parser.add_argument("--quick", action="store_true", help="a tenth of the records, one round")
     parser.add_argument("--chart", type=Path, help="update chart.json, and draw its chart in this file")
     arguments = parser.parse_args()
