@@ -38,7 +38,10 @@ call_scopes: "WeakKeyDictionary[BaseConsumer[Any, Any], CallScopes]" = WeakKeyDi
 
 
 class RunArguments(NamedTuple):
-    """What every kind of run takes. `batching` is the `max_records` and `max_wait` of `run_batches`."""
+    """The arguments that runs on threads, tasks and worker processes all take.
+
+    `batching` holds the `max_records` and `max_wait` of `run_batches`, and is None for `run`.
+    """
 
     consumer: BaseConsumer[Any, Any]
     handler: Callable[[Any], Any]
