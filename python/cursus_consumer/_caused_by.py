@@ -20,7 +20,8 @@ def caused_by(*tests: ErrorTypes) -> Callable[[BaseException], bool]:
     # Unlike a closure, this can be pickled for a worker process.
     predicate = partial(_is_caused_by, matchers)
     setattr(predicate, CAUSE_PREDICATE, True)
-    vars(predicate)["__name__"] = "is_caused_by"
+    # Decorators and loggers expect a function's names.
+    vars(predicate).update(__name__="is_caused_by", __qualname__="caused_by.<locals>.is_caused_by", __module__=__name__)
     return predicate
 
 

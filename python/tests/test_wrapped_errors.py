@@ -76,6 +76,13 @@ def test_a_predicate_may_fail_only_on_a_cause() -> None:
         is_busy(RuntimeError())
 
 
+def test_caused_by_has_the_names_of_a_function() -> None:
+    predicate = caused_by(OutageError)
+    assert predicate.__name__ == "is_caused_by"
+    assert predicate.__qualname__ == "caused_by.<locals>.is_caused_by"
+    assert predicate.__module__ == caused_by.__module__
+
+
 @pytest.mark.parametrize("tests", [(), ("OSError",), (OSError(),), (int,)])
 def test_caused_by_rejects_other_arguments(tests: Any) -> None:
     with pytest.raises(TypeError, match="caused_by"):
