@@ -67,7 +67,7 @@ def _writer(stream: TextIO | None, original: TextIO | None) -> Callable[[bytes],
     """Return a function that writes to a replaced stream, or None if the command can write to the descriptor."""
     if stream is None:
         return lambda _: None
-    if getattr(stream, "closed", False):
+    if _is_closed(stream):
         return None
     _flush(stream)
     # The command notices signals even while a descriptor's pipe is full, which a write through Python would not.
@@ -75,15 +75,32 @@ def _writer(stream: TextIO | None, original: TextIO | None) -> Callable[[bytes],
         return None
 
     def write(data: bytes) -> None:
-        if hasattr(stream, "buffer"):
-            stream.buffer.write(data)
-        elif isinstance(stream, (io.BufferedIOBase, io.RawIOBase)):
-            cast("BinaryIO", stream).write(data)
-        else:
-            stream.write(data.decode(errors="backslashreplace").replace(os.linesep, "\n"))
+        _write(stream, data)
         _flush(stream)
 
     return write
+
+
+def _is_closed(stream: TextIO) -> bool:
+    try:
+        return bool(getattr(stream, "closed", False))
+    except ValueError:
+        # The program has detached the stream's buffer.
+        return True
+
+
+def _write(stream: TextIO, data: bytes) -> None:
+    # An adapter for a logger may keep an unfinished line in an attribute of this name.
+    buffer: object = getattr(stream, "buffer", None)
+    if hasattr(buffer, "write") and not isinstance(buffer, io.TextIOBase):
+        stream.buffer.write(data)
+        return
+    text = data.decode(errors="backslashreplace").replace(os.linesep, "\n")
+    try:
+        stream.write(text)
+    except TypeError:
+        # The stream is binary, which the type of a wrapper such as `NamedTemporaryFile` does not show.
+        cast("BinaryIO", stream).write(data)
 
 
 def _flush(stream: TextIO) -> None:

@@ -38,6 +38,42 @@ def test_a_binary_stream_gets_bytes(cluster):
     assert run_python(PRELUDE + "sys.stdout = sys.stdout.buffer\ncommand('orders')", cluster.brokers[0]) == "hello"
 
 
+def test_a_wrapped_binary_stream_gets_bytes(cluster):
+    cluster.produce("orders", [b"\xff"], partition=0)
+    program = """
+import tempfile
+
+with tempfile.NamedTemporaryFile() as file:
+    with contextlib.redirect_stdout(file):
+        status = command("orders")
+    file.seek(0)
+    print(status, file.read().strip().hex())
+"""
+    assert run_python(PRELUDE + program, cluster.brokers[0]) == "0 ff"
+
+
+@pytest.mark.parametrize("buffer", ["''", "[]", "io.StringIO()"])
+def test_an_adapter_with_a_buffer_of_its_own_gets_text(cluster, buffer):
+    cluster.produce("orders", ["hello"], partition=0)
+    program = f"""
+class Adapter:
+    buffer = {buffer}
+
+    def write(self, text):
+        sys.__stdout__.write(text.upper())
+
+with contextlib.redirect_stdout(Adapter()):
+    command("orders")
+"""
+    assert run_python(PRELUDE + program, cluster.brokers[0]) == "HELLO"
+
+
+def test_the_output_goes_to_the_descriptor_of_a_detached_stream(cluster):
+    cluster.produce("orders", ["hello"], partition=0)
+    program = "binary = sys.stdout.detach()\ncommand('orders')\nsys.stdout = binary"
+    assert run_python(PRELUDE + program, cluster.brokers[0]) == "hello"
+
+
 def test_records_that_a_redirected_stream_refuses_are_not_committed(cluster):
     cluster.produce("orders", ["a"], partition=0)
     program = """
