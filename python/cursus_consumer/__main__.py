@@ -20,6 +20,9 @@ _EXIT_STATUSES: dict[int, int] = {signal.SIGINT: 130, signal.SIGTERM: 143}
 if sys.platform == "win32":
     _EXIT_STATUSES[signal.SIGBREAK] = 130
 
+# The extension can install its SIGTERM handler only once, so later calls must use that handler and not replace it.
+_extension_catches_sigterm = threading.Event()
+
 
 def main() -> int:
     """Run the command and return its exit status. It writes to `sys.stdout` and `sys.stderr`."""
@@ -29,8 +32,13 @@ def main() -> int:
             os.open(os.devnull, os.O_RDWR)
     is_main_thread = threading.current_thread() is threading.main_thread()
     # Python installs handlers only on the main thread. On others, released versions catch SIGTERM in a background job.
-    catches_sigterm = not is_main_thread and signal.getsignal(signal.SIGINT) == signal.SIG_IGN
-    with _catching_signals(is_main_thread) as statuses:
+    if not is_main_thread and signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
+        _extension_catches_sigterm.set()
+    catches_sigterm = _extension_catches_sigterm.is_set()
+    numbers: set[int] = set(_EXIT_STATUSES) if is_main_thread else set()
+    if catches_sigterm:
+        numbers.discard(signal.SIGTERM)
+    with _catching_signals(numbers) as statuses:
         return _run_command(
             sys.argv[1:],
             is_stdout_closed=sys.stdout is None,
@@ -42,15 +50,15 @@ def main() -> int:
 
 
 @contextmanager
-def _catching_signals(is_main_thread: bool) -> Generator[list[int], None, None]:
+def _catching_signals(numbers: set[int]) -> Generator[list[int], None, None]:
     """Return a list that receives the exit status for each signal, and restore the handlers afterwards."""
     statuses: list[int] = []
     with ExitStack() as restoring:
-        for number in _EXIT_STATUSES:
+        for number in numbers:
             previous = signal.getsignal(number)
             # A script's background jobs ignore SIGINT. None stands for a handler that Python could not restore.
             is_ignored = number == signal.SIGINT and previous == signal.SIG_IGN
-            if is_main_thread and previous is not None and not is_ignored:
+            if previous is not None and not is_ignored:
                 signal.signal(number, partial(_on_signal, statuses, previous))
                 restoring.callback(signal.signal, number, previous)
         yield statuses

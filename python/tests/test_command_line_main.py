@@ -159,3 +159,25 @@ print(*(follower.result() for follower in followers), len(calls))
             assert line_of(process) == f"143 143 {handler.count('calls')}"
         finally:
             process.kill()
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="requires Unix signals")
+def test_in_a_background_job_sigterm_ends_calls_that_alternate_between_threads(cluster):
+    cluster.produce("orders", ["a"], partition=0)
+    program = """
+from concurrent.futures import ThreadPoolExecutor
+
+signal.signal(signal.SIGINT, signal.SIG_IGN)
+with ThreadPoolExecutor() as pool:
+    for _ in range(2):
+        print(command("orders", "--follow"))
+        print(pool.submit(command, "orders", "--follow").result())
+"""
+    with start_python(PRELUDE + program, cluster.brokers[0]) as process:
+        try:
+            for _ in range(4):
+                assert line_of(process) == "a"
+                process.terminate()
+                assert line_of(process) == "143"
+        finally:
+            process.kill()
