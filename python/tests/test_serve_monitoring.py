@@ -82,10 +82,17 @@ class SocketClosedError(Exception):
         warnings.warn("code is deprecated", DeprecationWarning, stacklevel=2)
         return 1006
 
+    status = status_code = response = code
+
 
 class MongoError(Exception):
     __module__ = "pymongo.errors"
     code = property(lambda _: 11000)
+
+
+class ElasticsearchError(Exception):
+    __module__ = "elasticsearch"
+    status_code = property(lambda _: 429)
 
 
 @pytest.mark.parametrize(
@@ -94,6 +101,7 @@ class MongoError(Exception):
         (OSError(errno.ECONNREFUSED, "hunter2"), " (ECONNREFUSED)"),
         (ApiError("hunter2"), " (503)"),
         (MongoError("hunter2"), " (11000)"),
+        (ElasticsearchError("hunter2"), " (429)"),
         (SocketClosedError("hunter2"), ""),
         (None, ""),
     ],

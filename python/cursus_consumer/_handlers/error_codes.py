@@ -6,6 +6,8 @@ from contextlib import suppress
 from cursus_consumer._network_errors import with_causes
 
 _ATTRIBUTES = ("sqlstate", "pgcode", "smtp_code", "status_code", "status", "errno", "code")
+# These packages give an error's code through a property, which has no side effect.
+_PACKAGES_WITH_PROPERTIES = ("elasticsearch", "pymongo")
 
 
 def error_code(error: BaseException) -> str:
@@ -23,7 +25,7 @@ def _own_code(error: BaseException) -> str:
     if isinstance(error, OSError) and type(error).__module__ == "builtins" and isinstance(error.errno, int):
         return errno.errorcode.get(error.errno, str(error.errno))
     # httpx and requests keep the status in the response.
-    for holder in (error, getattr(error, "response", None)):
+    for holder in (error, _attribute(error, "response")):
         for name in _ATTRIBUTES:
             value = _attribute(holder, name)
             if isinstance(value, int) and value:
@@ -35,9 +37,10 @@ def _own_code(error: BaseException) -> str:
 
 
 def _attribute(holder: object, name: str) -> object:
-    # In aiohttp and websockets, `code` is a deprecated property that warns, and no thread can silence only its own
-    # warnings. pymongo has no other way to tell the code.
+    # A property runs code that the program has not asked for. In aiohttp and websockets, `code` is a deprecated one
+    # that warns, and no thread can silence only its own warnings.
     member = getattr(type(holder), name, None)
-    if name == "code" and isinstance(member, property) and not type(holder).__module__.startswith("pymongo."):
+    package = type(holder).__module__.partition(".")[0]
+    if isinstance(member, property) and package not in _PACKAGES_WITH_PROPERTIES:
         return None
     return getattr(holder, name, None)
