@@ -22,7 +22,7 @@ DEFAULTS = cursus.ConsumerSettings(
 
 
 def process(record: cursus.Record) -> None:
-    """Process an order. Any other exception is retried."""
+    """Process an order. An empty one becomes a dead letter at once, and other errors are retried."""
     if not record.value:
         raise cursus.PermanentError("the order is empty")
     try:

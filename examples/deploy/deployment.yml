@@ -8,7 +8,7 @@ metadata:
   labels:
     app: billing
 spec:
-  # Only as many members as the topic has partitions get records.
+  # Members beyond the number of partitions stay idle.
   replicas: 2
   # Each start and stop rebalances the group, so replace one pod at a time, and pause between them.
   minReadySeconds: 10
