@@ -2,10 +2,27 @@
 
 from collections.abc import Callable
 from functools import partial
+from inspect import Signature, signature
+from types import MethodType
 
 from cursus_consumer._handlers.matching import CAUSE_PREDICATE, Matcher
 from cursus_consumer._network_errors import with_causes
 from cursus_consumer._typing import ErrorTypes
+
+
+class _Predicate(partial[bool]):
+    """Acts as a function, but unlike a closure it can be pickled for a worker process."""
+
+    def __get__(self, instance: object, owner: type | None = None) -> Callable[..., bool]:
+        return self if instance is None else MethodType(self, instance)
+
+    @property
+    def __signature__(self) -> Signature:
+        # Because of `__get__`, `inspect` would take the predicate for a built-in method.
+        return signature(partial(self.func, *self.args))
+
+    def __deepcopy__(self, memo: object) -> "_Predicate":
+        return self
 
 
 def caused_by(*tests: ErrorTypes) -> Callable[[BaseException], bool]:
@@ -17,11 +34,11 @@ def caused_by(*tests: ErrorTypes) -> Callable[[BaseException], bool]:
     if not tests:
         raise TypeError("caused_by was given nothing to match: pass an exception type or a predicate")
     matchers = [Matcher("an argument of caused_by", test) for test in tests]
-    # Unlike a closure, this can be pickled for a worker process.
-    predicate = partial(_is_caused_by, matchers)
+    predicate = _Predicate(_is_caused_by, matchers)
     setattr(predicate, CAUSE_PREDICATE, True)
-    # Decorators and loggers expect a function's names.
+    # Decorators and loggers expect a function's names and annotations.
     vars(predicate).update(__name__="is_caused_by", __qualname__="caused_by.<locals>.is_caused_by", __module__=__name__)
+    predicate.__annotations__ = {"error": BaseException, "return": bool}
     return predicate
 
 

@@ -1,8 +1,10 @@
 """`caused_by`, and Python's columns of the shared table of wrapped errors."""
 
 import json
+from copy import deepcopy
+from inspect import signature
 from pathlib import Path
-from typing import Any
+from typing import Any, get_type_hints
 
 import pytest
 from conftest import MakeConsumer
@@ -76,11 +78,20 @@ def test_a_predicate_may_fail_only_on_a_cause() -> None:
         is_busy(RuntimeError())
 
 
-def test_caused_by_has_the_names_of_a_function() -> None:
+def test_caused_by_acts_as_a_function() -> None:
     predicate = caused_by(OutageError)
     assert predicate.__name__ == "is_caused_by"
     assert predicate.__qualname__ == "caused_by.<locals>.is_caused_by"
     assert predicate.__module__ == caused_by.__module__
+    assert get_type_hints(predicate) == {"error": BaseException, "return": bool}
+    assert list(signature(predicate).parameters) == ["error"]
+    assert deepcopy(predicate) == predicate
+
+    class ServiceError(Exception):
+        is_outage = predicate
+
+    assert ServiceError(OutageError()).is_outage()
+    assert not ServiceError.is_outage(KeyError())
 
 
 @pytest.mark.parametrize("tests", [(), ("OSError",), (OSError(),), (int,)])
