@@ -34,8 +34,10 @@ for (const [signal, status] of [
     const command = spawn(process.execPath, words, { cwd: PACKAGE })
     t.after(() => command.kill('SIGKILL'))
     await once(command.stdout, 'data')
+    // The command may print the record before `produce` resolves.
+    const printed = once(command.stdout, 'data')
     await cluster.produce('t', ['last'])
-    await once(command.stdout, 'data')
+    await printed
     command.kill(signal)
     assert.deepEqual(await once(command, 'exit'), [status, null])
     // The signal may overtake the end of the last write.
