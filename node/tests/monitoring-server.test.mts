@@ -55,6 +55,19 @@ void test("the routes name a handler's error without its message", async (t) => 
   }
 })
 
+for (const name of ['responseCode', 'errorCode']) {
+  void test(`the routes show an error's ${name}, but never run a getter for it`, async (t) => {
+    const consumer = consume(await startCluster(t, { records: 1 }))
+    using server = serveMonitoring(consumer, ANY_PORT)
+    const getter = t.mock.fn(() => 1)
+    const cause = Object.assign(new Error('refused'), { [name]: 550 })
+    const error = Object.defineProperty(new TypeError('cannot send', { cause }), name, { get: getter })
+    await failureOf(consumer.run(() => Promise.reject(error)))
+    assert.equal(getter.mock.callCount(), 0)
+    assert.match((await get(server.address, '/readyz')).text, /TypeError \(550\)/)
+  })
+}
+
 void test('bad arguments and a taken port fail at the call, and close frees the port', async (t) => {
   const consumer = consume(await startCluster(t))
   using server = serveMonitoring(consumer, ANY_PORT)

@@ -8,6 +8,8 @@ import { orElse } from './causes.js'
 import { withCauses } from './network-errors.js'
 
 const CODE_PROPERTIES = ['status', 'statusCode', 'responseCode', 'code', 'errorCode']
+/** A getter may warn that it is deprecated, so these count only as plain fields. The log reads the others anyway. */
+const PLAIN_FIELDS = ['responseCode', 'errorCode']
 
 /** Each text is empty if it is unknown. */
 export function identifyError(error: unknown): { errorType: string; code: string } {
@@ -24,6 +26,12 @@ function typeOf(error: unknown): string {
 }
 
 function codeOf(error: unknown): string {
-  const values = CODE_PROPERTIES.map((name) => (Object(error) as Record<string, unknown>)[name])
+  const values = CODE_PROPERTIES.map((name) => readProperty(error, name))
   return String(values.find((value) => typeof value === 'string' || typeof value === 'number') ?? '')
+}
+
+function readProperty(error: unknown, name: string): unknown {
+  const fields = Object(error) as Record<string, unknown>
+  if (PLAIN_FIELDS.includes(name)) return Object.getOwnPropertyDescriptor(fields, name)?.value
+  return fields[name]
 }
