@@ -41,7 +41,6 @@ def main(brokers: str, topic: str, group: str, dead_letter_topic: str) -> None:
             handler_timeout=30,
             dead_letter_topic=dead_letter_topic,
             max_failure_ratio=0.02,
-            assume_outage_for=300,
             unavailable_on=is_network_error,
         )
 

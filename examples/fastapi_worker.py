@@ -54,7 +54,6 @@ async def lifespan(app: FastAPI) -> AsyncGenerator[None]:
             worker.process,
             handler_timeout=30,
             max_failure_ratio=0.02,
-            assume_outage_for=300,
             unavailable_on=is_network_error,
         )
         app.state.running = running = asyncio.create_task(run)

@@ -51,7 +51,6 @@ def main(brokers: str, topic: str, group: str) -> None:
             max_retries=3,
             unavailable_on=is_network_error,
             max_failure_ratio=0.02,
-            assume_outage_for=300,
             dead_letter_topic=f"{topic}.failed",
         )
 

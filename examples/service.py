@@ -17,7 +17,6 @@ DEFAULTS = cursus.ConsumerSettings(
     max_retries=3,
     handler_timeout_ms=30_000,
     max_failure_ratio=0.02,
-    assume_outage_for_ms=300_000,
     dead_letter_topic="orders.failed",
 )
 

@@ -27,7 +27,6 @@ async fn main() -> anyhow::Result<()> {
     defaults.set("max_retries", "3")?;
     defaults.set("handler_timeout_ms", "30000")?;
     defaults.set("max_failure_ratio", "0.02")?;
-    defaults.set("assume_outage_for_ms", "300000")?;
     defaults.set("dead_letter_topic", "orders.failed")?;
     let consumer = Consumer::new(defaults.load_environment()?.build()?, Environment::current());
     consumer.stop_on_signals(None)?;

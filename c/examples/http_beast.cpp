@@ -92,7 +92,7 @@ static void post(const cursus::record &record) {
 
 int main() try {
   cursus::settings settings{{"brokers", "127.0.0.1:9000"}, {"topic", "orders"}, {"group_id", "shipping"}};
-  settings.set("max_retries", 3).set("handler_timeout_ms", 30000).set("assume_outage_for_ms", 300000);
+  settings.set("max_retries", 3).set("handler_timeout_ms", 30000);
   settings.set("max_failure_ratio", "0.02").set("dead_letter_topic", "orders.failed");
   cursus::consumer consumer(settings.load_environment());
   consumer.stop_on_signals();

@@ -58,10 +58,13 @@ static bool post(const cursus_record_t *record, cursus_call_t *call, void *curl)
 }
 
 static cursus_error_t *new_consumer(cursus_consumer_t **consumer) {
-  const char *const defaults[][2] = {{"brokers", "127.0.0.1:9000"},      {"topic", "orders"},
-                                     {"group_id", "shipping"},           {"max_retries", "3"},
-                                     {"handler_timeout_ms", "30000"},    {"max_failure_ratio", "0.02"},
-                                     {"assume_outage_for_ms", "300000"}, {"dead_letter_topic", "orders.failed"}};
+  const char *const defaults[][2] = {{"brokers", "127.0.0.1:9000"},
+                                     {"topic", "orders"},
+                                     {"group_id", "shipping"},
+                                     {"max_retries", "3"},
+                                     {"handler_timeout_ms", "30000"},
+                                     {"max_failure_ratio", "0.02"},
+                                     {"dead_letter_topic", "orders.failed"}};
   cursus_settings_t *settings = cursus_settings_new();
   cursus_error_t *error = NULL;
   for (size_t i = 0; !error && i < sizeof defaults / sizeof *defaults; i++) {

@@ -63,7 +63,6 @@ int main(void) {
                                      {"max_retries", "3"},
                                      {"handler_timeout_ms", "30000"},
                                      {"max_failure_ratio", "0.02"},
-                                     {"assume_outage_for_ms", "300000"},
                                      {"dead_letter_topic", "orders.failed"}};
   cursus_settings_t *settings = cursus_settings_new();
   cursus_error_t *error = NULL;

@@ -1,4 +1,4 @@
-//! Runs the service example: it must dead-letter the empty record, serve its probes, and commit on SIGTERM.
+//! Runs the service example: it must dead-letter nine empty records in a row, serve its probes, and commit on SIGTERM.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -37,7 +37,9 @@ async fn the_service_dead_letters_serves_its_probes_and_commits_on_sigterm() {
     let cluster = Cluster::start_with(Options::default().with_wire_version(WireVersion::V2)).await.unwrap();
     cluster.create_topic("t", 1).unwrap();
     cluster.create_topic("dead", 1).unwrap();
-    cluster.produce("t", 0, [("a", "1"), ("b", ""), ("c", "3")]).unwrap();
+    cluster.produce("t", 0, [("a", "1")]).unwrap();
+    cluster.produce("t", 0, [("b", ""); 9]).unwrap();
+    cluster.produce("t", 0, [("b", "3")]).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_service"));
     command.env("MONITORING_ADDRESS", "127.0.0.1:0").stdout(Stdio::piped());
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CURSUS_CONSUMER_")) {
@@ -49,11 +51,11 @@ async fn the_service_dead_letters_serves_its_probes_and_commits_on_sigterm() {
     let mut lines = BufReader::new(service.0.stdout.take().unwrap()).lines().map(Result::unwrap);
     let address = lines.next().unwrap().replace("listening on http://", "");
 
-    await_response(&address, "/metrics", "dead_letters_total{consumer=\"0\",group=\"billing\",topic=\"\"} 1\n");
+    await_response(&address, "/metrics", "dead_letters_total{consumer=\"0\",group=\"billing\",topic=\"\"} 9\n");
     await_response(&address, "/livez", "200 OK");
     await_response(&address, "/readyz", "200 OK");
     assert_eq!(lines.by_ref().take(2).count(), 2);
     assert!(Command::new("sh").args(["-c", &format!("kill -TERM {}", service.0.id())]).status().unwrap().success());
     assert!(service.0.wait().unwrap().success());
-    assert_eq!((cluster.committed("billing", "t")[&0], cluster.end_offsets("dead")[&0]), (3, 1));
+    assert_eq!((cluster.committed("billing", "t")[&0], cluster.end_offsets("dead")[&0]), (11, 9));
 }

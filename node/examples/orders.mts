@@ -22,7 +22,6 @@ export const defaults: ConsumerSettings = {
   maxRetries: 3,
   handlerTimeoutMs: 30_000,
   maxFailureRatio: 0.02,
-  assumeOutageForMs: 300_000,
   deadLetterTopic: 'orders.failed',
 }
 

@@ -38,7 +38,6 @@ try {
     handlerTimeoutMs: 30_000,
     maxRetries: 3,
     maxFailureRatio: 0.02,
-    assumeOutageForMs: 300_000,
     deadLetterTopic: `${topic}.failed`,
   })
 } finally {

@@ -39,7 +39,6 @@ const defaults = {
   maxRetries: 3,
   handlerTimeoutMs: 30_000,
   maxFailureRatio: 0.02,
-  assumeOutageForMs: 300_000,
   deadLetterTopic: 'orders.failed',
 }
 const settings = { ...defaults, ...loadSettings() }

@@ -18,7 +18,6 @@ pub async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
         .handler_timeout(Duration::from_secs(30))
         .max_retries(3)
         .max_failure_ratio(0.02)
-        .assume_outage_for(Duration::from_secs(300))
         .dead_letter_topic("orders.failed");
     Ok(consumer.run_with(options, Handler::each_record(handle).unavailable_on(is_network_error)).await?)
 }
