@@ -4,7 +4,7 @@ use crate::work;
 
 use std::time::Duration;
 
-use cursus_consumer::{Consumer, Failure, Handler, Record, RunOptions, is_network_error};
+use cursus_consumer::{Consumer, Failure, Handler, Ordering, Record, RunOptions, is_network_error};
 
 async fn handle(record: Record) -> anyhow::Result<()> {
     if record.value().is_empty() {
@@ -15,6 +15,7 @@ async fn handle(record: Record) -> anyhow::Result<()> {
 
 pub async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
     let options = RunOptions::default()
+        .ordering(Ordering::Key)
         .handler_timeout(Duration::from_secs(30))
         .max_retries(3)
         .max_failure_ratio(0.02)

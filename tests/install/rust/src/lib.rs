@@ -9,6 +9,7 @@ pub mod stuck_key;
 async fn work(record: &cursus_consumer::Record) -> anyhow::Result<()> {
     match record.value() {
         b"refused" => Err(std::io::Error::from(std::io::ErrorKind::ConnectionRefused).into()),
+        b"malformed" => anyhow::bail!("the order has no amount"),
         _ => Ok(()),
     }
 }

@@ -60,6 +60,13 @@ async fn the_first_recipe_gives_up_only_the_bad_record() {
 }
 
 #[tokio::test]
+async fn the_first_recipe_gets_through_nine_bad_records_in_a_row() {
+    let cluster = cluster(&[["malformed"; 9].as_slice(), &["good"]].concat()).await;
+    within_timeout(application::failures::consume(&job(&cluster, "orders"))).await.unwrap();
+    assert_eq!((cluster.committed("orders", "orders")[&0], cluster.end_offsets("orders.failed")[&0]), (10, 9));
+}
+
+#[tokio::test]
 async fn a_key_that_has_only_begun_to_wait_is_not_given_up() {
     let partition = cursus_consumer::TopicPartition::new(cursus_consumer::Topic::new("orders").unwrap(), 0);
     let record = cursus_consumer::Record::new(partition, 0, b"key", b"refused").unwrap();
