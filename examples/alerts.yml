@@ -50,6 +50,12 @@ groups:
       - record: cursus:partitions:high_watermark
         expr: max by (namespace, job, topic, partition) (cursus_partition_high_watermark)
 
+      # The records that retention has not deleted. No group can lag by more.
+      - record: cursus:partitions:records
+        expr: |
+          clamp_min(cursus:partitions:high_watermark - max by (namespace, job, topic, partition) (cursus_partition_log_start_offset), 0)
+          or cursus:partitions:high_watermark
+
       # Current brokers report no offset for a partition without a commit, and PromQL cannot pair each group with each partition.
       # Such partitions of a topic therefore share one series, with partition="uncommitted".
       - record: cursus:groups:end_offset
@@ -61,10 +67,10 @@ groups:
             sum by (namespace, job, group, topic) (
               # The records of the whole topic, less those of the partitions that have a commit.
               group by (namespace, job, group, topic) (cursus_consumer_group_members or cursus_consumer_group_committed_offset)
-                * on (namespace, job, topic) group_left () sum by (namespace, job, topic) (cursus:partitions:high_watermark)
+                * on (namespace, job, topic) group_left () sum by (namespace, job, topic) (cursus:partitions:records)
               or
               -group by (namespace, job, group, topic, partition) (cursus_consumer_group_committed_offset)
-                * on (namespace, job, topic, partition) group_left () cursus:partitions:high_watermark
+                * on (namespace, job, topic, partition) group_left () cursus:partitions:records
             ) > 0,
             "partition", "uncommitted", "", ""
           )
@@ -72,8 +78,14 @@ groups:
       - record: cursus:groups:committed_offset
         expr: max by (namespace, job, group, topic, partition) (cursus_consumer_group_committed_offset) or 0 * cursus:groups:end_offset
 
+      # The lag counts from the start of the log if the committed offset is before it, as where brokers report no commit as 0.
+      # The committed offset itself must not follow the start, or retention would look like progress.
       - record: cursus:groups:lag
-        expr: clamp_min(cursus:groups:end_offset - cursus:groups:committed_offset, 0)
+        expr: |
+          0 * cursus:groups:end_offset + on (namespace, job, topic, partition) group_left () cursus:partitions:records
+            < cursus:groups:end_offset - cursus:groups:committed_offset
+          or
+          clamp_min(cursus:groups:end_offset - cursus:groups:committed_offset, 0)
 
       # A group without lag may have no members, so a service can scale to zero.
       # In a Wire v2 cluster, only the coordinator reports the members.

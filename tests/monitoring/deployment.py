@@ -38,7 +38,9 @@ class Deployment:
     # Records per partition and minute.
     arrivals: int = 1200
     capacity: int = 1_000_000
+    log_start: int = 0
     end: int = 5000
+    # Zero means that the group has no commit.
     committed: int = 5000
     trailing_markers: int = 0
 
@@ -51,6 +53,10 @@ class Deployment:
     backoff_seconds: int = 0
     counters: dict = field(default_factory=dict)
 
+    @property
+    def position(self):
+        return max(self.committed, self.log_start)
+
     def kill(self):
         self.pod, self.is_member = None, False
 
@@ -61,8 +67,10 @@ class Deployment:
         """Let the time between two scrapes pass. The last commit is five seconds old."""
         self.end += self.arrivals // SCRAPES_PER_MINUTE
         if self.is_member and self.is_assigned:
-            reachable = self.committed + self.capacity // SCRAPES_PER_MINUTE
-            self.committed = max(self.committed, min(reachable, self.end - self.arrivals // 12))
+            reachable = self.position + self.capacity // SCRAPES_PER_MINUTE
+            reached = min(reachable, self.end - self.arrivals // 12)
+            if reached > self.position:
+                self.committed = reached
 
     def member_samples(self):
         labels = {"namespace": self.namespace, "job": self.job, "instance": self.pod, "consumer": 0}
@@ -73,12 +81,13 @@ class Deployment:
         for name in COUNTERS:
             yield name, labels, self.counters.get(name, 0)
         for partition in range(self.partitions if self.is_assigned else 0):
-            for name in ("position", "committed_offset"):
-                yield name, labels | {"partition": partition}, self.committed
+            yield "position", labels | {"partition": partition}, self.position
+            if self.committed > 0:
+                yield "committed_offset", labels | {"partition": partition}, self.committed
             yield "end_offset", labels | {"partition": partition}, self.end
-            is_behind = self.end - self.committed > self.arrivals // 12
-            yield "lag", labels | {"partition": partition}, self.end - self.committed if is_behind else 0
-            yield "committed_lag", labels | {"partition": partition}, self.end - self.committed
+            is_behind = self.end - self.position > self.arrivals // 12
+            yield "lag", labels | {"partition": partition}, self.end - self.position if is_behind else 0
+            yield "committed_lag", labels | {"partition": partition}, self.end - self.position
 
     def broker_samples(self):
         high_watermark = self.end + self.trailing_markers
@@ -91,6 +100,7 @@ class Deployment:
             committed = self.committed_at(broker)
             for partition in range(self.partitions):
                 yield "partition_high_watermark", labels | {"partition": partition}, high_watermark
+                yield "partition_log_start_offset", labels | {"partition": partition}, self.log_start
                 if committed is not None:
                     yield "consumer_group_lag", group_labels | {"partition": partition}, high_watermark - committed
                     yield "consumer_group_committed_offset", group_labels | {"partition": partition}, committed

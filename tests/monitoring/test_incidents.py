@@ -124,6 +124,10 @@ def retention_during_a_stop(it, minute):
         it.counters = {"lost_records_total": 21636}
 
 
+def retention_keeps_pace(it, minute):
+    it.log_start = it.end - 3000
+
+
 def truncation(it, minute):
     if minute == START:
         it.counters = {"log_truncations_total": 1}
@@ -211,6 +215,14 @@ for kind in (WIRE_V1, EARLIER_V2, CURRENT_V2):
             [given(all_members_die, end=0, arrivals=0, **never_committed)],
             set(),
         ),
+        f"retention has emptied a quiet topic that a healthy group never committed, on {kind}": (
+            [given(healthy, brokers=kind, committed=0, log_start=5142, end=5142, arrivals=0)],
+            set(),
+        ),
+        f"the first record crashes the process while retention deletes others, on {kind}": (
+            [given(retention_keeps_pace, **never_committed)],
+            {"GroupStalled"},
+        ),
     }
 # These report an event, and resolve ten minutes after it. The others fire for as long as their incident lasts.
 EVENTS = {"RecordsLost", "LogTruncated", "DeadLetters"}
@@ -253,9 +265,12 @@ def test_an_import_that_drains_slowly_does_not_fire(tmp_path):
 
 
 @pytest.mark.parametrize("kind", [WIRE_V1, EARLIER_V2, CURRENT_V2])
-@pytest.mark.parametrize(("committed", "lag"), [(5142, 0), (5000, 284), (0, 10_284)])
-def test_the_manuals_query_gives_the_same_lag_on_every_kind_of_broker(kind, committed, lag, tmp_path):
-    story = given(abandoned, brokers=kind, arrivals=0, end=5142, committed=committed)
+@pytest.mark.parametrize(
+    ("log_start", "committed", "lag"),
+    [(0, 5142, 0), (0, 5000, 284), (0, 0, 10_284), (4000, 5000, 284), (5000, 0, 284), (5000, 4000, 284)],
+)
+def test_the_manuals_query_gives_the_same_lag_on_every_kind_of_broker(kind, log_start, committed, lag, tmp_path):
+    story = given(abandoned, brokers=kind, arrivals=0, log_start=log_start, end=5142, committed=committed)
     assert LAG_QUERY in (ROOT / "docs/monitoring.md").read_text()
     check(tmp_path, scrape([story], 2), [(2, LAG_QUERY, {'{group="billing"}': lag})])
 
@@ -266,6 +281,18 @@ def test_partitions_without_a_commit_count_beside_one_that_has_a_commit(tmp_path
     inputs = [{"series": name, "values": str(value)} for name, value in series.items()]
     expected = {'{partition="1"}': 11, '{partition="uncommitted"}': 202}
     check(tmp_path, inputs, [(1, "sum by (partition) (cursus:groups:lag)", expected)])
+
+
+def test_an_emptied_partition_without_a_commit_adds_no_lag_to_a_busy_one(tmp_path):
+    series = {
+        'cursus_partition_log_start_offset{topic="orders",partition="0"}': 5142,
+        'cursus_partition_high_watermark{topic="orders",partition="0"}': 5142,
+        'cursus_partition_log_start_offset{topic="orders",partition="1"}': 50,
+        'cursus_partition_high_watermark{topic="orders",partition="1"}': 101,
+        'cursus_consumer_group_committed_offset{group="billing",topic="orders",partition="1"}': 90,
+    }
+    inputs = [{"series": name, "values": str(value)} for name, value in series.items()]
+    check(tmp_path, inputs, [(1, "sum by (partition) (cursus:groups:lag)", {'{partition="1"}': 11})])
 
 
 def test_the_recorded_lag_equals_that_of_a_real_standalone_broker(tmp_path):
@@ -341,11 +368,31 @@ def test_the_autoscaler_asks_for_two_pods_for_one_hot_partition(tmp_path):
     check(tmp_path, series, [(29, autoscaler_query(), {"{}": 2})])
 
 
-@pytest.mark.parametrize("kind", [WIRE_V1, EARLIER_V2, CURRENT_V2])
-def test_the_dashboard_shows_a_dead_group(kind, tmp_path):
+def dashboard_queries():
     panels = json.loads((ROOT / "examples/dashboard.json").read_text())["panels"]
     variables = {"job": "billing-pods", "group": "billing", "brokers": "cursus", "__rate_interval": "1m"}
-    queries = {it["title"]: Template(it["targets"][0]["expr"]).substitute(variables) for it in panels}
+    return {it["title"]: Template(it["targets"][0]["expr"]).substitute(variables) for it in panels}
+
+
+@pytest.mark.parametrize("kind", [WIRE_V1, EARLIER_V2, CURRENT_V2])
+@pytest.mark.parametrize("reported", [0, 1, 2])
+def test_the_dashboard_counts_each_record_once_before_the_first_commit(kind, reported, tmp_path):
+    """The members report some of the two partitions, and the brokers both."""
+    offsets = {"log_start": 500, "end": 1500, "committed": 0, "arrivals": 0, "capacity": 0}
+    brokers = given(healthy, brokers=kind, pod=None, **offsets)
+    members = given(healthy, partitions=reported, **offsets, **NO_BROKERS)
+    queries = dashboard_queries()
+    lags = {f'{{topic="orders",partition="{it}"}}': 1000 for it in range(2)}
+    expectations = [
+        (2, queries["Uncommitted records"], {'{topic="orders"}': 2000}),
+        (2, queries["Lag of the worst partitions"], lags),
+    ]
+    check(tmp_path, scrape([brokers, members], 2), expectations)
+
+
+@pytest.mark.parametrize("kind", [WIRE_V1, EARLIER_V2, CURRENT_V2])
+def test_the_dashboard_shows_a_dead_group(kind, tmp_path):
+    queries = dashboard_queries()
     expectations = [
         (5, queries["Bottleneck"], {'{cause="None"}': 0}),
         (5, queries["Members"], {"{}": 1}),
