@@ -38,29 +38,6 @@ for (const style of ['loop', 'run']) {
   })
 }
 
-for (const succeeds of [true, false]) {
-  const outcome = succeeds ? 'counts once the listener succeeds' : 'is dropped if the listener fails'
-  void test(`a background flusher's commit during a slow listener ${outcome}`, { timeout: TIMEOUT }, async (t) => {
-    const cluster = await startCluster(t, { records: 40 })
-    const consumer = consume(cluster, { stopAtEnd: true, commitMode: 'manual' })
-    let endListener: (() => void) | undefined
-    const hasListenerBegun = (): boolean => endListener !== undefined
-    consumer.on('revoked', async () => {
-      await new Promise<void>((resolve) => (endListener = resolve))
-      if (!succeeds) throw new Error('the sink is down')
-    })
-    while (!hasListenerBegun()) await consumer.poll({ timeoutMs: 10 })
-
-    await consumer.commit()
-    assert.equal(await committed(cluster), 0)
-    endListener?.()
-    // If the job has already closed its consumer, `close` reports the listener's error instead of the poll.
-    const finished = consumer.poll().finally(() => consumer.close())
-    await assert.rejects(finished, succeeds ? /closed/ : /the sink is down/)
-    assert.deepEqual([await committed(cluster), consumer.reachedEnd], [succeeds ? 40 : 0, succeeds])
-  })
-}
-
 void test('the last batch does not wait to fill', { timeout: TIMEOUT }, async (t) => {
   const cluster = await startCluster(t, { records: 10 })
   const consumer = consume(cluster, { stopAtEnd: true, enableAutoCommit: true })

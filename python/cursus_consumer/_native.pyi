@@ -1025,7 +1025,7 @@ class RebalanceEvent:
         """Note that the callback did not finish, so that neither a commit nor a job's verdict trusts its flush."""
 
     def set_overtaken(self) -> None:
-        """Note that the callback continues in the background, so that other code's commits wait for its success."""
+        """Note that the callback continues in the background, so that only it can commit the records of its flush."""
 
     def set_ending_run(self) -> None:
         """Keep the current run from taking further partitions, because the callback's error will end it."""

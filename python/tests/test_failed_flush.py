@@ -5,7 +5,7 @@ from contextlib import suppress
 
 import pytest
 from blocking_adapter import BlockingAdapter
-from cursus_consumer import AsyncConsumer, ClosedError, Consumer, RebalancingError
+from cursus_consumer import AsyncConsumer, Consumer, RebalancingError
 from support import TIMEOUT, Background, poll_records, until
 
 SETTINGS = {"group_protocol": "cooperative", "commit_mode": "manual"}
@@ -138,7 +138,7 @@ def test_a_flush_that_is_cancelled_commits_nothing_when_it_runs_again(cluster, g
 @pytest.mark.parametrize("is_cancelled", [False, True])
 @pytest.mark.parametrize("method", ["commit", "commit_async"])
 def test_only_the_callback_commits_its_flush_after_it_has_outlasted_its_poll(
-    cluster, group, committed, run, is_cancelled, method
+    cluster, group, committed, run, caplog, is_cancelled, method
 ):
     async def main():
         has_begun, may_end = asyncio.Event(), asyncio.Event()
@@ -165,42 +165,7 @@ def test_only_the_callback_commits_its_flush_after_it_has_outlasted_its_poll(
         return count
 
     assert (run(main()), committed()) == (0, 40)
-
-
-@pytest.mark.parametrize(("ending", "count"), [("success", 40), ("failure", 0), ("seek", 30)])
-def test_a_commit_from_the_executor_of_a_slow_callback_waits_for_its_success(
-    cluster, group, committed, run, caplog, ending, count
-):
-    async def main():
-        has_begun, may_flush = asyncio.Event(), asyncio.Event()
-
-        async def flush(sink, partitions):
-            has_begun.set()
-            await may_flush.wait()
-            await asyncio.get_running_loop().run_in_executor(None, sink.commit_async)
-            if ending == "failure":
-                raise OSError("the disk is full")
-            if ending == "seek":
-                sink.seek(partitions[0], 0)
-
-        job = AsyncConsumer(brokers=cluster.brokers, topic="orders", group_id=group, stop_at_end=True, **SETTINGS)
-        async with job:
-            job.on_revoked(flush)
-            while not has_begun.is_set():
-                await job.poll(0.01)
-            may_flush.set()
-            with pytest.raises(OSError if ending == "failure" else ClosedError):
-                await job.poll()
-        return job.reached_end
-
-    reached_end = run(main())
-    assert committed() == count
-    if ending == "failure":
-        assert not reached_end
-        until(lambda: "left out polled records, because a revocation callback has failed" in caplog.text, "it warns")
-    elif ending == "success":
-        assert reached_end
-        assert "left out polled records" not in caplog.text
+    until(lambda: "because a revocation callback is still running" in caplog.text, "the commit does not warn")
 
 
 async def poll_until_empty(sink):

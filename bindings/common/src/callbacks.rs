@@ -110,7 +110,7 @@ impl RebalanceEvent {
         }
     }
 
-    /// Notes that the callback continues in the background, so that other code's commits wait for its success.
+    /// Notes that the callback continues in the background, so that other code cannot commit the records of its flush.
     /// The callback's own commits must then use [`AllFromCallback`](crate::client::CommitTarget::AllFromCallback).
     pub fn set_overtaken(&self) {
         if let Ok(ActiveCallback { event: Some(event), .. }) = self.0.get() {

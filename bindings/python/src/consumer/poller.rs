@@ -180,7 +180,7 @@ impl RebalanceEvent {
         }
     }
 
-    /// Note that the callback continues in the background, so that other code's commits wait for its success.
+    /// Note that the callback continues in the background, so that only it can commit the records of its flush.
     fn set_overtaken(&self) {
         if let Some(event) = &*lock(&self.event) {
             event.set_overtaken();

@@ -8,7 +8,6 @@ use tokio::sync::oneshot;
 
 use super::{Consumer, callbacks::is_inside_callback, deadline, stop::late_commit_error};
 use crate::batch::{BY_HAND, Batch, FencedOffsets, FramePart, Record, Slice};
-use crate::delivery::CommitOrigin;
 use crate::end_outcome;
 use crate::engine::{CommitRequest, Message};
 use crate::error::{Error, ErrorKind, Result};
@@ -23,8 +22,7 @@ pub enum Commit<'a> {
     /// unfinished record.
     ///
     /// After a [revocation callback](Consumer::on_revoked) has failed, it covers only processed records, until a poll has
-    /// returned that error and the next one begins. While such a callback outlasts its poll, a commit from other code
-    /// returns once it has covered the processed records. The rest is committed when the callback has succeeded.
+    /// returned that error and the next one begins. The same holds outside such a callback while it outlasts its poll.
     #[default]
     All,
     /// All records of a batch.
@@ -136,8 +134,12 @@ impl Consumer {
 
     /// Returns the offsets for a commit without arguments, in every language.
     fn offsets_of_all(&self, undelivered: &[FramePart]) -> Result<FencedOffsets> {
-        let origin = if is_inside_callback(self) { CommitOrigin::RebalanceCallback } else { CommitOrigin::OtherCode };
-        self.shared().delivery.offsets.of_all(undelivered, origin)
+        let delivery = &self.shared().delivery;
+        // The callback may have taken the polled records from the application's buffer, and not written them yet.
+        if delivery.notifications.is_revocation_overtaken() && !is_inside_callback(self) {
+            return delivery.offsets.of_processed();
+        }
+        delivery.offsets.of_all(undelivered)
     }
 
     pub(super) fn queue_commit(

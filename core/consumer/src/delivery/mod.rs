@@ -44,7 +44,6 @@ pub(crate) use handlers::{EngineRequests, HandlerView, HeldPartition, Version};
 pub(crate) use intake::Reservation;
 pub use notifications::{RebalanceEvent, WakeUp};
 pub(crate) use observation::{Observation, PartitionObservation, PollObservation};
-pub(crate) use offsets::CommitOrigin;
 pub use poll_timer::{PollTimer, PollTimerPause};
 pub(crate) use polls::PollGuard;
 pub(crate) use state::{

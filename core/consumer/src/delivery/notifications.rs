@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use tokio::time::Duration;
 
-use super::offsets::finish_postponed_commit;
 use super::state::{CallbackEvent, Inner, Monitor};
 use crate::end_outcome;
 use crate::logging;
@@ -106,6 +105,10 @@ impl Notifications {
         inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 
+    pub(crate) fn is_revocation_overtaken(&self) -> bool {
+        self.0.lock_keeping_leases().events.is_revocation_overtaken()
+    }
+
     pub(crate) fn is_listening(&self) -> bool {
         self.0.lock_settling_leases().events.are_enabled()
     }
@@ -192,12 +195,11 @@ impl RebalanceEvent {
     pub fn set_failed(&self) {
         let mut inner = self.monitor.lock_keeping_leases();
         inner.polls.has_failed_revocation |= matches!(self.rebalance, Some(Rebalance::Revoked(_)));
-        inner.events.fail_callback();
         inner.report_to_job(end_outcome::Event::CallbackFailed);
     }
 
-    /// Notes that the poll that started the callback no longer waits for it. A commit without arguments from other
-    /// code then covers the polled records only once a revocation callback has succeeded.
+    /// Notes that the poll that started the callback no longer waits for it. Until a revocation callback ends, a commit
+    /// without arguments from other code then covers only processed records.
     #[doc(hidden)]
     pub fn set_overtaken(&self) {
         self.monitor.lock_keeping_leases().events.overtake_callback();
@@ -219,9 +221,7 @@ impl RebalanceEvent {
 impl Drop for RebalanceEvent {
     fn drop(&mut self) {
         self.monitor.update(|inner| {
-            if let Some(commit) = inner.events.end_callback(self.rebalance.take()) {
-                finish_postponed_commit(inner, commit);
-            }
+            inner.events.end_callback(self.rebalance.take());
             inner.polls.end_run_callback(inner.activity.handlers_in_flight);
         });
     }

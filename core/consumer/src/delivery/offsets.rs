@@ -6,19 +6,12 @@ use std::sync::Arc;
 use cursus_wire::Topic;
 
 use super::flow::Refetch;
-use super::state::{FinishRule, Inner, Monitor, PartitionState, PostponedCommit};
+use super::state::{FinishRule, Inner, Monitor, PartitionState};
 use crate::batch::{AssignmentEpoch, FencedOffset, FencedOffsets, FramePart, Slice};
 use crate::end_outcome;
 use crate::error::{Error, ErrorKind, Result};
 use crate::logging;
 use crate::types::{OffsetMap, State, TopicPartition, listed};
-
-/// The code that makes a commit without arguments.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CommitOrigin {
-    RebalanceCallback,
-    OtherCode,
-}
 
 pub(crate) struct Offsets(pub(super) Arc<Monitor>);
 
@@ -101,23 +94,54 @@ impl Offsets {
     /// The offsets for a commit without arguments. They cover all polled records or, with acks or handlers, those
     /// before the first unfinished one. They stop before `undelivered` records, which a binding has not passed to the
     /// application yet, and before a record that an ended iterator left unprocessed.
-    pub(crate) fn of_all(&self, undelivered: &[FramePart], origin: CommitOrigin) -> Result<FencedOffsets> {
-        let inner = &mut *self.0.lock_settling_leases();
-        check_assignment(inner)?;
-        let offsets = of_assignment(inner, |partition, state| offset_of_all(inner, partition, state, undelivered));
-
-        // The callback may have taken the polled records from the application's buffer, and not written them yet.
-        if origin == CommitOrigin::OtherCode && inner.events.is_revocation_overtaken() {
-            inner.events.postpone_commit(offsets);
-            return Ok(of_assignment(inner, |_, state| state.uncommitted()));
-        }
-
+    pub(crate) fn of_all(&self, undelivered: &[FramePart]) -> Result<FencedOffsets> {
+        let offsets =
+            self.of_assignment(|inner, partition, state| offset_of_all(inner, partition, state, undelivered))?;
+        let mut inner = self.0.lock_keeping_leases();
         if inner.polls.has_failed_revocation {
-            warn_of_distrusted_records(inner, "a revocation callback has failed");
+            warn_of_distrusted_records(&mut inner, "a revocation callback has failed");
         } else if inner.polls.is_closing_after_error {
-            warn_of_distrusted_records(inner, "an error is closing the consumer");
+            warn_of_distrusted_records(&mut inner, "an error is closing the consumer");
         }
         Ok(offsets)
+    }
+
+    /// Like [`of_all`](Self::of_all), while a revocation callback outlasts its poll. It covers only the records that are
+    /// marked as processed.
+    pub(crate) fn of_processed(&self) -> Result<FencedOffsets> {
+        let offsets = self.of_assignment(|_, _, state| state.uncommitted())?;
+        warn_of_distrusted_records(&mut self.0.lock_keeping_leases(), "a revocation callback is still running");
+        Ok(offsets)
+    }
+
+    fn of_assignment(
+        &self,
+        offset_of: impl Fn(&Inner, &TopicPartition, &PartitionState) -> Option<u64>,
+    ) -> Result<FencedOffsets> {
+        let mut inner = self.0.lock_settling_leases();
+        inner.check_open()?;
+
+        let stale: Vec<_> = inner.events.stale().iter().cloned().collect();
+        let has_lost_all = inner.topics.local_generation() > 0 && inner.buffer.is_empty();
+        let awaits_assignment = inner.state == State::Rebalancing && has_lost_all;
+        if !stale.is_empty() || awaits_assignment {
+            let cause = if stale.is_empty() {
+                "a rebalance is in progress, and nothing is assigned".to_owned()
+            } else {
+                format!("a rebalance ended the assignment of {}", listed(&stale))
+            };
+            inner.events.mark_urgent();
+            let message = format!("nothing was committed: {cause}. Poll to continue");
+            return Err(Error::rebalancing(message, stale, Vec::new()));
+        }
+
+        let mut fenced = FencedOffsets::new();
+        for (partition, state) in inner.buffer.iter() {
+            if let Some(offset) = offset_of(&inner, partition, state) {
+                fenced.insert(partition.clone(), FencedOffset { epoch: state.epoch, offset });
+            }
+        }
+        Ok(fenced)
     }
 
     /// Returns a topic's processed but uncommitted offsets for an automatic commit, and records that they are about to
@@ -247,55 +271,6 @@ impl Offsets {
 
     pub(crate) fn is_current(&self, partition: &TopicPartition, epoch: AssignmentEpoch) -> bool {
         self.0.lock_settling_leases().buffer.current(partition, epoch).is_some()
-    }
-}
-
-/// Fails if a commit without arguments could mean records of an assignment that has ended.
-fn check_assignment(inner: &mut Inner) -> Result<()> {
-    inner.check_open()?;
-
-    let stale: Vec<_> = inner.events.stale().iter().cloned().collect();
-    let has_lost_all = inner.topics.local_generation() > 0 && inner.buffer.is_empty();
-    let awaits_assignment = inner.state == State::Rebalancing && has_lost_all;
-    if stale.is_empty() && !awaits_assignment {
-        return Ok(());
-    }
-    let cause = if stale.is_empty() {
-        "a rebalance is in progress, and nothing is assigned".to_owned()
-    } else {
-        format!("a rebalance ended the assignment of {}", listed(&stale))
-    };
-    inner.events.mark_urgent();
-    let message = format!("nothing was committed: {cause}. Poll to continue");
-    Err(Error::rebalancing(message, stale, Vec::new()))
-}
-
-fn of_assignment(inner: &Inner, offset_of: impl Fn(&TopicPartition, &PartitionState) -> Option<u64>) -> FencedOffsets {
-    let mut fenced = FencedOffsets::new();
-    for (partition, state) in inner.buffer.iter() {
-        if let Some(offset) = offset_of(partition, state) {
-            fenced.insert(partition.clone(), FencedOffset { epoch: state.epoch, offset });
-        }
-    }
-    fenced
-}
-
-/// Adds a commit that has waited for a successful callback to the next automatic one. In every commit mode, that comes
-/// before the revoked partitions are released or the consumer closes.
-pub(super) fn finish_postponed_commit(inner: &mut Inner, commit: PostponedCommit) {
-    if !commit.has_callback_succeeded {
-        return warn_of_distrusted_records(inner, "a revocation callback has failed");
-    }
-    // The callback may have sought back or called `nack`, so cover no more than a new commit would.
-    let allowed = of_assignment(inner, |partition, state| offset_of_all(inner, partition, state, &[]));
-    for (partition, requested) in commit.offsets {
-        let Some(allowed) = allowed.get(&partition) else { continue };
-        let Some(state) = inner.buffer.current(&partition, requested.epoch) else { continue };
-        let offset = requested.offset.min(allowed.offset);
-        state.commits.withhold(offset);
-        if state.commits.limit.is_none() {
-            state.commits.submit(offset);
-        }
     }
 }
 

@@ -18,8 +18,8 @@ pub(crate) use activity::{Activity, OldestWait};
 pub(crate) use application::Calls;
 pub(super) use application::{ActiveLease, Holder, Span, concurrent_use};
 pub use application::{Changed, IteratorState, Lease};
+pub(super) use assignment::CallbackEvent;
 pub(crate) use assignment::SubscribedPattern;
-pub(super) use assignment::{CallbackEvent, PostponedCommit};
 #[cfg(test)]
 pub(super) use buffer::{Buffer, MAX_TURN, share};
 pub(crate) use buffer::{Counts, Stale};

@@ -324,36 +324,6 @@ async fn only_the_callback_commits_its_flush_after_its_poll_was_cancelled() {
 }
 
 #[tokio::test]
-async fn a_commit_from_other_code_is_made_in_full_if_the_callback_that_it_overtook_succeeds() {
-    for succeeds in [true, false] {
-        let cluster = cooperative_cluster().await;
-        let job = member(&cluster, &[("stop_at_end", true.into())]);
-        let has_begun = Arc::new(Notify::new());
-        let may_end = Arc::new(Notify::new());
-        let (begun, gate) = (has_begun.clone(), may_end.clone());
-        let flush = move |_, _| {
-            begun.notify_one();
-            gate.clone().notified_owned().map(move |()| if succeeds { Ok(()) } else { Err("the disk is full") })
-        };
-        job.on_revoked(flush).unwrap();
-
-        read(&job, &mut Seen::default(), 20).await;
-        tokio::select! {
-            result = job.poll(Some(TIMEOUT)) => panic!("the poll has returned {result:?}"),
-            () = has_begun.notified() => {}
-        }
-        job.commit(Commit::All, None).await.unwrap();
-        assert!(cluster.committed("g", "t").is_empty());
-
-        may_end.notify_one();
-        job.poll(Some(TIMEOUT)).await.unwrap_err();
-        within_timeout("close", job.close(None)).await;
-        let expected = if succeeds { cluster.end_offsets("t") } else { Default::default() };
-        assert_eq!((cluster.committed("g", "t"), job.reached_end()), (expected, succeeds));
-    }
-}
-
-#[tokio::test]
 async fn an_interrupted_callback_holds_back_the_records_of_every_task() {
     let cluster = cluster_with(1, 1, 5).await;
     let consumer = consumer(&cluster);

@@ -4,7 +4,6 @@ use std::collections::{BTreeSet, VecDeque};
 
 use tokio::time::{Duration, Instant};
 
-use crate::batch::FencedOffsets;
 use crate::error::Error;
 use crate::types::{Rebalance, TopicPartition};
 
@@ -24,15 +23,6 @@ pub(crate) struct RunningCallback {
     pub(crate) is_reported: bool,
     /// The poll that started it has stopped waiting for it.
     pub(crate) is_overtaken: bool,
-    has_failed: bool,
-    /// The offsets of a commit without arguments that other code has made meanwhile, and that waits for its success.
-    postponed_commit: FencedOffsets,
-}
-
-/// The commit that waited for a revocation callback, which has ended.
-pub(crate) struct PostponedCommit {
-    pub(crate) offsets: FencedOffsets,
-    pub(crate) has_callback_succeeded: bool,
 }
 
 #[derive(Default)]
@@ -149,14 +139,8 @@ impl PendingEvents {
     /// Dequeues the next event for a callback.
     pub(crate) fn begin_callback(&mut self) -> Option<CallbackEvent> {
         let event = self.next_event()?;
-        self.running = Some(RunningCallback {
-            event: event.clone(),
-            since: Instant::now(),
-            is_reported: false,
-            is_overtaken: false,
-            has_failed: false,
-            postponed_commit: FencedOffsets::new(),
-        });
+        let since = Instant::now();
+        self.running = Some(RunningCallback { event: event.clone(), since, is_reported: false, is_overtaken: false });
         Some(event)
     }
 
@@ -181,13 +165,8 @@ impl PendingEvents {
         Some(CallbackEvent { rebalance: Rebalance::Revoked(lost), is_lost: true })
     }
 
-    /// Returns the commit that has waited for the callback, if there is one.
-    pub(crate) fn end_callback(&mut self, unhandled: Option<Rebalance>) -> Option<PostponedCommit> {
-        let callback = self.running.take().filter(|callback| !callback.postponed_commit.is_empty());
-        let postponed = callback.map(|callback| PostponedCommit {
-            offsets: callback.postponed_commit,
-            has_callback_succeeded: !callback.has_failed && unhandled.is_none(),
-        });
+    pub(crate) fn end_callback(&mut self, unhandled: Option<Rebalance>) {
+        self.running = None;
         self.assigning.clear();
         if let Some(event) = unhandled {
             self.rebalances.push_front(event);
@@ -196,20 +175,6 @@ impl PendingEvents {
         // Keep only the marks of partitions whose revocation callback is still queued.
         let lost = std::mem::take(&mut self.lost);
         self.mark_lost(|partition| lost.contains(partition));
-        postponed
-    }
-
-    pub(crate) fn fail_callback(&mut self) {
-        if let Some(callback) = &mut self.running {
-            callback.has_failed = true;
-        }
-    }
-
-    /// Keeps a commit until the running callback ends.
-    pub(crate) fn postpone_commit(&mut self, offsets: FencedOffsets) {
-        if let Some(callback) = &mut self.running {
-            callback.postponed_commit.extend(offsets);
-        }
     }
 
     pub(crate) fn is_in_callback(&self) -> bool {

@@ -20,8 +20,7 @@ pub(crate) struct CommitHistory {
     read_before_reset: u64,
     /// Set while the log may be truncated, to the end of its verified part. No higher offset is committed.
     pub(crate) limit: Option<u64>,
-    /// The highest offset that `limit` or a running revocation callback has kept from being committed. An automatic
-    /// commit makes up for it.
+    /// The highest offset that `limit` has kept from being committed. An automatic commit makes up for it.
     withheld: Option<u64>,
 }
 
