@@ -12,6 +12,7 @@ export interface HandlerOptions {
     readonly maxFailuresPerMinute?: number | undefined;
     readonly maxCallsPerSecond?: number | undefined;
     readonly maxFailureRatio?: number | undefined;
+    readonly assumeOutageForMs?: number | undefined;
 }
 export interface BatchHandlerOptions {
     readonly splitOnFailure?: boolean | undefined;

@@ -59,4 +59,5 @@ export interface ConsumerSettings {
     readonly maxFailuresPerMinute?: number | null | undefined;
     readonly maxCallsPerSecond?: number | null | undefined;
     readonly maxFailureRatio?: number | null | undefined;
+    readonly assumeOutageForMs?: number | null | undefined;
 }

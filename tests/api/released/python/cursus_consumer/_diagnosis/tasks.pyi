@@ -1,5 +1,6 @@
 ...
 import asyncio
+import gc
 import sys
 import threading
 from collections.abc import Callable, Iterable
@@ -9,16 +10,16 @@ from functools import cached_property
 from types import FrameType
 from typing import Any
 from weakref import ref
-from cursus_consumer import _to_thread
 from cursus_consumer._diagnosis.places import Application, Frame, Place
 from cursus_consumer._diagnosis.threads import thread_frames
-from cursus_consumer._handlers import executors
 from cursus_consumer._native import PlaceRequest, _thread_stacks
 _MAX_FRAMES = 1000
 _MAX_NESTED_TASKS = 10
-_SUBMITTED = {_to_thread.to_thread.__code__: 'call', asyncio.threads.to_thread.__code__: 'func_call'}
+_STEPS = ('async_generator_asend', 'async_generator_athrow', 'coroutine_wrapper')
 ...
-_RUNNING = {_to_thread.__file__: 'call', executors.__file__: 'call', executor_thread.__file__: 'task' if sys.version_info >= (3, 14) else 'self'}
+_SUBMITTED = {('cursus_consumer._to_thread', 'to_thread'): 'call', ('asyncio.threads', 'to_thread'): 'func_call', ('asgiref.sync', '__call__'): 'task_context'}
+...
+_RUNNING = {'cursus_consumer._to_thread': 'call', 'cursus_consumer._handlers.executors': 'call', 'asgiref.sync': 'task_context', executor_thread.__name__: 'task' if sys.version_info >= (3, 14) else 'self'}
 ...
 class TaskReader:
     ...
@@ -32,6 +33,8 @@ class TaskReader:
 def _submitted_object(marker: Any) -> object:
     ...
 def _await_chain(task: 'asyncio.Task[Any]') -> list[FrameType]:
+    ...
+def _first_attribute(coroutine: object, *names: str) -> Any:
     ...
 def _awaited_task(task: 'asyncio.Task[Any]', innermost: FrameType) -> 'asyncio.Task[Any] | None':
     ...

@@ -35,6 +35,8 @@ class RunArguments(NamedTuple):
     permanent_on: ErrorTypes | None
     batching: tuple[int | None, Timeout] | None
     options: Mapping[str, object]
+def has_code_flags(function: object) -> bool:
+    ...
 class BaseRun:
     ...
     def __init__(self, arguments: RunArguments) -> None:

@@ -9,7 +9,7 @@ from threading import Thread
 from cursus_consumer._diagnosis.places import Place
 from cursus_consumer._diagnosis.threads import thread_frames
 from cursus_consumer._diagnosis.watch import select_jobs
-from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, RunArguments
+from cursus_consumer._handlers.base import CANCELLATION_TIMEOUT, BaseRun, RunArguments, has_code_flags
 from cursus_consumer._handlers.enclosing import enclosing_runs
 from cursus_consumer._handlers.results import reject_deferred
 from cursus_consumer._native import Job, PlaceRequest

@@ -1,4 +1,4 @@
 ...
-from cursus_consumer._network_errors import elasticsearch, grpc, http_clients, mongodb, mysql, postgresql, redis, smtp, sqlalchemy, standard_library
-FAMILIES = (http_clients.FAMILY, elasticsearch.FAMILY, redis.FAMILY, mongodb.FAMILY, smtp.FAMILY, standard_library.FAMILY, mysql.FAMILY, postgresql.FAMILY, grpc.FAMILY, sqlalchemy.FAMILY)
+from cursus_consumer._network_errors import elasticsearch, filelock, grpc, http_clients, mongodb, mysql, postgresql, redis, smtp, sqlalchemy, standard_library
+FAMILIES = (http_clients.FAMILY, elasticsearch.FAMILY, redis.FAMILY, mongodb.FAMILY, smtp.FAMILY, filelock.FAMILY, standard_library.FAMILY, mysql.FAMILY, postgresql.FAMILY, grpc.FAMILY, sqlalchemy.FAMILY)
 ...

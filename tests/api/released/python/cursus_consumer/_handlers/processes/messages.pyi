@@ -2,6 +2,7 @@
 from typing import NamedTuple
 from cursus_consumer._handlers.failures import Failure
 from cursus_consumer._handlers.processes.logs import Levels
+from cursus_consumer._handlers.processes.program import Pickles
 from cursus_consumer._handlers.processes.sent_errors import SentError
 BOOTED = b'booted'
 ...
@@ -13,10 +14,8 @@ UNGUARDED_STATUS = 78
 ...
 class Load(NamedTuple):
     ...
-    pickles: bytes
+    pickles: Pickles
     levels: Levels
-    initializes_first: bool
-    ...
 class Failed(NamedTuple):
     ...
     error: SentError

@@ -2,6 +2,7 @@
 import pickle
 from collections.abc import Callable, Mapping, Sequence
 from io import BytesIO
+from threading import Lock
 from types import FunctionType
 from typing import Any, NamedTuple
 from cursus_consumer._handlers.failures import Classifier, headline
@@ -19,12 +20,21 @@ class Program(NamedTuple):
     is_batched: bool
     search_width: int
     continue_trace: Callable[[Mapping[str, str]], None] | None
-class PickledProgram(NamedTuple):
+class Pickles(NamedTuple):
     ...
-    handler_first: bytes
-    initializer_first: bytes | None
+    data: bytes
+    initializes_first: bool
     ...
-def pickle_program(program: Program) -> PickledProgram:
+class PickledProgram:
+    ...
+    def __init__(self, program: Program) -> None:
+        self.has_initializer = ...
+        self.pickles = ...
+    def put_initializer_first(self) -> bool:
+        ...
+    def keep_order(self) -> None:
+        ...
+def _pickle_program(program: Program, *, initializes_first: bool) -> Pickles:
     ...
 def _pickle_in_turn(parts: Sequence[object]) -> bytes:
     ...

@@ -15,7 +15,7 @@ from cursus_consumer._handlers.failures import CallErrors, Failure, headline
 from cursus_consumer._handlers.processes.crashes import Crash, Crashes
 from cursus_consumer._handlers.processes.messages import UNGUARDED_STATUS
 from cursus_consumer._handlers.processes.pool import Pool, PoolPlan
-from cursus_consumer._handlers.processes.program import Program, pickle_program
+from cursus_consumer._handlers.processes.program import PickledProgram, Program
 from cursus_consumer._handlers.processes.starts import logger
 from cursus_consumer._handlers.processes.worker import CHECK_INTERVAL, Worker, WorkerDiedError
 from cursus_consumer._handlers.threads import ThreadRun

@@ -18,7 +18,7 @@ from cursus_consumer._handlers.processes.child import serve
 from cursus_consumer._handlers.processes.log_pipe import PieceJoiner
 from cursus_consumer._handlers.processes.logs import current_levels, handle_record
 from cursus_consumer._handlers.processes.messages import CANCEL, DONE, EXIT, Failed, Load
-from cursus_consumer._handlers.processes.program import PickledProgram
+from cursus_consumer._handlers.processes.program import Pickles
 from cursus_consumer._handlers.processes.stacks import StackReader
 from cursus_consumer._native import Job, _kill_descendants, _kill_with_descendants
 from cursus_consumer._signals import STOP_SIGNALS
@@ -65,7 +65,7 @@ class Worker:
     @property
     def is_ending(self) -> bool:
         ...
-    def load(self, program: PickledProgram, *, initializes_first: bool) -> Failed | None:
+    def load(self, pickles: Pickles) -> Failed | None:
         ...
     def _receive_while_loading(self) -> bytes:
         ...
@@ -83,7 +83,7 @@ class Worker:
         ...
     def _wait_for_answer(self, job: Job) -> bool:
         ...
-    def place(self) -> Place | None:
+    def place(self, *, is_cancelled: bool=False) -> Place | None:
         ...
     def recent_place(self) -> Place | None:
         ...
