@@ -1,8 +1,10 @@
 //! A handler's classification of a failed call: the cause, and whether to retry.
 
 use std::error::Error;
-use std::{fmt, panic::Location, sync::Arc, time::Duration};
+use std::panic::{AssertUnwindSafe, Location};
+use std::{fmt, sync::Arc, time::Duration};
 
+use super::any_error::AnyError;
 use super::error_chain::{chain, message};
 use super::error_type::ErrorType;
 use crate::batch::MAX_DURATION;
@@ -31,31 +33,39 @@ impl Retry {
 /// The cause of a failed call, and whether to retry it. A handler can return it as its error, or anywhere among that
 /// error's sources. [`Handler::unavailable_on`](crate::Handler::unavailable_on) classifies the errors of libraries.
 ///
+/// To classify the error of a `Result`, use [`Classify`](crate::error::Classify). The constructors here keep only a
+/// message, without its causes.
+///
 /// The cause appears in the log, in `last_error` and in the dead letter's metadata. Comparisons ignore the location and
 /// the traceback.
 ///
 /// ```
+/// use cursus_consumer::error::Classify;
 /// use cursus_consumer::{Failure, Record};
 ///
 /// # async fn post(_: &str) -> anyhow::Result<u16> { Ok(200) }
 /// async fn deliver(record: Record) -> anyhow::Result<()> {
-///     let order = str::from_utf8(record.value()).map_err(Failure::permanent)?;
+///     let order = str::from_utf8(record.value()).permanent()?;
 ///     if post(order).await? == 503 {
 ///         anyhow::bail!(Failure::unavailable("the warehouse is down"));
 ///     }
 ///     Ok(())
 /// }
 /// ```
-#[derive(Eq)]
+///
+/// `.context(Failure::…)` works only with anyhow's `Context`, and only if the handler returns that `anyhow::Error`
+/// itself. With eyre, or inside a thiserror enum or a boxed error, the run sees an unclassified error.
 pub struct Failure {
     pub(crate) cause: String,
     pub(crate) retry: Retry,
     pub(crate) location: String,
     pub(crate) traceback: Option<Arc<str>>,
     pub(crate) error_type: Option<Arc<ErrorType>>,
-    /// The `source`: a copy that has none itself, and is therefore the root cause. `#[error(transparent)]` and the boxed
-    /// errors of anyhow and eyre hide the error that they wrap from `downcast_ref`, but pass on its source.
+    /// The `source`: a copy that has no root itself. `#[error(transparent)]` and the boxed errors of anyhow and eyre
+    /// hide the error that they wrap from `downcast_ref`, but pass on its source.
     root: Option<Box<Self>>,
+    /// The error that `Classify` has wrapped, which is the root's `source`. The wrapper keeps `Failure` unwind safe.
+    original: Option<Arc<AssertUnwindSafe<AnyError>>>,
 }
 
 impl Failure {
@@ -133,6 +143,14 @@ impl Failure {
         self
     }
 
+    /// Classifies an error, and keeps it as a source.
+    #[track_caller]
+    pub(super) fn wrapping(error: AnyError, retry: Retry) -> Self {
+        let failure = Self::new(&error);
+        let original = Some(Arc::new(AssertUnwindSafe(error)));
+        Self { retry, original, ..failure }.with_root()
+    }
+
     pub(super) fn with_retry(self, retry: Retry) -> Self {
         Self { retry, ..self }.with_root()
     }
@@ -150,7 +168,8 @@ impl Failure {
     pub(crate) fn unlocated(cause: impl fmt::Display) -> Self {
         let cause = cause.to_string();
         let retry = Retry::WithBackoff;
-        Self { cause, retry, location: String::new(), traceback: None, error_type: None, root: None }.with_root()
+        let location = String::new();
+        Self { cause, retry, location, traceback: None, error_type: None, root: None, original: None }.with_root()
     }
 
     /// Makes the root agree with the other fields. Call it after changing one.
@@ -168,6 +187,7 @@ impl Failure {
             traceback: self.traceback.clone(),
             error_type: self.error_type.clone(),
             root: None,
+            original: self.original.clone(),
         }
     }
 
@@ -208,6 +228,8 @@ impl PartialEq for Failure {
     }
 }
 
+impl Eq for Failure {}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.cause)
@@ -216,7 +238,7 @@ impl fmt::Display for Failure {
 
 impl fmt::Debug for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cause, retry, location, traceback, error_type: _, root: _ } = self;
+        let Self { cause, retry, location, traceback, error_type: _, root: _, original: _ } = self;
         let mut f = f.debug_struct("Failure");
         f.field("cause", cause).field("retry", retry).field("location", location).field("traceback", traceback).finish()
     }
@@ -224,7 +246,11 @@ impl fmt::Debug for Failure {
 
 impl Error for Failure {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
-        self.root.as_deref().map(|root| root as _)
+        match (&self.root, &self.original) {
+            (Some(root), _) => Some(&**root),
+            (None, Some(original)) => Some(&*original.0),
+            (None, None) => None,
+        }
     }
 }
 

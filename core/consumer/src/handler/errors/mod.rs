@@ -2,6 +2,7 @@
 
 mod any_error;
 mod classifier;
+mod classify;
 mod error_chain;
 mod error_type;
 mod failure;
@@ -10,6 +11,7 @@ pub(crate) mod redaction;
 
 pub use any_error::AnyError;
 pub(crate) use classifier::Classifier;
+pub use classify::Classify;
 pub(super) use error_type::ErrorType;
 pub use failure::Failure;
 pub(super) use failure::Retry;
