@@ -1,5 +1,6 @@
 //! Builds and validates settings.
 
+use super::run_options::RunOptions;
 use super::spelling::{nearest, unknown_name_hint};
 use super::value::{Context, cut};
 use super::{RUN_OPTIONS, RunOption, SETTINGS, Setting, Settings, Spelling, Value, Values};
@@ -32,6 +33,37 @@ impl SettingsBuilder {
     pub fn with_run_options(mut self) -> Self {
         self.run_options = RUN_OPTIONS;
         self
+    }
+
+    /// Gives run options their defaults, which [a file](Self::load_file), [the environment](Self::load_environment) and
+    /// [`set`](Self::set) can override. An option that already has a value keeps it.
+    ///
+    /// Start the run with `RunOptions::default()`, because the argument of [`run_with`](crate::Consumer::run_with)
+    /// overrides all of these. [`build`](Self::build) reports a value that is out of range.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use cursus_consumer::{RunOptions, Settings};
+    ///
+    /// let settings = Settings::builder()
+    ///     .brokers("127.0.0.1:9000")
+    ///     .topic("orders")
+    ///     .run_defaults(RunOptions::default().max_retries(3).dead_letter_topic("orders.failed"))
+    ///     .load_environment()?
+    ///     .build()?;
+    /// # anyhow::Ok(())
+    /// ```
+    #[must_use]
+    pub fn run_defaults(mut self, mut options: RunOptions) -> Self {
+        for row in RUN_OPTIONS {
+            let Some(value) = options.given.remove(row.name) else { continue };
+            if let Err(error) = row.check(&value, self.spelling) {
+                self.wrong.get_or_insert(Error::new(ErrorKind::InvalidSetting, error.message()));
+            }
+            self.given.run_options.entry(row.name).or_insert(value);
+        }
+        self.with_run_options()
     }
 
     /// Returns the definitions of the settings that [`set`](Self::set) accepts.

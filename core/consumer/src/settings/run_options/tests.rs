@@ -110,6 +110,38 @@ fn a_builder_accepts_run_options_only_on_request() {
 }
 
 #[test]
+fn a_file_and_a_variable_override_run_defaults_in_either_order() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("service.toml");
+    std::fs::write(&path, "[cursus_consumer]\nmax_retries = 5").unwrap();
+    let load = |builder: SettingsBuilder| {
+        let mut builder = builder.load_file(&path).unwrap();
+        builder.set_variable("CURSUS_CONSUMER_ORDERING", "none").unwrap();
+        builder
+    };
+    let defaults = RunOptions::default().max_retries(3).ordering(Ordering::Key).concurrency(4);
+
+    for builder in [load(builder().run_defaults(defaults.clone())), load(builder()).run_defaults(defaults)] {
+        let options = RunOptions::default().resolve(&builder.build().unwrap()).unwrap();
+        assert_eq!(options.given, RunOptions::default().max_retries(5).ordering(Ordering::None).concurrency(4).given);
+    }
+}
+
+#[test]
+fn run_defaults_keep_values_that_a_setting_cannot_express() {
+    let defaults = RunOptions::default().retry_backoff(Duration::from_micros(500)).handler_timeout(Duration::MAX);
+    let options = RunOptions::default().resolve(&builder().run_defaults(defaults).build().unwrap()).unwrap();
+    assert_eq!((options.retry_backoff, options.handler_timeout), (Duration::from_micros(500), None));
+}
+
+#[test]
+fn a_run_default_out_of_range_fails_the_build() {
+    let error = builder().run_defaults(RunOptions::default().concurrency(0)).build().unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::InvalidSetting);
+    assert_eq!(error.message(), "concurrency=0 is not accepted: it must be 1 or more");
+}
+
+#[test]
 fn a_rate_may_have_a_fraction_but_must_be_positive() {
     let row = RunOption { is_positive: true, ..RunOption::new::<Option<f64>>("rate", "rate_ms", || None) };
     let parse = |value: Value| row.parse(value, Spelling::Snake);
