@@ -1,5 +1,7 @@
 //! Adapts async Rust functions for use as record or batch handlers.
 
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::{cell::Cell, fmt, pin::pin, time::Duration};
 
 use futures_util::future::{BoxFuture, ErrInto};
@@ -8,7 +10,7 @@ use futures_util::{FutureExt, TryFutureExt};
 use super::time_slice::{Stride, TimeSlice};
 use crate::batch::{Batch, Batching, Record};
 use crate::error::Error;
-use crate::handler::{Action, AnyError, Classifier, Failure, Job, KeptErrors, batch_position};
+use crate::handler::{Action, AnyError, Classifier, Failure, Job, KeptErrors, batch_position, panic_message};
 use crate::shared::Shared;
 
 /// A handler that never suspends yields to its executor after this many calls, or sooner if they are slow.
@@ -68,14 +70,17 @@ type FailureCallback<T, E> = Box<dyn Fn(T, Cause<E>) -> BoxFuture<'static, Resul
 /// The functions that [`Consumer::run_with`](crate::Consumer::run_with) calls. `T` is [`Record`] or [`Batch`].
 ///
 /// Create it with [`each_record`](Self::each_record) or [`each_batch`](Self::each_batch). A failed call is retried up to
-/// [`max_retries`](crate::RunOptions::max_retries) times, unless a [`Failure`], [`unavailable_on`](Self::unavailable_on) or
-/// [`permanent_on`](Self::permanent_on) classifies its error.
+/// [`max_retries`](crate::RunOptions::max_retries) times, unless [`Classify`](crate::error::Classify), a [`Failure`],
+/// [`unavailable_on`](Self::unavailable_on) or [`permanent_on`](Self::permanent_on) classifies its error. A panic ends
+/// the run, unless you call [`catch_panics`](Self::catch_panics).
 pub struct Handler<T, H, E> {
     function: H,
     item: fn(&Job) -> T,
     pub(super) batching: Option<Batching>,
     pub(super) on_failure: Option<FailureCallback<T, E>>,
     classifier: Classifier<E>,
+    /// Converts a caught panic into the handler's error. Without it, panics propagate.
+    panic_to_error: Option<fn(Failure) -> E>,
 }
 
 impl Handler<Record, (), AnyError> {
@@ -200,7 +205,14 @@ impl<H: Fn(Record) -> F, F: Future<Output = Result<(), E>>, E> Handler<Record, H
     /// `io::Error`, [`Error`] and strings. Other errors need [`classify`](Self::classify). Without it, the run warns
     /// once, shows only the name of their type, and ignores a `Failure` in them.
     pub fn records(function: H) -> Self {
-        Self { function, item: Job::record, batching: None, on_failure: None, classifier: Classifier::default() }
+        Self {
+            function,
+            item: Job::record,
+            batching: None,
+            on_failure: None,
+            classifier: Classifier::default(),
+            panic_to_error: None,
+        }
     }
 }
 
@@ -213,6 +225,7 @@ impl<H: Fn(Batch) -> F, F: Future<Output = Result<(), E>>, E> Handler<Batch, H, 
             batching: Some(batching),
             on_failure: None,
             classifier: Classifier::default(),
+            panic_to_error: None,
         }
     }
 }
@@ -247,6 +260,58 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
         self
     }
 
+    /// Makes a panic fail its call, like an error with the message `panicked: …`. The record is retried, and then goes
+    /// to the dead-letter topic or the failure callback. Without this, a panic propagates to the caller of
+    /// [`run_with`](crate::Consumer::run_with), so one bad record can end a service at every start.
+    ///
+    /// It covers the function and its future. A panic in [`on_failure`](Self::on_failure) becomes that callback's error.
+    ///
+    /// - A panic keeps only text, so [`unavailable_on`](Self::unavailable_on) cannot recognise an outage that the
+    ///   handler unwraps. Return such errors with `?`.
+    /// - Later calls see any shared state as the panic left it. A `std::sync::Mutex` that it held stays poisoned.
+    /// - Rust's panic hook still prints the message and its line to standard error, including any record value in it.
+    /// - Nothing can be caught in a program that is built with `panic = "abort"`.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use cursus_consumer::{Handler, Record};
+    ///
+    /// async fn process(record: Record) -> anyhow::Result<()> {
+    ///     println!("version {}", record.value()[0]);
+    ///     Ok(())
+    /// }
+    ///
+    /// let handler = Handler::each_record(process).catch_panics();
+    /// ```
+    #[must_use]
+    pub fn catch_panics(self) -> Self
+    where
+        E: From<Failure>,
+    {
+        Self { panic_to_error: Some(E::from), ..self }
+    }
+
+    /// Makes one call of the handler or the failure callback. Either can panic before it returns its future, too.
+    async fn call<C: Future<Output = Result<(), E>>>(
+        &self,
+        slice: &TimeSlice,
+        start: impl FnOnce() -> C,
+    ) -> Result<(), E> {
+        let future = pin!(self.guard(start)?);
+        let mut future = pin!(slice.watch(future));
+        poll_fn(|context| self.guard(|| future.as_mut().poll(context))?).await
+    }
+
+    /// Runs one synchronous step of a call. Returns its panic as an error, if the application has asked for that.
+    fn guard<R>(&self, step: impl FnOnce() -> R) -> Result<R, E> {
+        let Some(to_error) = self.panic_to_error else { return Ok(step()) };
+        catch_unwind(AssertUnwindSafe(step)).map_err(|payload| {
+            let message = panic_message(&*payload);
+            to_error(Failure::unlocated(format_args!("panicked: {message}")))
+        })
+    }
+
     /// Calls the handler and the failure callback as `job` directs, until the job ends. Returns an error if a record or
     /// batch has failed permanently, which ends the run.
     pub(super) async fn perform(
@@ -279,9 +344,14 @@ impl<T, H: Fn(T) -> F, F: Future<Output = Result<(), E>>, E> Handler<T, H, E> {
                     drop(errors.take_unused());
                     return Ok(());
                 }
-                (Action::Handle, _) => slice.watch(pin!((self.function)((self.item)(job)))).await.err(),
+                (Action::Handle, _) => {
+                    let item = (self.item)(job);
+                    self.call(&slice, || (self.function)(item)).await.err()
+                }
                 (Action::Report, Some(callback)) => {
-                    slice.watch(pin!(callback((self.item)(job), cause(job)))).await.err()
+                    let item = (self.item)(job);
+                    let cause = cause(job);
+                    self.call(&slice, || callback(item, cause)).await.err()
                 }
                 (Action::Report | Action::Fail, _) => {
                     return Err(HandlerError::Failed {

@@ -356,9 +356,8 @@ impl Job {
 
     /// Ends the run because the current call has panicked, and names the panic in the log and in health checks.
     pub(crate) fn fail_with_panic(mut self, payload: &(dyn Any + Send)) {
-        let text = payload.downcast_ref::<String>().map(String::as_str).or(payload.downcast_ref::<&str>().copied());
         let batch = self.batch();
-        let text = redaction::cause(text.unwrap_or("no message"), batch.iter().map(|record| record.value()));
+        let text = redaction::cause(messages::panic_message(payload), batch.iter().map(|record| record.value()));
         let caller = if self.action() == Action::Report { "the failure callback" } else { "the handler" };
         let position = messages::batch_position(&batch);
         let reason = Reason::new(|wording| match wording {

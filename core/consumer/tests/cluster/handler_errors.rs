@@ -7,8 +7,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use cursus_consumer::error::Classify;
 use cursus_consumer::{
-    Batching, Consumer, Failure, Handler, HandlerContext, HandlerError, Record, RunOptions, is_network_error,
+    Batch, Batching, Consumer, DeadLetter, Failure, Handler, HandlerContext, HandlerError, Record, RunOptions,
+    is_network_error,
 };
 use cursus_embedded::Cluster;
 
@@ -50,6 +52,45 @@ where
     let (cluster, consumer) = job().await;
     within_timeout("the run", consumer.run_with(options(), handler)).await.unwrap();
     assert_eq!((cluster.end_offsets("dead")[&0], cluster.committed("g", "t")[&0]), (0, 3));
+}
+
+/// Runs a handler that must give up exactly one of the three records, and returns its letter.
+async fn only_letter<T, H, F, E>(options: RunOptions, handler: Handler<T, H, E>) -> DeadLetter
+where
+    T: Send + 'static,
+    H: Fn(T) -> F + Send + Sync + 'static,
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: std::fmt::Debug + Send + 'static,
+{
+    let (cluster, consumer) = job().await;
+    within_timeout("the run", consumer.run_with(options, handler)).await.unwrap();
+    assert_eq!((cluster.end_offsets("dead")[&0], cluster.committed("g", "t")[&0]), (1, 3));
+    let reader = consumer_with(&cluster, &[("topic", "dead".into()), ("group_id", "reader".into())]);
+    within_timeout("a letter", reader.poll(None)).await.unwrap().get(0).unwrap().dead_letter().unwrap()
+}
+
+#[tokio::test]
+async fn a_classified_result_makes_its_record_wait() {
+    fn save<E: From<Failure>>() -> Result<(), E> {
+        Ok(Err(io::Error::other("down")).unavailable()?)
+    }
+    assert_no_letter(Handler::each_record(outage(|| save::<anyhow::Error>().unwrap_err()))).await;
+    assert_no_letter(Handler::each_record(outage(|| save::<OrderError>().unwrap_err()))).await;
+    assert_no_letter(Handler::records(outage(|| save::<Box<dyn Error + Send + Sync>>().unwrap_err()))).await;
+}
+
+#[tokio::test]
+async fn the_letter_of_a_classified_result_has_the_causes_and_the_line() {
+    const LINE: u32 = line!() + 3;
+    async fn parse(record: Record) -> anyhow::Result<()> {
+        let text = if record.offset() == 1 { "" } else { "null" };
+        serde_json::from_str::<()>(text).map_err(OrderError::from).permanent()?;
+        Ok(())
+    }
+    let letter = only_letter(options(), Handler::each_record(parse)).await;
+    let cause = "the order is malformed: EOF while parsing a value at line 1 column 0";
+    assert_eq!((letter.cause.as_str(), letter.attempts), (cause, 1));
+    assert_eq!(letter.location, Some(format!("{}:{LINE}", file!())));
 }
 
 #[tokio::test]
@@ -142,6 +183,70 @@ async fn health_and_the_log_name_a_panic_without_the_value() {
     let message = "the handler panicked at offset 0 of t-1: cannot parse <value>";
     assert_eq!(consumer.health().reason.unwrap(), format!("the last run failed: {message}"));
     assert_eq!((log.count(message), log.count("card 4111")), (1, 0));
+}
+
+#[tokio::test]
+async fn a_caught_panic_is_retried_and_dead_lettered_by_every_kind_of_handler() {
+    fn check(offset: u64) {
+        assert!(offset != 1, "bad order {offset}");
+    }
+    let before_the_future = |record: Record| {
+        check(record.offset());
+        std::future::ready(anyhow::Ok(()))
+    };
+    async fn in_the_future(record: Record) -> anyhow::Result<()> {
+        tokio::task::yield_now().await;
+        check(record.offset());
+        Ok(())
+    }
+    async fn in_a_batch(batch: Batch) -> Result<(), Failure> {
+        batch.iter().for_each(|record| check(record.offset()));
+        Ok(())
+    }
+    let single = Batching::new(1, Duration::ZERO).unwrap();
+    let letters = [
+        only_letter(options(), Handler::each_record(before_the_future).catch_panics()).await,
+        only_letter(options(), Handler::each_record(in_the_future).catch_panics()).await,
+        only_letter(options(), Handler::records(in_the_future).catch_panics()).await,
+        only_letter(options(), Handler::each_batch(single, in_a_batch).catch_panics()).await,
+        only_letter(options(), Handler::batches(single, in_a_batch).catch_panics()).await,
+    ];
+    for letter in letters {
+        assert_eq!((letter.cause.as_str(), letter.attempts), ("panicked: bad order 1", 2));
+    }
+
+    let whole = Handler::each_batch(Batching::new(3, TIMEOUT).unwrap(), in_a_batch).catch_panics();
+    assert_eq!(only_letter(options().split_on_failure(true), whole).await.original.offset(), 1);
+}
+
+#[tokio::test]
+async fn a_caught_panic_without_a_destination_ends_the_run_with_an_error_and_logs_no_value() {
+    async fn handle(record: Record) -> anyhow::Result<()> {
+        assert!(record.offset() == 0, "cannot parse {}", record.value().escape_ascii());
+        Ok(())
+    }
+    let log = Log::capture();
+    let cluster = cluster_with(1, 1, 0).await;
+    cluster.produce("t", 0, [("key", "card 4111"); 2]).unwrap();
+    let consumer = consumer(&cluster);
+    let run = consumer.run_with(RunOptions::default(), Handler::each_record(handle).catch_panics());
+    let error = within_timeout("the run", run).await.unwrap_err();
+    assert!(error.to_string().ends_with("at offset 1 of t-0, on attempt 1: panicked: cannot parse card 4111"));
+    assert!(consumer.health().reason.unwrap().ends_with("panicked: cannot parse <value>"));
+    consumer.close(None).await;
+    assert_eq!((cluster.committed("g", "t")[&0], log.count("card 4111")), (1, 0));
+}
+
+#[tokio::test]
+async fn a_caught_panic_of_the_failure_callback_ends_the_run_and_skips_no_record() {
+    let (cluster, consumer) = job().await;
+    let handler = Handler::each_record(|_| async { Err(anyhow!("bad")) }).catch_panics();
+    let handler = handler.on_failure(|_, _| async { std::panic::panic_any(7) });
+    let error = within_timeout("the run", consumer.run_with(options(), handler)).await.unwrap_err();
+    assert!(error.to_string().ends_with("panicked: no message"), "{error}");
+    consumer.close(None).await;
+    assert_eq!(cluster.end_offsets("dead")[&0], 0);
+    assert_eq!(cluster.committed("g", "t").get(&0).copied().unwrap_or(0), 0);
 }
 
 #[tokio::test]

@@ -145,3 +145,29 @@ async fn original_method_names_still_work() {
     assert_eq!(cluster.committed("g", "t")[&0], 3);
     closed(&consumer).await;
 }
+
+#[test]
+fn a_failure_is_still_unwind_safe() {
+    let failure = cursus_consumer::Failure::new("bad");
+    assert_eq!(std::panic::catch_unwind(|| failure.to_string()).unwrap(), "bad");
+    assert_eq!(std::panic::catch_unwind(move || failure.to_string()).unwrap(), "bad");
+}
+
+mod glob_import {
+    use cursus_consumer::*;
+
+    trait ResultExt<T> {
+        fn permanent(self) -> Result<T, Failure>;
+    }
+
+    impl<T, E: std::fmt::Display> ResultExt<T> for Result<T, E> {
+        fn permanent(self) -> Result<T, Failure> {
+            self.map_err(|error| Failure::permanent(format!("bad order: {error}")))
+        }
+    }
+
+    #[test]
+    fn a_program_can_still_have_its_own_permanent_method() {
+        assert_eq!(Err::<(), _>("empty").permanent(), Err(Failure::permanent("bad order: empty")));
+    }
+}

@@ -1,5 +1,7 @@
 //! Puts handler failures into words: for the log, `last_error`, and the error that ends a run.
 
+use std::any::Any;
+
 use tokio::time::{Duration, Instant};
 
 use super::item::{Action, Ending, Item};
@@ -12,6 +14,14 @@ use crate::health::{Reason, Wording};
 use crate::place::Place;
 use crate::settings::{Settings, Spelling};
 use crate::types::TopicPartition;
+
+/// Returns the text of a panic. A literal message is a `&str`, and a formatted one a `String`.
+pub(crate) fn panic_message(payload: &(dyn Any + Send)) -> &str {
+    if let Some(text) = payload.downcast_ref::<String>() {
+        return text;
+    }
+    payload.downcast_ref::<&str>().copied().unwrap_or("no message")
+}
 
 pub(crate) fn failure_message(item: &Item, wording: Wording) -> String {
     let caller = if item.action == Action::Report { "the failure callback" } else { "the handler" };
