@@ -2,40 +2,43 @@
 //! `CURSUS_CONSUMER_*` variables override its settings, and `MONITORING_ADDRESS` the address of its status page.
 
 use std::io::{self, Write};
+use std::time::Duration;
 
-use cursus_consumer::{Consumer, Environment, Failure, Handler, Record, RunOptions, Settings};
+use cursus_consumer::error::Classify;
+use cursus_consumer::{Consumer, Environment, Failure, Handler, Ordering, Record, RunOptions, Settings};
 use cursus_consumer::{is_network_error, serve_monitoring};
 
-/// Processes an order. Any other error is retried.
+/// Processes an order. An empty one becomes a dead letter at once. Any other error or a panic is retried first.
 async fn process(record: Record) -> anyhow::Result<()> {
     if record.value().is_empty() {
         anyhow::bail!(Failure::permanent("the order is empty"));
     }
     // Standard output stands in for a database. The run waits for it, and gives up on no record.
-    writeln!(io::stdout(), "processed {}@{}", record.partition(), record.offset()).map_err(Failure::unavailable)?;
+    writeln!(io::stdout(), "processed {}@{}", record.partition(), record.offset()).unavailable()?;
     Ok(())
 }
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().with_writer(io::stderr).init();
-    let mut defaults = Settings::builder().with_run_options().brokers("127.0.0.1:9000").group_id("billing");
+    let defaults = RunOptions::default()
+        .ordering(Ordering::Key)
+        .max_retries(3)
+        .handler_timeout(Duration::from_secs(30))
+        .max_failure_ratio(0.02)
+        .dead_letter_topic("orders.failed");
+    let mut builder = Settings::builder().brokers("127.0.0.1:9000").group_id("billing").run_defaults(defaults);
     if std::env::var_os("CURSUS_CONSUMER_TOPICS").is_none_or(|topics| topics.is_empty()) {
-        defaults.set("topic", "orders")?;
+        builder = builder.topic("orders");
     }
-    defaults.set("ordering", "key")?;
-    defaults.set("max_retries", "3")?;
-    defaults.set("handler_timeout_ms", "30000")?;
-    defaults.set("max_failure_ratio", "0.02")?;
-    defaults.set("dead_letter_topic", "orders.failed")?;
-    let consumer = Consumer::new(defaults.load_environment()?.build()?, Environment::current());
+    let consumer = Consumer::new(builder.load_environment()?.build()?, Environment::current());
     consumer.stop_on_signals(None)?;
 
     let address = std::env::var("MONITORING_ADDRESS").ok().filter(|address| !address.is_empty());
     let server = serve_monitoring([&consumer], address.as_deref().unwrap_or("127.0.0.1:8000"))?;
     writeln!(io::stdout(), "listening on http://{}", server.address())?;
 
-    let handler = Handler::each_record(process).unavailable_on(is_network_error);
+    let handler = Handler::each_record(process).unavailable_on(is_network_error).catch_panics();
     let result = consumer.run_with(RunOptions::default(), handler).await;
     // After a failure, this commits the finished records.
     consumer.close(None).await;

@@ -32,26 +32,42 @@
 //! dependency that is down, and writes bad records to a dead-letter topic.
 //!
 //! ```no_run
-//! use cursus_consumer::{Consumer, Failure, Handler, Ordering, Record, RunOptions, is_network_error};
+//! use cursus_consumer::error::Classify;
+//! use cursus_consumer::{Consumer, Environment, Handler, Ordering, Record, RunOptions, Settings, is_network_error};
 //!
 //! # async fn save(_: &str) -> std::io::Result<()> { Ok(()) }
 //! async fn process(record: Record) -> anyhow::Result<()> {
-//!     let order = str::from_utf8(record.value()).map_err(Failure::permanent)?;
+//!     let order = str::from_utf8(record.value()).permanent()?;
 //!     save(order).await?;
 //!     Ok(())
 //! }
 //!
-//! async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
-//!     let options = RunOptions::default()
+//! #[tokio::main]
+//! async fn main() -> anyhow::Result<()> {
+//!     tracing_subscriber::fmt().init();
+//!     let defaults = RunOptions::default()
 //!         .ordering(Ordering::Key)
 //!         .max_retries(3)
 //!         .max_failure_ratio(0.02)
 //!         .dead_letter_topic("orders.failed");
-//!     let result = consumer.run_with(options, Handler::each_record(process).unavailable_on(is_network_error)).await;
+//!     let builder = Settings::builder().brokers("127.0.0.1:9000").topic("orders").group_id("billing");
+//!     let settings = builder.run_defaults(defaults).load_environment()?.build()?;
+//!     let consumer = Consumer::new(settings, Environment::current());
+//!     consumer.stop_on_signals(None)?;
+//!
+//!     let handler = Handler::each_record(process).unavailable_on(is_network_error).catch_panics();
+//!     let result = consumer.run_with(RunOptions::default(), handler).await;
 //!     consumer.close(None).await;
 //!     Ok(result?)
 //! }
 //! ```
+//!
+//! - [`Classify`](error::Classify) adds two methods to `Result`. `.permanent()?` skips the retries of a bad record, and
+//!   `.unavailable()?` makes a record wait until an outage ends. Any other error is retried up to `max_retries` times.
+//! - [`unavailable_on`](Handler::unavailable_on) recognises an outage by its error, wherever the handler meets it.
+//! - [`catch_panics`](Handler::catch_panics) makes a panic a failed call. Without it, a panic ends the run.
+//! - [`run_defaults`](SettingsBuilder::run_defaults) sets run options that a file or a variable, such as
+//!   `CURSUS_CONSUMER_MAX_RETRIES`, can override.
 //!
 //! # Acknowledgements
 //!
@@ -69,6 +85,8 @@
 //! - [`SettingsBuilder`] lists the settings, and [`RunOptions`] the options of a run.
 //! - The Cargo feature `signals` adds `Consumer::stop_on_signals`. The feature `monitoring` adds `serve_monitoring`, an
 //!   HTTP server for [`Consumer::health`], the [`metrics`] and a status page.
+//! - The features `opentelemetry` and `prometheus` each add the module of that name to [`metrics`]. The first also
+//!   traces handler calls.
 //! - The examples use `anyhow`, `tracing-subscriber`, and `tokio` with the features `macros` and `rt-multi-thread`.
 //! - The consumer logs through `tracing`, so install a subscriber to see its warnings.
 //! - The crate enables rustls's `aws_lc_rs` feature, so an application that uses `ring` must install its provider with

@@ -62,7 +62,11 @@ impl<E: std::error::Error + 'static> std::error::Error for RunError<E> {
 
 impl Consumer {
     /// Calls `handler` for every record. Returns once the consumer has been stopped or closed through a clone.
-    /// [`run_with`](Self::run_with) adds key ordering, batches, retries and timeouts.
+    ///
+    /// **Most programs should use [`run_with`](Self::run_with),** which adds retries, dead letters, key ordering, batches
+    /// and timeouts. It also suits a handler that returns `anyhow::Result`, `eyre::Result` or a boxed error. Those are
+    /// not standard errors, so neither is this method's [`RunError`], and `run(handler).await?` does not compile. Write
+    /// `run_with(RunOptions::default(), Handler::each_record(handler)).await?` instead.
     ///
     /// Records of one partition are handled one at a time and in order; partitions run concurrently. A record is
     /// processed when its handler returns `Ok`. Processed records are committed every `auto_commit_interval_ms`, sooner
@@ -98,6 +102,7 @@ impl Consumer {
     /// # Panics
     ///
     /// A handler's panic propagates to the caller. The log and [`health`](Self::health) name it.
+    /// [`Handler::catch_panics`] makes it a failed call of `run_with` instead.
     ///
     /// # Cancel safety
     ///
@@ -160,13 +165,20 @@ impl Consumer {
     /// dead-letter topic. Returns once the consumer has been [stopped](Self::stop) or closed through a clone.
     ///
     /// Each partition is committed up to its first unfinished record. A pause takes effect immediately, and no group is
-    /// required. Rebalances, spans and panics are as for [`run`](Self::run).
+    /// required. Rebalances and spans are as for [`run`](Self::run).
+    ///
+    /// The run cancels a call by dropping its future, at a rebalance, a timeout or a close. The libraries that the
+    /// handler uses must be safe to cancel at any `await`. With PostgreSQL, sqlx is only from version 0.9.1.
     ///
     /// # Errors
     ///
     /// [`HandlerError::Failed`] after the last retry, unless a [failure callback](Handler::on_failure) or the
     /// [dead-letter topic](RunOptions::dead_letter_topic) takes the records. [`HandlerError::Consumer`] for invalid
     /// options, a dead-letter topic that cannot be written to, and as for `run`.
+    ///
+    /// # Panics
+    ///
+    /// A handler's panic propagates to the caller, unless the handler has [`catch_panics`](Handler::catch_panics).
     ///
     /// # Cancel safety
     ///

@@ -2,12 +2,14 @@
 //!
 //! ```no_run
 //! use cursus_consumer::metrics::opentelemetry::{register, traced};
+//! use cursus_consumer::{Handler, RunOptions};
 //! use opentelemetry::global;
 //!
-//! # async fn save(_: cursus_consumer::Record) -> std::io::Result<()> { Ok(()) }
-//! # async fn example(consumer: cursus_consumer::Consumer) -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn save(_: cursus_consumer::Record) -> anyhow::Result<()> { Ok(()) }
+//! # async fn example(consumer: cursus_consumer::Consumer) -> anyhow::Result<()> {
 //! register(&consumer, &global::meter("billing"));
-//! consumer.run(traced(&consumer, global::tracer("billing"), save)).await?;
+//! let handler = Handler::each_record(traced(&consumer, global::tracer("billing"), save));
+//! consumer.run_with(RunOptions::default(), handler).await?;
 //! # Ok(()) }
 //! ```
 
