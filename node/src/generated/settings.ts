@@ -290,10 +290,10 @@ export interface ConsumerSettings {
   readonly maxFailureRatio?: number | null | undefined
   /**
    * The option `assumeOutageForMs` of each run that does not pass it, in milliseconds. How long the run may assume an outage that
-   * no error is classified as, such as 300 s. It assumes one once six of a topic's records in close succession have had an
-   * unclassified error or a timeout, until the topic handles ten records in a row. Meanwhile a record that has failed its last
-   * attempt waits and is retried, unless its failure is permanent. If both the argument and the setting are given, the shorter
-   * applies. Default: no outage is assumed.
+   * no error is classified as, such as 300 s. 0 turns this off. It assumes one once six of a topic's records have had an
+   * unclassified error or a timeout with few successes between them, until the topic handles ten records in a row. Meanwhile a
+   * record that has failed its last attempt waits and is retried, unless its failure is permanent. If both the argument and the
+   * setting are given, the shorter applies. Default: no outage is assumed.
    */
   readonly assumeOutageForMs?: number | null | undefined
 }

@@ -123,11 +123,11 @@ run_options! {
     /// up to 1,000 times the ratio, and a topic cannot use another's. Beyond it, `max_failures_per_minute`
     /// applies. "Handling failures" in the manual lists this option's other effects.
     max_failure_ratio(f64): Option<f64> = None, "none", { max: Some(1) };
-    /// How long the run may assume an outage that no error is classified as, such as 300 s. It assumes one once six of
-    /// a topic's records in close succession have had an unclassified error or a timeout, until the topic handles ten
-    /// records in a row. Meanwhile a record that has failed its last attempt waits and is retried, unless its failure is
-    /// permanent. If both the argument and the setting are given, the shorter applies.
-    assume_outage_for(Duration): Option<Duration> = None, "no outage is assumed", { is_positive: true };
+    /// How long the run may assume an outage that no error is classified as, such as 300 s. 0 turns this off. It assumes
+    /// one once six of a topic's records have had an unclassified error or a timeout with few successes between them,
+    /// until the topic handles ten records in a row. Meanwhile a record that has failed its last attempt waits and is
+    /// retried, unless its failure is permanent. If both the argument and the setting are given, the shorter applies.
+    assume_outage_for(Duration): Option<Duration> = None, "no outage is assumed";
 }
 
 /// The upper limit of `max_pending`: four of the largest batches.

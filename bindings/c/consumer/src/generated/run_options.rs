@@ -125,10 +125,10 @@ pub extern "C" fn cursus_run_options_set_max_failure_ratio(options: Option<&curs
     set(options, "max_failure_ratio", value);
 }
 
-/// How long the run may assume an outage that no error is classified as, such as 300 s. It assumes one once six of
-/// a topic's records in close succession have had an unclassified error or a timeout, until the topic handles ten
-/// records in a row. Meanwhile a record that has failed its last attempt waits and is retried, unless its failure is
-/// permanent. If both the argument and the setting are given, the shorter applies.
+/// How long the run may assume an outage that no error is classified as, such as 300 s. 0 turns this off. It assumes
+/// one once six of a topic's records have had an unclassified error or a timeout with few successes between them,
+/// until the topic handles ten records in a row. Meanwhile a record that has failed its last attempt waits and is
+/// retried, unless its failure is permanent. If both the argument and the setting are given, the shorter applies.
 ///
 /// `CURSUS_WAIT_FOREVER` means no limit. Default: no outage is assumed.
 #[unsafe(no_mangle)]

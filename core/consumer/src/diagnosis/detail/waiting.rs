@@ -24,8 +24,8 @@ pub(super) fn waiting(evidence: &Evidence<'_>, run: RunSample) -> String {
     if let Some(left) = waits.assumed_outage_left {
         return format!(
             "{unit} wait because so many have failed that the run assumes an outage, for up to {} more: {extent}. The \
-             log has their error. If a dependency is down, repair it. If the records are bad instead, name their error \
-             in {}, or restart with a shorter {}.",
+             log has their error. If a dependency is down, repair it: the service needs no change. If the records are \
+             bad instead, name their error in {}, or restart with {}=0.",
             time(left),
             evidence.settings.spelled("permanent_on"),
             evidence.settings.spelled("assume_outage_for_ms")

@@ -41,8 +41,9 @@ pub(crate) fn waiting_message(
     let limit = settings.spelled("max_failures_per_minute");
     let explanation = if let WaitReason::AssumedOutage { until } = oldest.reason {
         format!(
-            "so many records have failed that the run assumes an outage, for up to {} s more ({}). If the records are \
-             bad instead, name their error in {}, or restart with a shorter {}",
+            "so many records have failed that the run assumes an outage, for up to {} s more ({}). If a dependency \
+             is down, repair it: the service needs no change. If the records are bad instead, name their error in {}, \
+             or restart with {}=0",
             until.duration_since(Instant::now()).as_secs(),
             assumed_outage_name(settings),
             settings.spelled("permanent_on"),

@@ -1,5 +1,7 @@
 //! Combines the arguments of a run with the run options among the consumer's settings.
 
+use std::time::Duration;
+
 use super::{RUN_OPTIONS, RunOptions};
 use crate::batch::MAX_DURATION;
 use crate::error::Result;
@@ -34,6 +36,8 @@ impl RunOptions {
                 {
                     options.set(row.name, shorter.clone())?;
                 }
+                // A job or a redrive turns off the value of its service's environment on purpose, so this needs no warning.
+                (Some(OptionValue::Duration(Duration::ZERO)), _) if row.name == "assume_outage_for" => {}
                 (Some(argument), Some(setting)) if argument != setting => logging::warn!(
                     target: "cursus_consumer::handlers",
                     "the setting {} ({setting}) has no effect, because the run was started with {} ({argument}): remove \
@@ -46,14 +50,13 @@ impl RunOptions {
         }
         // An unlimited timeout overrides a setting, but needs no timer.
         options.handler_timeout = options.handler_timeout.filter(|timeout| *timeout < MAX_DURATION);
+        options.assume_outage_for = options.assume_outage_for.filter(|duration| !duration.is_zero());
         Ok(options)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::Ordering;
 
@@ -80,6 +83,27 @@ mod tests {
         for (argument, expected) in [(300, 2), (1, 1)] {
             let options = RunOptions::default().assume_outage_for(Duration::from_secs(argument));
             assert_eq!(options.resolve(&settings).unwrap().assume_outage_for, Some(Duration::from_secs(expected)));
+        }
+    }
+
+    #[test]
+    fn zero_as_the_argument_or_the_setting_turns_assumed_outages_off() {
+        for (argument_ms, setting_ms, expected_ms) in [
+            (Some(0), "", None),
+            (Some(0), "300000", None),
+            (None, "0", None),
+            (Some(300_000), "0", None),
+            (Some(300_000), "1", Some(1)),
+        ] {
+            let mut builder = Settings::builder().with_run_options().brokers("127.0.0.1:9000").topic("orders");
+            builder.set("assume_outage_for_ms", setting_ms).unwrap();
+            let mut options = RunOptions::default();
+            if let Some(milliseconds) = argument_ms {
+                options = options.assume_outage_for(Duration::from_millis(milliseconds));
+            }
+            let resolved = options.resolve(&builder.build().unwrap()).unwrap();
+            let expected = expected_ms.map(Duration::from_millis);
+            assert_eq!(resolved.assume_outage_for, expected, "{argument_ms:?} and {setting_ms:?}");
         }
     }
 
