@@ -31,6 +31,7 @@ settings = load_settings(
     auto_offset_reset="earliest",
     stop_at_end=True,
     max_failures_per_minute=1_000_000,
+    assume_outage_for_ms=0,
 )
 with Consumer(**settings) as letters:
     letters.stop_on_signals()

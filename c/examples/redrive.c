@@ -72,6 +72,7 @@ static cursus_error_t *open_letters(const char *topic, const char *group, const 
       /* Any share of the letters may still be bad, so lift the service's limits. */
       {"max_failures_per_minute", "1000000"},
       {"max_consecutive_failures", "0"},
+      {"assume_outage_for_ms", "0"},
   };
   cursus_settings_t *settings = cursus_settings_new();
   cursus_error_t *error = cursus_settings_set(settings, "handler_timeout_ms", "30000");

@@ -37,6 +37,7 @@ int main(int count, char **arguments) try {
   settings.set("auto_offset_reset", "earliest").set("require_existing_group", false).set("stop_at_end", true);
   // Any share of the letters may still be bad, so lift the service's limits.
   settings.set("max_failures_per_minute", 1'000'000).set("max_consecutive_failures", 0);
+  settings.set("assume_outage_for_ms", 0);
 
   cursus::consumer letters(settings);
   letters.stop_on_signals();

@@ -25,6 +25,7 @@ const letters = new Consumer(
     autoOffsetReset: 'earliest',
     stopAtEnd: true,
     maxFailuresPerMinute: 1_000_000,
+    assumeOutageForMs: 0,
   }),
 )
 letters.stopOnSignals()
