@@ -5,7 +5,10 @@ from cursus_consumer._network_errors.family import Classes, Family, named
 
 
 def _is_state_change(error: BaseException, classes: Classes) -> bool | None:
-    """Recognise a shutdown, a step-down or an unreachable shard. pymongo reports any other as a `ConnectionFailure`."""
+    """Recognise the codes of a shutdown, a step-down or a network failure. Most outages are a `ConnectionFailure`.
+
+    The list lacks code 133, with which mongos reports an unreachable shard.
+    """
     if ("pymongo", "OperationFailure") not in classes:
         return None
     details: dict[str, list[dict[str, object]]] = getattr(error, "details", None) or {}
