@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compare the recommended service with confluent-kafka, Quix Streams, FastStream and kafkajs.
+"""Compare a full service with confluent-kafka, Quix Streams, FastStream and kafkajs.
 
 Every service parses each value as JSON. In the second workload it then computes a checksum, and in the third it waits
 1 ms. Ours read from an embedded cluster, and the peers read a copy of that topic from librdkafka's mock cluster.

@@ -1,4 +1,4 @@
-"""The README's service, with as many slots as the peers have workers."""
+"""A service with retries and a dead-letter topic, and with as many slots as the peers have workers."""
 
 import orjson
 from cursus_consumer import Consumer, Record, is_network_error
