@@ -30,7 +30,7 @@ LEXERS = {
 }
 TABS = {"python": "Python", "js": "Node", "ts": "TypeScript", "c": "C", "cpp": "C++", "rust": "Rust"}
 CODE_BLOCK = rf"^```({'|'.join(TABS)})(?: title=.*)?\n(?:(?!```).*\n)*```\n*"
-INCLUDED_FILES = r"^<!-- include -->\n(?:- .*\n?)+"
+INCLUDED_FILES = r"^<!-- include -->\n(?:.+\n?)+"
 SHELL_BLOCK = re.compile(r"^ *```(?:sh|bash|zsh|shell|console)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 QUOTED = re.compile(r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.""", re.DOTALL)
 SPECIFICATION = "docs/internals/specification.md"
@@ -68,8 +68,8 @@ def as_tabs(adjacent: re.Match[str]) -> str:
 
 
 def as_code_blocks(links: str, folder: Path) -> str:
-    """Return the files that a list links to, relative to `folder`, as adjacent code blocks."""
-    paths = [folder / target for target in re.findall(r"\]\((.+)\)", links)]
+    """Return the files that a list or a sentence links to, relative to `folder`, as adjacent code blocks."""
+    paths = [folder / target for target in re.findall(r"\]\((.+?)\)", links)]
     return "".join(f"```{LEXERS[path.suffix]}\n{path.read_text(encoding='utf-8')}```\n\n" for path in paths)
 
 

@@ -103,6 +103,7 @@ def test_the_manual_finds_and_skips_a_fatal_record(cluster: EmbeddedCluster, mon
     setup += "process = lambda r: os._exit(9) if r.value == b'fatal' else int(r.value)\n"
     for name, value in {"BROKERS": cluster.brokers[0], "TOPIC": "orders", "GROUP_ID": "billing"}.items():
         monkeypatch.setenv(f"CURSUS_CONSUMER_{name}", value)
+    monkeypatch.setenv("CURSUS_CONSUMER_ASSUME_OUTAGE_FOR_MS", "300000")
     cluster.create_topic("orders.failed", 1)
     cluster.produce("orders", ["1", "bad", "1", *["bad"] * 14, "fatal", "1"], partition=2)
 

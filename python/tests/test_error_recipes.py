@@ -31,8 +31,8 @@ def given_up(job, process):
     values = []
 
     def run(handler, **options):
-        # Retries and an assumed outage would hide an error that is not classified.
-        options |= {"max_retries": 0, "assume_outage_for": None, "dead_letter_topic": None}
+        # Retries would hide an error that is not classified.
+        options |= {"max_retries": 0, "dead_letter_topic": None}
         job.run(handler, **options, on_failure=lambda record, _: values.append(record.value))
 
     recipe("max_failure_ratio", consumer=SimpleNamespace(run=run), process=process)

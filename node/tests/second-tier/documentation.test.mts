@@ -72,7 +72,7 @@ const EXIT_AT_LOG = `const writeOutput = process.stdout.write.bind(process.stdou
 
 /** Text that identifies a fragment, code to run before and after it, and the expected output. */
 const FRAGMENTS: [text: string, before: string, after: string, output: RegExp][] = [
-  ["ordering: 'key'", '', '', /^0\n$/],
+  ['concurrency: 64', '', '', /^0\n$/],
   [
     'afterAnHour',
     "work = async ({ offset }) => { print(offset); process.emit('SIGTERM') }",
