@@ -608,13 +608,21 @@ def test_an_error_in_a_field_is_followed_unless_its_holder_reports_bad_data():
     assert not is_network_error(caught.value)
 
 
+@pytest.mark.parametrize("fallback_is_down", [False, True])
+def test_an_explicit_cause_hides_the_errors_in_fields(fallback_is_down):
+    error = RuntimeError("no server took the order")
+    error.primary_error = ConnectionRefusedError()
+    error.__cause__ = TimeoutError() if fallback_is_down else type("HTTPError", (Exception,), {})(400)
+    assert is_network_error(error) is fallback_is_down
+    assert not caused_by(ConnectionRefusedError)(error)
+
+
 @pytest.mark.second_tier
-def test_the_timeout_of_a_file_lock_is_no_outage(tmp_path):
+def test_a_record_waits_for_a_file_lock_that_another_program_holds(tmp_path):
     filelock = pytest.importorskip("filelock")
     with filelock.FileLock(tmp_path / "lock"):
         error = error_of(filelock.FileLock(tmp_path / "lock", timeout=0).acquire)
-    assert isinstance(error, TimeoutError)
-    assert not is_network_error(error) and not is_network_error(RuntimeError(error))
+    assert is_network_error(error) and is_network_error(RuntimeError(error))
 
 
 def test_groups_and_cycles():

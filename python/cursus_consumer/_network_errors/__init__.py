@@ -14,8 +14,8 @@ def is_network_error(error: BaseException) -> bool:
 
     It knows the standard library, httpx, httpx2, requests, urllib3, aiohttp, botocore, gRPC, redis, pymongo, psycopg,
     asyncpg, mysqlclient, PyMySQL, SQLAlchemy, Elasticsearch and smtplib. It looks inside exception groups, wrappers
-    such as tenacity's, and an error's own fields. An HTTP status, a malformed URL, a rejected SQL statement, a missing
-    file and filelock's timeout are not network errors.
+    such as tenacity's, and the fields of an error that has no explicit cause. An HTTP status, a malformed URL, a
+    rejected SQL statement and a missing file are not network errors.
     """
     return any(map(_is_outage, with_causes(error)))
 
@@ -58,7 +58,9 @@ def _causes(error: BaseException) -> list[BaseException]:
     # Many wrappers are raised without `from`, and some keep the error in a field. The walk takes the last cause first.
     is_from_none = error.__suppress_context__ and error.__cause__ is None
     if not (is_from_none or any(family.is_own_failure(error, classes) for family in FAMILIES)):
-        causes = _held_errors(error) + causes
+        # Beside an explicit cause, a field may hold the error of an earlier attempt, such as one on another server.
+        if error.__cause__ is None:
+            causes = _held_errors(error) + causes
         if error.__context__ is not None and not error.__suppress_context__:
             causes.append(error.__context__)
     return [cause for cause in causes if isinstance(cause, BaseException)]

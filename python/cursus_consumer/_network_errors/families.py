@@ -2,7 +2,6 @@
 
 from cursus_consumer._network_errors import (
     elasticsearch,
-    filelock,
     grpc,
     http_clients,
     mongodb,
@@ -20,7 +19,6 @@ FAMILIES = (
     redis.FAMILY,
     mongodb.FAMILY,
     smtp.FAMILY,
-    filelock.FAMILY,
     standard_library.FAMILY,
     mysql.FAMILY,
     postgresql.FAMILY,
