@@ -253,8 +253,52 @@ def test_a_worker_imports_the_handlers_module_before_the_others(start: Start, tm
     assert result_of(start(code, "one")) == (0, "production\n", "")
 
 
-@pytest.mark.parametrize("statement", ["pass", "os.environ['IS_SET_UP']"], ids=["handler first", "initializer first"])
-def test_the_parent_keeps_one_pickle_of_a_large_initializer(start: Start, tmp_path: Path, statement: str) -> None:
+def test_a_replacement_waits_out_an_outage_that_both_its_import_and_its_initializer_meet(
+    start: Start, tmp_path: Path
+) -> None:
+    database = """
+        from pathlib import Path
+
+        outage = Path(__file__).with_name("outage")
+
+        def connect():
+            if outage.exists():
+                raise ConnectionRefusedError
+    """
+    billing = """
+        import database
+
+        database.connect()
+
+        def handle(record):
+            print(record.value.decode())
+            if record.offset == 0:
+                database.outage.touch()
+    """
+    for name, source in {"database": database, "billing": billing}.items():
+        (tmp_path / f"{name}.py").write_text(textwrap.dedent(source))
+    code = """
+        class EndOutage(logging.Handler):
+            def emit(self, record):
+                if "could not start (ConnectionRefusedError" in record.getMessage():
+                    database.outage.unlink()
+
+        if __name__ == "__main__":
+            import billing, database
+            logging.root.addHandler(EndOutage())
+            with connect(stop_at_end=True) as consumer:
+                options = {"initializer": database.connect, "unavailable_on": ConnectionError}
+                consumer.run(billing.handle, processes=1, max_calls_per_process=1, **options)
+    """
+    assert result_of(start(code, "one", "two")) == (0, "one\ntwo\n", "")
+
+
+@pytest.mark.parametrize(
+    ("statement", "copies"), [("pass", 2), ("os.environ['IS_SET_UP']", 1)], ids=["handler first", "initializer first"]
+)
+def test_the_parent_keeps_only_the_pickles_that_a_later_worker_may_need(
+    start: Start, tmp_path: Path, statement: str, copies: int
+) -> None:
     (tmp_path / "billing.py").write_text(f"import os\n{statement}\ndef handle(record): raise ValueError\n")
     code = """
         import tracemalloc
@@ -278,7 +322,7 @@ def test_the_parent_keeps_one_pickle_of_a_large_initializer(start: Start, tmp_pa
                 options = {"initializer": partial(load, model), "on_failure": count_copies, "max_retries": 0}
                 consumer.run(billing.handle, processes=2, **options)
     """
-    assert result_of(start(code, "one")) == (0, "1\n", "")
+    assert result_of(start(code, "one")) == (0, f"{copies}\n", "")
 
 
 def test_a_worker_that_needs_its_initializer_first_gets_the_handler_as_it_was_at_the_start(

@@ -172,7 +172,8 @@ class Pool:
             # A worker imports the handler's module first, because the initializer may rely on it. But the module may
             # need the initializer instead, as Django's models do. A new process tries that order, because this one has
             # half-imported modules.
-            if failure.may_need_initializer and self._plan.program.put_initializer_first():
+            if failure.may_need_initializer:
+                self._plan.program.put_initializer_first()
                 continue
 
             if is_first:
@@ -245,7 +246,6 @@ class Pool:
         except WorkerDiedError as death:
             return _died_at_start(death, worker)
         if failed is None:
-            self._plan.program.keep_order()
             return None
         if failed.failure is None:
             has_other_order = self._plan.program.has_initializer and not pickles.initializes_first

@@ -3,7 +3,6 @@
 import pickle
 from collections.abc import Callable, Mapping, Sequence
 from io import BytesIO
-from threading import Lock
 from types import FunctionType
 from typing import Any, NamedTuple
 
@@ -48,26 +47,18 @@ class Pickles(NamedTuple):
 class PickledProgram:
     """The program as it was when the run began.
 
-    The pickles may contain a large model, so this keeps those of both orders of imports only until one is chosen.
+    It keeps the pickles of the second order of imports even after a worker has started with the first. If the
+    handler's module connects to a server, a later worker needs that order to recognise an outage by its initializer.
     """
 
     def __init__(self, program: Program) -> None:
         self.has_initializer = program.initializer is not None
         self.pickles = _pickle_program(program, initializes_first=False)
-        self._fallback = _pickle_program(program, initializes_first=True) if self.has_initializer else None
-        self._lock = Lock()
+        self._fallback = _pickle_program(program, initializes_first=True) if self.has_initializer else self.pickles
 
-    def put_initializer_first(self) -> bool:
-        """Change the order for all workers that start from now on. Return False if it is too late for that."""
-        with self._lock:
-            self.pickles = self._fallback or self.pickles
-            self._fallback = None
-            return self.pickles.initializes_first
-
-    def keep_order(self) -> None:
-        """Free the other order's pickles, because a worker has loaded the program."""
-        with self._lock:
-            self._fallback = None
+    def put_initializer_first(self) -> None:
+        """Change the order for all workers that start from now on."""
+        self.pickles = self._fallback
 
 
 def _pickle_program(program: Program, *, initializes_first: bool) -> Pickles:
