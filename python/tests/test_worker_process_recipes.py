@@ -107,6 +107,30 @@ def test_the_django_command_saves_and_logs_each_record_once(cluster: EmbeddedClu
         assert database.execute("SELECT * FROM shop_order").fetchall() == [("1", "apples"), ("2", "lemons")]
 
 
+@pytest.mark.parametrize("handler", ["django.utils.log.AdminEmailHandler", "shop.mail.ShopEmailHandler"])
+def test_django_mails_each_error_to_the_admins_once(cluster: EmbeddedCluster, tmp_path: Path, handler: str) -> None:
+    settings = f"""
+        ADMINS = [("Admin", "admin@example.com")]
+        EMAIL_BACKEND = "django.core.mail.backends.filebased.EmailBackend"
+        EMAIL_FILE_PATH = "mails"
+        SECRET_KEY = "test"
+        LOGGING["handlers"]["mail_admins"] = {{"class": "{handler}"}}
+        LOGGING["loggers"]["shop"]["handlers"].append("mail_admins")
+    """
+    files = DJANGO_PROJECT | {
+        COMMAND: RECIPES[COMMAND].replace("processes=4", "processes=1"),
+        "settings.py": DJANGO_PROJECT["settings.py"] + settings,
+        "shop/mail.py": "from django.utils import log\nclass ShopEmailHandler(log.AdminEmailHandler): pass\n",
+    }
+    cluster.produce("orders", [("1", "apples")], 0)
+    with closing(sqlite3.connect(tmp_path / "shop.db")) as database:
+        database.execute("CREATE TABLE shop_order (id TEXT PRIMARY KEY, body TEXT)")
+    status, errors = run(cluster, tmp_path, files, "manage.py", "consume")
+    assert status == 0, errors
+    mails = "".join(path.read_text() for path in (tmp_path / "mails").iterdir())
+    assert re.findall("^Subject: (.*)", mails, re.MULTILINE) == ["[Django] INFO: saved 1"]
+
+
 def test_a_django_command_without_the_initializer_is_told_to_use_it(cluster: EmbeddedCluster, tmp_path: Path) -> None:
     cluster.produce("orders", [("1", "apples")], 0)
     command = RECIPES[COMMAND].replace("processes=4, initializer=django.setup", "processes=1")

@@ -176,7 +176,11 @@ def _destination(handler: logging.Handler) -> str | None:
         # The number of a descriptor means something else in each process.
         return name if isinstance(name, str) else None
     address = [getattr(handler, name, None) for name in ("address", "host", "url", "mailhost")]
-    return str(address) if any(address) else None
+    if any(address):
+        return str(address)
+    # Django's handler takes its recipients from the settings, which `django.setup` loads in each process.
+    classes = [(kind.__module__, kind.__name__) for kind in type(handler).__mro__]
+    return "settings.ADMINS" if ("django.utils.log", "AdminEmailHandler") in classes else None
 
 
 def _filter_names(handler: logging.Handler) -> frozenset[str]:
