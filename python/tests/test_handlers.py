@@ -1,5 +1,6 @@
 """`run` and `run_batches`, with `Consumer` and `AsyncConsumer`."""
 
+import builtins
 import pickle
 import sqlite3
 from collections import deque
@@ -10,6 +11,7 @@ from contextvars import ContextVar
 from datetime import timedelta
 from itertools import starmap
 from threading import Barrier, Event
+from types import MappingProxyType
 from typing import Any
 from unittest.mock import Mock
 
@@ -255,7 +257,11 @@ CONTAINERS = {
     "view": lambda item: {1: item}.values(),
     "nested": lambda item: [(1, [item])],
     "wait": lambda item: wait([item], timeout=0),
+    "mapping proxy": lambda future: MappingProxyType({"a": future}),
 }
+if hasattr(builtins, "frozendict"):
+    CONTAINERS["frozendict"] = lambda future: builtins.frozendict(a=future)
+    CONTAINERS["values of a frozendict"] = lambda future: builtins.frozendict(a=future).values()
 
 
 def finished(error: Exception | None = None, result: Any = None) -> Future[Any]:

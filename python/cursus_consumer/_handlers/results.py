@@ -1,11 +1,12 @@
 """Checks that what a handler returns is not work that has yet to run."""
 
+import builtins
 import itertools
 from collections import deque
 from collections.abc import Awaitable
 from concurrent.futures import Future
 from itertools import islice
-from types import AsyncGeneratorType, CoroutineType, GeneratorType
+from types import AsyncGeneratorType, CoroutineType, GeneratorType, MappingProxyType
 from typing import Any
 
 # The iterators that do their work only when consumed, so that a handler must not return one. Other iterators are
@@ -26,7 +27,10 @@ _DEFERRED: dict[type, str] = {
 }
 _DEFERRED_TYPES = tuple(_DEFERRED)
 _DEFERRED_ITEMS = (*_LAZY, CoroutineType)
-_COLLECTIONS: tuple[type[Any], ...] = (list, tuple, set, frozenset, deque, dict, type({}.values()), type({}.items()))
+# `frozendict` is new in Python 3.15, and is no subclass of `dict`.
+_MAPPINGS: tuple[type[Any], ...] = (dict, MappingProxyType, getattr(builtins, "frozendict", dict))
+_VIEWS = (type({}.values()), type({}.items()))
+_COLLECTIONS: tuple[type[Any], ...] = (list, tuple, set, frozenset, deque, *_MAPPINGS, *_VIEWS)
 _SCALARS = frozenset({type(None), bool, int, float, str, bytes})
 
 
@@ -55,7 +59,7 @@ def _find_work(result: Any, width: int | None) -> list[Any]:
         if isinstance(item, _COLLECTIONS):
             if width is None or len(items) < 4 * width:
                 items.extend(islice(item, width))
-                if isinstance(item, dict):
+                if isinstance(item, _MAPPINGS):
                     items.extend(islice(item.values(), width))
         elif isinstance(item, _DEFERRED_ITEMS) or _is_future(item):
             found.append(item)
