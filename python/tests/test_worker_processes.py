@@ -5,6 +5,7 @@ import logging
 import multiprocessing
 import os
 import pickle
+import re
 import signal
 import sys
 import sysconfig
@@ -439,7 +440,11 @@ def test_a_crash_names_its_place_and_logs_its_stack_once(
 
 
 @unix_only
-@pytest.mark.parametrize(("value", "ending"), [("sleep", " in sleep"), ("runaway", " in runaway, in re.match")])
+@pytest.mark.parametrize(
+    ("value", "ending"),
+    # Python 3.15 has renamed `re.match`, and keeps that name as an alias.
+    [("sleep", " in sleep"), ("runaway", f" in runaway, in re.{re.match.__name__}")],
+)
 def test_a_timeout_names_its_place_and_logs_its_stack_once(
     job: Job,
     service: Service,
