@@ -1,6 +1,7 @@
 //! A handler that uses reqwest.
 
 use std::error::Error;
+use std::io::{self, ErrorKind};
 use std::time::{Duration, SystemTime};
 
 use cursus_consumer::{Failure, Record};
@@ -28,7 +29,10 @@ fn retry_after(response: &reqwest::Response) -> Option<Duration> {
 
 /// Pass it to `unavailable_on`.
 pub fn is_http_outage(error: &(dyn Error + 'static)) -> bool {
-    error
-        .downcast_ref::<reqwest::Error>()
-        .is_some_and(|error| error.is_request() || error.is_timeout() || error.is_body())
+    // Only the cause tells a body that is cut off from a malformed one. Add the crate `hyper` to read it.
+    if let Some(error) = error.downcast_ref::<hyper::Error>() {
+        let kind = error.source().and_then(|cause| cause.downcast_ref()).map(io::Error::kind);
+        return !matches!(kind, Some(ErrorKind::InvalidData | ErrorKind::InvalidInput));
+    }
+    error.downcast_ref::<reqwest::Error>().is_some_and(|error| error.is_request() || error.is_timeout())
 }

@@ -6,6 +6,8 @@ use std::time::Duration;
 use cursus_consumer::Record;
 use sqlx::postgres::{PgPool, PgPoolOptions};
 
+// Use sqlx 0.9.1 or later. If a rebalance or a timeout drops a call during `begin`, earlier versions return the
+// connection to the pool inside the transaction. Later calls then succeed, but their rows are never committed.
 pub fn pool(database_url: &str) -> sqlx::Result<PgPool> {
     PgPoolOptions::new().acquire_timeout(Duration::from_secs(10)).connect_lazy(database_url)
 }

@@ -43,6 +43,41 @@ async fn other_replies_and_a_malformed_url_are_no_outage() {
     assert_eq!(verdict_at("127.0.0.1:port").await, given_up(2, "builder error: invalid port number"));
 }
 
+/// Returns the verdicts of a handler that also reads the response's body, without a timeout and with one.
+async fn verdicts_on_body(headers: &str, body: &str) -> Vec<Verdict> {
+    let address = server(format!("HTTP/1.1 200 OK\r\nConnection: close\r\n{headers}\r\n\r\n{body}")).await;
+    let client = || reqwest::Client::builder().no_proxy();
+    let mut verdicts = Vec::new();
+    for builder in [client(), client().timeout(Duration::from_secs(60))] {
+        let request = builder.build().unwrap().get(format!("http://{address}/"));
+        let handler = Handler::each_record(move |_| {
+            let request = request.try_clone().unwrap();
+            async move { request.send().await?.json::<Vec<u32>>().await.map(drop) }
+        });
+        verdicts.push(verdict(handler.unavailable_on(is_http_outage)).await);
+    }
+    verdicts
+}
+
+#[tokio::test]
+async fn a_body_that_is_cut_off_is_an_outage() {
+    for (headers, body) in [("Content-Length: 6", "[1, "), ("Transfer-Encoding: chunked", "4\r\n[1, \r\n")] {
+        assert_eq!(verdicts_on_body(headers, body).await, [Verdict::Waits, Verdict::Waits], "{headers}");
+    }
+}
+
+#[tokio::test]
+async fn a_malformed_body_is_no_outage() {
+    for (headers, body) in [
+        ("Content-Length: 4", "[1, "),
+        ("Transfer-Encoding: chunked", "no size\r\n"),
+        ("Content-Length: 1\r\nContent-Encoding: gzip", "\x1f"),
+    ] {
+        let verdicts = verdicts_on_body(headers, body).await;
+        assert!(matches!(verdicts[..], [Verdict::GivenUp(2, _), Verdict::GivenUp(2, _)]), "{headers}: {verdicts:?}");
+    }
+}
+
 #[tokio::test]
 async fn an_error_does_not_show_the_url() {
     let message = format!("{:#}", error_at(DEAD_ADDRESS).await);

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use application::postgres::{insert, is_database_outage};
+use application::postgres::{insert, is_database_outage, pool};
 use cursus_consumer::Handler;
 use sqlx::postgres::PgPoolOptions;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::*;
 
@@ -43,4 +45,38 @@ async fn errors_that_a_record_can_cause_are_no_outage() {
         let cause = "cannot save: error returned from database: rejected".to_owned();
         assert_eq!(verdict_at(&failing_with(code).await).await, Verdict::GivenUp(2, cause), "{code}");
     }
+}
+
+/// Reads the length and the body of a client's message.
+async fn read_body(client: &mut TcpStream) -> String {
+    let mut body = vec![0; client.read_u32().await.unwrap() as usize - 4];
+    client.read_exact(&mut body).await.unwrap();
+    String::from_utf8_lossy(&body).into_owned()
+}
+
+async fn read_message(client: &mut TcpStream) -> String {
+    let kind = char::from(client.read_u8().await.unwrap());
+    format!("{kind} {}", read_body(client).await)
+}
+
+#[tokio::test]
+async fn a_call_that_is_dropped_in_begin_leaves_no_transaction_open() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let pool = pool(&format!("postgres://orders@{}/orders?sslmode=disable", listener.local_addr().unwrap())).unwrap();
+    let receive_begin = async {
+        let (mut client, _) = listener.accept().await.unwrap();
+        read_body(&mut client).await;
+        // `AuthenticationOk`, and `ReadyForQuery` outside a transaction.
+        client.write_all(b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I").await.unwrap();
+        assert_eq!(read_message(&mut client).await, "Q BEGIN\0");
+        client
+    };
+    let mut client = tokio::select! {
+        client = within_timeout(receive_begin) => client,
+        result = pool.begin() => panic!("begin has returned without a reply: {result:?}"),
+    };
+
+    // `CommandComplete`, and `ReadyForQuery` inside a transaction.
+    client.write_all(b"C\0\0\0\x0aBEGIN\0Z\0\0\0\x05T").await.unwrap();
+    assert_eq!(within_timeout(read_message(&mut client)).await, "Q ROLLBACK\0");
 }
