@@ -20,5 +20,6 @@ pub async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
         .max_retries(3)
         .max_failure_ratio(0.02)
         .dead_letter_topic("orders.failed");
-    Ok(consumer.run_with(options, Handler::each_record(handle).unavailable_on(is_network_error)).await?)
+    let handler = Handler::each_record(handle).unavailable_on(is_network_error).catch_panics();
+    Ok(consumer.run_with(options, handler).await?)
 }

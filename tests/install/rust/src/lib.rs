@@ -10,6 +10,7 @@ async fn work(record: &cursus_consumer::Record) -> anyhow::Result<()> {
     match record.value() {
         b"refused" => Err(std::io::Error::from(std::io::ErrorKind::ConnectionRefused).into()),
         b"malformed" => anyhow::bail!("the order has no amount"),
+        b"panic" => panic!("the order is malformed"),
         _ => Ok(()),
     }
 }

@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::future::ready;
 
+use cursus_consumer::error::Classify;
 use cursus_consumer::{AnyError, Failure, Handler, is_network_error};
 use tokio::net::TcpStream;
 
@@ -30,6 +31,42 @@ async fn a_failure_counts_in_every_error_type() {
     assert_eq!(verdict_on(|| eyre::Report::from(down()).wrap_err("cannot save")).await, Verdict::Waits);
     assert_eq!(verdict_on(|| OrderError::from(down())).await, Verdict::Waits);
     assert_eq!(verdict_on(|| Box::<dyn Error + Send + Sync>::from(down())).await, Verdict::Waits);
+}
+
+#[tokio::test]
+async fn a_classified_result_counts_in_every_error_type() {
+    async fn check<E: From<Failure> + Into<AnyError> + Send + 'static>() {
+        fn save() -> eyre::Result<()> {
+            Err(eyre::eyre!("the disk is full").wrap_err("cannot save"))
+        }
+        let waiting = Handler::each_record(|_| async { Ok::<_, E>(save().unavailable()?) });
+        assert_eq!(verdict(waiting).await, Verdict::Waits);
+        let bad = Handler::each_record(|_| async { Ok::<_, E>(save().permanent()?) });
+        assert_eq!(verdict(bad).await, Verdict::GivenUp(1, "cannot save: the disk is full".to_owned()));
+    }
+    check::<anyhow::Error>().await;
+    check::<eyre::Report>().await;
+    check::<OrderError>().await;
+    check::<Box<dyn Error + Send + Sync>>().await;
+    check::<Failure>().await;
+}
+
+#[tokio::test]
+async fn a_classified_result_keeps_its_line_under_the_context_of_eyre() {
+    use eyre::WrapErr;
+
+    let (result, line) = (Err::<(), _>(eyre::eyre!("the disk is full")).permanent(), line!());
+    let error = result.wrap_err("cannot save").unwrap_err();
+    let error = std::sync::Mutex::new(Some(error));
+    let handler = Handler::each_record(move |_| ready(Err(error.lock().unwrap().take().unwrap())));
+
+    let cluster = cluster(&["order"]).await;
+    let options = cursus_consumer::RunOptions::default().max_retries(1).dead_letter_topic("orders.failed");
+    within_timeout(job(&cluster, "orders").run_with(options, handler)).await.unwrap();
+    let record = within_timeout(job(&cluster, "orders.failed").records().next()).await.unwrap().unwrap();
+    let letter = record.dead_letter().unwrap();
+    assert_eq!(letter.cause, "cannot save: the disk is full");
+    assert_eq!(letter.location, Some(format!("{}:{line}", file!())));
 }
 
 #[tokio::test]
@@ -64,6 +101,13 @@ async fn the_first_recipe_gets_through_nine_bad_records_in_a_row() {
     let cluster = cluster(&[["malformed"; 9].as_slice(), &["good"]].concat()).await;
     within_timeout(application::failures::consume(&job(&cluster, "orders"))).await.unwrap();
     assert_eq!((cluster.committed("orders", "orders")[&0], cluster.end_offsets("orders.failed")[&0]), (10, 9));
+}
+
+#[tokio::test]
+async fn the_first_recipe_gives_up_a_record_that_causes_a_panic() {
+    let cluster = cluster(&["good", "panic", "good"]).await;
+    within_timeout(application::failures::consume(&job(&cluster, "orders"))).await.unwrap();
+    assert_eq!((cluster.committed("orders", "orders")[&0], cluster.end_offsets("orders.failed")[&0]), (3, 1));
 }
 
 #[tokio::test]
