@@ -33,20 +33,52 @@ class Declarations(ast.NodeTransformer):
 
 
 def snapshot(checkout: Path, folder: Path) -> None:
-    """Write a stub for each module. The command line's interface is its flags, so it is left out."""
+    """Write a stub for each module of the API. The command line's interface is its flags, so it is left out."""
     for source in (checkout / "python" / PACKAGE).rglob("*"):
         if source.suffix in (".py", ".pyi") and source.stem != "__main__":
             stub = folder / source.relative_to(checkout / "python").with_suffix(".pyi")
             stub.parent.mkdir(parents=True, exist_ok=True)
             text = ast.unparse(Declarations().visit(ast.parse(source.read_bytes())))
             stub.write_text(text.replace("\n\n", "\n") + "\n")
+    remove_private_modules(folder)
+
+
+def load(folder: Path) -> griffe.Object | griffe.Alias:
+    """Read the stubs in a folder."""
+    return griffe.load(PACKAGE, search_paths=[folder], allow_inspection=False, resolve_aliases=True)
+
+
+def remove_private_modules(folder: Path) -> None:
+    """Delete the stubs that no public name leads to, through imports or base classes."""
+    needed = set()
+    seen = set()
+    pending = [load(folder)]
+    while pending:
+        item = pending.pop()
+        if item.path in seen:
+            continue
+        seen.add(item.path)
+
+        # A private package must remain for the modules in it.
+        parts = item.path.split(".")
+        for length in range(1, len(parts) + 1):
+            needed.add(".".join(parts[:length]))
+
+        if isinstance(item, griffe.Alias):
+            if item.target_path.startswith(f"{PACKAGE}."):
+                pending.append(item.modules_collection[item.target_path])
+            continue
+        pending.extend(member for member in item.members.values() if member.is_public)
+        if isinstance(item, griffe.Class):
+            pending.extend(item.resolved_bases)
+
+    for stub in list(folder.rglob("*.pyi")):
+        module = ".".join(stub.relative_to(folder).with_suffix("").parts)
+        if module.removesuffix(".__init__") not in needed:
+            stub.unlink()
 
 
 def breaking_changes(released: Path, current: Path) -> Iterator[str]:
     """List removed objects and incompatible signatures."""
-    old, new = (
-        griffe.load(PACKAGE, search_paths=[folder], allow_inspection=False, resolve_aliases=True)
-        for folder in (released, current)
-    )
-    for change in griffe.find_breaking_changes(old, new):
+    for change in griffe.find_breaking_changes(load(released), load(current)):
         yield change.explain(griffe.ExplanationStyle.MARKDOWN)

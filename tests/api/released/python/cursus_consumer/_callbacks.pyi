@@ -1,7 +1,0 @@
-...
-import warnings
-from collections.abc import Coroutine
-from contextlib import closing
-from types import AsyncGeneratorType, GeneratorType
-def finish(result: object) -> None:
-    ...

@@ -1,9 +1,0 @@
-...
-from contextlib import suppress
-from datetime import datetime, timedelta, timezone
-from math import inf
-from typing import Any
-def delay_seconds(delay: object) -> float | None:
-    ...
-def _convert(delay: Any) -> float:
-    ...

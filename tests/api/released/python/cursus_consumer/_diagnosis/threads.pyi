@@ -1,6 +1,0 @@
-...
-from collections.abc import Sequence
-from cursus_consumer._diagnosis.places import Frame
-from cursus_consumer._native import _thread_stacks
-def thread_frames(threads: Sequence[int | None]) -> list[list[Frame]]:
-    ...

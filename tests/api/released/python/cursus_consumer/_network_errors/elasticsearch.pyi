@@ -1,6 +1,0 @@
-...
-from cursus_consumer._network_errors.family import Classes, Family, classes_of, named
-from cursus_consumer._network_errors.http_clients import of_httpx
-def _is_malformed_request(error: BaseException, classes: Classes) -> bool:
-    ...
-FAMILY = Family(named('elastic_transport', 'ConnectionError', 'ConnectionTimeout'), blames_record=_is_malformed_request)

@@ -1,6 +1,0 @@
-...
-from cursus_consumer._error_codes import MONGODB_OUTAGES
-from cursus_consumer._network_errors.family import Classes, Family, named
-def _is_state_change(error: BaseException, classes: Classes) -> bool | None:
-    ...
-FAMILY = Family(named('pymongo', 'ConnectionFailure'), is_outage=_is_state_change)

@@ -1,3 +1,0 @@
-...
-from cursus_consumer._network_errors.family import Family, named
-FAMILY = Family(named('redis', 'ConnectionError', 'TimeoutError'))
