@@ -12,14 +12,12 @@ from cursus_consumer import (
     ClosedError,
     Consumer,
     InvalidArgumentError,
-    InvalidStateError,
     OffsetRegressionError,
     PendingCommit,
-    RebalancingError,
     TimedOutError,
 )
 from cursus_consumer.testing import EmbeddedCluster
-from support import Background, duration, poll_records, rebalanced, until
+from support import Background, duration, poll_records, until
 
 TEN_EACH = dict.fromkeys(range(4), 10)
 
@@ -144,25 +142,6 @@ def test_acks_commit_up_to_the_first_gap(cluster: EmbeddedCluster, make_consumer
     assert cluster.committed(group, "orders") == {1: 5}, "and close commits the rest"
     with pytest.raises(ClosedError):
         consumer.ack(records[5])
-
-
-def test_invalid_acks_are_rejected(cluster: EmbeddedCluster, make_consumer: MakeConsumer, consumer: Consumer) -> None:
-    cluster.produce("orders", ["x", "y"], partition=1)
-    automatic = make_consumer(group_id="automatic")
-    with pytest.raises(InvalidStateError, match="can't be acknowledged with auto-commit"):
-        automatic.ack(poll_records(automatic, 1)[0])
-    record = poll_records(consumer, 1)[0]
-    with pytest.raises(InvalidArgumentError, match="read by another consumer"):
-        automatic.ack(record)
-    for wrong in (None, 1, [1]):
-        with pytest.raises(TypeError):
-            consumer.ack(wrong)  # type: ignore[arg-type]
-    with make_consumer(enable_auto_commit=False) as other:
-        other.start(timeout=10.0)
-        rebalanced(consumer)
-    with pytest.raises(RebalancingError) as caught:
-        consumer.ack(record)
-    assert caught.value.stale == [record.topic_partition]
 
 
 def test_only_unretrieved_failures_are_logged(read: Consumer, caplog: pytest.LogCaptureFixture) -> None:

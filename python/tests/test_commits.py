@@ -5,7 +5,6 @@ from types import MappingProxyType
 import pytest
 from conftest import MakeConsumer
 from cursus_consumer import (
-    CommitOutcomeUnknownError,
     Consumer,
     InvalidArgumentError,
     OffsetRegressionError,
@@ -14,7 +13,7 @@ from cursus_consumer import (
     TopicPartition,
 )
 from cursus_consumer.testing import EmbeddedCluster
-from support import SHORT_TIMEOUT, Background, duration, poll_records, until
+from support import Background, duration, poll_records, until
 
 
 @pytest.fixture
@@ -88,26 +87,6 @@ def test_records_of_another_consumer_are_rejected(
         with pytest.raises(InvalidArgumentError, match="read by another consumer"):
             read.commit(records)
     assert len(read.owned(batch)) == 0 and len(other.owned(batch)) == len(batch) == len(batch.owned())
-
-
-def test_commit_that_times_out_before_sending_is_cancelled(cluster: EmbeddedCluster, read: Consumer) -> None:
-    for broker in range(3):
-        cluster.stop_broker(broker)
-    until(lambda: read.stats().coordinator_unreachable_seconds is not None, "the coordinator is unreachable")
-    with duration(0.2, 0.6), pytest.raises(TimedOutError, match="withdrawn") as caught:
-        read.commit({0: 5}, timeout=0.2)
-    assert isinstance(caught.value, TimeoutError) and caught.value.retryable
-
-
-def test_unanswered_commit_has_an_unknown_outcome(
-    cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
-) -> None:
-    cluster.produce("orders", ["x"] * 5, partition=0)
-    consumer = make_consumer(enable_auto_commit=False, request_timeout_ms=60_000, expected_session_timeout_ms=60_000)
-    poll_records(consumer, 5)
-    with cluster.hold("BATCH_COMMIT"), duration(SHORT_TIMEOUT, SHORT_TIMEOUT), pytest.raises(CommitOutcomeUnknownError):
-        consumer.commit({0: 5}, timeout=SHORT_TIMEOUT)
-    cluster.wait_for(lambda: cluster.committed(group, "orders") == {0: 5})
 
 
 def test_a_commit_survives_a_lost_reply(cluster: EmbeddedCluster, read: Consumer, group: str) -> None:

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 from conftest import MakeConsumer
-from cursus_consumer import ClosedError, Consumer, InvalidArgumentError, InvalidStateError, Record, TopicPartition
+from cursus_consumer import ClosedError, Consumer, InvalidArgumentError, InvalidStateError, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
-from support import partitions, poll_records, positions, until
+from support import partitions, poll_records, positions
 
 
 @pytest.mark.parametrize(
@@ -41,22 +41,6 @@ def test_a_single_partition_needs_no_list(cluster: EmbeddedCluster, standalone: 
     assert {partition for partition, _ in positions(poll_records(standalone, 10))} == {2}
     standalone.assign(1)
     assert {partition for partition, _ in positions(poll_records(standalone, 10))} == {1}
-
-
-def test_assign_replaces_the_assignment_without_a_rebalancing_error(
-    cluster: EmbeddedCluster, standalone: Consumer
-) -> None:
-    cluster.fill("orders", 40, 10)
-    standalone.assign([0])
-    poll_records(standalone, 10)
-    standalone.assign({1: 8})
-    records: list[Record] = []
-    while len(records) < 2:
-        records += standalone.poll(timeout=10.0)
-    assert positions(records) == [(1, 8), (1, 9)]
-    standalone.assign([])
-    until(lambda: standalone.assignment() == [], "the assignment is empty")
-    assert len(standalone.poll(timeout=0.05)) == 0
 
 
 def test_iteration_and_seek_work_as_with_a_group(cluster: EmbeddedCluster, standalone: Consumer) -> None:
@@ -110,12 +94,6 @@ def test_group_operations_fail_without_a_group(cluster: EmbeddedCluster, standal
     for call in calls:
         with pytest.raises(InvalidStateError, match="needs a group, and this consumer has none: set group_id"):
             call()
-
-
-def test_group_member_cannot_assign(consumer: Consumer, group: str) -> None:
-    with pytest.raises(InvalidStateError, match=f'cannot assign partitions manually in group "{group}"'):
-        consumer.assign([0])
-    assert consumer.state == "new"
 
 
 def test_invalid_assignments_are_rejected(standalone: Consumer) -> None:

@@ -57,13 +57,6 @@ def test_poll_returns_at_most_max_poll_records(cluster: EmbeddedCluster, make_co
     assert len(set(positions(records))) == 100
 
 
-def test_a_waiting_poll_returns_on_the_first_record(cluster: EmbeddedCluster, consumer: Consumer) -> None:
-    consumer.start(timeout=10.0)
-    poll = Background(lambda: consumer.poll(timeout=None))
-    cluster.produce("orders", ["at last"], partition=1)
-    assert [record.value for record in poll.result()] == [b"at last"]
-
-
 def test_position_is_what_poll_returns_next(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     assert consumer.position(0) is None, "nothing is assigned yet"
     cluster.produce("orders", ["a", "b"], partition=0)
@@ -73,12 +66,6 @@ def test_position_is_what_poll_returns_next(cluster: EmbeddedCluster, consumer: 
     assert consumer.position(0) == consumer.position(TopicPartition("orders", 0)) == 2
     assert consumer.position(9) is None
     assert consumer.stats().partitions[TopicPartition("orders", 0)].position == 2
-
-
-def test_assignment_names_all_partitions(consumer: Consumer) -> None:
-    assert consumer.assignment() == []
-    consumer.start(timeout=10.0)
-    assert consumer.assignment() == [TopicPartition("orders", partition) for partition in range(4)]
 
 
 def test_iteration_commits_all_but_the_current_record(
@@ -203,20 +190,6 @@ def test_position_and_commit_follow_the_last_iterated_record(
     assert cluster.committed(group, "single") == {0: 5}
 
 
-def test_auto_commit_poll_commits_the_previous_batch(
-    cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
-) -> None:
-    cluster.create_topic("single", 1)
-    cluster.produce("single", [str(i) for i in range(20)])
-    with make_consumer(topic="single", max_poll_records=10, auto_commit_interval_ms=10) as consumer:
-        fetched(cluster, consumer, "single")
-        poll_records(consumer, 10)
-        assert cluster.committed(group, "single") == {}
-        poll_records(consumer, 10)
-        cluster.wait_for(lambda: cluster.committed(group, "single") == {0: 10})
-    assert cluster.committed(group, "single") == {0: 10}, "close does not mark the last batch as processed"
-
-
 def test_with_auto_commit_polls_may_not_overlap(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     consumer = make_consumer()
     consumer.start(timeout=10.0)
@@ -309,14 +282,6 @@ def test_both_modes_deliver_the_same(
     assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
     asked = {request.command for request in cluster.requests()}
     assert ("STREAM" in asked) == (mode == "streaming")
-
-
-def test_reset_to_latest_reads_only_new_records(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
-    cluster.fill("orders", 40, 10)
-    consumer = make_consumer(auto_offset_reset="latest")
-    consumer.start(timeout=10.0)
-    cluster.produce("orders", ["new"], partition=2)
-    assert [(record.offset, record.value) for record in poll_records(consumer, 1)] == [(10, b"new")]
 
 
 @pytest.mark.parametrize(

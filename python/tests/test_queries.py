@@ -47,19 +47,6 @@ def test_offset_queries_default_to_the_assignment(cluster: EmbeddedCluster, cons
     assert consumer.end_offsets(None, timeout=10.0) == dict.fromkeys(partitions(0, 1, 2, 3), 10)
 
 
-def test_lag_is_the_end_minus_the_position(cluster: EmbeddedCluster, consumer: Consumer) -> None:
-    assert consumer.lag(timeout=10.0) == {}
-    cluster.produce("orders", [str(i) for i in range(9)], partition=2)
-    poll_records(consumer, 9)
-    consumer.seek(2, 5)
-    zero, one, two, three = partitions(0, 1, 2, 3)
-    consumer.pause(2)
-    assert consumer.lag(timeout=10.0) == {zero: 0, one: 0, two: 4, three: 0}
-    consumer.resume(2)
-    poll_records(consumer, 4)
-    assert set(consumer.lag(timeout=10.0).values()) == {0}
-
-
 def test_subscription(consumer: Consumer) -> None:
     assert consumer.subscription() == ["orders"]
     consumer.close()

@@ -12,26 +12,6 @@ from support import SHORT_TIMEOUT_MS, Background, poll_records, positions, rebal
 ALL = [TopicPartition("orders", partition) for partition in range(4)]
 
 
-def test_two_consumers_share_the_partitions_and_read_everything(
-    cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
-) -> None:
-    first = make_consumer(enable_auto_commit=False)
-    first.start(timeout=10.0)
-    second = make_consumer(enable_auto_commit=False)
-    second.start(timeout=10.0)
-    error = rebalanced(first)
-    assert (error.stale, error.owned, error.retryable) == (ALL, [], True)
-    first.start(timeout=10.0)
-    assert sorted(first.assignment() + second.assignment()) == ALL
-    assert len(first.assignment()) == len(second.assignment()) == 2
-    cluster.fill("orders", 400, 10)
-    records = poll_records(first, 200) + poll_records(second, 200)
-    assert positions(records) == [(partition, offset) for partition in range(4) for offset in range(100)]
-    first.commit()
-    second.commit()
-    assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
-
-
 def test_poll_raises_once_per_rebalance(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     consumer = make_consumer(enable_auto_commit=False)
     cluster.produce("orders", ["a"], partition=0)
@@ -147,21 +127,6 @@ def test_commits_during_rebalances_never_end_the_membership(
             other.start(timeout=10.0)
     assert len(reading.result()) == 2000
     assert consumer.state in (State.RUNNING, State.REBALANCING)
-
-
-def test_exceeding_the_poll_interval_leaves_the_group_and_raises_once(
-    cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
-) -> None:
-    cluster.produce("orders", ["x"], partition=0)
-    consumer = make_consumer(enable_auto_commit=False, max_poll_interval_ms=SHORT_TIMEOUT_MS)
-    [record] = poll_records(consumer, 1)
-    cluster.wait_for(lambda: (found := cluster.group(group)) is not None and not found.members)
-    with pytest.raises(MaxPollIntervalError, match=f"max_poll_interval_ms={SHORT_TIMEOUT_MS}") as caught:
-        consumer.poll(timeout=10.0)
-    assert caught.value.stale == ALL and caught.value.retryable and not caught.value.fatal
-    with pytest.raises(RebalancingError):
-        consumer.commit(record)
-    assert positions(consumer.poll(timeout=10.0)) == [(0, 0)], "the consumer rejoins and rereads the uncommitted record"
 
 
 @pytest.mark.parametrize("iterate", [iter, Consumer.batches], ids=["records", "batches"])

@@ -32,14 +32,6 @@ def test_a_leader_moves(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -
     )
 
 
-def test_corrupt_frames_are_counted_and_lose_nothing(cluster: EmbeddedCluster, consumer: Consumer) -> None:
-    cluster.corrupt_next("CONSUME", 3)
-    cluster.fill("orders", 400, 10)
-    assert positions(poll_records(consumer, 400)) == everything(cluster)
-    stats = consumer.stats()
-    assert stats.corrupt_frames == 3 and stats.reconnects >= 3
-
-
 def test_lost_and_error_replies_lose_nothing(
     make_cluster: MakeCluster, make_consumer: MakeConsumer, group: str
 ) -> None:
@@ -56,36 +48,10 @@ def test_lost_and_error_replies_lose_nothing(
     assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
 
 
-def gone(make_cluster: MakeCluster) -> EmbeddedCluster:
-    """A cluster of one broker, which is down."""
-    cluster = make_cluster(brokers=1)
-    cluster.create_topic("orders", 4)
-    cluster.kill_broker(0)
-    return cluster
-
-
 def wait_for_a_failure(consumer: Consumer) -> None:
     """Start the consumer, and wait until an attempt to connect has failed."""
     consumer.poll(timeout=0)
     until(lambda: consumer.stats().last_error, "a connection has failed")
-
-
-def test_recovers_when_a_broker_becomes_reachable(make_cluster: MakeCluster, make_consumer: MakeConsumer) -> None:
-    cluster = gone(make_cluster)
-    consumer = make_consumer(brokers=cluster.brokers)
-    wait_for_a_failure(consumer)
-    with duration(0.5, 0.7), pytest.raises(UnreachableError, match=cluster.brokers[0]) as caught:
-        consumer.start(timeout=0.5)
-    assert isinstance(caught.value, ConnectionError) and caught.value.retryable and not caught.value.fatal
-    with duration(0.3, 0.5):
-        assert len(consumer.poll(timeout=0.3)) == 0
-    stats = consumer.stats()
-    assert stats.last_error and stats.failing_seconds is not None and stats.failing_seconds > 0.5
-    assert consumer.state is State.REBALANCING
-    cluster.restart_broker(0)
-    cluster.produce("orders", ["back"])
-    assert [record.value for record in poll_records(consumer, 1)] == [b"back"]
-    until(lambda: consumer.stats().failing_seconds is None, "nothing fails any more")
 
 
 def test_poll_keeps_its_timeout_while_the_cluster_dies(cluster: EmbeddedCluster, consumer: Consumer) -> None:

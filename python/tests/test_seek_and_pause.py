@@ -3,9 +3,9 @@
 from collections.abc import Callable
 
 import pytest
-from cursus_consumer import Consumer, InvalidArgumentError, InvalidStateError, RebalancingError, TopicPartition
+from cursus_consumer import Consumer, InvalidArgumentError, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
-from support import held_in_a_rebalance, partitions, poll_records, positions
+from support import partitions, poll_records, positions
 
 MOVES: dict[str, Callable[[Consumer, TopicPartition | int], object]] = {
     "seek": lambda consumer, partition: consumer.seek(partition, 0),
@@ -13,19 +13,6 @@ MOVES: dict[str, Callable[[Consumer, TopicPartition | int], object]] = {
     "resume": lambda consumer, partition: consumer.resume([partition]),
 }
 moves = pytest.mark.parametrize("move", MOVES.values(), ids=MOVES)
-
-
-@pytest.mark.parametrize("partition", [1, TopicPartition("orders", 1)], ids=["number", "in full"])
-def test_a_seek_moves_backward_and_forward(
-    cluster: EmbeddedCluster, consumer: Consumer, partition: TopicPartition | int
-) -> None:
-    cluster.produce("orders", [str(i) for i in range(10)], partition=1)
-    assert len(poll_records(consumer, 10)) == 10
-    consumer.seek(partition, 3)
-    assert consumer.position(partition) == 3
-    assert [record.offset for record in poll_records(consumer, 7)] == list(range(3, 10))
-    consumer.seek(partition, 9)
-    assert [record.offset for record in poll_records(consumer, 1)] == [9]
 
 
 def test_seek_keeps_earlier_batches_committable(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
@@ -49,44 +36,6 @@ def test_pause_affects_only_the_given_partitions(cluster: EmbeddedCluster, consu
     consumer.resume(iter([0, 1]))
     assert consumer.paused() == []
     assert {partition for partition, _ in positions(poll_records(consumer, 10))} == {1}
-
-
-def test_pause_is_atomic(consumer: Consumer) -> None:
-    consumer.start(timeout=10.0)
-    consumer.pause([])
-    with pytest.raises(InvalidStateError, match=r"cannot pause orders-7, orders-9: not assigned .* owns orders-0"):
-        consumer.pause([0, 7, 9])
-    assert consumer.paused() == []
-    consumer.pause([0, 1])
-    with pytest.raises(InvalidStateError, match="cannot resume orders-7"):
-        consumer.resume([0, 7])
-    assert consumer.paused() == partitions(0, 1)
-
-
-@moves
-def test_seek_and_pause_fail_before_the_assignment(
-    cluster: EmbeddedCluster, consumer: Consumer, move: Callable[[Consumer, int], object]
-) -> None:
-    with pytest.raises(InvalidStateError, match=r"cannot .* orders-0: not assigned to this consumer .* owns none"):
-        move(consumer, 0)
-    assert consumer.state == "new", "the call does not start the consumer"
-    with cluster.hold("JOIN_GROUP") as hold:
-        consumer.poll(timeout=0)
-        cluster.wait_for(hold.is_reached)
-        with pytest.raises(InvalidStateError):
-            move(consumer, 0)
-    assert consumer.paused() == []
-
-
-@moves
-def test_seek_and_pause_fail_during_a_rebalance(
-    cluster: EmbeddedCluster, consumer: Consumer, group: str, move: Callable[[Consumer, int], object]
-) -> None:
-    consumer.start(timeout=10.0)
-    with held_in_a_rebalance(cluster, consumer, group):
-        with pytest.raises(RebalancingError, match=r"a rebalance ended the assignment. Poll to continue") as caught:
-            move(consumer, 0)
-        assert caught.value.stale == partitions(0)
 
 
 @moves

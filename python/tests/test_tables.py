@@ -49,6 +49,11 @@ def test_every_error_class_is_in_the_table() -> None:
     assert classes - {"CursusError", "RetryableError"} == {row[2] for row in TABLE}
 
 
+def test_timeouts_and_unreachable_brokers_are_also_builtin_errors() -> None:
+    assert issubclass(errors.TimedOutError, TimeoutError)
+    assert issubclass(errors.UnreachableError, ConnectionError)
+
+
 def test_a_panic_is_an_ordinary_exception(capfd: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(InternalError, match="please report it: a known error number") as caught:
         _native._raise_error(999, "")
