@@ -14,10 +14,7 @@ import type { Batch, Record } from '../records/records.js'
 import { causePredicates } from './caused-by.js'
 import { causesOf, describeError, orElse } from './causes.js'
 import { identifyError } from './error-type.js'
-
-/** The method by which an error classifies itself. Every copy of this package uses the same symbol. */
-const RETRY = Symbol.for('cursus-consumer.retry')
-type Retry = Pick<native.FailureArg, 'permanent' | 'unavailable' | 'retryAfterMs'>
+import { ownRetry, RETRY, type Retry } from './retry.js'
 
 /** Bounds the search for an outage, because a getter can make a chain of causes endless. */
 const MAX_SEARCHED_ERRORS = 10_000
@@ -142,10 +139,6 @@ function matches(predicates: ErrorPredicates, name: keyof ErrorPredicates, error
 /** A predicate need not expect the errors that the handler wraps, so its failure counts as no match. */
 function isPermanentCause(cause: unknown, predicates: ErrorPredicates): boolean {
   return orElse(() => matches(predicates, 'permanentOn', cause) && !matches(predicates, 'unavailableOn', cause), false)
-}
-
-function ownRetry(error: unknown): Retry | undefined {
-  return orElse(() => (Object(error) as { [RETRY]?: () => Retry })[RETRY]?.(), undefined)
 }
 
 /**
