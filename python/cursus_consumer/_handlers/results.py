@@ -29,7 +29,7 @@ _DEFERRED_TYPES = tuple(_DEFERRED)
 _DEFERRED_ITEMS = (*_LAZY, CoroutineType)
 # `frozendict` is new in Python 3.15, and is no subclass of `dict`.
 _MAPPINGS: tuple[type[Any], ...] = (dict, MappingProxyType, getattr(builtins, "frozendict", dict))
-_VIEWS = (type({}.values()), type({}.items()))
+_VIEWS: tuple[type[Any], ...] = (type({}.values()), type({}.items()))
 _COLLECTIONS: tuple[type[Any], ...] = (list, tuple, set, frozenset, deque, *_MAPPINGS, *_VIEWS)
 _SCALARS = frozenset({type(None), bool, int, float, str, bytes})
 
