@@ -100,6 +100,50 @@ void test('an error in a field is followed, unless its holder reports bad data',
   }
 })
 
+void test('an explicit cause hides the errors in fields, if it is an error', () => {
+  const holding = (cause: unknown) =>
+    Object.assign(new Error('no server took the order', { cause }), { primaryError: new RefusedError() })
+  const rejections = [Object.assign(new Error(), { status: 400 }), runInNewContext('new Error()')].map(holding)
+  const outages = [new RefusedError(), undefined, null, 'no answer', { attempts: 2 }].map(holding)
+  for (const predicate of [isNetworkError, causedBy(RefusedError)]) {
+    assert.deepEqual([...rejections, ...outages].filter(predicate), outages)
+  }
+})
+
+class InvalidOrderError extends PermanentError {}
+
+/** Throws `failure` from the body of nested blocks, whose disposers throw the others, from the inside out. */
+async function failInBlocks(failure: Error, ...disposals: Error[]): Promise<never> {
+  const disposal = disposals.pop()
+  if (disposal === undefined) throw failure
+  await using transaction = { failure, [Symbol.asyncDispose]: () => Promise.reject(disposal) }
+  return await failInBlocks(transaction.failure, ...disposals)
+}
+
+void test("a disposer's outage does not excuse a permanent error of the block's body", async (t) => {
+  const refused = new RefusedError()
+  const blocks: [Error, ...Error[]][] = [
+    [new PermanentError(), refused],
+    [new InvalidOrderError(), refused],
+    [new InvalidOrderError(), refused, refused],
+    [new PermanentError('given up', { cause: refused }), new Error('no rollback')],
+  ]
+  for (const block of blocks) {
+    const error = await failInBlocks(...block).catch((error: unknown) => error)
+    assert.deepEqual([error, new Error('cannot save', { cause: error })].map(isNetworkError), [false, false])
+    assert.equal(isNetworkError(new AggregateError([error, refused])), true, 'another call has met an outage')
+    assert.equal(causedBy(RefusedError)(error), true)
+  }
+  assert.equal(await failInBlocks(refused, new PermanentError()).catch(isNetworkError), true)
+
+  const cluster = await startCluster(t, { partitions: 1, records: blocks.length })
+  await cluster.createTopic('dead', 1)
+  const consumer = consume(cluster, { stopAtEnd: true })
+  const options = { unavailableOn: isNetworkError, deadLetterTopic: 'dead' }
+  await consumer.run(({ offset }) => failInBlocks(...blocks[Number(offset)]!), options)
+  assert.equal(consumer.stats().deadLetters, blocks.length)
+})
+
 void test('causedBy does not mistake a class from another realm for a predicate', () => {
   const Foreign = runInNewContext('RangeError') as RangeErrorConstructor
   assert.deepEqual([new Foreign(), new Error()].map(causedBy(Foreign)), [true, false])

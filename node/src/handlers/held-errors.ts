@@ -16,6 +16,8 @@ const RECORD_NAMES = /^(Assertion|Range|Reference|Syntax|Type|URI|\w*Validation)
 /** Returns the errors in an error's own fields. It calls no getter to find them, because a getter may have effects. */
 export function heldErrors(error: unknown): unknown[] {
   if (!isError(error)) return []
+  // Beside an explicit cause, a field may hold the error of an earlier attempt, such as one on another server.
+  if (isError(error.cause)) return []
   const fields = Object.values(Object.getOwnPropertyDescriptors(error))
   const held = fields.map(({ value }): unknown => value).filter(isError)
   return held.length === 0 || isOwnFailure(error) ? [] : held

@@ -9,6 +9,7 @@ import { groupedErrors, orElse } from './causes.js'
 import { heldErrors } from './held-errors.js'
 import type { ErrorFields } from './libraries/family.js'
 import { FAMILIES } from './libraries/index.js'
+import { ownRetry } from './retry.js'
 
 const CODES = new Set<unknown>(FAMILIES.flatMap((family) => family.codes ?? []))
 const NAMES = new Set<unknown>(FAMILIES.flatMap((family) => family.names ?? []))
@@ -22,30 +23,44 @@ const MAX_ERRORS = 1_000
 /**
  * Whether an error says that a connection was refused, reset or closed, that a request timed out, that a host name
  * did not resolve, or that a server's certificate is invalid. It follows `cause`, the members of an
- * `AggregateError` or a `SuppressedError`, and an error that another holds in a field of its own. It never throws.
+ * `AggregateError` or a `SuppressedError`, and the fields of an error whose `cause` is no error. It never throws.
  *
  *     await consumer.run(handler, { unavailableOn: isNetworkError })
  *
  * It knows the errors of Node's sockets, `fetch`, axios, gRPC, pg, postgres.js, knex, drizzle, mysql2, Sequelize,
  * Prisma, ioredis, node-redis, MongoDB, mongoose, Elasticsearch and nodemailer. It is false for an HTTP status, a
- * malformed URL, an SQL error, the timeout of a synchronous child process and a cancelled handler call.
+ * malformed URL, an SQL error, the timeout of a synchronous child process and a cancelled handler call. It is also
+ * false if the body of a `using` block has thrown a `PermanentError`, whatever its disposers throw afterwards.
  */
 export function isNetworkError(error: unknown): boolean {
-  const errors = withCauses(error)
+  const errors = withCauses(error, suppressesPermanentError)
   const includes = (rule: (fields: ErrorFields) => boolean) =>
     errors.some((next) => orElse(() => rule(Object(next) as ErrorFields), false))
   return OUTAGE_RULES.some(includes) && !RECORD_RULES.some(includes)
 }
 
-/** Returns an error, and then each value that may have caused it. @internal */
-export function withCauses(error: unknown): unknown[] {
+/** Returns an error, and then each value that may have caused it, except behind an error that hides them. @internal */
+export function withCauses(error: unknown, hidesCauses?: (error: unknown) => boolean): unknown[] {
   const errors = new Set([error])
   for (const next of errors) {
     if (errors.size >= MAX_ERRORS) break
+    if (orElse(() => hidesCauses?.(next), false)) continue
     for (const cause of orElse(() => causesOf(Object(next) as ErrorFields), [])) errors.add(cause)
     for (const held of orElse(() => heldErrors(next), [])) errors.add(held)
   }
   return [...errors]
+}
+
+/** Each disposer that fails wraps the error before it, so the innermost one comes from the block's body. */
+function suppressesPermanentError(error: unknown): boolean {
+  let current = error
+  for (let depth = 0; depth < MAX_ERRORS; depth += 1) {
+    const { name, suppressed } = Object(current) as { name?: unknown; suppressed?: unknown }
+    if (name !== 'SuppressedError') return false
+    if (ownRetry(suppressed)?.permanent === true) return true
+    current = suppressed
+  }
+  return false
 }
 
 function isListed({ name, message, code }: ErrorFields): boolean {
