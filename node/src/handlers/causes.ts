@@ -6,7 +6,7 @@
 
 import { typeName } from '../base/partition.js'
 import { framesOf, locationOf } from './frames.js'
-import { describeIssues } from './issues.js'
+import { describeIssues, issuesOf } from './issues.js'
 
 const MAX_DEPTH = 3
 const MAX_INNER_ERRORS = 5
@@ -37,7 +37,8 @@ function describe(error: unknown, depth: number): string {
   text += detailsOf(error as Record<string, unknown>, text)
   if (depth === 0 || typeof message !== 'string') return text
   const errors = groupedErrors(error)
-  if (errors.length > 0) {
+  // In zod 3, `errors` is another name for the issues, which the headline has listed.
+  if (errors.length > 0 && errors !== issuesOf(error as object)) {
     const inner = errors.slice(0, MAX_INNER_ERRORS).map((item) => describe(item, depth - 1))
     if (errors.length > inner.length) inner.push(`and ${errors.length - inner.length} more`)
     text += ` [${inner.join('; ')}]`

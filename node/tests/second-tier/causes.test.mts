@@ -8,6 +8,7 @@ import { type Record as Order, setLogger } from 'cursus-consumer'
 import got from 'got'
 import knex from 'knex'
 import { z } from 'zod'
+import { z as zod3 } from 'zod/v3'
 
 import { answerQuery, fakePostgres, listen } from '../servers.mjs'
 import { consume, failureOf, PACKAGE, run, startCluster } from '../support.mjs'
@@ -61,4 +62,13 @@ void test("a zod error's cause has the path and message of each of eight fields"
   const issues = fields.map((name) => `order.${name}: Invalid option: expected one of "a"|"b"`)
   const lastError = consumer.stats().lastError!
   assert.ok(lastError.includes(`ZodError: ${issues.join('; ')}`), lastError)
+})
+
+void test("a zod 3 error's cause has each issue once", async (t) => {
+  const schema = zod3.object({ id: zod3.number(), amount: zod3.number() })
+  const consumer = consume(await startCluster(t, { records: 1 }), { enableAutoCommit: true })
+  await failureOf(consumer.run(() => schema.parse({})))
+  const lastError = consumer.stats().lastError!
+  assert.ok(lastError.includes('ZodError: id: Required; amount: Required'), lastError)
+  assert.equal(lastError.match(/Required/g)?.length, 2, lastError)
 })
