@@ -91,8 +91,7 @@ void test('it is installed, imported, required and compiled strictly', async (t)
       for (const name of ['cursus-consumer', 'cursus-consumer/testing']) {
         const [one, other] = [await import(name), require(name)]
         const names = Object.keys(other).sort()
-        // The compiler and newer versions of Node add these two names.
-        const imported = Object.keys(one).filter((it) => it !== '__esModule' && it !== 'module.exports')
+        const imported = Object.keys(one)
         console.log(names.length > 3 && imported.join() === names.join(), names.every((it) => one[it] === other[it]))
       }`,
   }
@@ -157,6 +156,17 @@ void test('it is installed, imported, required and compiled strictly', async (t)
     folder,
   )
   assert.deepEqual(older, { code: 0, out: '' })
+})
+
+const skip = !process.features.require_module && 'this Node cannot require an ES module'
+
+void test('a module that passes on our exports keeps its own when it is required', { skip }, async (t) => {
+  const folder = await install(t)
+  for (const [entry, name] of Object.entries({ 'cursus-consumer': 'Consumer', 'cursus-consumer/testing': 'Hold' })) {
+    await writeFile(join(folder, 'shared.mjs'), `export * from '${entry}'\nexport const own = 'own'`)
+    const program = `const shared = require('./shared.mjs'); console.log(shared.own, shared.${name}.name)`
+    assert.deepEqual(await run('node', ['--no-warnings', '-e', program], folder), { code: 0, out: `own ${name}\n` })
+  }
 })
 
 void test("without a bundled addon, the platform's package is used", async (t) => {
