@@ -4,7 +4,7 @@ import { Consumer } from 'cursus-consumer'
 import { EmbeddedCluster } from 'cursus-consumer/testing'
 import { expect, onTestFinished, test, vi } from 'vitest'
 
-import { bill, defaults, parseOrder } from './orders.mjs'
+import { bill, defaults, parseOrder } from './orders.mts'
 
 test('an outage is waited out, and only invalid orders are dead-lettered', { timeout: 30_000 }, async () => {
   const cluster = await EmbeddedCluster.start({ wireVersion: 2 })

@@ -2,14 +2,18 @@
 // Save it beside orders.mts. Variables such as CURSUS_CONSUMER_BROKERS override its defaults.
 //
 //     npm install zod && npm install --save-dev typescript @types/node vitest
-//     npx tsc --strict --module nodenext --types node --outDir out service.mts
+//     node service.mts
+//
+// That needs Node 22.18 or later. To check the types, or for an earlier Node, compile it:
+//
+//     npx tsc --strict --module nodenext --types node --rewriteRelativeImportExtensions --outDir out service.mts
 //     node out/service.mjs
 
 import { promisify } from 'node:util'
 
 import { Consumer, loadSettings, serveMonitoring, UnavailableError } from 'cursus-consumer'
 
-import { bill, defaults, type Order, parseOrder } from './orders.mjs'
+import { bill, defaults, type Order, parseOrder } from './orders.mts'
 
 // Unlike console.log, this waits for the write, and rejects if it fails.
 const write = promisify(process.stdout.write.bind(process.stdout))

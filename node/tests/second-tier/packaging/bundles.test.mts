@@ -1,13 +1,14 @@
 /** Production builds: bundles that run outside the checkout, and the TypeScript service. */
 
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtemp, readFile, rm } from 'node:fs/promises'
+import { copyFile, mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { test, type TestContext } from 'node:test'
+import { promisify } from 'node:util'
 
 import type { EmbeddedCluster } from 'cursus-consumer/testing'
 import { build, type BuildOptions } from 'esbuild'
@@ -41,11 +42,37 @@ async function firstLetter(cluster: EmbeddedCluster) {
 
 void test('the TypeScript service compiles strictly, and passes its Vitest test', async () => {
   const flags = ['--noEmit', '--strict', '--skipLibCheck', '--module', 'nodenext', '--types', 'node']
-  const files = [SERVICE, 'examples/orders.test.mts']
+  const files = ['--allowImportingTsExtensions', SERVICE, 'examples/orders.test.mts']
   assert.deepEqual(await run('node_modules/.bin/tsc', [...flags, ...files], PACKAGE), { code: 0, out: '' })
   const { code, out } = await run('node_modules/.bin/vitest', ['run', '--dir=examples', '--no-color'], PACKAGE)
   assert.equal(code, 0, out)
   assert.match(out, /Tests +1 passed/)
+})
+
+/** Runs the service in a folder until it has handled the orders. */
+async function assertServiceRuns(t: TestContext, file: string, folder: string): Promise<void> {
+  const cluster = await startOrders(t)
+  const env = { ...serviceEnvironment(cluster), CURSUS_CONSUMER_STOP_AT_END: 'true' }
+  const { stdout } = await promisify(execFile)(process.execPath, [file], { cwd: folder, env, timeout: TIMEOUT })
+  assert.match(stdout, /charged 100 for order 0\ncharged 300 for order 2\n/)
+  assert.equal(await committed(cluster), 3)
+}
+
+const skip = !('typescript' in process.features && process.features.typescript) && 'this Node cannot strip types'
+
+void test("the TypeScript service runs with Node's own type stripping", { skip }, async (t) => {
+  await assertServiceRuns(t, 'service.mts', join(PACKAGE, 'examples'))
+})
+
+void test('the TypeScript service runs after the compiler command at its top', async (t) => {
+  // Inside the package, the output can import it by name.
+  const folder = await mkdtemp(join(PACKAGE, 'build/service-'))
+  t.after(() => rm(folder, { recursive: true }))
+  for (const name of ['service.mts', 'orders.mts']) await copyFile(join(PACKAGE, 'examples', name), join(folder, name))
+  const [, flags, output] = /npx tsc (.*)\n\/\/ +node (.*)/.exec(await read(SERVICE))!
+  const compiled = await run(join(PACKAGE, 'node_modules/.bin/tsc'), [...flags!.split(' '), '--rootDir', '.'], folder)
+  assert.deepEqual(compiled, { code: 0, out: '' })
+  await assertServiceRuns(t, output!, folder)
 })
 
 void test("the service runs from the README's minified bundle", { timeout: 4 * TIMEOUT }, async (t) => {
