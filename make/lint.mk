@@ -37,8 +37,16 @@ lint-python: dev-python $(VENV)/.lint
 	$(BIN)/python -m mypy.stubtest cursus_consumer --allowlist python/stubtest-allowlist.txt
 	$(BIN)/python scripts/check_version.py
 
-lint-node: dev-node
+TYPE_TOOLS := node/node_modules target/newest-types/node_modules
+# As in a user's program, the compiler also checks the package's declarations.
+TYPE_FLAGS := --noEmit --strict --module nodenext --types node --skipDefaultLibCheck --allowImportingTsExtensions
+
+lint-node: dev-node target/newest-types/.ready
 	cd node && npm run lint
+	@for compiler in $(TYPE_TOOLS); do for types in $(TYPE_TOOLS); do \
+		echo "Checking the declarations with TypeScript from $$compiler and the types of Node from $$types"; \
+		$$compiler/.bin/tsc $(TYPE_FLAGS) --typeRoots $$types/@types node/tests/declarations.mts node/examples/service.mts || exit 1; \
+	done; done
 
 lint-c: dev-c $(VENV)/.lint
 	$(BIN)/python scripts/check_abi.py

@@ -75,6 +75,14 @@ target/npm/.ready:
 	cd $(@D) && echo '{"private": true}' >package.json && npm install $(NPM_FLAGS) npm@11.19.1
 	@touch $@
 
+# The newest compiler and types of Node that our declarations must suit. node/package.json has the oldest, which build the package.
+NEWEST_TYPES := typescript@7.1.2 @types/node@26.6.12
+
+target/newest-types/.ready: make/tools.mk
+	mkdir -p $(@D)
+	cd $(@D) && echo '{"private": true}' >package.json && npm install $(NPM_FLAGS) $(NEWEST_TYPES)
+	@touch $@
+
 PROMETHEUS := $(shell { command -v prometheus && command -v promtool; } >/dev/null || echo target/prometheus/.ready)
 
 # Installing Debian's package would start a system service, so this only unpacks it. promtool may be a separate package.

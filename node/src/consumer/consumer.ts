@@ -169,29 +169,47 @@ export class Consumer<K = Buffer, V = Buffer>
     })
   }
 
+  // The newest types of Node accept a listener for any event, so an override needs an overload that is compatible with
+  // theirs. No program can call it. It comes first, because `Parameters` and `call` use the last one.
+
+  /** @hidden */
+  override on(event: never, listener: never): this
   /** Add a listener for one of the {@link ConsumerEvents}. */
+  override on<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this
   override on<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
     this.#listen(event)
     return super.on(event, listener as never)
   }
 
+  /** @hidden */
+  override once(event: never, listener: never): this
   /** Add a listener that is called only once. */
+  override once<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this
   override once<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
     return super.once(event, listener as never)
   }
 
+  /** @hidden */
+  override addListener(event: never, listener: never): this
   /** An alias of {@link Consumer.on}. */
+  override addListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this
   override addListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
     return this.on(event, listener)
   }
 
+  /** @hidden */
+  override prependListener(event: never, listener: never): this
   /** Like {@link Consumer.on}, but the listener runs first. */
+  override prependListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this
   override prependListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
     this.#listen(event)
     return super.prependListener(event, listener as never)
   }
 
+  /** @hidden */
+  override prependOnceListener(event: never, listener: never): this
   /** Like {@link Consumer.once}, but the listener runs first. */
+  override prependOnceListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this
   override prependOnceListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
     return super.prependOnceListener(event, listener as never)
   }
