@@ -32,6 +32,21 @@ jobs:
       - uses: ./.github/actions/setup
       - run: make lint-toolchain LINT_RUST=stable
 
+  # A new user's commands install the newest tools and libraries, and not those that we pin.
+  manual-commands:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+        with: { persist-credentials: false, fetch-depth: 0 }
+      - uses: ./.github/actions/setup
+        with: { python-version: 3.x, node-version: latest }
+      - run: make dev .venv/.test
+      # The sdist needs `make dist`.
+      - run: >-
+          .venv/bin/python -m pytest -v -p no:asyncio -k 'not sdist'
+          tests/install/manual_commands.py tests/install/test_source.py
+
   real-broker:
     strategy:
       fail-fast: false
