@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 
 use super::{Consumer, callbacks::is_inside_callback, deadline, stop::late_commit_error};
 use crate::batch::{BY_HAND, Batch, FencedOffsets, FramePart, Record, Slice};
+use crate::delivery::CommitOrigin;
 use crate::end_outcome;
 use crate::engine::{CommitRequest, Message};
 use crate::error::{Error, ErrorKind, Result};
@@ -22,7 +23,8 @@ pub enum Commit<'a> {
     /// unfinished record.
     ///
     /// After a [revocation callback](Consumer::on_revoked) has failed, it covers only processed records, until a poll has
-    /// returned that error and the next one begins. The same holds outside such a callback while it outlasts its poll.
+    /// returned that error and the next one begins. The same holds outside such a callback while it outlasts its poll,
+    /// and for the revoked partitions once it has ended. Pass the written records to `commit` instead.
     #[default]
     All,
     /// All records of a batch.
@@ -134,12 +136,8 @@ impl Consumer {
 
     /// Returns the offsets for a commit without arguments, in every language.
     fn offsets_of_all(&self, undelivered: &[FramePart]) -> Result<FencedOffsets> {
-        let delivery = &self.shared().delivery;
-        // The callback may have taken the polled records from the application's buffer, and not written them yet.
-        if delivery.notifications.is_revocation_overtaken() && !is_inside_callback(self) {
-            return delivery.offsets.of_processed();
-        }
-        delivery.offsets.of_all(undelivered)
+        let origin = if is_inside_callback(self) { CommitOrigin::RebalanceCallback } else { CommitOrigin::OtherCode };
+        self.shared().delivery.offsets.of_all(undelivered, origin)
     }
 
     pub(super) fn queue_commit(

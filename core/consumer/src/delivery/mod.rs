@@ -13,6 +13,7 @@
 //!   back into the buffer.
 
 mod assignment;
+mod commit_all;
 mod end_status;
 mod flow;
 mod handlers;
@@ -38,6 +39,7 @@ use std::sync::Arc;
 use cursus_wire::Topic;
 
 pub(crate) use assignment::LossCause;
+pub(crate) use commit_all::CommitOrigin;
 pub(crate) use end_status::EndStatus;
 pub(crate) use flow::Refetch;
 pub(crate) use handlers::{EngineRequests, HandlerView, HeldPartition, Version};

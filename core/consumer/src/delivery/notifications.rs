@@ -105,10 +105,6 @@ impl Notifications {
         inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 
-    pub(crate) fn is_revocation_overtaken(&self) -> bool {
-        self.0.lock_keeping_leases().events.is_revocation_overtaken()
-    }
-
     pub(crate) fn is_listening(&self) -> bool {
         self.0.lock_settling_leases().events.are_enabled()
     }
@@ -214,7 +210,11 @@ impl RebalanceEvent {
 
     /// Marks the event as handled, so that delivery continues.
     pub fn done(mut self) -> Rebalance {
-        self.rebalance.take().expect("only done() takes the event")
+        let rebalance = self.rebalance.take().expect("only done() takes the event");
+        if let Rebalance::Revoked(partitions) = &rebalance {
+            self.monitor.lock_keeping_leases().end_revocation_callback(partitions);
+        }
+        rebalance
     }
 }
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use cursus_wire::Topic;
 
+use super::commit_all::{self, CommitOrigin};
 use super::flow::Refetch;
 use super::state::{FinishRule, Inner, Monitor, PartitionState};
 use crate::batch::{AssignmentEpoch, FencedOffset, FencedOffsets, FramePart, Slice};
 use crate::end_outcome;
 use crate::error::{Error, ErrorKind, Result};
-use crate::logging;
-use crate::types::{OffsetMap, State, TopicPartition, listed};
+use crate::types::{OffsetMap, TopicPartition, listed};
 
 pub(crate) struct Offsets(pub(super) Arc<Monitor>);
 
@@ -91,57 +91,10 @@ impl Offsets {
         slices.iter().filter(is_replayed).map(|slice| slice.partition.clone()).collect()
     }
 
-    /// The offsets for a commit without arguments. They cover all polled records or, with acks or handlers, those
-    /// before the first unfinished one. They stop before `undelivered` records, which a binding has not passed to the
-    /// application yet, and before a record that an ended iterator left unprocessed.
-    pub(crate) fn of_all(&self, undelivered: &[FramePart]) -> Result<FencedOffsets> {
-        let offsets =
-            self.of_assignment(|inner, partition, state| offset_of_all(inner, partition, state, undelivered))?;
-        let mut inner = self.0.lock_keeping_leases();
-        if inner.polls.has_failed_revocation {
-            warn_of_distrusted_records(&mut inner, "a revocation callback has failed");
-        } else if inner.polls.is_closing_after_error {
-            warn_of_distrusted_records(&mut inner, "an error is closing the consumer");
-        }
-        Ok(offsets)
-    }
-
-    /// Like [`of_all`](Self::of_all), while a revocation callback outlasts its poll. It covers only the records that are
-    /// marked as processed.
-    pub(crate) fn of_processed(&self) -> Result<FencedOffsets> {
-        let offsets = self.of_assignment(|_, _, state| state.uncommitted())?;
-        warn_of_distrusted_records(&mut self.0.lock_keeping_leases(), "a revocation callback is still running");
-        Ok(offsets)
-    }
-
-    fn of_assignment(
-        &self,
-        offset_of: impl Fn(&Inner, &TopicPartition, &PartitionState) -> Option<u64>,
-    ) -> Result<FencedOffsets> {
-        let mut inner = self.0.lock_settling_leases();
-        inner.check_open()?;
-
-        let stale: Vec<_> = inner.events.stale().iter().cloned().collect();
-        let has_lost_all = inner.topics.local_generation() > 0 && inner.buffer.is_empty();
-        let awaits_assignment = inner.state == State::Rebalancing && has_lost_all;
-        if !stale.is_empty() || awaits_assignment {
-            let cause = if stale.is_empty() {
-                "a rebalance is in progress, and nothing is assigned".to_owned()
-            } else {
-                format!("a rebalance ended the assignment of {}", listed(&stale))
-            };
-            inner.events.mark_urgent();
-            let message = format!("nothing was committed: {cause}. Poll to continue");
-            return Err(Error::rebalancing(message, stale, Vec::new()));
-        }
-
-        let mut fenced = FencedOffsets::new();
-        for (partition, state) in inner.buffer.iter() {
-            if let Some(offset) = offset_of(&inner, partition, state) {
-                fenced.insert(partition.clone(), FencedOffset { epoch: state.epoch, offset });
-            }
-        }
-        Ok(fenced)
+    /// Returns the offsets for a [commit without arguments](commit_all). They stop before `undelivered` records, which a
+    /// binding has not passed to the application yet.
+    pub(crate) fn of_all(&self, undelivered: &[FramePart], origin: CommitOrigin) -> Result<FencedOffsets> {
+        commit_all::offsets(&mut self.0.lock_settling_leases(), undelivered, origin)
     }
 
     /// Returns a topic's processed but uncommitted offsets for an automatic commit, and records that they are about to
@@ -272,44 +225,6 @@ impl Offsets {
     pub(crate) fn is_current(&self, partition: &TopicPartition, epoch: AssignmentEpoch) -> bool {
         self.0.lock_settling_leases().buffer.current(partition, epoch).is_some()
     }
-}
-
-/// The commit succeeds, so nothing else tells the application that it has not covered these records.
-fn warn_of_distrusted_records(inner: &mut Inner, cause: &str) {
-    let has_left_out =
-        !inner.rule().reports_each_record() && inner.buffer.values().any(|state| state.progress.has_open());
-    if has_left_out {
-        let message = format!(
-            "a commit without arguments left out polled records, because {cause} and they may not have been written. \
-             They may be delivered again: pass the written records to commit"
-        );
-        inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
-    }
-}
-
-/// A partition's offset for [`Offsets::of_all`], unless it is committed already.
-fn offset_of_all(
-    inner: &Inner,
-    partition: &TopicPartition,
-    state: &PartitionState,
-    undelivered: &[FramePart],
-) -> Option<u64> {
-    let progress = &state.progress;
-    // The application may be closing because it failed in the middle of its last batch. A commit from the revocation
-    // callback must therefore not cover that batch.
-    let is_interrupted = inner.stop_deadline.is_some() && state.is_reported && inner.polls.is_awaited_for(partition);
-    // A failed flush may have emptied the application's buffer without writing it.
-    let may_be_lost = inner.polls.has_failed_revocation || inner.polls.is_closing_after_error;
-    let covers_open_records = !inner.rule().reports_each_record() && !is_interrupted && !may_be_lost;
-    let returned = if covers_open_records { progress.returned() } else { None };
-
-    let mut offset = returned.max(progress.processed())?;
-    for part in undelivered {
-        if let Some(held) = part.first_offset_in(partition, state.epoch, progress.seek_epoch()) {
-            offset = offset.min(held);
-        }
-    }
-    (state.commits.committed().unwrap_or(0) < offset).then_some(offset)
 }
 
 /// The error for a commit of a partition whose topic this consumer has never subscribed to.

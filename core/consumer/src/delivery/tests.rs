@@ -196,16 +196,16 @@ fn commits_are_limited_to_owned_partitions_and_the_position() {
 fn a_commit_of_all_is_empty_before_the_first_assignment_and_fails_during_a_rebalance() {
     let delivery = delivery(1 << 20, false);
     delivery.lifecycle.enter(State::Rebalancing);
-    assert!(delivery.offsets.of_all(&[]).unwrap().is_empty());
+    assert!(delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap().is_empty());
     install(&delivery, &[(0, 0)]);
     delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
-    assert_eq!(delivery.offsets.of_all(&[]).unwrap_err().stale(), [tp(0)]);
+    assert_eq!(delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap_err().stale(), [tp(0)]);
     assert!(delivery.polls.try_next(1).is_err(), "told");
-    let error = delivery.offsets.of_all(&[]).unwrap_err();
+    let error = delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Rebalancing);
     assert!(error.message().contains("nothing is assigned"), "{error}");
     install(&delivery, &[(0, 0)]);
-    assert!(delivery.offsets.of_all(&[]).unwrap().is_empty());
+    assert!(delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap().is_empty());
 }
 
 #[test]
@@ -365,7 +365,11 @@ fn an_iteration_moves_the_position_record_by_record_and_leaves_the_rest_to_poll(
         let owned = delivery.assignment.get(&tp(0)).unwrap();
         assert_eq!((owned.position, stored(&delivery, 0)), (offset + 1, (offset > 0).then_some(offset)));
     }
-    assert_eq!(delivery.offsets.of_all(&[]).unwrap()[&tp(0)].offset, 4, "only delivered records");
+    assert_eq!(
+        delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap()[&tp(0)].offset,
+        4,
+        "only delivered records"
+    );
     let _polling = delivery.polls.begin().unwrap();
     assert_eq!(
         offsets(&delivery.polls.try_next(100).unwrap().unwrap()),
@@ -462,7 +466,7 @@ fn auto_commit_skips_offsets_that_are_already_committed() {
     assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].offset, 10);
     delivery.offsets.set_committed(&tp(0), epoch(&delivery, 0), 10);
     assert!(delivery.offsets.uncommitted(&topic()).is_empty());
-    assert!(delivery.offsets.of_all(&[]).unwrap().is_empty());
+    assert!(delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap().is_empty());
     assert!(delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration).is_empty());
 }
 

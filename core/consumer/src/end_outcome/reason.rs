@@ -37,6 +37,8 @@ pub(crate) enum Reason {
     FlushRebalanced,
     FlushClosed,
     Rewound,
+    /// A commit without arguments has left out records.
+    LeftOut,
     CommitFailed(Vec<TopicPartition>),
     LateCommit,
 }
@@ -118,6 +120,10 @@ impl Reason {
             Self::Rewound => incomplete(
                 "records were put back, as by a nack or a seek, after it had delivered its last one. Run it again to \
                  receive those that were not committed",
+            ),
+            Self::LeftOut => incomplete(
+                "a commit without arguments left out records that may not have been written, and they are still \
+                 uncommitted. Pass the written records to commit, and run it again",
             ),
             Self::CommitFailed(partitions) => incomplete(&format!(
                 "its last commit of {} was not confirmed. Check the brokers, and run it again",

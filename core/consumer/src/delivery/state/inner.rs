@@ -415,6 +415,15 @@ impl Inner {
         revoked
     }
 
+    /// Marks the partitions whose revocation callback has ended, except lost ones that have been assigned again since.
+    pub(crate) fn end_revocation_callback(&mut self, partitions: &[TopicPartition]) {
+        for partition in partitions {
+            if let Some(state) = self.buffer.get_mut(partition) {
+                state.has_had_callback = state.is_reported;
+            }
+        }
+    }
+
     /// Removes and returns the partitions that `which` selects. Queues the revocation callback for those that have not
     /// had one.
     pub(crate) fn remove(
@@ -447,13 +456,15 @@ impl Inner {
         }
 
         let PartitionState { progress, commits, .. } = state;
-        let is_open = progress.has_open();
+        let first_open = progress.first_open();
+        let is_open = first_open.is_some();
         let has_unconfirmed_commit = commits.submitted() > commits.committed().unwrap_or(0);
         let requested = (is_open && has_unconfirmed_commit).then_some(commits.submitted());
         Some(Remainder {
             partition: partition.clone(),
             unconfirmed: state.uncommitted().max(requested),
             has_open_records: is_open && (requested.is_none() || requested < progress.returned()),
+            has_left_out_records: first_open.is_some_and(|open| open.max(commits.submitted()) < commits.left_out),
             is_flushing: self.is_flushing(state),
         })
     }

@@ -133,7 +133,11 @@ fn a_handler_that_completes_after_a_seek_or_its_run_stores_nothing() {
     assert!(!complete(&delivery, &new.get(1).unwrap()), "the run has ended");
     push(&delivery, 0, epoch(&delivery, 0), 3..10).unwrap();
     delivery.polls.try_next(10).unwrap().unwrap();
-    assert_eq!(delivery.offsets.of_all(&[]).unwrap()[&tp(0)].offset, 10, "polls determine the offsets again");
+    assert_eq!(
+        delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap()[&tp(0)].offset,
+        10,
+        "polls determine the offsets again"
+    );
 }
 
 #[test]

@@ -28,7 +28,13 @@ fn a_commit_of_all_excludes_undelivered_records() {
     push(&delivery, 1, epoch(&delivery, 1), 0..2).unwrap();
     let offsets_of_all = |in_hand: &[&Batch]| -> Vec<_> {
         let in_hand: Vec<_> = in_hand.iter().flat_map(|batch| batch.parts()).collect();
-        delivery.offsets.of_all(&in_hand).unwrap().into_values().map(|claim| claim.offset).collect()
+        delivery
+            .offsets
+            .of_all(&in_hand, CommitOrigin::OtherCode)
+            .unwrap()
+            .into_values()
+            .map(|claim| claim.offset)
+            .collect()
     };
     let first = delivery.polls.try_next(3).unwrap().unwrap();
     assert!(offsets_of_all(&[&first]).is_empty());
@@ -62,7 +68,7 @@ fn a_requeued_batch_is_polled_again_and_not_stored() {
     delivery.polls.requeue(&batch);
     drop(polling);
     assert_eq!((delivery.intake.counts().buffered_bytes, delivery.intake.counts().records), (before, 0));
-    assert!(delivery.offsets.of_all(&[]).unwrap().is_empty());
+    assert!(delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap().is_empty());
     let _polling = delivery.polls.begin().unwrap();
     assert!(delivery.offsets.uncommitted(&topic()).is_empty(), "no offset is stored");
     let again = delivery.polls.try_next(6).unwrap().unwrap();
