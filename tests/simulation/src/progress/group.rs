@@ -17,11 +17,11 @@ use crate::scene::Scene;
 use crate::topics::{GROUP, TOPIC};
 
 /// The time for a graceful stop or revocation. The random part of a sequence is much shorter, so all work fits.
-const AMPLE: Duration = Duration::from_secs(10);
+pub(super) const AMPLE: Duration = Duration::from_secs(10);
 /// Too little time for one.
-const HURRIED: Duration = Duration::from_millis(20);
+pub(super) const HURRIED: Duration = Duration::from_millis(20);
 /// The time after which an unfinished record counts as stalled.
-const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Group<'a> {
     scene: &'a Scene,

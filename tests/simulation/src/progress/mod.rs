@@ -1,6 +1,7 @@
 //! A model test of the consumer's progress. Each seed mixes polls, loops, runs, acks, nacks, commits, seeks, pauses,
 //! stops and rebalances, through the public API. The [`model`] checks that nothing unfinished is committed, that a
-//! graceful handover repeats nothing, and that every record is finished in the end.
+//! graceful handover repeats nothing, and that every record is finished in the end. A second sequence of each seed has
+//! buffered [`sinks`], whose revocation callbacks can fail.
 
 mod callbacks;
 mod group;
@@ -8,6 +9,7 @@ mod member;
 mod model;
 mod run;
 mod script;
+mod sinks;
 mod trial;
 mod violation;
 
@@ -18,10 +20,10 @@ use std::sync::Arc;
 use cursus_embedded::{ClusterConfig, WireVersion};
 
 pub use self::violation::{Fault, Violation};
-use self::{group::Group, trial::Trial};
+use self::{group::Group, sinks::SinkGroup, trial::Trial};
 use crate::{draw::Draw, scene::play, topics::TOPIC};
 
-/// The result of one sequence.
+/// The result of one seed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ProgressOutcome {
     /// The first violation of each kind.
@@ -32,15 +34,32 @@ pub struct ProgressOutcome {
     pub trace: Vec<String>,
 }
 
-/// Plays the sequence of one seed.
+#[derive(Clone, Copy)]
+enum Applications {
+    Mixed,
+    Sinks,
+}
+
+/// Plays the sequences of one seed.
 pub fn run_progress(seed: u64, is_traced: bool) -> ProgressOutcome {
-    catch_unwind(|| play_sequence(seed, is_traced)).unwrap_or_else(|_| {
+    let mut outcome = run_sequence(seed, Applications::Mixed, is_traced);
+    let sinks = run_sequence(seed, Applications::Sinks, is_traced);
+    outcome.violations.extend(sinks.violations);
+    outcome.trace.extend(sinks.trace);
+    for (kind, count) in sinks.counts {
+        *outcome.counts.entry(kind).or_default() += count;
+    }
+    outcome
+}
+
+fn run_sequence(seed: u64, applications: Applications, is_traced: bool) -> ProgressOutcome {
+    catch_unwind(|| play_sequence(seed, applications, is_traced)).unwrap_or_else(|_| {
         let violation = Violation { fault: Fault::Error, detail: "the sequence panicked".to_owned() };
         ProgressOutcome { violations: vec![violation], ..ProgressOutcome::default() }
     })
 }
 
-fn play_sequence(seed: u64, is_traced: bool) -> ProgressOutcome {
+fn play_sequence(seed: u64, applications: Applications, is_traced: bool) -> ProgressOutcome {
     let (draw, mut config) = (Draw::seeded(seed), ClusterConfig::default());
     let is_cooperative = draw.one_in(2);
     let version = if is_cooperative { WireVersion::V2 } else { draw.pick(&[WireVersion::V1, WireVersion::V2]) };
@@ -52,7 +71,10 @@ fn play_sequence(seed: u64, is_traced: bool) -> ProgressOutcome {
         let trial = Arc::new(Trial::new(scene.cluster.clone(), draw.fork(), partitions, is_cooperative, is_traced));
         let kind = if is_cooperative { "cooperative group" } else { "classic group" };
         trial.note(kind, format_args!("wire version {version}, {partitions} partitions"));
-        Group::new(scene, trial.clone()).play().await;
+        match applications {
+            Applications::Mixed => Group::new(scene, trial.clone()).play().await,
+            Applications::Sinks => SinkGroup::new(scene, trial.clone()).play().await,
+        }
         trial.outcome()
     })
 }

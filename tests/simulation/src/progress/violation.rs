@@ -17,8 +17,10 @@ pub enum Fault {
     Unfinished,
     /// A graceful handover did not wait for a handler or for the next poll.
     WorkNotAwaited,
-    /// A graceful handover left a finished record uncommitted.
+    /// A graceful handover, or a commit without arguments that nothing put in doubt, left a finished record uncommitted.
     Repeated,
+    /// A job has reached its end, although a commit without arguments left some of its records uncommitted.
+    LooksComplete,
     /// A failed record was delivered again after the application had skipped it with `ack`.
     SkipIgnored,
     /// A record was never finished, or a member never closed.

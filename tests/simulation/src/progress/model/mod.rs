@@ -5,6 +5,7 @@
 //!
 //! - A committed record was finished under its mode's rule, or skipped on purpose. A violation is `Unfinished`, or its
 //!   likely cause: `SkippedByRewind`, `SkippedByRun` or `AckedByHandler`.
+//! - A record that a buffered sink has committed is in its store (`Unfinished`).
 //! - A graceful handover within its deadline repeats nothing (`Repeated`, `AckNotAwaited`, `WorkNotAwaited`).
 //! - A failed record that `ack` has skipped does not return in that assignment (`SkipIgnored`).
 //! - In the end, every record is finished or skipped, and every member closes (`Stalled`).
@@ -88,6 +89,11 @@ impl Model {
         for (offset, fault) in log.commit(committed) {
             self.report(fault, format!("{partition}@{offset} is unfinished, but {committed} was committed"));
         }
+    }
+
+    /// A sink has written a record to its store.
+    pub(super) fn store(&mut self, partition: u32, offset: u64) {
+        self.logs[partition as usize].settle(offset);
     }
 
     /// The second invariant: a graceful handover waits for the work in progress, and commits what is finished.

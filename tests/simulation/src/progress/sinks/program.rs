@@ -1,0 +1,108 @@
+//! A sink's loop and its timer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cursus_consumer::{ErrorKind, State};
+use tokio::time::{sleep, timeout};
+
+use super::callback::on_revoked;
+use super::sink::{Actor, Sink};
+
+/// Returns when the consumer has closed.
+pub(super) async fn play(sink: Arc<Sink>) {
+    // A strong reference would keep the consumer alive. Callbacks start only in this task, which has one.
+    let weak = Arc::downgrade(&sink);
+    let callback = move |_, revoked| on_revoked(weak.upgrade().expect("the program is running"), revoked);
+    sink.check(sink.consumer.on_revoked(callback));
+    if sink.trial.draw.one_in(2) {
+        tokio::spawn(commit_periodically(sink.clone()));
+    }
+    consume(&sink).await;
+    sink.close().await;
+}
+
+async fn consume(sink: &Sink) {
+    let draw = &sink.trial.draw;
+    let mut batches = draw.one_in(3).then(|| sink.consumer.batches());
+    // Some sinks flush a filled buffer after every poll, and others mostly leave that to the callback.
+    let polls_per_flush = draw.pick(&[1, 5, 1_000]);
+    loop {
+        let next = async {
+            match &mut batches {
+                Some(batches) => batches.next().await,
+                None => sink.consumer.poll(Some(sink.trial.millis(&[0, 5, 40]))).await.map(Some),
+            }
+        };
+        // A callback outlasts a poll that is cancelled here, or that has waited for the revocation timeout.
+        let result = timeout(sink.trial.millis(&[20, 50, 500]), next).await;
+        sink.state().excludes_timer = false;
+        match result {
+            Ok(Ok(Some(batch))) => sink.receive(&batch),
+            Ok(Ok(None)) => return,
+            Ok(Err(error)) if error.kind() == ErrorKind::Closed => return,
+            Ok(Err(error)) if error.kind() == ErrorKind::HandlerFailed => {
+                if !recover(sink).await {
+                    return;
+                }
+                continue;
+            }
+            Ok(Err(error)) => drop(sink.check::<()>(Err(error))),
+            Err(_) if sink.state().is_in_callback => sink.note("callback outlasts a poll", format_args!("")),
+            Err(_) => {}
+        }
+
+        let is_empty = sink.state().buffer.is_empty();
+        if sink.trial.is_settling() || draw.one_in(if is_empty { 2 } else { polls_per_flush }) {
+            flush(sink).await;
+        }
+        sink.trial.spend(&[0, 1, 10, 30]).await;
+    }
+}
+
+/// Writes the buffer and commits, also if the buffer is empty.
+async fn flush(sink: &Sink) {
+    let rows = sink.take_rows();
+    if !rows.is_empty() {
+        sink.state().excludes_timer = true;
+        sink.trial.spend(&[0, 0, 20]).await;
+        sink.store(&rows);
+        sink.state().excludes_timer = false;
+    }
+    sink.commit_all(Actor::Loop).await;
+}
+
+/// Deals with the error of a callback. Returns false if the program ends because of it.
+async fn recover(sink: &Sink) -> bool {
+    let draw = &sink.trial.draw;
+    if draw.one_in(2) {
+        // As a `finally` block would.
+        flush(sink).await;
+    }
+    if draw.one_in(2) && !sink.trial.is_settling() {
+        return false;
+    }
+
+    // The next poll tells the consumer that the application has dealt with the failure.
+    let rows = sink.state().failed_rows.take().unwrap_or_default();
+    if draw.one_in(2) {
+        sink.store(&rows);
+    } else {
+        sink.nack(&rows);
+    }
+    true
+}
+
+/// Commits whenever the application seems to have no unwritten rows.
+async fn commit_periodically(sink: Arc<Sink>) {
+    while sink.consumer.state() != State::Closed {
+        sleep(Duration::from_millis(sink.trial.draw.between(1, 60))).await;
+        let is_idle = {
+            let state = sink.state();
+            state.buffer.is_empty() && !state.excludes_timer
+        };
+        if is_idle {
+            sink.commit_all(Actor::Timer).await;
+        }
+    }
+}
