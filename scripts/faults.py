@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Inject known bugs into a copy of the engine, one at a time, and check that a test catches each.
 
-A fault is a patch in `tests/faults`. Its header describes the symptom, and its "Test:" line has the command of one
-test. That test must pass without the patch and panic with it. A patch that does not apply or compile, and a test that
+A fault is a patch in `tests/faults`. Its header describes the symptom, and each "Test:" line has the command of one
+test. That test must pass without the patch and fail with it. A patch that does not apply or compile, and a test that
 hangs or crashes, do not count. With `--check`, it only checks that each patch applies, and builds nothing.
 """
 
@@ -32,7 +32,7 @@ change. Delete the patch if the code is gone. If the test is at fault, fix it or
 
 @dataclass
 class Fault:
-    """A patch, its test and the result."""
+    """A patch, one of its tests and the result."""
 
     name: str
     test: list[str]
@@ -51,19 +51,20 @@ class Fault:
         return self.test[-1]
 
 
-def read(name: str) -> Fault:
-    """Read a patch's header."""
+def read(name: str) -> list[Fault]:
+    """Read a patch's header, and return one fault for each of its tests."""
     head = (FAULTS / f"{name}.patch").read_text().partition("\n--- ")[0]
-    line = re.search(r"^Test: (cargo test .+ -- --exact \S+)$", head, re.MULTILINE)
-    if not line or head.startswith("Test:"):
+    commands = re.findall(r"^Test: (cargo test .+ -- --exact (?:\S+|'[^']+'))$", head, re.MULTILINE)
+    if not commands or head.startswith("Test:") or len(commands) != head.count("\nTest:"):
         sys.exit(
-            f"tests/faults/{name}.patch must begin with the symptom and a line"
+            f"tests/faults/{name}.patch must begin with the symptom and lines of the form "
             '"Test: cargo test -p CRATE --lib|--test FILE -- --exact NAME"'
         )
-    test = shlex.split(line[1])
-    if "cursus-simulation" in test:
-        test[2:2] = ["--config", ".cargo/simulation.toml"]
-    return Fault(name, test)
+    tests = [shlex.split(command) for command in commands]
+    for test in tests:
+        if "cursus-simulation" in test:
+            test[2:2] = ["--config", ".cargo/simulation.toml"]
+    return [Fault(name, test) for test in tests]
 
 
 def copy_tree() -> None:
@@ -155,6 +156,9 @@ def run(test: list[str]) -> tuple[str, str]:
 def panic_message(output: str, name: str) -> str:
     """Extract the start of the test's panic message."""
     panics = re.findall(r"^thread '(.*?)'.* panicked at .*:\n((?:.+\n){1,3})", output, re.MULTILINE)
+    # The runner of the shared cases reports a failure without a panic.
+    if not panics and (report := re.search(r"^---- .* ----\n(.+)", output, re.MULTILINE)):
+        return report[1]
     panics = [(thread, message.replace(f"{TREE}/", "")) for thread, message in panics]
     own = [message for thread, message in panics if thread == name] or [message for _, message in panics]
     lines = [line.strip() for line in own[0].splitlines()] if own else ["(no message)"]
@@ -182,7 +186,7 @@ def check(fault: Fault) -> None:
 
 def check_patches() -> int:
     """Check every patch's header, and that it applies to the working tree. Return 1 if one does not."""
-    faults = [read(path.stem) for path in sorted(FAULTS.glob("*.patch"))]
+    faults = [fault for path in sorted(FAULTS.glob("*.patch")) for fault in read(path.stem)]
     errors = {fault.name: apply(fault, "--check", tree=ROOT) for fault in faults}
     problems = [f"tests/faults/{name}.patch: {error}" for name, error in errors.items() if error]
     if problems:
@@ -199,7 +203,7 @@ def main(names: list[str]) -> int:
         print(f"no such fault: {', '.join(unknown)}. There are {', '.join(known)}", file=sys.stderr)
         return 2
     began = time.monotonic()
-    faults = [read(name) for name in names or known]
+    faults = [fault for name in names or known for fault in read(name)]
     copy_tree()
 
     # A test that already fails would appear to catch every fault.
