@@ -174,31 +174,26 @@ void test('a flush that fails with an AbortError of its own after an abort rejec
   await assert.rejects(consumer.poll(), { name: 'AbortError' })
 })
 
-for (const ending of ['times out', 'is aborted']) {
-  void test(`only a listener commits its flush after its poll ${ending}`, async (t) => {
-    const cluster = await startCluster(t, { records: 10 })
-    const consumer = consume(cluster, { commitMode: 'manual' })
-    const abort = new AbortController()
-    const mayEnd = deferred()
-    let hasBegun = false
-    consumer.on('revoked', async () => {
-      hasBegun = true
-      if (ending === 'is aborted') abort.abort()
-      await mayEnd.promise
-      await consumer.commit()
-    })
-    for (let count = 0; count < 10;) count += (await consumer.poll()).length
-    consumer.stop()
-    if (ending === 'is aborted') await assert.rejects(consumer.poll({ signal: abort.signal }), { name: 'AbortError' })
-    while (!hasBegun) await consumer.poll({ timeoutMs: 10 })
-
+void test('only a listener commits its flush after its poll is aborted', async (t) => {
+  const cluster = await startCluster(t, { records: 10 })
+  const consumer = consume(cluster, { commitMode: 'manual' })
+  const abort = new AbortController()
+  const mayEnd = deferred()
+  consumer.on('revoked', async () => {
+    abort.abort()
+    await mayEnd.promise
     await consumer.commit()
-    const early = await committed(cluster)
-    mayEnd.resolve()
-    assert.equal(early, 0)
-    await cluster.waitFor(async () => (await committed(cluster)) === 10)
   })
-}
+  for (let count = 0; count < 10;) count += (await consumer.poll()).length
+  consumer.stop()
+  await assert.rejects(consumer.poll({ signal: abort.signal }), { name: 'AbortError' })
+
+  await consumer.commit()
+  const early = await committed(cluster)
+  mayEnd.resolve()
+  assert.equal(early, 0)
+  await cluster.waitFor(async () => (await committed(cluster)) === 10)
+})
 
 void test('a listener error rejects the poll and loses no record', async (t) => {
   const cluster = await startCluster(t, { records: 3 })

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 from blocking_adapter import BlockingAdapter
 from case_runner import FOLDER, Failure, load, run_case, validate_case
+from cursus_consumer import Consumer
 
 FILES = sorted((FOLDER / "data").iterdir())
 WRONG = sorted((FOLDER / "wrong").iterdir())
@@ -16,7 +17,8 @@ WRONG = sorted((FOLDER / "wrong").iterdir())
 def test_case(path: Path) -> None:
     case = load(path)
     validate_case(case)
-    run_case(case, case.get("modes", ["auto"])[0])
+    consumer_class = BlockingAdapter if case.get("needs_background_callbacks") else Consumer
+    run_case(case, case.get("modes", ["auto"])[0], consumer_class)
 
 
 @pytest.mark.second_tier

@@ -59,25 +59,6 @@ def test_the_close_after_a_failed_handover_commits_nothing(make_consumer, commit
     assert committed() == 0
 
 
-@pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
-def test_a_program_that_polls_again_after_the_error_commits_as_before(make_consumer, committed):
-    sink = make_consumer(**SETTINGS)
-    sink.on_revoked(lambda *_: 1 / 0)
-    poll_records(sink, 40)
-    make_consumer(**SETTINGS).start(TIMEOUT)
-    with pytest.raises(ZeroDivisionError):
-        sink.poll(TIMEOUT)
-    sink.on_revoked(lambda *_: None)
-    with suppress(RebalancingError):
-        sink.commit()
-    assert committed() == 0
-
-    with pytest.raises(RebalancingError):
-        sink.poll(TIMEOUT)
-    sink.commit()
-    assert committed() == 20
-
-
 def test_a_commit_that_leaves_out_records_because_of_an_error_warns(make_consumer, caplog):
     with suppress(OSError), make_consumer(**SETTINGS) as sink:
         sink.on_revoked(lambda *_: sink.commit())
@@ -135,10 +116,9 @@ def test_a_flush_that_is_cancelled_commits_nothing_when_it_runs_again(cluster, g
     assert (len(calls), committed()) == (2, 0)
 
 
-@pytest.mark.parametrize("is_cancelled", [False, True])
 @pytest.mark.parametrize("method", ["commit", "commit_async"])
-def test_only_the_callback_commits_its_flush_after_it_has_outlasted_its_poll(
-    cluster, group, committed, run, caplog, is_cancelled, method
+def test_only_the_callback_commits_its_flush_after_its_poll_was_cancelled(
+    cluster, group, committed, run, caplog, method
 ):
     async def main():
         has_begun, may_end = asyncio.Event(), asyncio.Event()
@@ -152,13 +132,10 @@ def test_only_the_callback_commits_its_flush_after_it_has_outlasted_its_poll(
             sink.on_revoked(flush)
             await poll_until_empty(sink)
             sink.stop()
-            if is_cancelled:
-                poll = asyncio.create_task(sink.poll())
-                await has_begun.wait()
-                poll.cancel()
-                await asyncio.wait([poll])
-            while not has_begun.is_set():
-                await sink.poll(0.01)
+            poll = asyncio.create_task(sink.poll())
+            await has_begun.wait()
+            poll.cancel()
+            await asyncio.wait([poll])
             await getattr(sink, method)()
             count = committed()
             may_end.set()

@@ -3,8 +3,7 @@
 from contextlib import suppress
 
 import pytest
-from blocking_adapter import BlockingAdapter
-from cursus_consumer import ClosedError, Consumer, RetryableError
+from cursus_consumer import ClosedError, RetryableError
 from support import Background, until
 
 
@@ -12,13 +11,6 @@ from support import Background, until
 def make_job(cluster, make_consumer):
     cluster.produce("orders", ["v"] * 5, 0)
     return lambda **settings: make_consumer(**{"stop_at_end": True, "commit_mode": "manual", **settings})
-
-
-def test_a_flush_that_commits_completes_the_job(cluster, make_job, group):
-    job = make_job()
-    job.on_revoked(lambda *_: job.commit())
-    assert len(list(job)) == 5
-    assert (job.reached_end, cluster.committed(group, "orders")) == (True, {0: 5})
 
 
 @pytest.mark.parametrize("cause", ["timeout", "stop", "rebalance", "failed commit"])
@@ -39,17 +31,6 @@ def test_a_job_whose_flush_is_cut_short_has_not_reached_the_end(cluster, make_jo
 
     job.on_revoked(flush)
     with suppress(RetryableError):
-        list(job)
-    job.close()
-    assert not job.reached_end
-
-
-@pytest.mark.parametrize("consumer_class", [Consumer, BlockingAdapter])
-@pytest.mark.parametrize("commit_mode", ["manual", "auto"])
-def test_a_job_whose_flush_raises_has_not_reached_the_end(make_job, commit_mode):
-    job = make_job(commit_mode=commit_mode)
-    job.on_revoked(lambda *_: 1 / 0)
-    with pytest.raises(ZeroDivisionError):
         list(job)
     job.close()
     assert not job.reached_end

@@ -22,6 +22,11 @@ set(tests wrapped_errors)
 foreach(file ${data})
   get_filename_component(name ${file} NAME_WLE)
   file(READ ${file} case)
+  # A callback in C always ends before its poll.
+  string(JSON needs_background_callbacks ERROR_VARIABLE is_absent GET "${case}" needs_background_callbacks)
+  if(needs_background_callbacks)
+    continue()
+  endif()
   # The Rust runner covers the other fetch modes.
   string(JSON mode ERROR_VARIABLE no_modes GET "${case}" modes 0)
   if(no_modes)

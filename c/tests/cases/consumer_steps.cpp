@@ -81,8 +81,7 @@ void ack(context &context, const json &step) {
 }
 
 void listen(context &context, const json &step) {
-  const auto during = [&context, nested = step.value("during", json::array())] { run_nested(context, nested); };
-  context.consumer(step["consumer"]).listen(during, step.value("seek", json::object()));
+  context.consumer(step["consumer"]).listen(step, [&context](const json &nested) { run_nested(context, nested); });
 }
 
 void close(context &context, const json &step) {
@@ -139,6 +138,10 @@ const steps consumer_steps = {
     {"resume",
      calls([](cursus::consumer &consumer, const json &step) { consumer.resume(partitions(step["partitions"])); })},
     {"listen", listen},
+    {"reached_end",
+     [](context &context, const json &step) {
+       equal("reached_end", context.consumer(step["consumer"]).consumer.reached_end(), step["is"]);
+     }},
     {"close", close},
     {"save",
      [](context &context, const json &step) {

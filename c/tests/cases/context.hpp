@@ -65,18 +65,22 @@ private:
   std::map<std::string, Entry> all_;
 };
 
+/** The error of a revocation callback that is told to fail. */
+struct scripted_revocation_error : std::exception {};
+
 /** A consumer with its most recent batches and rebalance events. */
 class reader {
   // Declared before the consumer, whose destructor runs callbacks that use them.
   std::mutex mutex_;
   json events_ = json::array();
+  bool has_had_revocation_ = false;
 
 public:
   reader(const cursus::settings &settings, std::string topic, std::string group)
       : topic(std::move(topic)), group(std::move(group)), consumer(settings) {}
 
-  /** Records rebalance events. The first assignment callback calls `during`, and each one seeks. */
-  void listen(std::function<void()> during, json seek);
+  /** Records rebalance events, and follows the scripts of a `listen` step, whose nested steps go to `run`. */
+  void listen(const json &step, const std::function<void(const json &)> &run);
   /** Replaces the last batch. Concurrent handler calls may do so. */
   void set_last(const cursus::batch &batch);
   /** Returns the name and partitions of each rebalance event so far. */

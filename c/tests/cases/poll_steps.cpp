@@ -130,6 +130,15 @@ void poll_until_error(context &context, const json &step) {
   throw mismatch(std::string(step["error"]["code"]) + " did not occur");
 }
 
+void poll_until_callback_error(context &context, const json &step) {
+  try {
+    context.consumer(step["consumer"]).consumer.poll(within(step));
+  } catch (const scripted_revocation_error &) {
+    return;
+  }
+  throw mismatch("poll did not report the callback's error");
+}
+
 /** Polls until exactly the expected rebalance callbacks have run, in order. */
 void events(context &context, const json &step) {
   auto &reader = context.consumer(step["consumer"]);
@@ -164,5 +173,6 @@ const steps poll_steps = {
     {"read_together", read_together},
     {"poll_nothing", poll_nothing},
     {"poll_until_error", poll_until_error},
+    {"poll_until_callback_error", poll_until_callback_error},
     {"told", events},
 };

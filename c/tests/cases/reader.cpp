@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <sstream>
+#include <utility>
 
 #include "context.hpp"
 
@@ -20,20 +21,28 @@ json items(bool (*query)(const Of *, std::size_t, const char **, const char **),
 
 }  // namespace
 
-void reader::listen(std::function<void()> during, json seek) {
+void reader::listen(const json &step, const std::function<void(const json &)> &run) {
+  const json during = step.value("during", json::array());
+  const json seek = step.value("seek", json::object());
+  const json script = step.value("on_revoked", json::object());
   const auto note = [this](const char *change, const std::vector<cursus::topic_partition> &partitions) {
     const std::lock_guard lock(mutex_);
     events_.push_back({change, numbers(partitions)});
   };
-  consumer.on_assigned([this, note, during, seek](const auto &partitions) {
+  consumer.on_assigned([this, note, run, during, seek](const auto &partitions) {
     note("assigned", partitions);
-    if (events().size() == 1) during();
+    if (events().size() == 1) run(during);
     for (const std::uint32_t partition : numbers(partitions)) {
       if (const auto offset = seek.find(std::to_string(partition)); offset != seek.end())
         consumer.seek(partition, *offset);
     }
   });
-  consumer.on_revoked([note](const auto &partitions) { note("revoked", partitions); });
+  consumer.on_revoked([this, note, run, script](const auto &partitions) {
+    note("revoked", partitions);
+    if (std::exchange(has_had_revocation_, true)) return;
+    run(script.value("steps", json::array()));
+    if (script.value("fails", false)) throw scripted_revocation_error();
+  });
 }
 
 void reader::set_last(const cursus::batch &batch) {

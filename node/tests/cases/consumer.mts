@@ -15,7 +15,7 @@ import {
   POLL_TIMEOUT,
   within,
 } from './cases.mjs'
-import type { CaseContext } from './context.mjs'
+import { type CaseContext, ScriptedRevocationError } from './context.mjs'
 
 type Steps = Record<string, (context: CaseContext, step: Step) => Promise<void>>
 
@@ -201,9 +201,27 @@ export const consumerSteps: Steps = {
       context.reader(consumer).consumer.resume(partitions)
     })
   },
-  listen(context, { consumer, during = [], seek = {} }) {
-    context.reader(consumer).listen(() => context.runNested(during), seek)
+  listen(context, step) {
+    context.reader(step.consumer).listen(step, (steps) => context.runNested(steps))
     return Promise.resolve()
+  },
+  async end_callback(context, step) {
+    const reader = context.reader(step.consumer)
+    reader.mayContinue.resolve()
+    await reader.hasRunSteps.promise
+  },
+  async poll_until_callback_error(context, step) {
+    try {
+      await context.reader(step.consumer).consumer.poll({ timeoutMs: within(step) })
+    } catch (error) {
+      if (error instanceof ScriptedRevocationError) return
+      throw failed(error, "instead of reporting the listener's error")
+    }
+    throw new Mismatch("poll did not report the listener's error")
+  },
+  reached_end(context, step) {
+    const problem = equal('reached_end', context.reader(step.consumer).consumer.reachedEnd, step.is)
+    return problem === undefined ? Promise.resolve() : Promise.reject(new Mismatch(problem))
   },
   /** Polls until exactly the expected rebalance callbacks have run, in order. */
   async told(context, step) {

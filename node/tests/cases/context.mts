@@ -5,6 +5,7 @@ import { inspect } from 'node:util'
 import { type Batch, Consumer, CursusError, type PendingCommit, type Record as Read } from 'cursus-consumer'
 import { EmbeddedCluster, type Hold, type TransactionalWriter } from 'cursus-consumer/testing'
 
+import { deferred } from '../support.mjs'
 import {
   camel,
   defaults,
@@ -19,6 +20,9 @@ import {
   wireVersion,
 } from './cases.mjs'
 
+/** The error of a revocation listener that is told to fail. */
+export class ScriptedRevocationError extends Error {}
+
 /** A consumer with its most recent batches and rebalance events. */
 export class Reader {
   /** The last batch, or the record of a handler call. */
@@ -27,6 +31,8 @@ export class Reader {
   read: Batch[] = []
   /** The rebalance events received so far. */
   readonly events: [string, number[]][] = []
+  readonly mayContinue = deferred()
+  readonly hasRunSteps = deferred()
 
   constructor(
     readonly consumer: Consumer,
@@ -34,17 +40,22 @@ export class Reader {
     readonly group: string,
   ) {}
 
-  /** Records rebalance events. The first assignment callback awaits `during`, and each one seeks. */
-  listen(during: () => Promise<void>, seek: Partial<Record<number, number>>): void {
+  /** Records rebalance events, and follows the scripts of a `listen` step, whose nested steps go to `run`. */
+  listen({ during = [], seek = {}, on_revoked: script = {} }: Step, run: (steps: Step[]) => Promise<void>): void {
     this.consumer.on('assigned', async (partitions) => {
       this.events.push(['assigned', numbers(partitions)])
-      if (this.events.length === 1) await during()
+      if (this.events.length === 1) await run(during)
       for (const partition of partitions) {
         const offset = seek[partition.partition]
         if (offset !== undefined) this.consumer.seek(partition, offset)
       }
     })
     this.consumer.on('revoked', (partitions) => this.events.push(['revoked', numbers(partitions)]))
+    this.consumer.once('revoked', async () => {
+      if (script.waits === true) await this.mayContinue.promise
+      await run(script.steps ?? []).finally(this.hasRunSteps.resolve)
+      if (script.fails === true) throw new ScriptedRevocationError()
+    })
   }
 
   /** Checks that a record's key and value match its partition and offset. */
@@ -116,7 +127,10 @@ export class CaseContext {
   /** Releases all holds, closes the consumers and stops the cluster. */
   async end(): Promise<void> {
     for (const hold of this.holds.values()) await hold.release()
-    for (const reader of this.readers.values()) await reader.consumer.close({ timeoutMs: 5000 })
+    for (const reader of this.readers.values()) {
+      reader.mayContinue.resolve()
+      await reader.consumer.close({ timeoutMs: 5000 })
+    }
     await this.cluster.stop()
   }
 

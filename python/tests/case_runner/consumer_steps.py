@@ -18,7 +18,7 @@ from case_runner.cases import (
     ranges,
     within,
 )
-from case_runner.context import CaseContext
+from case_runner.context import CaseContext, ScriptedRevocationError
 
 
 class ConsumerSteps(CaseContext):
@@ -196,8 +196,23 @@ class ConsumerSteps(CaseContext):
         self.outcome(step.get("error"), lambda: consumer.resume(step["partitions"]))
 
     def do_listen(self, step: Arguments) -> None:
-        during, seek = step.get("during", []), by_partition(step.get("seek", {}))
-        self.reader(step["consumer"]).listen(lambda: self.run_nested(during), seek)
+        self.reader(step["consumer"]).listen(step, self.run_nested)
+
+    def do_end_callback(self, step: Arguments) -> None:
+        reader = self.reader(step["consumer"])
+        reader.may_continue.set()
+        reader.has_run_steps.wait()
+
+    def do_poll_until_callback_error(self, step: Arguments) -> None:
+        try:
+            self.reader(step["consumer"]).consumer.poll(timeout=within(step))
+        except ScriptedRevocationError:
+            return
+        raise Mismatch("poll did not report the callback's error")
+
+    def do_reached_end(self, step: Arguments) -> None:
+        if problem := equal("reached_end", self.reader(step["consumer"]).consumer.reached_end, step["is"]):
+            raise Mismatch(problem)
 
     def do_told(self, step: Arguments) -> None:
         """Poll until exactly the expected rebalance callbacks have run, in order."""

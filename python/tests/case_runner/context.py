@@ -9,7 +9,23 @@ from cursus_consumer import Batch, Consumer, CursusError, PendingCommit, Record,
 from cursus_consumer.testing import EmbeddedCluster, Hold, TransactionalWriter
 from support import Background
 
-from case_runner.cases import GRACE, Arguments, Mismatch, defaults, longest, numbers, place, value, wire_version, within
+from case_runner.cases import (
+    GRACE,
+    Arguments,
+    Mismatch,
+    by_partition,
+    defaults,
+    longest,
+    numbers,
+    place,
+    value,
+    wire_version,
+    within,
+)
+
+
+class ScriptedRevocationError(Exception):
+    """The error of a revocation callback that is told to fail."""
 
 
 class Reader:
@@ -24,20 +40,37 @@ class Reader:
         """The batches from the last `read` step."""
         self.events: list[tuple[str, list[int]]] = []
         """The rebalance events received so far."""
+        self.may_continue = threading.Event()
+        self.has_run_steps = threading.Event()
 
-    def listen(self, during: Callable[[], None], seek: dict[int, int]) -> None:
-        """Record rebalance events. The first assignment callback calls `during`, and each one seeks."""
+    def listen(self, step: Arguments, run: Callable[[list[Arguments]], None]) -> None:
+        """Record rebalance events, and follow the scripts of a `listen` step, whose nested steps go to `run`."""
+        seek, script = by_partition(step.get("seek", {})), step.get("on_revoked", {})
 
         def assigned(consumer: Consumer, partitions: list[TopicPartition]) -> None:
             self.events.append(("assigned", numbers(partitions)))
             if len(self.events) == 1:
-                during()
+                run(step.get("during", []))
             for partition in partitions:
                 if partition.partition in seek:
                     consumer.seek(partition, seek[partition.partition])
 
+        def revoked(_: Consumer, partitions: list[TopicPartition]) -> None:
+            is_first = all(change != "revoked" for change, _ in self.events)
+            self.events.append(("revoked", numbers(partitions)))
+            if not is_first:
+                return
+            if script.get("waits"):
+                self.may_continue.wait()
+            try:
+                run(script.get("steps", []))
+            finally:
+                self.has_run_steps.set()
+            if script.get("fails"):
+                raise ScriptedRevocationError
+
         self.consumer.on_assigned(assigned)
-        self.consumer.on_revoked(lambda _, partitions: self.events.append(("revoked", numbers(partitions))))
+        self.consumer.on_revoked(revoked)
 
     def check_intact(self, record: Record) -> None:
         """Check that a record's key and value match its partition and offset."""
@@ -117,6 +150,7 @@ class CaseContext:
         for hold in self.holds.values():
             hold.release()
         for reader in self.readers.values():
+            reader.may_continue.set()
             reader.consumer.close(timeout=5.0)
         self.cluster.stop()
 

@@ -144,6 +144,9 @@ impl World {
                 let found = reader.consumer.committed(&partition, Some(within(step.within_ms))).await;
                 equal("the committed offset", &found.map_err(|error| format!("{error:?}"))?.into(), &step.is)
             }
+            Step::ReachedEnd(step) => {
+                equal("reached_end", &self.reader(&step.consumer)?.consumer.reached_end().into(), &step.is.into())
+            }
             Step::FatalError(step) => {
                 let reader = self.reader(&step.consumer)?;
                 let look = || {

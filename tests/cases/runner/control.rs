@@ -1,14 +1,13 @@
 //! Steps for assign, seek, pause, acknowledgements, asynchronous commits and rebalance events.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use cursus_consumer::{Batch, Commit, Error, ErrorKind, Rebalance, Record, State, TopicPartition};
-use tokio::time::{Instant, timeout};
+use cursus_consumer::{Batch, Commit, Error, Record, TopicPartition};
+use tokio::time::timeout;
 
-use crate::checks::numbers;
-use crate::format::{Ack, Assigned, Change, Listen, SeekToEnd, Starts, Step, What};
-use crate::world::{Listener, Reader, World, locked, within};
+use crate::format::{Ack, SeekToEnd, Starts, Step, What};
+use crate::world::{Reader, World, locked, within};
 
 /// Owns the data that a step's `Commit` borrows.
 pub(crate) struct Claim {
@@ -95,13 +94,9 @@ impl World {
                 }
             }
             Step::Listen(step) => self.listen(step),
-            Step::Told(step) => {
-                let reader = match self.reader(&step.consumer) {
-                    Ok(reader) => reader,
-                    Err(problem) => return Some(Err(problem)),
-                };
-                told(&reader, &step.is, Instant::now() + within(step.within_ms)).await
-            }
+            Step::Told(step) => self.told(step).await,
+            Step::EndCallback(step) => self.end_callback(&step.consumer).await,
+            Step::PollUntilCallbackError(step) => self.poll_until_callback_error(&step.consumer).await,
             _ => return None,
         })
     }
@@ -124,13 +119,6 @@ impl World {
         self.outcome(result.as_ref().copied(), None)
     }
 
-    fn listen(self: &Arc<Self>, step: &Listen) -> Result<(), String> {
-        let reader = self.reader(&step.consumer)?;
-        let during = Mutex::new(Some(self.clone().nested(step.during.clone())));
-        let listener = Listener { during, seek: step.seek.clone() };
-        reader.listen(listener).map_err(|error| format!("{error:?}"))
-    }
-
     fn acknowledge(&self, step: &Ack) -> Result<(), String> {
         let of = self.reader(step.of.as_ref().unwrap_or(&step.consumer))?;
         let Some(wanted) = &step.records else {
@@ -151,40 +139,5 @@ impl World {
             }
         }
         Ok(())
-    }
-}
-
-/// Polls until exactly these rebalance events have been received, in order.
-async fn told(reader: &Reader, expected: &[Change], deadline: Instant) -> Result<(), String> {
-    loop {
-        let found = locked(&reader.told).clone();
-        if found.len() == expected.len() && found.iter().zip(expected).all(|(found, expected)| is(found, expected)) {
-            return Ok(());
-        }
-        let wrong = || format!("the rebalance events are {found:?}, and should be {expected:?}");
-        if found.len() >= expected.len() || Instant::now() >= deadline || reader.consumer.state() == State::Closed {
-            return Err(wrong());
-        }
-        match reader.poll(crate::consumer::TURN).await {
-            Ok(batch) => {
-                if let Some(record) = batch.get(0) {
-                    return Err(format!("poll returned {}@{}", record.partition(), record.offset()));
-                }
-            }
-            Err(error) if error.kind() == ErrorKind::Rebalancing => {}
-            Err(error) => return Err(format!("poll failed: {error:?}")),
-        }
-    }
-}
-
-fn is(found: &Rebalance, expected: &Change) -> bool {
-    let (found, expected) = match (found, expected) {
-        (Rebalance::Assigned(found), Change::Assigned(expected))
-        | (Rebalance::Revoked(found), Change::Revoked(expected)) => (numbers(found), expected),
-        _ => return false,
-    };
-    match expected {
-        Assigned::Partitions(expected) => found == *expected,
-        Assigned::Count(count) => found.len() == *count,
     }
 }

@@ -18,6 +18,9 @@ pub(crate) struct Case {
     pub(crate) modes: Vec<Mode>,
     #[serde(default = "all_wire_versions")]
     pub(crate) wire_versions: Vec<WireVersion>,
+    /// Rust has such callbacks, so the runner ignores this.
+    #[serde(default, rename = "needs_background_callbacks")]
+    pub(crate) _needs_background_callbacks: bool,
     #[serde(default)]
     pub(crate) cluster: Map<String, Value>,
     #[serde(default)]
@@ -192,7 +195,10 @@ steps! {
     SeekToEnd { consumer: String, partitions: Vec<u32>, }
     Pause { consumer: String, partitions: Vec<u32>, error: Option<Failure>, }
     Resume { consumer: String, partitions: Vec<u32>, error: Option<Failure>, }
-    Listen { consumer: String, #[serde(default)] during: Vec<Step>, #[serde(default)] seek: BTreeMap<u32, u64>, }
+    Listen { consumer: String, #[serde(default)] during: Vec<Step>, #[serde(default)] seek: BTreeMap<u32, u64>, #[serde(default)] on_revoked: OnRevoked, }
+    EndCallback { consumer: String, }
+    PollUntilCallbackError { consumer: String, }
+    ReachedEnd { consumer: String, is: bool, }
     Told { consumer: String, is: Vec<Change>, within_ms: Option<u64>, }
     Close { consumer: String, timeout_ms: Option<u64>, }
     Stop { consumer: String, timeout_ms: Option<u64>, }
@@ -225,6 +231,15 @@ steps! {
     FatalError { consumer: String, is: Value, within_ms: Option<u64>, }
     Begin { step: Box<Step>, r#as: String, }
     End { step: String, within_ms: Option<u64>, }
+}
+
+/// The script of the first revocation callback.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct OnRevoked {
+    pub(crate) waits: bool,
+    pub(crate) steps: Vec<Step>,
+    pub(crate) fails: bool,
 }
 
 /// An expected error.

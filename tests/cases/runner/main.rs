@@ -1,6 +1,7 @@
 //! Runs each case in `data` as a test against the embedded cluster. The cases in `wrong` check that the runner detects
 //! failures.
 
+mod callbacks;
 mod checks;
 mod cluster;
 mod consumer;

@@ -6,15 +6,14 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cursus_consumer::{
-    Batch, Consumer, Environment, Error, Rebalance, Settings, Topic, TopicPartition, Value as Setting,
-};
+use cursus_consumer::{Batch, Consumer, Environment, Settings, Topic, TopicPartition, Value as Setting};
 use cursus_embedded::{Cluster, Hold, Options, SubscriptionGroups, TransactionalWriter, WireVersion};
 use serde_json::{Map, Value};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::DEFAULTS;
+use crate::callbacks::Callbacks;
 use crate::format::{Case, ClusterOptions, Mode, Step};
 
 /// How much longer than its own deadline a step may take before it counts as hanging.
@@ -53,15 +52,7 @@ pub(crate) struct Reader {
     pub(crate) last: Mutex<Batch>,
     /// The batches from the last `read` step.
     pub(crate) read: Mutex<Vec<Batch>>,
-    /// The rebalance events received so far.
-    pub(crate) told: Arc<Mutex<Vec<Rebalance>>>,
-}
-
-/// The actions of a `listen` step in the assignment callback.
-pub(crate) struct Listener {
-    /// The steps for the first callback, until it takes them.
-    pub(crate) during: Mutex<Option<Steps>>,
-    pub(crate) seek: BTreeMap<u32, u64>,
+    pub(crate) callbacks: Arc<Callbacks>,
 }
 
 /// Nested steps. The future is boxed because it is recursive.
@@ -79,42 +70,6 @@ impl Reader {
 
     pub(crate) async fn poll(&self, time: Duration) -> cursus_consumer::Result<Batch> {
         self.consumer.poll(Some(time)).await
-    }
-
-    /// Registers rebalance callbacks that note their events.
-    pub(crate) fn listen(&self, listener: Listener) -> cursus_consumer::Result<()> {
-        let listener = Arc::new(listener);
-        let told = self.told.clone();
-        self.consumer.on_assigned(move |consumer, partitions| {
-            let listener = listener.clone();
-            let told = told.clone();
-            async move {
-                let result = listener.on_assigned(&consumer, &partitions).await;
-                locked(&told).push(Rebalance::Assigned(partitions));
-                result
-            }
-        })?;
-
-        let told = self.told.clone();
-        self.consumer.on_revoked(move |_, partitions| {
-            locked(&told).push(Rebalance::Revoked(partitions));
-            async { Ok::<(), Error>(()) }
-        })
-    }
-}
-
-impl Listener {
-    async fn on_assigned(&self, consumer: &Consumer, partitions: &[TopicPartition]) -> Result<(), String> {
-        let during = locked(&self.during).take();
-        if let Some(steps) = during {
-            steps.await?;
-        }
-        for partition in partitions {
-            if let Some(offset) = self.seek.get(&partition.partition) {
-                consumer.seek(partition, *offset).map_err(|error| format!("{error:?}"))?;
-            }
-        }
-        Ok(())
     }
 }
 
@@ -286,7 +241,7 @@ impl World {
             group,
             last: Mutex::default(),
             read: Mutex::default(),
-            told: Arc::default(),
+            callbacks: Arc::default(),
         });
         readers.insert(name.to_owned(), reader.clone());
         Ok(reader)

@@ -298,32 +298,6 @@ async fn a_poll_whose_caller_holds_the_lock_of_its_callback_returns_and_commits_
 }
 
 #[tokio::test]
-async fn only_the_callback_commits_its_flush_after_its_poll_was_cancelled() {
-    let cluster = cooperative_cluster().await;
-    let job = member(&cluster, &[("stop_at_end", true.into())]);
-    let has_begun = Arc::new(Notify::new());
-    let may_end = Arc::new(Notify::new());
-    let (begun, gate) = (has_begun.clone(), may_end.clone());
-    let flush = move |consumer, partitions| {
-        begun.notify_one();
-        gate.clone().notified_owned().then(|()| commit(consumer, partitions))
-    };
-    job.on_revoked(flush).unwrap();
-
-    read(&job, &mut Seen::default(), 20).await;
-    tokio::select! {
-        result = job.poll(Some(TIMEOUT)) => panic!("the poll has returned {result:?}"),
-        () = has_begun.notified() => {}
-    }
-    job.commit(Commit::All, None).await.unwrap();
-    assert!(cluster.committed("g", "t").is_empty());
-
-    may_end.notify_one();
-    assert_eq!(job.poll(Some(TIMEOUT)).await.unwrap_err().kind(), ErrorKind::Closed);
-    assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
-}
-
-#[tokio::test]
 async fn an_interrupted_callback_holds_back_the_records_of_every_task() {
     let cluster = cluster_with(1, 1, 5).await;
     let consumer = consumer(&cluster);

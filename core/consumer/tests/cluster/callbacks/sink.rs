@@ -3,9 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::hash::{BuildHasher, RandomState};
 
-use cursus_consumer::Commit;
 use cursus_embedded::Cluster;
-use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
 
 use super::{cooperative_cluster, member};
@@ -119,44 +117,6 @@ async fn a_failed_flush_commits_nothing_in_either_order_of_its_lines() {
             assert_eq!(WRITTEN.with_borrow(Seen::total), 0, "{trigger:?}, clears first: {clears_first}");
         }
     }
-}
-
-#[tokio::test]
-async fn a_commit_of_all_records_leaves_out_those_of_a_flush_that_failed_behind_a_cancelled_poll() {
-    let cluster = cooperative_cluster().await;
-    let sink = member(&cluster, &[]);
-    let buffer = Buffer::default();
-    let shared = buffer.clone();
-    let (starting, mut started) = tokio::sync::mpsc::unbounded_channel();
-    let flush = move |consumer, partitions| {
-        let held = shared.clone().try_lock_owned().unwrap();
-        let _ = starting.send(());
-        super::fail(consumer, partitions).inspect(move |_| drop(held))
-    };
-    sink.on_revoked(flush).unwrap();
-    read(&sink, &mut Seen::default(), 20).await;
-    let other = member(&cluster, &[]);
-    other.start_nowait().unwrap();
-    tokio::select! {
-        biased;
-        _ = started.recv() => {}
-        result = sink.poll(Some(TIMEOUT)) => panic!("the poll has returned: {result:?}"),
-    }
-
-    let clone = sink.clone();
-    let timer = tokio::spawn(async move {
-        let _held = buffer.lock().await;
-        clone.commit(Commit::All, None).await
-    });
-    let _ = within_timeout("the timer's flush", timer).await.unwrap();
-    assert!(cluster.committed("g", "t").is_empty());
-
-    // A program that polls again after the error has dealt with it.
-    for kind in [ErrorKind::HandlerFailed, ErrorKind::Rebalancing] {
-        assert_eq!(sink.poll(Some(TIMEOUT)).await.unwrap_err().kind(), kind);
-    }
-    sink.commit(Commit::All, None).await.unwrap();
-    assert_eq!(Vec::from_iter(cluster.committed("g", "t").into_values()), [10]);
 }
 
 #[tokio::test]
