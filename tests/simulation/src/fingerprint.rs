@@ -27,6 +27,15 @@ pub fn fingerprinted<T>(simulate: impl FnOnce() -> T) -> (T, u64) {
     (outcome, recording.hasher.finish())
 }
 
+/// Counts time from the next event. A simulation with several runtimes needs that, because each has its own clock.
+pub(crate) fn restart_clock() {
+    RECORDING.with_borrow_mut(|recording| {
+        if let Some(recording) = recording {
+            recording.first_event_at = None;
+        }
+    });
+}
+
 /// Adds an event at the current simulated time, if a fingerprint is being taken.
 pub(crate) fn add(event: impl Hash) {
     RECORDING.with_borrow_mut(|recording| {

@@ -43,6 +43,7 @@ enum Applications {
 /// Plays the sequences of one seed.
 pub fn run_progress(seed: u64, is_traced: bool) -> ProgressOutcome {
     let mut outcome = run_sequence(seed, Applications::Mixed, is_traced);
+    crate::fingerprint::restart_clock();
     let sinks = run_sequence(seed, Applications::Sinks, is_traced);
     outcome.violations.extend(sinks.violations);
     outcome.trace.extend(sinks.trace);
