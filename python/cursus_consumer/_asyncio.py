@@ -13,7 +13,7 @@ from datetime import timedelta
 from functools import wraps
 from inspect import isawaitable
 from types import EllipsisType, TracebackType
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, final, overload
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, final, overload
 
 from cursus_consumer._callbacks import finish
 from cursus_consumer._completion import await_result
@@ -376,23 +376,20 @@ class AsyncConsumer(BaseConsumer[K, V]):
     async def _callback_task(self, event: RebalanceEvent, context: _CallbackContext) -> None:
         """Run a rebalance callback in its own task, so that only the callback's calls see `_current_callback`."""
         _current_callback.set(context)
+        # This stays if the task is cancelled, for example at loop shutdown. The next poll delivers the event again.
+        outcome: Literal["returned", "failed", "interrupted"] = "interrupted"
         try:
             await self._run_callback(event)
+            outcome = "returned"
         except Exception as error:
-            event.set_failed()
-            event.set_ending_run()
+            outcome = "failed"
             if not context.abandoned:
                 raise
             self._failures.append(error)
-        except BaseException:
-            # The task was cancelled, for example at loop shutdown. The next poll delivers the event again.
-            event.set_failed()
-            event.requeue()
-            raise
         finally:
             # The callback has ended, so let tasks that it started poll without being rejected as inside a callback.
             context.poller = context.consumer = None
-            event.done()
+            event.end(outcome)
         if context.abandoned and getattr(self, "_close_returned", False):
             # `close` timed out and returned while this callback ran, so no call of the application will run the
             # remaining rebalance callbacks. Close again in the background to run them.
@@ -422,8 +419,7 @@ def _requeue_orphaned_events() -> bool:
     for task in dead:
         # Another thread may have requeued the rebalance event already.
         if event := _callbacks.pop(task, None):
-            event.set_failed()
-            event.requeue()
+            event.end("interrupted")
     return bool(dead)
 
 

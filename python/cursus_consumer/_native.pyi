@@ -1019,19 +1019,13 @@ class RebalanceEvent:
     @property
     def partitions(self) -> list[TopicPartition]: ...
     def requeue(self) -> None:
-        """Put the event back after its callback was cancelled, so that a later poll runs the callback again."""
-
-    def set_failed(self) -> None:
-        """Note that the callback did not finish, so that neither a commit nor a job's verdict trusts its flush."""
+        """Put the event back before its callback has started."""
 
     def set_overtaken(self) -> None:
         """Note that the callback continues in the background, so that only it can commit the records of its flush."""
 
-    def set_ending_run(self) -> None:
-        """Keep the current run from taking further partitions, because the callback's error will end it."""
-
-    def done(self) -> None:
-        """Mark the event as delivered. Call this even if the callback failed."""
+    def end(self, outcome: Literal["returned", "failed", "interrupted"]) -> None:
+        """End the callback, even if it failed. A later poll runs an interrupted callback again."""
 
 @final
 class PendingCommit:

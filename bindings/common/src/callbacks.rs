@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+pub use cursus_consumer::driver::CallbackOutcome;
 use cursus_consumer::driver::{self, Driver};
 use cursus_consumer::{Rebalance, Result};
 use tokio::sync::Notify;
@@ -93,21 +94,13 @@ struct ActiveCallback {
 impl RebalanceEvent {
     /// Returns the rebalance, or [`ErrorKind::Forked`](cursus_consumer::ErrorKind::Forked) in a forked child.
     pub fn rebalance(&self) -> Result<&Rebalance> {
-        let event = self.0.get()?.event.as_ref().expect("only `done` and `drop` take the event");
+        let event = self.0.get()?.event.as_ref().expect("only `end` and `drop` take the event");
         Ok(event.rebalance())
     }
 
     /// Returns true for a revocation whose partitions can no longer be committed.
     pub fn is_lost(&self) -> bool {
         self.0.get().is_ok_and(|active| active.event.as_ref().is_some_and(driver::RebalanceEvent::is_lost))
-    }
-
-    /// Notes that the callback failed, so that the records of a failed flush are not committed, and a job does not look
-    /// complete.
-    pub fn set_failed(&self) {
-        if let Ok(ActiveCallback { event: Some(event), .. }) = self.0.get() {
-            event.set_failed();
-        }
     }
 
     /// Notes that the callback continues in the background, so that other code cannot commit the records of its flush.
@@ -118,18 +111,11 @@ impl RebalanceEvent {
         }
     }
 
-    /// Keeps the current run from taking further partitions, for a binding that aborts it only after `done`.
-    pub fn set_ending_run(&self) {
-        if let Ok(ActiveCallback { event: Some(event), .. }) = self.0.get() {
-            event.set_ending_run();
-        }
-    }
-
-    /// Marks the event as delivered. Call this even if the callback failed: a dropped event is delivered again.
-    pub fn done(self) {
+    /// Ends the callback. Call this even if it failed: a dropped event is delivered again.
+    pub fn end(self, outcome: CallbackOutcome) {
         let Ok(mut active) = self.0.into_inner() else { return };
         if let Some(event) = active.event.take() {
-            event.done();
+            event.end(outcome);
         }
     }
 }
@@ -283,7 +269,7 @@ mod tests {
                 matches!(dispatcher.next(driver, &there, || 7), Dispatch::Ready(7))
             });
             waits.recv_timeout(TIMEOUT).unwrap();
-            event.done();
+            event.end(CallbackOutcome::Returned);
             assert!(other.join().unwrap());
             assert!(
                 matches!(dispatcher.next(driver, &here.clone().nested(), || 7), Dispatch::Ready(7)),
@@ -295,7 +281,7 @@ mod tests {
             let Dispatch::Callback(event) = dispatcher.next(&driver, &here, never) else { panic!("close revokes") };
             assert!(matches!(event.rebalance(), Ok(Rebalance::Revoked(partitions)) if partitions.len() == 2));
             // A dropped event is delivered again.
-            if complete { event.done() } else { drop(event) }
+            if complete { event.end(CallbackOutcome::Returned) } else { drop(event) }
         }
         assert!(matches!(dispatcher.next(&driver, &here, || 7), Dispatch::Ready(7)));
     }

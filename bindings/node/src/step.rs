@@ -1,6 +1,6 @@
 //! The steps that polls and handler runs have in common: running rebalance listeners, and waiting.
 
-use cursus_bindings_common::callbacks::{self, RebalanceEvent};
+use cursus_bindings_common::callbacks::{self, CallbackOutcome, RebalanceEvent};
 use cursus_bindings_common::{LoopWait, PollEvent};
 use cursus_consumer::Rebalance;
 use napi::Env;
@@ -56,10 +56,7 @@ impl StepState {
     /// Marks the rebalance event as delivered. Call this even if a listener failed.
     pub(crate) fn rebalance_done(&mut self, has_failed: bool) {
         if let Some(event) = self.event.take() {
-            if has_failed {
-                event.set_failed();
-            }
-            event.done();
+            event.end(if has_failed { CallbackOutcome::Failed } else { CallbackOutcome::Returned });
         }
     }
 

@@ -30,7 +30,7 @@ pub enum Step<T> {
     /// The binding must return this value to the application or, if an interrupt prevents that, pass it to
     /// [`Client::requeue`].
     Done(T),
-    /// The binding must run the application's rebalance callback, call [`RebalanceEvent::done`], then step again.
+    /// The binding must run the application's rebalance callback, call [`RebalanceEvent::end`], then step again.
     Callback(RebalanceEvent),
     /// The binding must wait until this future resolves or the poll's deadline passes, then step again.
     Wait(WaitFuture),
@@ -257,6 +257,7 @@ mod tests {
 
     use super::*;
     use crate::SharedFuture;
+    use crate::callbacks::CallbackOutcome;
     use crate::future::blocking::block_for;
 
     const TIMEOUT: Duration = Duration::from_secs(20);
@@ -285,7 +286,7 @@ mod tests {
                     // Simulate an async callback.
                     tokio::task::yield_now().await;
                     events.push(event.rebalance()?.clone());
-                    event.done();
+                    event.end(CallbackOutcome::Returned);
                 }
                 Step::Wait(waiting) => drop(tokio::time::timeout(state.deadline().slice(TIMEOUT), waiting).await),
             }
@@ -338,7 +339,7 @@ mod tests {
         assert!(error.kind() == ErrorKind::InvalidState && error.message().contains("callback"), "{error}");
         block(async move {
             tokio::task::yield_now().await;
-            event.done();
+            event.end(CallbackOutcome::Returned);
             turn.await;
         });
         drop(concurrent);
@@ -399,10 +400,10 @@ mod tests {
             let close = || block(client.close(Timeout::CLOSE).unwrap());
             if closes_in_callback {
                 close();
-                assigned.done();
+                assigned.end(CallbackOutcome::Returned);
                 assert!(matches!(client.step(&mut poll), Ok(Step::Callback(_))));
             } else {
-                assigned.done();
+                assigned.end(CallbackOutcome::Returned);
                 assert!(matches!(client.step(&mut poll), Ok(Step::Wait(_))));
                 close();
                 assert_eq!(client.step(&mut poll).unwrap_err().kind(), ErrorKind::Closed);
@@ -451,7 +452,7 @@ mod tests {
         };
         assert!(matches!(event.rebalance(), Ok(Rebalance::Revoked(partitions)) if partitions.len() == 2));
         assert!(matches!(client.next_callback(&Caller::new(), deadline).unwrap(), Step::Wait(_)));
-        event.done();
+        event.end(CallbackOutcome::Returned);
         assert!(matches!(client.next_callback(&Caller::new(), deadline).unwrap(), Step::Done(())));
         assert!(block(run(Arc::clone(&client), step())).unwrap().0.is_none(), "the iteration is over");
     }

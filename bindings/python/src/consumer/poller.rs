@@ -3,11 +3,12 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
-use cursus_bindings_common::callbacks::RebalanceEvent as CommonEvent;
+use cursus_bindings_common::callbacks::{CallbackOutcome, RebalanceEvent as CommonEvent};
 use cursus_bindings_common::future::blocking::SIGNAL_CHECK_INTERVAL;
 use cursus_bindings_common::timeout::Deadline;
 use cursus_bindings_common::{Caller, PollEvent, Poller as CommonPoller, Step, Timeout};
 use cursus_consumer::driver::RunEvent;
+use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyList;
 
@@ -93,7 +94,7 @@ impl Poller {
                 }
                 PollEvent::Callback(event) => {
                     let Some((callback, partitions)) = shared.callback(py, &event)? else {
-                        event.done();
+                        event.end(CallbackOutcome::Returned);
                         continue;
                     };
                     let partitions = TopicPartition::list(py, partitions)?.unbind();
@@ -167,17 +168,10 @@ pub(crate) struct RebalanceEvent {
 
 #[pymethods]
 impl RebalanceEvent {
-    /// Put the event back after its callback was cancelled, so that a later poll runs the callback again.
+    /// Put the event back before its callback has started.
     fn requeue(&self) {
         let event = lock(&self.event).take();
         drop(event);
-    }
-
-    /// Note that the callback did not finish, so that neither a commit nor a job's verdict trusts its flush.
-    fn set_failed(&self) {
-        if let Some(event) = &*lock(&self.event) {
-            event.set_failed();
-        }
     }
 
     /// Note that the callback continues in the background, so that only it can commit the records of its flush.
@@ -187,18 +181,18 @@ impl RebalanceEvent {
         }
     }
 
-    /// Keep the current run from taking further partitions, because the callback's error will end it.
-    fn set_ending_run(&self) {
-        if let Some(event) = &*lock(&self.event) {
-            event.set_ending_run();
-        }
-    }
-
-    /// Mark the event as delivered. Call this even if the callback failed.
-    fn done(&self) {
+    /// End the callback, even if it failed. A later poll runs an interrupted callback again.
+    fn end(&self, outcome: &str) -> PyResult<()> {
+        let outcome = match outcome {
+            "returned" => CallbackOutcome::Returned,
+            "failed" => CallbackOutcome::Failed,
+            "interrupted" => CallbackOutcome::Interrupted,
+            _ => return Err(PyValueError::new_err(format!("{outcome:?} is not an outcome of a callback"))),
+        };
         let event = lock(&self.event).take();
         if let Some(event) = event {
-            event.done();
+            event.end(outcome);
         }
+        Ok(())
     }
 }

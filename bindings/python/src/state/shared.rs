@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use cursus_bindings_common::callbacks::RebalanceEvent;
+use cursus_bindings_common::callbacks::{CallbackOutcome, RebalanceEvent};
 use cursus_bindings_common::poll::source::PollSource;
 use cursus_bindings_common::timeout::Deadline;
 use cursus_bindings_common::{Caller, Client, PollState, SharedFuture, Step, Timeout};
@@ -124,11 +124,7 @@ impl Shared {
     /// Runs a rebalance callback without holding a lock. The event counts as delivered even if the callback raises.
     pub(crate) fn dispatch(&self, consumer: &Bound<'_, PyAny>, event: RebalanceEvent) -> PyResult<()> {
         let result = self.run_callback(consumer, &event);
-        if result.is_err() {
-            event.set_failed();
-            event.set_ending_run();
-        }
-        event.done();
+        event.end(if result.is_ok() { CallbackOutcome::Returned } else { CallbackOutcome::Failed });
         result
     }
 

@@ -17,6 +17,8 @@ use crate::types::Iteration;
 pub use crate::batch::{FramePart, Origin, RecordId, RecordLayout};
 #[doc(hidden)]
 pub use crate::cpu::CpuReading;
+#[doc(hidden)]
+pub use crate::delivery::CallbackOutcome;
 pub use crate::delivery::{Changed, IteratorState, Lease, PollTimer, PollTimerPause, RebalanceEvent, WakeUp};
 #[doc(hidden)]
 pub use crate::diagnosis::{PlaceRequest, Runtime, Subject};

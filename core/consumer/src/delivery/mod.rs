@@ -44,7 +44,7 @@ pub(crate) use end_status::EndStatus;
 pub(crate) use flow::Refetch;
 pub(crate) use handlers::{EngineRequests, HandlerView, HeldPartition, Version};
 pub(crate) use intake::Reservation;
-pub use notifications::{RebalanceEvent, WakeUp};
+pub use notifications::{CallbackOutcome, RebalanceEvent, WakeUp};
 pub(crate) use observation::{Observation, PartitionObservation, PollObservation};
 pub use poll_timer::{PollTimer, PollTimerPause};
 pub(crate) use polls::PollGuard;

@@ -158,6 +158,18 @@ fn describe_overtaken(event: &CallbackEvent, limit: Duration, spelling: Spelling
     )
 }
 
+/// How a rebalance callback has ended.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CallbackOutcome {
+    /// It has returned, which does not prove that it has written anything.
+    Returned,
+    /// It has raised an error, which ends the current run. Report the error to the application before the next poll.
+    Failed,
+    /// It was cancelled. That counts as a failed flush, and a later poll runs the callback again.
+    Interrupted,
+}
+
 /// A rebalance event that is being passed to a callback. While the event exists, no records are delivered, and buffered
 /// records do not trigger a [`WakeUp`](crate::driver::WakeUp).
 ///
@@ -180,6 +192,21 @@ impl RebalanceEvent {
     /// rebalance of a classic or multi-topic group, and in other groups after an expired session or a timeout.
     pub fn is_lost(&self) -> bool {
         self.is_lost
+    }
+
+    /// Ends the callback.
+    #[doc(hidden)]
+    pub fn end(self, outcome: CallbackOutcome) {
+        match outcome {
+            CallbackOutcome::Returned => drop(self.done()),
+            CallbackOutcome::Failed => {
+                self.set_failed();
+                self.set_ending_run();
+                self.done();
+            }
+            // Dropping the event puts it back.
+            CallbackOutcome::Interrupted => self.set_failed(),
+        }
     }
 
     /// Notes that the callback failed, although it may have had records to write. At the end of a job, that leaves the

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 
-use cursus_bindings_common::callbacks::RebalanceEvent;
+use cursus_bindings_common::callbacks::{CallbackOutcome, RebalanceEvent};
 use cursus_bindings_common::poll::source::PollSource;
 use cursus_bindings_common::timeout::Deadline;
 use cursus_bindings_common::{Caller, Client, ForkGuard, PollState, Step};
@@ -135,20 +135,17 @@ impl Shared {
     }
 
     /// Calls a rebalance callback without holding a lock. It has failed if it calls [`cursus_return_early`].
-    pub(crate) fn call_rebalance_callback(&self, event: &RebalanceEvent) -> Result<()> {
+    pub(crate) fn call_rebalance_callback(&self, event: &RebalanceEvent) -> Result<CallbackOutcome> {
         let rebalance = event.rebalance()?;
         let was_set = RETURN_EARLY.get();
         let ((), has_failed) = returns_early(|| self.callbacks.call(rebalance, event.is_lost()));
         RETURN_EARLY.set(was_set || has_failed);
-        if has_failed {
-            event.set_failed();
-        }
-        Ok(())
+        Ok(if has_failed { CallbackOutcome::Failed } else { CallbackOutcome::Returned })
     }
 
     fn run_rebalance_callback(&self, event: RebalanceEvent) -> Result<()> {
-        self.call_rebalance_callback(&event)?;
-        event.done();
+        let outcome = self.call_rebalance_callback(&event)?;
+        event.end(outcome);
         Ok(())
     }
 

@@ -131,8 +131,8 @@ impl cursus_run_t {
                 Step::Wait(_) | Step::Done(RunEvent::Cancel(_)) => {}
                 Step::Callback(event) => {
                     drop(waiter);
-                    self.run_callback(|| shared.call_rebalance_callback(&event))?;
-                    event.done();
+                    let outcome = self.run_callback(|| shared.call_rebalance_callback(&event))?;
+                    event.end(outcome);
                 }
                 Step::Done(RunEvent::Start(job)) => {
                     drop(waiter);

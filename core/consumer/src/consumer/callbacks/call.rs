@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 use tracing::Instrument;
 
 use crate::consumer::Consumer;
-use crate::delivery::RebalanceEvent;
+use crate::delivery::{CallbackOutcome, RebalanceEvent};
 use crate::error::{Error, ErrorKind, Result};
 use crate::handler::AnyError;
 use crate::logging;
@@ -92,8 +92,10 @@ impl Call {
         let called = async { function(self.consumer.clone(), self.partitions.clone()).await };
         let outcome = AssertUnwindSafe(called).catch_unwind().await;
         // The callback has released its locks, so another task may be about to commit. Logging must not delay this.
-        if !matches!(outcome, Ok(Ok(()))) {
-            self.set_failed();
+        if !matches!(outcome, Ok(Ok(())))
+            && let Some(event) = &self.event
+        {
+            event.set_failed();
         }
 
         let fault = match outcome {
@@ -102,13 +104,6 @@ impl Call {
             Err(payload) => Some(Fault::Panic(payload)),
         };
         self.end(fault);
-    }
-
-    fn set_failed(&self) {
-        if let Some(event) = &self.event {
-            event.set_failed();
-            event.set_ending_run();
-        }
     }
 
     /// Logs a failure, because no poll may follow. Returns the error for the poll that does.
@@ -127,13 +122,14 @@ impl Call {
 
     fn end(&mut self, fault: Option<Fault>) {
         let Some(event) = self.event.take() else { return };
-        // Store the fault first, because `done` lets polls deliver records and a stop close the consumer.
+        let outcome = if fault.is_some() { CallbackOutcome::Failed } else { CallbackOutcome::Returned };
+        // Store the fault first, because the end lets polls deliver records and a stop close the consumer.
         if let Some(fault) = fault
             && let Some(dispatcher) = self.consumer.dispatcher()
         {
             dispatcher.keep(fault);
         }
-        event.done();
+        event.end(outcome);
     }
 }
 
@@ -141,7 +137,6 @@ impl Drop for Call {
     fn drop(&mut self) {
         // A dropped event would be queued again, and its callback would start twice.
         if self.event.is_some() {
-            self.set_failed();
             let error = self.report("its runtime was shut down: close the consumer before that".into());
             self.end(Some(Fault::Error(error)));
         }
