@@ -1,5 +1,5 @@
-//! Measures what rare, partial and total failures cost a service with the recommended options, alone and on the
-//! backgrounds of an ordinary day. Its records have 2,000 keys.
+//! Measures what rare, partial and total failures cost a service with the recommended options and
+//! `assume_outage_for`, alone and on the backgrounds of an ordinary day. Its records have 2,000 keys.
 
 pub mod assumed_outages;
 mod combinations;

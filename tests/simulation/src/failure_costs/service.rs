@@ -1,4 +1,4 @@
-//! A service with the recommended options, whose handler fails as its incident and backgrounds prescribe.
+//! A service with the options of its setup, whose handler fails as its incident and backgrounds prescribe.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;

@@ -19,7 +19,7 @@ fn services() -> [Setup; 5] {
     HANDLERS.map(|(ordering, batch_size)| Setup { workload, ordering, batch_size, seconds: 30, ..Setup::BY_KEY })
 }
 
-fn recommended() -> RunOptions {
+fn assuming_outages() -> RunOptions {
     unbudgeted().max_failure_ratio(0.02).assume_outage_for(LIMIT)
 }
 
@@ -63,7 +63,9 @@ fn five_bad_records_are_not_delayed() {
 #[test]
 fn the_remaining_records_of_one_bad_key_do_not_look_like_an_outage() {
     with_records(1, 2_000, async |scene| {
-        Service::start(scene.consumer(&[]), recommended(), |offset| (offset % 100 == 7).then(|| Failure::new("bad")));
+        Service::start(scene.consumer(&[]), assuming_outages(), |offset| {
+            (offset % 100 == 7).then(|| Failure::new("bad"))
+        });
         sleep(30 * SECOND).await;
         assert_eq!(letters_and_committed(scene), (20, 2_000));
     });
@@ -73,7 +75,7 @@ fn the_remaining_records_of_one_bad_key_do_not_look_like_an_outage() {
 fn the_budget_applies_once_the_assumption_has_expired() {
     for ordering in [Ordering::Partition, Ordering::Key, Ordering::None] {
         with_records(6, 10, async |scene| {
-            let options = recommended().ordering(ordering);
+            let options = assuming_outages().ordering(ordering);
             let service = Service::start(scene.consumer(&[]), options, |_| Some(Failure::new("bad")));
             sleep(LIMIT).await;
             assert_eq!(letters_and_committed(scene), (0, 0));
@@ -89,7 +91,7 @@ fn the_budget_applies_once_the_assumption_has_expired() {
 #[test]
 fn health_and_the_diagnosis_name_the_assumption_and_its_remedy() {
     with_records(6, 2_000, async |scene| {
-        let service = Service::start(scene.consumer(&[]), recommended(), failing_for(200 * SECOND));
+        let service = Service::start(scene.consumer(&[]), assuming_outages(), failing_for(200 * SECOND));
         sleep(100 * SECOND).await;
         let reason = service.consumer.health().reason.unwrap();
         assert!(reason.contains("assumes an outage, for up to 20") && reason.contains("permanent_on"), "{reason}");
@@ -105,7 +107,7 @@ fn the_diagnosis_names_an_assumed_outage_whose_calls_hang() {
     with_records(3, 2_000, async |scene| {
         let consumer = scene.consumer(&[]);
         let own = consumer.clone();
-        let options = recommended().ordering(Ordering::Partition).handler_timeout(3 * SECOND);
+        let options = assuming_outages().ordering(Ordering::Partition).handler_timeout(3 * SECOND);
         let handler = Handler::records(|_| std::future::pending::<Result<(), Failure>>());
         tokio::spawn(async move { own.run_with(options, handler).await });
         sleep(45 * SECOND).await;
@@ -126,7 +128,7 @@ fn permanent_and_unavailable_errors_do_not_count() {
             1..=8 => Some(Failure::permanent("malformed")),
             _ => (Instant::now() < down_until).then(|| Failure::unavailable("down")),
         };
-        Service::start(scene.consumer(&[]), recommended(), decide);
+        Service::start(scene.consumer(&[]), assuming_outages(), decide);
         sleep(30 * SECOND).await;
         assert_eq!(letters_and_committed(scene), (9, 21));
     });
@@ -136,7 +138,7 @@ fn permanent_and_unavailable_errors_do_not_count() {
 fn a_permanent_failure_does_not_wait_for_an_assumed_outage() {
     with_records(1, 20, async |scene| {
         let decide = |offset| Some(if offset == 0 { Failure::permanent("malformed") } else { Failure::new("503") });
-        Service::start(scene.consumer(&[]), recommended(), decide);
+        Service::start(scene.consumer(&[]), assuming_outages(), decide);
         sleep(30 * SECOND).await;
         assert_eq!(letters_and_committed(scene), (1, 1));
     });
@@ -181,14 +183,14 @@ fn a_batch_that_is_not_split_counts_once() {
 fn a_stop_leaves_the_waiting_records_uncommitted_and_a_job_waits() {
     with_records(2, 100, async |scene| {
         let database = failing_for(100 * SECOND);
-        let first = Service::start(scene.consumer(&[]), recommended(), database.clone());
+        let first = Service::start(scene.consumer(&[]), assuming_outages(), database.clone());
         sleep(20 * SECOND).await;
         let stopped = Instant::now();
         first.consumer.stop(None);
         first.run.await.unwrap().unwrap();
         assert!(stopped.elapsed() < 2 * SECOND && letters_and_committed(scene) == (0, 0));
 
-        let job = Service::start(scene.consumer(&[("stop_at_end", true.into())]), recommended(), database);
+        let job = Service::start(scene.consumer(&[("stop_at_end", true.into())]), assuming_outages(), database);
         job.run.await.unwrap().unwrap();
         assert!(job.consumer.reached_end() && letters_and_committed(scene) == (0, 200));
     });
@@ -198,7 +200,7 @@ fn a_stop_leaves_the_waiting_records_uncommitted_and_a_job_waits() {
 fn a_rebalance_neither_restarts_the_clock_nor_counts_a_record_twice() {
     for (bad_records, waits) in [(4, false), (8, true)] {
         with_records(1, bad_records, async |scene| {
-            let options = recommended().retry_backoff(5 * SECOND);
+            let options = assuming_outages().retry_backoff(5 * SECOND);
             Service::start(scene.consumer(&[("group_protocol", "classic".into())]), options, failing_for(2 * LIMIT));
             for _ in 0..3 {
                 sleep(3 * SECOND).await;
@@ -222,7 +224,7 @@ fn a_bad_first_record_does_not_take_the_outages_records_with_it() {
     with_records(1, 50, async |scene| {
         let database = failing_for(60 * SECOND);
         let decide = move |offset| if offset == 0 { Some(Failure::new("bad")) } else { database(offset) };
-        Service::start(scene.consumer(&[]), recommended(), decide);
+        Service::start(scene.consumer(&[]), assuming_outages(), decide);
         sleep(61 * SECOND).await;
         scene.cluster.produce("t", 0, (50..70).map(|key| (key.to_string(), "v"))).unwrap();
         sleep(30 * SECOND).await;
@@ -237,9 +239,9 @@ fn the_runbooks_settings_let_a_burst_of_bad_records_through() {
         let mut builder =
             cursus_consumer::Settings::builder().with_run_options().brokers(brokers).topic("t").group_id("g");
         builder.set("max_failures_per_minute", "1000000").unwrap();
-        builder.set("assume_outage_for_ms", "1").unwrap();
+        builder.set("assume_outage_for_ms", "0").unwrap();
         let consumer = scene.consumer_with(builder.build().unwrap());
-        Service::start(consumer, recommended(), |offset| (offset % 50 < 30).then(|| Failure::new("bad")));
+        Service::start(consumer, assuming_outages(), |offset| (offset % 50 < 30).then(|| Failure::new("bad")));
         sleep(30 * SECOND).await;
         assert_eq!(letters_and_committed(scene), (1_200, 2_000));
     });
