@@ -7,7 +7,7 @@
 //! | --- | --- | --- | --- |
 //! | A close interrupts the application's batch | Those of that batch's poll | Until the application asks for more records | `Inner::stop_deadline`, `PartitionState::is_reported` and `PollState::awaited` |
 //! | A revocation callback has outlasted its poll, and other code commits | All | Until that callback ends | `RunningCallback::is_overtaken` |
-//! | A revocation callback has failed | All | Until the next poll or loop step begins | `PollState::has_failed_revocation` |
+//! | A revocation callback has failed | All | Until the next poll or loop step has run the callbacks that are due | `PollState::has_failed_revocation` |
 //! | An error of the application causes the close | All | Through the close | `PollState::is_closing_after_error` |
 //! | A revocation callback has ended | Those that it revoked | Until they are released | `PartitionState::has_had_callback` |
 //!

@@ -48,6 +48,7 @@ pub(super) async fn on_revoked(sink: Arc<Sink>, revoked: Vec<TopicPartition>) ->
         }
         Raise => {
             sink.state().failed_rows.get_or_insert_default().extend(rows);
+            sink.state().follows_failure = true;
             result = Err(io::Error::other("the store is down"));
         }
         Nack => sink.nack(&rows),

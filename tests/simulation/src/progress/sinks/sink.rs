@@ -27,6 +27,9 @@ pub(super) struct SinkState {
     pub(super) buffer: Vec<Record>,
     /// The rows of a callback that has raised, until the loop has dealt with its error.
     pub(super) failed_rows: Option<Vec<Record>>,
+    /// A callback has raised, and no poll has returned records since. A poll ends the consumer's doubt only after it
+    /// has run the callbacks that are due.
+    pub(super) follows_failure: bool,
     pub(super) is_in_callback: bool,
     /// The loop is writing, or a poll or close that has started a callback has not returned. A commit from the timer
     /// would then be the application's fault.
@@ -71,6 +74,7 @@ impl Sink {
 
     pub(super) fn receive(&self, batch: &Batch) {
         let mut state = self.state();
+        state.follows_failure &= batch.is_empty();
         for record in (0..batch.len()).filter_map(|index| batch.get(index)) {
             crate::fingerprint::add_record(&record);
             self.note("buffered row", format_args!("{}@{}", record.partition().partition, record.offset()));
@@ -124,7 +128,7 @@ impl Sink {
     fn due(&self, actor: Actor) -> Ends {
         let state = self.state();
         let is_beside_callback = state.is_in_callback && actor != Actor::Callback;
-        if is_beside_callback || state.failed_rows.is_some() {
+        if is_beside_callback || state.follows_failure {
             return Ends::new();
         }
         // A stop may interrupt the batch of a partition that is being handed over.
