@@ -47,6 +47,7 @@
 //!     tracing_subscriber::fmt().init();
 //!     let defaults = RunOptions::default()
 //!         .ordering(Ordering::Key)
+//!         .handler_timeout(std::time::Duration::from_secs(30))
 //!         .max_retries(3)
 //!         .max_failure_ratio(0.02)
 //!         .dead_letter_topic("orders.failed");
@@ -64,7 +65,8 @@
 //!
 //! - [`Classify`](error::Classify) adds two methods to `Result`. `.permanent()?` skips the retries of a bad record, and
 //!   `.unavailable()?` makes a record wait until an outage ends. Any other error is retried up to `max_retries` times.
-//! - [`unavailable_on`](Handler::unavailable_on) recognises an outage by its error, wherever the handler meets it.
+//! - [`unavailable_on`](Handler::unavailable_on) recognises an outage by its error. Read what [`is_network_error`] misses
+//!   if you use an HTTP client, a connection pool, eyre or `#[error(transparent)]`.
 //! - [`catch_panics`](Handler::catch_panics) makes a panic a failed call. Without it, a panic ends the run.
 //! - [`run_defaults`](SettingsBuilder::run_defaults) sets run options that a file or a variable, such as
 //!   `CURSUS_CONSUMER_MAX_RETRIES`, can override.

@@ -35,8 +35,12 @@ const ELAPSED: &str = "deadline has elapsed";
 /// or a timeout, and the error of [`tokio::time::timeout`]. A missing file, invalid data and an unexpected end of input
 /// are not network errors, because a record can cause them.
 ///
-/// Most clients also have errors of their own for an outage, such as sqlx's `PoolTimedOut` and reqwest's timeout. Add
-/// a second predicate for those.
+/// Most clients also have errors of their own for an outage, which would otherwise cause dead letters. Add a second
+/// predicate for those. With sqlx, that is `PoolTimedOut`. With reqwest, test `is_timeout()` and also `is_request()`, which
+/// covers a server that closes its connections while it restarts.
+///
+/// It cannot see an error that `#[error(transparent)]` wraps, or eyre's outermost error. Make it a `#[source]`, or add
+/// context with `wrap_err`.
 ///
 /// ```
 /// use std::io::{Error, ErrorKind};
