@@ -37,9 +37,7 @@ function compare(released, current) {
   const checker = program.getTypeChecker()
   const resolve = (symbol) => (symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol)
   const exportsOf = (file) => checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(file)))
-  const isCallable = (signature) =>
-    signature.parameters.every((it) => !(checker.getTypeOfSymbol(it).flags & ts.TypeFlags.Never))
-  const signaturesOf = (type) => [...type.getCallSignatures(), ...type.getConstructSignatures()].filter(isCallable)
+  const signaturesOf = (type) => [...type.getCallSignatures(), ...type.getConstructSignatures()]
   const isOurs = (symbol) => symbol.declarations?.some((node) => node.getSourceFile().fileName.startsWith(released))
   const visited = new Map()
   const currentClasses = new Map(

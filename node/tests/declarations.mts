@@ -23,3 +23,11 @@ export async function listen(consumer: Consumer, ...listener: Parameters<Consume
   await once(consumer, 'state')
   return consumer
 }
+
+/** With overloads on the listener methods, none of these would compile. */
+export function wrap(consumer: Consumer, either: Consumer | Consumer<string, string>): Pick<Consumer, 'on'> {
+  either.on('revoked', (partitions) => partitions.length)
+  const original = consumer.on.bind(consumer)
+  consumer.on = (event, listener) => original(event, listener)
+  return { on: (event, listener) => consumer.on(event, listener) }
+}

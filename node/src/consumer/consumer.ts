@@ -4,7 +4,6 @@
  * @module
  */
 
-import { EventEmitter } from 'node:events'
 import { inspect } from 'node:util'
 
 import { type CursusError, InvalidStateError } from '../base/errors.js'
@@ -59,6 +58,7 @@ import { RecordStream } from '../polling/stream.js'
 import { type Deserializers, deserializersOf } from '../records/deserializers.js'
 import { Batch, Record } from '../records/records.js'
 import { asBatch, spansOf, startPositions, withInherited } from './arguments.js'
+import { Emitter } from './emitter.js'
 import { warnOfUnknownEvent } from './events.js'
 import { registerForSignals, stopIfSignalArrived, updateSignalListeners } from './signals.js'
 
@@ -141,7 +141,7 @@ export interface PendingCommit {
  * After `close`, methods fail with `ClosedError`; after a fatal error they fail with that error.
  */
 export class Consumer<K = Buffer, V = Buffer>
-  extends EventEmitter<ConsumerEvents>
+  extends Emitter<ConsumerEvents>
   implements AsyncIterable<Record<K, V>>, AsyncDisposable
 {
   readonly #native: native.Consumer
@@ -169,49 +169,31 @@ export class Consumer<K = Buffer, V = Buffer>
     })
   }
 
-  // The newest types of Node accept a listener for any event, so an override needs an overload that is compatible with
-  // theirs. No program can call it. It comes first, because `Parameters` and `call` use the last one.
-
-  /** @hidden */
-  override on(event: never, listener: never): this
   /** Add a listener for one of the {@link ConsumerEvents}. */
-  override on<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this
   override on<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
     this.#listen(event)
-    return super.on(event, listener as never)
+    return super.on(event as never, listener as never)
   }
 
-  /** @hidden */
-  override once(event: never, listener: never): this
   /** Add a listener that is called only once. */
-  override once<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this
   override once<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
-    return super.once(event, listener as never)
+    return super.once(event as never, listener as never)
   }
 
-  /** @hidden */
-  override addListener(event: never, listener: never): this
   /** An alias of {@link Consumer.on}. */
-  override addListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this
   override addListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
     return this.on(event, listener)
   }
 
-  /** @hidden */
-  override prependListener(event: never, listener: never): this
   /** Like {@link Consumer.on}, but the listener runs first. */
-  override prependListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this
   override prependListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
     this.#listen(event)
-    return super.prependListener(event, listener as never)
+    return super.prependListener(event as never, listener as never)
   }
 
-  /** @hidden */
-  override prependOnceListener(event: never, listener: never): this
   /** Like {@link Consumer.once}, but the listener runs first. */
-  override prependOnceListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this
   override prependOnceListener<E extends keyof ConsumerEvents>(event: E, listener: ConsumerListener<E>): this {
-    return super.prependOnceListener(event, listener as never)
+    return super.prependOnceListener(event as never, listener as never)
   }
 
   /** Checks a new listener's event, and enables the engine's rebalance events if it needs them. */
