@@ -195,6 +195,25 @@ void test('only a listener commits its flush after its poll is aborted', async (
   await cluster.waitFor(async () => (await committed(cluster)) === 10)
 })
 
+void test('a run handles its records although the listener of an earlier poll fails', async (t) => {
+  const consumer = consume(await startCluster(t, { records: 10 }), { stopAtEnd: true })
+  const abort = new AbortController()
+  const mayFail = deferred()
+  consumer.once('assigned', async () => {
+    abort.abort()
+    await mayFail.promise
+    abort.signal.throwIfAborted()
+  })
+  await assert.rejects(consumer.poll({ signal: abort.signal }), { name: 'AbortError' })
+
+  let handled = 0
+  const run = consumer.run(() => void (handled += 1), { signal: AbortSignal.timeout(TIMEOUT) })
+  await scheduler.yield()
+  mayFail.resolve()
+  await run
+  assert.equal(handled, 10)
+})
+
 void test('a listener error rejects the poll and loses no record', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
   const consumer = consume(cluster)

@@ -185,7 +185,7 @@ impl RebalanceEvent {
     fn end(&self, outcome: &str) -> PyResult<()> {
         let outcome = match outcome {
             "returned" => CallbackOutcome::Returned,
-            "failed" => CallbackOutcome::Failed,
+            "failed" => CallbackOutcome::FailedEndingRun,
             "interrupted" => CallbackOutcome::Interrupted,
             _ => return Err(PyValueError::new_err(format!("{outcome:?} is not an outcome of a callback"))),
         };
