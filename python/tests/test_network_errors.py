@@ -4,10 +4,13 @@ import asyncio
 import builtins
 import errno
 import json
+import pickle
 import smtplib
 import socket
+from concurrent.futures.process import _ExceptionWithTraceback
 from contextlib import closing, suppress
 from itertools import pairwise
+from multiprocessing.pool import ExceptionWithTraceback
 from types import SimpleNamespace
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
@@ -615,6 +618,15 @@ def test_an_explicit_cause_hides_the_errors_in_fields(fallback_is_down):
     error.__cause__ = TimeoutError() if fallback_is_down else type("HTTPError", (Exception,), {})(400)
     assert is_network_error(error) is fallback_is_down
     assert not caused_by(ConnectionRefusedError)(error)
+
+
+@pytest.mark.parametrize("in_transit", [_ExceptionWithTraceback, ExceptionWithTraceback])
+def test_the_traceback_that_a_process_pool_attaches_hides_no_field(in_transit):
+    error = RuntimeError("the upload failed")
+    error.original = ConnectionRefusedError()
+    received = pickle.loads(pickle.dumps(in_transit(error, None)))
+    assert received.__cause__ is not None
+    assert is_network_error(received)
 
 
 @pytest.mark.second_tier

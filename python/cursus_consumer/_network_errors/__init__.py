@@ -59,11 +59,17 @@ def _causes(error: BaseException) -> list[BaseException]:
     is_from_none = error.__suppress_context__ and error.__cause__ is None
     if not (is_from_none or any(family.is_own_failure(error, classes) for family in FAMILIES)):
         # Beside an explicit cause, a field may hold the error of an earlier attempt, such as one on another server.
-        if error.__cause__ is None:
+        if not _has_explicit_cause(error):
             causes = _held_errors(error) + causes
         if error.__context__ is not None and not error.__suppress_context__:
             causes.append(error.__context__)
     return [cause for cause in causes if isinstance(cause, BaseException)]
+
+
+def _has_explicit_cause(error: BaseException) -> bool:
+    """Return whether the error was raised `from` another. A process pool replaces that with the text of a traceback."""
+    cause = error.__cause__
+    return cause is not None and not type(cause).__name__.endswith("RemoteTraceback")
 
 
 def _held_errors(error: BaseException) -> list[BaseException]:
