@@ -4,7 +4,7 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use cursus_consumer::error::Classify;
+use cursus_consumer::classify::Classify;
 use cursus_consumer::{Consumer, Environment, Failure, Handler, Ordering, Record, RunOptions, Settings};
 use cursus_consumer::{is_network_error, serve_monitoring};
 

@@ -9,10 +9,6 @@ use cursus_wire::{BrokerError, InvalidName};
 
 use crate::types::TopicPartition;
 
-// The crate's root does not export it, because `use cursus_consumer::*` would then make a program's own `permanent` or
-// `unavailable` method on `Result` ambiguous.
-pub use crate::handler::Classify;
-
 /// A result with this crate's error.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 

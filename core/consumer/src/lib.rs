@@ -32,7 +32,7 @@
 //! dependency that is down, and writes bad records to a dead-letter topic.
 //!
 //! ```no_run
-//! use cursus_consumer::error::Classify;
+//! use cursus_consumer::classify::Classify;
 //! use cursus_consumer::{Consumer, Environment, Handler, Ordering, Record, RunOptions, Settings, is_network_error};
 //!
 //! # async fn save(_: &str) -> std::io::Result<()> { Ok(()) }
@@ -63,7 +63,7 @@
 //! }
 //! ```
 //!
-//! - [`Classify`](error::Classify) adds two methods to `Result`. `.permanent()?` skips the retries of a bad record, and
+//! - [`Classify`](classify::Classify) adds two methods to `Result`. `.permanent()?` skips the retries of a bad record, and
 //!   `.unavailable()?` makes a record wait until an outage ends. Any other error is retried up to `max_retries` times.
 //! - [`unavailable_on`](Handler::unavailable_on) recognises an outage by its error. Read what [`is_network_error`] misses
 //!   if you use an HTTP client, a connection pool, eyre or `#[error(transparent)]`.
@@ -106,6 +106,7 @@ pub mod admin;
 mod backoff;
 mod batch;
 mod channel;
+pub mod classify;
 mod consumer;
 mod context;
 mod cpu;

@@ -70,7 +70,7 @@ type FailureCallback<T, E> = Box<dyn Fn(T, Cause<E>) -> BoxFuture<'static, Resul
 /// The functions that [`Consumer::run_with`](crate::Consumer::run_with) calls. `T` is [`Record`] or [`Batch`].
 ///
 /// Create it with [`each_record`](Self::each_record) or [`each_batch`](Self::each_batch). A failed call is retried up to
-/// [`max_retries`](crate::RunOptions::max_retries) times, unless [`Classify`](crate::error::Classify), a [`Failure`],
+/// [`max_retries`](crate::RunOptions::max_retries) times, unless [`Classify`](crate::classify::Classify), a [`Failure`],
 /// [`unavailable_on`](Self::unavailable_on) or [`permanent_on`](Self::permanent_on) classifies its error. A panic ends
 /// the run, unless you call [`catch_panics`](Self::catch_panics).
 pub struct Handler<T, H, E> {

@@ -27,7 +27,7 @@ pub struct DeadLetter {
     /// The handler's error.
     pub cause: String,
     /// Where the handler raised the error, if that is known. A Rust handler's error has a line only from
-    /// [`Classify`](crate::error::Classify) or a [`Failure`](crate::Failure), so a panic has none.
+    /// [`Classify`](crate::classify::Classify) or a [`Failure`](crate::Failure), so a panic has none.
     pub location: Option<String>,
     /// When the letter was written. Letters from version 0.2.0 have no time.
     pub time: Option<SystemTime>,

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use cursus_consumer::error::Classify;
+use cursus_consumer::classify::Classify;
 use cursus_consumer::{
     Batch, Batching, Consumer, DeadLetter, Failure, Handler, HandlerContext, HandlerError, Record, RunOptions,
     is_network_error,

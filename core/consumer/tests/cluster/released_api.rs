@@ -154,6 +154,8 @@ fn a_failure_is_still_unwind_safe() {
 }
 
 mod glob_import {
+    #[allow(unused_imports)]
+    use cursus_consumer::error::*;
     use cursus_consumer::*;
 
     trait ResultExt<T> {

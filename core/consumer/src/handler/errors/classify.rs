@@ -10,7 +10,7 @@ use super::failure::{Failure, Retry};
 ///
 /// ```
 /// use cursus_consumer::Record;
-/// use cursus_consumer::error::Classify;
+/// use cursus_consumer::classify::Classify;
 ///
 /// # async fn save(_: u64) -> std::io::Result<()> { Ok(()) }
 /// async fn process(record: Record) -> anyhow::Result<()> {
@@ -33,7 +33,7 @@ use super::failure::{Failure, Retry};
 /// afterwards. With an error type of your own, `?` compiles only if that converts from `Failure`:
 ///
 /// ```
-/// use cursus_consumer::error::Classify;
+/// use cursus_consumer::classify::Classify;
 /// use cursus_consumer::{Failure, Record};
 ///
 /// #[derive(Debug, thiserror::Error)]
@@ -51,7 +51,7 @@ use super::failure::{Failure, Retry};
 /// A variant for the original error is not enough, because it would lose the classification:
 ///
 /// ```compile_fail,E0277
-/// # use cursus_consumer::{Record, error::Classify};
+/// # use cursus_consumer::{Record, classify::Classify};
 /// #[derive(Debug, thiserror::Error)]
 /// enum OrderError {
 ///     #[error(transparent)]

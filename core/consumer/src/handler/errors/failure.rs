@@ -33,14 +33,14 @@ impl Retry {
 /// The cause of a failed call, and whether to retry it. A handler can return it as its error, or anywhere among that
 /// error's sources. [`Handler::unavailable_on`](crate::Handler::unavailable_on) classifies the errors of libraries.
 ///
-/// To classify the error of a `Result`, use [`Classify`](crate::error::Classify). The constructors here keep only a
+/// To classify the error of a `Result`, use [`Classify`](crate::classify::Classify). The constructors here keep only a
 /// message, without its causes.
 ///
 /// The cause appears in the log, in `last_error` and in the dead letter's metadata. Comparisons ignore the location and
 /// the traceback.
 ///
 /// ```
-/// use cursus_consumer::error::Classify;
+/// use cursus_consumer::classify::Classify;
 /// use cursus_consumer::{Failure, Record};
 ///
 /// # async fn post(_: &str) -> anyhow::Result<u16> { Ok(200) }

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::future::ready;
 
-use cursus_consumer::error::Classify;
+use cursus_consumer::classify::Classify;
 use cursus_consumer::{AnyError, Failure, Handler, is_network_error};
 use tokio::net::TcpStream;
 
