@@ -255,9 +255,14 @@ impl World {
         settings.entry("mode").or_insert_with(|| self.mode.name().into());
         // Null removes a default.
         settings.retain(|_, value| !value.is_null());
-        let settings = settings.into_iter().map(|(name, value)| (name, self.setting(value)));
-        let settings = Settings::from_values(settings);
-        Ok(settings.map(|settings| Consumer::new(settings, Environment::current())))
+        // The other languages always accept run options as settings.
+        let mut builder = Settings::builder().with_run_options();
+        for (name, value) in settings {
+            if let Err(error) = builder.set(&name, self.setting(value)) {
+                return Ok(Err(error));
+            }
+        }
+        Ok(builder.build().map(|settings| Consumer::new(settings, Environment::current())))
     }
 
     fn setting(&self, value: Value) -> Setting {
