@@ -24,7 +24,10 @@ pub enum Commit<'a> {
     ///
     /// After a [revocation callback](Consumer::on_revoked) has failed, it covers only processed records, until a poll has
     /// returned that error and the next one begins. The same holds outside such a callback while it outlasts its poll,
-    /// and for the revoked partitions once it has ended. Pass the written records to `commit` instead.
+    /// and for the partitions that it revoked once it has ended. Pass the written records to `commit` instead.
+    ///
+    /// It can cover the records that a faster callback has discarded, unless that callback passes them to
+    /// [`nack`](Consumer::nack).
     #[default]
     All,
     /// All records of a batch.

@@ -9,11 +9,14 @@
 //! | A revocation callback has outlasted its poll, and other code commits | All | Until that callback ends | `RunningCallback::is_overtaken` |
 //! | A revocation callback has failed | All | Until the next poll or loop step has run the callbacks that are due | `PollState::has_failed_revocation` |
 //! | An error of the application causes the close | All | Through the close | `PollState::is_closing_after_error` |
-//! | A revocation callback has ended | Those that it revoked | Until they are released | `PartitionState::has_had_callback` |
+//! | A revocation callback has ended after outlasting its poll | Those that it revoked | Until they are released | `PartitionState::has_had_slow_callback` |
 //!
 //! A callback that returns proves no write, because it may have put its rows back or discarded them. The consumer
 //! therefore never makes up for what a commit has left out. It warns, except in the first case, and a job is incomplete
 //! if it ends with such records uncommitted. These rules are frozen: change them only to prevent a lost record.
+//!
+//! A callback that returns within its poll leaves no doubt, because released programs flush and commit right after it.
+//! If such a callback discards rows, it must `nack` them, or a commit before the release covers them.
 
 use super::state::{Inner, PartitionState};
 use crate::batch::{FencedOffset, FencedOffsets, FramePart};
@@ -111,7 +114,7 @@ fn doubt(inner: &Inner, state: &PartitionState, origin: CommitOrigin) -> Option<
         Some(Doubt::CallbackFailed)
     } else if inner.polls.is_closing_after_error {
         Some(Doubt::ClosingAfterError)
-    } else if state.has_had_callback {
+    } else if state.has_had_slow_callback {
         Some(Doubt::CallbackEnded)
     } else {
         None

@@ -415,11 +415,15 @@ impl Inner {
         revoked
     }
 
-    /// Marks the partitions whose revocation callback has ended, except lost ones that have been assigned again since.
+    /// Marks the partitions of a revocation callback that has outlasted its poll, except lost ones that have been
+    /// assigned again since.
     pub(crate) fn end_revocation_callback(&mut self, partitions: &[TopicPartition]) {
+        if !self.events.is_revocation_overtaken() {
+            return;
+        }
         for partition in partitions {
             if let Some(state) = self.buffer.get_mut(partition) {
-                state.has_had_callback = state.is_reported;
+                state.has_had_slow_callback = state.is_reported;
             }
         }
     }

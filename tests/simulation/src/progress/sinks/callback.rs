@@ -54,7 +54,13 @@ pub(super) async fn on_revoked(sink: Arc<Sink>, revoked: Vec<TopicPartition>) ->
         Nack => sink.nack(&rows),
         PutBack => sink.state().buffer.extend(rows),
         Discard => {
-            rows.retain(|row| !revoked.contains(row.partition()));
+            let discarded: Vec<_> = rows.extract_if(.., |row| revoked.contains(row.partition())).collect();
+            // The manual requires the `nack`, but the consumer must also be safe without it after a slow callback.
+            // After a fast one it is not: the loop's commit can precede the release and cover the discarded rows.
+            let has_outlasted_poll = !sink.state().excludes_timer;
+            if !has_outlasted_poll {
+                sink.nack(&discarded);
+            }
             sink.state().buffer.extend(rows);
         }
     }

@@ -49,8 +49,8 @@ pub(crate) struct PartitionState {
     pub(crate) is_held: bool,
     /// The revocation callback was queued, or is not needed.
     pub(crate) is_reported: bool,
-    /// The revocation callback has ended, and the partition only waits for its release.
-    pub(crate) has_had_callback: bool,
+    /// The revocation callback has ended after outlasting its poll, and the partition only waits for its release.
+    pub(crate) has_had_slow_callback: bool,
     /// The offset named in the last warning about a long-unfinished record, so that the warning is not repeated.
     pub(crate) reported_stall: Option<u64>,
     pub(crate) nacks: Option<Nacks>,
