@@ -65,7 +65,7 @@ private:
   std::map<std::string, Entry> all_;
 };
 
-/** The error of a revocation callback that is told to fail. */
+/** The error that the revocation callback throws if its case sets `fails`. */
 struct scripted_revocation_error : std::exception {};
 
 /** A consumer with its most recent batches and rebalance events. */

@@ -20,7 +20,7 @@ import {
   wireVersion,
 } from './cases.mjs'
 
-/** The error of a revocation listener that is told to fail. */
+/** The error that the revocation listener throws if its case sets `fails`. */
 export class ScriptedRevocationError extends Error {}
 
 /** A consumer with its most recent batches and rebalance events. */

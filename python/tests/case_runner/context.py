@@ -25,7 +25,7 @@ from case_runner.cases import (
 
 
 class ScriptedRevocationError(Exception):
-    """The error of a revocation callback that is told to fail."""
+    """The error that the revocation callback raises if its case sets `fails`."""
 
 
 class Reader:

@@ -137,11 +137,13 @@ mod tests {
     }
 
     fn check_both_methods<E: Into<AnyError>>(error: fn() -> E) {
-        let (permanent, line) = (Err::<(), E>(error()).permanent().unwrap_err(), line!());
+        let line = line!() + 1;
+        let permanent = Err::<(), E>(error()).permanent().unwrap_err();
         assert_eq!(permanent, Failure::permanent("cannot save: full"));
         assert_eq!(permanent.location, format!("{}:{line}", file!()));
 
-        let (unavailable, line) = (Err::<(), E>(error()).unavailable().unwrap_err(), line!());
+        let line = line!() + 1;
+        let unavailable = Err::<(), E>(error()).unavailable().unwrap_err();
         assert_eq!(unavailable, Failure::unavailable("cannot save: full"));
         assert_eq!(unavailable.location, format!("{}:{line}", file!()));
 
