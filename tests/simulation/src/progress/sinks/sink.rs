@@ -99,10 +99,11 @@ impl Sink {
     pub(super) fn nack(&self, rows: &[Record]) {
         self.note("nack", format_args!("{} rows", rows.len()));
         self.check(self.consumer.nack_batch(&self.consumer.owned(&batch_of(rows))));
-        let mut state = self.state();
-        for row in rows {
-            state.received.remove(row.partition());
-            state.claimed.remove(row.partition());
+        if !rows.is_empty() {
+            // A `nack` also puts back the later records of each row's batch, in every partition.
+            let mut state = self.state();
+            state.received.clear();
+            state.claimed.clear();
         }
     }
 
