@@ -304,8 +304,12 @@ mod tests {
         let wake_up = client.driver().unwrap().wake_up(move || called.send(()).unwrap());
         assert_send(&wake_up);
         let mut poll = PollState::poll(Caller::new(), None, Timeout::NEVER);
-        // Start the poll on this thread. It waits for the assignment.
+        // Start the poll on this thread. It waits for the assignment. The first step starts the engine, which could
+        // finish joining before that step returns, so hold the join.
+        let join = cluster.hold("JOIN_GROUP");
         let Step::Wait(waiting) = client.step(&mut poll).unwrap() else { panic!("nothing is assigned yet") };
+        block(join.reached());
+        join.release();
         assert_send(&poll);
         assert_send(&waiting);
         // Await the poll's wait future on the async runtime.
