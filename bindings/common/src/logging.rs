@@ -207,13 +207,21 @@ impl Visit for Formatter {
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc::channel;
+    use std::thread;
 
     use super::*;
 
     #[test]
     fn listener_receives_messages_at_its_level_with_span_fields_until_dropped() {
         let (send, received) = channel();
-        let listening = listen("info", move |line| send.send(line).unwrap()).unwrap();
+        // A listener also receives what the consumers of other tests log, so keep only this thread's messages.
+        let test_thread = thread::current().id();
+        let forward = move |line| {
+            if thread::current().id() == test_thread {
+                send.send(line).unwrap();
+            }
+        };
+        let listening = listen("info", forward).unwrap();
         let span = tracing::info_span!(target: "cursus_consumer", "consumer", topic = %"t", group = Some("g"));
         let log = || {
             span.in_scope(|| {
