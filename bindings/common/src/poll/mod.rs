@@ -360,8 +360,10 @@ mod tests {
 
     #[test]
     fn records_do_not_wake_a_wait_for_another_state() {
-        let (cluster, client) = client(0, &[]);
-        block(client.consumer().unwrap().start(None)).unwrap();
+        let (cluster, client) = client(1, &[]);
+        // `start` can return before the engine has announced that the consumer is running. The first record follows
+        // that announcement.
+        block(client.consumer().unwrap().poll(None)).unwrap();
         let mut changed = client.driver().unwrap().state_changed();
         cluster.fill("t", 1, 10).unwrap();
         block(client.consumer().unwrap().poll(None)).unwrap();
