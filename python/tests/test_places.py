@@ -414,14 +414,23 @@ import gc, sys, threading, time
 from cursus_consumer._native import _thread_stacks
 
 class Garbage:
+    is_finalizing = False
+
     def __init__(self):
         self.cycle = self
 
     def __del__(self):
+        Garbage.is_finalizing = True
         time.sleep(0.0001)
+        Garbage.is_finalizing = False
+
+def make_garbage():
+    # Otherwise the threads make garbage faster than it is finalized, and each collection is longer than the last.
+    if not Garbage.is_finalizing:
+        Garbage()
 
 def work(depth=20):
-    Garbage()
+    make_garbage()
     return work(depth - 1) if depth else time.sleep(0.0001)
 
 def start_threads():
@@ -438,7 +447,7 @@ for starter in starters:
 readings = 0
 end = time.monotonic() + float(sys.argv[1])
 while readings < 100 or time.monotonic() < end:
-    Garbage()
+    make_garbage()
     _thread_stacks(None, {})
     readings += 1
 done.set()
