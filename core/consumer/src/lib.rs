@@ -1,6 +1,7 @@
 //! A consumer for the Cursus message broker, on tokio. Delivery is at least once, and in order within a partition.
 //!
 //! There are two ways to consume: a loop for simple programs, and a handler for services.
+//! Both examples need the Cargo feature `signals`.
 //!
 //! # A loop
 //!
@@ -68,6 +69,8 @@
 //! - [`unavailable_on`](Handler::unavailable_on) recognises an outage by its error. Read what [`is_network_error`] misses
 //!   if you use an HTTP client, a connection pool, eyre or `#[error(transparent)]`.
 //! - [`catch_panics`](Handler::catch_panics) makes a panic a failed call. Without it, a panic ends the run.
+//! - [`max_failure_ratio`](RunOptions::max_failure_ratio) limits the dead letters, so that a bad deploy cannot give up a
+//!   whole topic. Beyond that limit, a failed record waits and is retried, even if its failure is permanent.
 //! - [`run_defaults`](SettingsBuilder::run_defaults) sets run options that a file or a variable, such as
 //!   `CURSUS_CONSUMER_MAX_RETRIES`, can override.
 //!

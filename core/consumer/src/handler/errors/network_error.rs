@@ -40,7 +40,8 @@ const ELAPSED: &str = "deadline has elapsed";
 /// covers a server that closes its connections while it restarts.
 ///
 /// It cannot see an error that `#[error(transparent)]` wraps, or eyre's outermost error. Make it a `#[source]`, or add
-/// context with `wrap_err`.
+/// context with `wrap_err`. An `Arc`, and a `Box` that is converted to anyhow's error, can hide an error too, so
+/// [classify](crate::classify::Classify) such an error before you wrap it.
 ///
 /// ```
 /// use std::io::{Error, ErrorKind};
