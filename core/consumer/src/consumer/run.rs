@@ -4,7 +4,7 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, resume_unwind};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 
 use futures_util::{FutureExt, future::join};
@@ -326,11 +326,14 @@ where
                 let shared = Arc::clone(consumer.shared());
                 let task = async move {
                     let cancellation = job.cancellation();
-                    let calls = handler.perform(&mut job, &errors, &shared);
-                    let result = tokio::select! {
-                        biased;
-                        () = cancellation.cancelled() => return,
-                        result = AssertUnwindSafe(calls).catch_unwind() => result,
+                    let result = {
+                        // Pinned here, because a debug build reserves stack for every move of the handler's future.
+                        let calls = pin!(handler.perform(&mut job, &errors, &shared));
+                        tokio::select! {
+                            biased;
+                            () = cancellation.cancelled() => return,
+                            result = AssertUnwindSafe(calls).catch_unwind() => result,
+                        }
                     };
                     // Send the failure or panic before `job` is dropped, because dropping it may end the run.
                     match result {

@@ -249,6 +249,21 @@ async fn a_caught_panic_of_the_failure_callback_ends_the_run_and_skips_no_record
     assert_eq!(cluster.committed("g", "t").get(&0).copied().unwrap_or(0), 0);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_guard_against_panics_leaves_room_on_the_stack_for_a_large_future() {
+    async fn handle(_: Record) -> anyhow::Result<()> {
+        #[expect(clippy::large_stack_arrays)]
+        let buffer = [0_u8; 88 * 1024];
+        tokio::task::yield_now().await;
+        std::hint::black_box(&buffer);
+        Ok(())
+    }
+    let (cluster, consumer) = job().await;
+    within_timeout("the run", consumer.run_with(RunOptions::default(), Handler::each_record(handle))).await.unwrap();
+    consumer.close(None).await;
+    assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
+}
+
 #[tokio::test]
 async fn a_failed_batch_is_named_by_its_range() {
     let log = Log::capture();
