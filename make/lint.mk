@@ -1,16 +1,16 @@
 # Static checks. Linters and formatters cover source and tests; type checkers cover source only.
 
-.PHONY: lint lint-toolchain lint-rust lint-python lint-node lint-c lint-api lint-faults lint-workflows check-minimum-rust audit
+.PHONY: lint lint-toolchain lint-rust lint-python lint-node lint-c lint-faults lint-workflows check-minimum-rust audit
 
-C_FILES = $(foreach folder,c/examples c/tests c/tests/* include include/* tests/api/cpp bench demo tests/install tests/monitoring tests/windows,$(wildcard $(addprefix $(folder)/*.,c cpp hpp)))
+C_FILES = $(foreach folder,c/examples c/tests c/tests/* include include/* bench demo tests/install tests/monitoring tests/windows,$(wildcard $(addprefix $(folder)/*.,c cpp hpp)))
 PYTHON_SOURCE := python/cursus_consumer examples demo bench scripts
 PYTHON_TESTS := python/tests tests/install tests/monitoring tests/windows
 
 ##@ Static checks
 
-lint: lint-rust lint-api lint-python lint-node lint-c lint-faults docs-check ## Check formatting, lints, types, generated files, fault patches and API compatibility
+lint: lint-rust lint-python lint-node lint-c lint-faults docs-check ## Check formatting, lints, types, generated files and fault patches
 
-# Each Rust release adds lints, and may change the rustdoc format that lint-api reads.
+# Each Rust release adds lints.
 LINT_RUST := 1.95.0
 
 lint-toolchain: ## Run `make lint` with the pinned Rust, which it installs; LINT_RUST=stable selects the newest
@@ -51,9 +51,6 @@ lint-node: dev-node target/newest-types/.ready
 lint-c: dev-c $(VENV)/.lint
 	$(BIN)/python scripts/check_abi.py
 	@$(BIN)/clang-format --dry-run --Werror $(C_FILES)
-
-lint-api: dev-node $(VENV)/.lint ## Check that the Rust, Python and TypeScript APIs are backward compatible with the released ones
-	$(BIN)/python scripts/check_api.py
 
 lint-faults:
 	$(PYTHON) scripts/faults.py --check

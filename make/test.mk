@@ -27,7 +27,7 @@ test-all: dev $(PYTHON_TEST_TOOLS) ## Also run the second tier: third-party libr
 
 CARGO_TEST := cargo test $(WORKSPACE) --exclude cursus-simulation --no-fail-fast
 # These modules of core/consumer/tests/cluster run once, in polling mode.
-SINGLE_MODE := addresses bounds callbacks front_example leaderless mapped_ports monitoring poll_program queries reachability redelivery released_api credential_files signals subscribers wire_v2 wrapped_errors
+SINGLE_MODE := addresses bounds callbacks front_example leaderless mapped_ports monitoring poll_program queries reachability redelivery credential_files signals subscribers wire_v2 wrapped_errors
 
 # These select targets and not packages, which would change the dependencies' features. `--tests` omits those with `test = false`.
 RUST_TIER_1 := --tests

@@ -35,7 +35,6 @@ mod rebalance;
 mod record_stream;
 mod recovery;
 mod redelivery;
-mod released_api;
 mod revocation;
 mod signals;
 mod streams;

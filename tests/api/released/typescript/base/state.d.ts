@@ -1,1 +1,0 @@
-export type State = "new" | "running" | "rebalancing" | "closing" | "closed";

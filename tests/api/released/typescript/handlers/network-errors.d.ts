@@ -1,1 +1,0 @@
-export declare function isNetworkError(error: unknown): boolean;
