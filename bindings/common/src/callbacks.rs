@@ -103,14 +103,6 @@ impl RebalanceEvent {
         self.0.get().is_ok_and(|active| active.event.as_ref().is_some_and(driver::RebalanceEvent::is_lost))
     }
 
-    /// Notes that the callback continues in the background, so that other code cannot commit the records of its flush.
-    /// The callback's own commits must then use [`AllFromCallback`](crate::client::CommitTarget::AllFromCallback).
-    pub fn set_overtaken(&self) {
-        if let Ok(ActiveCallback { event: Some(event), .. }) = self.0.get() {
-            event.set_overtaken();
-        }
-    }
-
     /// Ends the callback. Call this even if it failed: a dropped event is delivered again.
     pub fn end(self, outcome: CallbackOutcome) {
         let Ok(mut active) = self.0.into_inner() else { return };

@@ -1,21 +1,18 @@
 //! The consumer handle that every binding wraps. It adds fork detection, panic guards, callback ordering and the
 //! resolution of partition arguments. Polling and iteration are in [`poll`](crate::poll).
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use cursus_consumer::driver::{Driver, FramePart, IteratorState, Runtime};
+use cursus_consumer::driver::{Driver, IteratorState, Runtime};
 use cursus_consumer::{
     Batch, Commit, Consumer, Error, ErrorKind, GroupDescription, GroupMetadata, Record, Result, Settings, State, Topic,
     TopicPartition,
 };
-use futures_util::future::Either;
 
 use crate::callbacks::CallbackDispatcher;
 use crate::fork::ForkGuard;
 use crate::panic::guard;
-use crate::poll::source::{PollSource, Undelivered};
 use crate::runtime;
 use crate::timeout::Timeout;
 
@@ -63,28 +60,14 @@ pub fn by_partition<T>(entries: Vec<(PartitionRef, T)>, topics: &[Topic]) -> Res
 /// The offsets that a commit covers.
 #[derive(Debug)]
 pub enum CommitTarget<'a> {
-    /// Every record that poll has returned.
+    /// The records that are already finished.
     All,
-    /// Like `All`, for a commit that the running rebalance callback makes.
-    AllFromCallback,
     /// The records of a batch.
     Batch(&'a Batch),
-    /// A record and all earlier records of its partition.
+    /// One record.
     Record(&'a Record),
     /// Explicit offsets: for each partition, the offset of the next record to read.
     Offsets(Vec<(PartitionRef, u64)>),
-}
-
-thread_local! {
-    /// Records that this thread has dequeued but not yet returned to the application. Set while signal handlers run.
-    static UNDELIVERED: Cell<Option<UndeliveredEntry>> = const { Cell::new(None) };
-}
-
-struct UndeliveredEntry {
-    client: u64,
-    item: Undelivered,
-    /// The entry that this one replaced, if a signal handler polled and so caused a nested `interruptible` call.
-    outer: Option<Box<UndeliveredEntry>>,
 }
 
 /// A consumer, with the fork guard and the dispatcher of rebalance callbacks that every binding needs.
@@ -98,8 +81,6 @@ pub struct Client {
     /// The `topic` setting, kept for display in a forked child, which cannot ask the consumer for its subscription.
     topic: Option<Topic>,
     group: Option<String>,
-    /// A unique id, which tells this client's entries in [`UNDELIVERED`] from those of other clients.
-    id: u64,
     /// Whether the settings have run options, and no poll or loop has yet warned that it ignores them.
     warns_of_run_options: AtomicBool,
 }
@@ -111,7 +92,6 @@ impl Client {
             let topic = settings.topic().cloned();
             let group = settings.group_id().map(str::to_owned);
             let warns_of_run_options = AtomicBool::new(!settings.run_option_names().is_empty());
-            static NEXT_ID: AtomicU64 = AtomicU64::new(0);
             let consumer = Consumer::new(settings, runtime::environment()?);
             consumer.driver().declare_runtime(language);
             Ok(Self {
@@ -119,7 +99,6 @@ impl Client {
                 dispatcher: CallbackDispatcher::default(),
                 topic,
                 group,
-                id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
                 warns_of_run_options,
             })
         })
@@ -270,39 +249,6 @@ impl Client {
         Ok(())
     }
 
-    /// Calls `handle_signals`, which runs the language's signal handlers, after [`Client::step`] has dequeued `item` (a
-    /// record or batch) and before the application receives it. A signal handler may commit and then raise an
-    /// exception, so that the application never sees `item`. A commit of all polled records during this call therefore
-    /// excludes `item`. Returns `item` and the result of `handle_signals`.
-    pub fn interruptible<S: PollSource, T>(&self, item: S::Item, handle_signals: impl FnOnce() -> T) -> (S::Item, T) {
-        // This runs for every record, so the item is moved instead of cloned.
-        UNDELIVERED.with(|undelivered| {
-            let outer = undelivered.take().map(Box::new);
-            undelivered.set(Some(UndeliveredEntry { client: self.id, item: S::into_undelivered(item), outer }));
-
-            let result = handle_signals();
-
-            let UndeliveredEntry { item, outer, .. } = undelivered.take().expect("nested calls restore the entry");
-            if let Some(outer) = outer {
-                undelivered.set(Some(*outer));
-            }
-            (S::from_undelivered(item), result)
-        })
-    }
-
-    /// Returns the records that this thread has dequeued from this consumer but not yet delivered.
-    fn undelivered(&self) -> Vec<FramePart> {
-        // The thread-local is unavailable while the thread exits, so report no records then.
-        let Ok(all) = UNDELIVERED.try_with(Cell::take) else { return Vec::new() };
-        let each = std::iter::successors(all.as_ref(), |undelivered| undelivered.outer.as_deref());
-        let own = each
-            .filter(|undelivered| undelivered.client == self.id)
-            .flat_map(|undelivered| undelivered.item.parts())
-            .collect();
-        UNDELIVERED.set(all);
-        own
-    }
-
     /// Starts a commit and returns its result as a future. Dropping the future does not cancel the commit.
     pub fn commit(
         &self,
@@ -311,19 +257,9 @@ impl Client {
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         guard(|| {
             let consumer = self.open_for_commit()?;
-            let undelivered = if matches!(target, CommitTarget::All) { self.undelivered() } else { Vec::new() };
-            if !undelivered.is_empty() {
-                let commit = self.driver()?.commit_async_except(&undelivered, timeout.limit())?;
-                return Ok(Either::Left(Either::Left(commit)));
-            }
-
             let offsets;
             let target = match target {
                 CommitTarget::All => Commit::All,
-                CommitTarget::AllFromCallback => {
-                    let commit = self.driver()?.commit_from_callback(timeout.limit())?;
-                    return Ok(Either::Left(Either::Right(commit)));
-                }
                 CommitTarget::Batch(batch) => Commit::Batch(batch),
                 CommitTarget::Record(record) => Commit::Record(record),
                 CommitTarget::Offsets(entries) => {
@@ -331,7 +267,7 @@ impl Client {
                     Commit::Offsets(&offsets)
                 }
             };
-            Ok(Either::Right(consumer.driver().commit_in_background(target, timeout.limit())?))
+            consumer.driver().commit_in_background(target, timeout.limit())
         })
     }
 
@@ -342,21 +278,14 @@ impl Client {
         }
     }
 
-    /// Marks a record as processed.
+    /// Finishes a record.
     pub fn ack(&self, record: &Record) -> Result<()> {
-        // `open` locks the delivery state, which most acknowledgements do not need.
-        guard(|| {
-            let result = self.consumer()?.ack(record);
-            if result.is_err() {
-                self.open_for_commit()?;
-            }
-            result
-        })
+        guard(|| self.consumer()?.ack(record))
     }
 
     /// Acknowledges every record of a batch.
     pub fn ack_batch(&self, batch: &Batch) -> Result<()> {
-        guard(|| self.open_for_commit()?.ack_batch(batch))
+        guard(|| self.consumer()?.ack_batch(batch))
     }
 
     /// Marks a record as failed, so that it and all later records of its batch are delivered again.

@@ -81,8 +81,6 @@ fn setting_row(row: &Setting) -> String {
         other => unreachable!("no description for the type of {}: {other:?}", row.name),
     };
     let default = match (shown_default(row), row.kind) {
-        // The table leaves it unset, so that `enable_auto_commit` can decide. That setting's default means `auto`.
-        _ if row.name == "commit_mode" => "`auto`".to_owned(),
         (Some(""), _) => "none".to_owned(),
         (None, _) => "required".to_owned(),
         (Some(number), Kind::Integer { .. }) => number.parse().map_or(number.to_owned(), with_separators),

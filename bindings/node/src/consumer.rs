@@ -248,9 +248,8 @@ impl Consumer {
     }
 
     #[napi]
-    pub fn commit_all(&self, env: &Env, timeout_ms: Option<f64>, is_in_listener: bool) -> napi::Result<f64> {
-        let target = if is_in_listener { CommitTarget::AllFromCallback } else { CommitTarget::All };
-        self.spawn_commit(env, |client| client.commit(target, timeout(timeout_ms)?))
+    pub fn commit_all(&self, env: &Env, timeout_ms: Option<f64>) -> napi::Result<f64> {
+        self.spawn_commit(env, |client| client.commit(CommitTarget::All, timeout(timeout_ms)?))
     }
 
     /// Commits each partition up to the highest offset among the records.

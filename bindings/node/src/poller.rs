@@ -164,12 +164,6 @@ impl Poller {
         self.step.rebalance_done(has_failed);
     }
 
-    /// Notes that the listeners continue in the background.
-    #[napi]
-    pub fn rebalance_overtaken(&self) {
-        self.step.rebalance_overtaken();
-    }
-
     #[napi]
     pub fn wait(&mut self, env: &Env) -> napi::Result<f64> {
         self.step.wait(env)

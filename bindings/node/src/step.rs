@@ -60,12 +60,6 @@ impl StepState {
         }
     }
 
-    pub(crate) fn rebalance_overtaken(&self) {
-        if let Some(event) = &self.event {
-            event.set_overtaken();
-        }
-    }
-
     /// Returns the id of a promise that resolves when another step may make progress, or on cancellation.
     pub(crate) fn wait(&mut self, env: &Env) -> napi::Result<f64> {
         let settler = Settler::new(env)?;

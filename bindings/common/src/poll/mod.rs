@@ -184,7 +184,10 @@ impl Client {
                         let change = WaitFor::Change(driver.changed(), source.begin_wait(driver));
                         *changed = Some(WaitFuture(ForkGuard::new(change)));
                     }
-                    (None, Some(_)) if deadline.has_passed() => return Ok(Step::Done(S::Item::default())),
+                    (None, Some(_)) if deadline.has_passed() => {
+                        driver.check_timed_out()?;
+                        return Ok(Step::Done(S::Item::default()));
+                    }
                     (None, Some(changed)) => return Ok(Step::Wait(changed)),
                 },
                 Dispatch::Callback(event) => {
@@ -208,7 +211,7 @@ impl Client {
     /// from reaching the application.
     pub fn requeue<S: PollSource>(&self, state: PollState<S>, item: &S::Item) -> Result<()> {
         // Requeue before dropping `state`, which ends this poll. Otherwise the next poll could start in between and
-        // mark the undelivered records as processed.
+        // take the undelivered records for the application's.
         S::requeue(self.driver()?, item);
         drop(state);
         Ok(())

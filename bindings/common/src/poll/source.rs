@@ -2,29 +2,10 @@
 
 use std::ops::Deref;
 
-use cursus_consumer::driver::{self, Driver, FramePart, IteratorState, Poll, WaitGuard};
+use cursus_consumer::driver::{Driver, IteratorState, Poll, WaitGuard};
 use cursus_consumer::{Batch, Iteration, Record, Result};
 
 use crate::fork::ForkGuard;
-
-/// A record or batch that was dequeued but not yet returned to the application; see
-/// [`interruptible`](crate::Client::interruptible).
-#[derive(Debug)]
-pub enum Undelivered {
-    /// A batch, or `None` at the end of an iteration.
-    Batch(Option<Batch>),
-    /// A record, or `None` at the end of an iteration.
-    Record(Option<Record>),
-}
-
-impl Undelivered {
-    pub(crate) fn parts(&self) -> Vec<FramePart> {
-        match self {
-            Self::Batch(batch) => batch.iter().flat_map(driver::parts).collect(),
-            Self::Record(record) => record.iter().map(FramePart::from).collect(),
-        }
-    }
-}
 
 /// One way to dequeue records: a poll, or an iteration over records or batches.
 pub trait PollSource {
@@ -45,11 +26,6 @@ pub trait PollSource {
     }
     /// Puts a record or batch that never reached the application back into the buffer.
     fn requeue(driver: &Driver, item: &Self::Item);
-    /// Wraps a record or batch, so that `Client::interruptible` can keep it in a thread-local while signal handlers
-    /// run.
-    fn into_undelivered(item: Self::Item) -> Undelivered;
-    /// Unwraps an item from [`into_undelivered`](Self::into_undelivered).
-    fn from_undelivered(item: Undelivered) -> Self::Item;
 }
 
 /// One call to `poll`.
@@ -85,14 +61,6 @@ impl PollSource for PollCall {
     fn requeue(driver: &Driver, batch: &Batch) {
         driver.requeue(batch);
     }
-
-    fn into_undelivered(batch: Batch) -> Undelivered {
-        Undelivered::Batch(Some(batch))
-    }
-
-    fn from_undelivered(item: Undelivered) -> Batch {
-        if let Undelivered::Batch(batch) = item { batch.unwrap_or_default() } else { Batch::default() }
-    }
 }
 
 /// A request for the next record of an iteration. `I` points to the iterator's state.
@@ -118,14 +86,6 @@ impl<I: Deref<Target = IteratorState>> PollSource for NextRecord<I> {
             driver.requeue_record(record);
         }
     }
-
-    fn into_undelivered(record: Option<Record>) -> Undelivered {
-        Undelivered::Record(record)
-    }
-
-    fn from_undelivered(item: Undelivered) -> Option<Record> {
-        if let Undelivered::Record(record) = item { record } else { None }
-    }
 }
 
 /// A request for the next batch of an iteration. `I` points to the iterator's state.
@@ -150,14 +110,6 @@ impl<I: Deref<Target = IteratorState>> PollSource for NextBatch<I> {
         if let Some(batch) = batch {
             driver.requeue(batch);
         }
-    }
-
-    fn into_undelivered(batch: Option<Batch>) -> Undelivered {
-        Undelivered::Batch(batch)
-    }
-
-    fn from_undelivered(item: Undelivered) -> Option<Batch> {
-        if let Undelivered::Batch(batch) = item { batch } else { None }
     }
 }
 

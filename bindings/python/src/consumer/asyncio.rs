@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use cursus_bindings_common::Poller as CommonPoller;
 use pyo3::prelude::*;
-use pyo3::types::PyTuple;
 
 use super::commits::{CommitArg, PendingCommit};
 use super::poller::Poller;
@@ -95,11 +94,6 @@ impl AsyncCalls {
     fn describe_group(&self, py: Python<'_>, timeout: Seconds) -> PyResult<AsyncResult> {
         let query = || self.0.client.describe_group(timeout.0);
         AsyncResult::spawn(py, query, |py, found| Ok(group::description(py, &found)?.unbind()))
-    }
-
-    /// Tell the consumer if an error ends an `async with` block. `exception` has the arguments of `__aexit__`.
-    fn note_exit(&self, exception: &Bound<'_, PyTuple>) -> PyResult<()> {
-        self.0.note_exit(exception)
     }
 
     /// Return a poller for the rebalance callbacks that must run before `close`, if there are any.

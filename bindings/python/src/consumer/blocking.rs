@@ -424,13 +424,12 @@ impl Consumer {
         Ok(slf)
     }
 
-    #[pyo3(signature = (*exception), text_signature = "($self, *exception)")]
-    fn __exit__(slf: &Bound<'_, Self>, exception: &Bound<'_, PyTuple>) -> PyResult<()> {
+    #[pyo3(signature = (*_exception), text_signature = "($self, *exception)")]
+    fn __exit__(slf: &Bound<'_, Self>, _exception: &Bound<'_, PyTuple>) -> PyResult<()> {
         if client(slf).consumer().is_err() {
             // A forked child must not close the parent's consumer.
             return Ok(());
         }
-        shared(slf).note_exit(exception)?;
         Self::close(slf, CLOSE)
     }
 }

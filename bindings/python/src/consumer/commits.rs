@@ -12,7 +12,6 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyEllipsis, PyMapping, PyString};
 
-use super::poller::RebalanceEvent;
 use crate::convert::arguments::Seconds;
 use crate::convert::partition::offsets;
 use crate::interop::async_result::AsyncResult;
@@ -63,8 +62,6 @@ impl<'py> FromPyObject<'_, 'py> for RecordsArg<'py> {
 
 pub(crate) enum CommitArg<'py> {
     All,
-    /// `AsyncConsumer` passes the event of the running callback in place of that callback's missing argument.
-    AllFromCallback,
     Records(RecordsArg<'py>),
     Offsets(Vec<(PartitionRef, u64)>),
 }
@@ -74,7 +71,6 @@ impl CommitArg<'_> {
     pub(crate) fn begin(self, client: &Client, timeout: Seconds) -> Result<PendingCommit> {
         let commit = match self {
             Self::All => client.commit(CommitTarget::All, timeout.0),
-            Self::AllFromCallback => client.commit(CommitTarget::AllFromCallback, timeout.0),
             Self::Records(RecordsArg::Many(batch)) => client.commit(CommitTarget::Batch(&batch), timeout.0),
             Self::Records(RecordsArg::One(record)) => {
                 client.commit(CommitTarget::Record(&record.get().record()), timeout.0)
@@ -92,16 +88,14 @@ impl<'py> FromPyObject<'_, 'py> for CommitArg<'py> {
         if value.is(PyEllipsis::get(value.py())) {
             return Ok(Self::All);
         }
-        if value.is_instance_of::<RebalanceEvent>() {
-            return Ok(Self::AllFromCallback);
-        }
         if let Some(records) = RecordsArg::convert(&value)? {
             return Ok(Self::Records(records));
         }
         if let Some(offsets) = offsets(&value)? {
             return Ok(Self::Offsets(offsets));
         }
-        let hint = if value.is_none() { ". To commit all polled records, omit the argument" } else { "" };
+        let hint =
+            if value.is_none() { ". To commit the records that are already finished, omit the argument" } else { "" };
         Err(PyTypeError::new_err(format!(
             "expected a Batch, a Record, a list of records or a mapping from partitions to offsets, not {}{hint}",
             type_name(&value)

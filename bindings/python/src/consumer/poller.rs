@@ -174,13 +174,6 @@ impl RebalanceEvent {
         drop(event);
     }
 
-    /// Note that the callback continues in the background, so that only it can commit the records of its flush.
-    fn set_overtaken(&self) {
-        if let Some(event) = &*lock(&self.event) {
-            event.set_overtaken();
-        }
-    }
-
     /// End the callback, even if it failed. A later poll runs an interrupted callback again.
     fn end(&self, outcome: &str) -> PyResult<()> {
         let outcome = match outcome {

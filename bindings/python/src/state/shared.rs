@@ -7,17 +7,15 @@ use cursus_bindings_common::callbacks::{CallbackOutcome, RebalanceEvent};
 use cursus_bindings_common::poll::source::PollSource;
 use cursus_bindings_common::timeout::Deadline;
 use cursus_bindings_common::{Caller, Client, PollState, SharedFuture, Step, Timeout};
-use cursus_consumer::{Batching, Error, ErrorKind, Rebalance, Result, State, TopicPartition as Partition};
-use pyo3::exceptions::PyException;
+use cursus_consumer::{Batching, Rebalance, Result, TopicPartition as Partition};
 use pyo3::prelude::*;
-use pyo3::types::PyTuple;
 
 use super::callbacks::Callback;
 use super::time_slice::TimeSlice;
 use super::watch::Watch;
 use crate::convert::arguments::{MaxRecords, Seconds};
 use crate::convert::partition::TopicPartition;
-use crate::interop::errors::{self, OrRaise};
+use crate::interop::errors::OrRaise;
 use crate::interop::interpreter::{call_python, replace_stop_iteration};
 use crate::interop::runtime::wait;
 use crate::records::{Batch, DeserializersRef, Record, Source};
@@ -49,8 +47,7 @@ impl Shared {
                 Step::Done(item) => {
                     // A pending signal would raise right after this returns, and the records would be lost. Handle
                     // signals now, and requeue the records if a handler raises.
-                    let (item, signals) = self.client.interruptible::<S, _>(item, || py.check_signals());
-                    if let Err(interrupt) = signals {
+                    if let Err(interrupt) = py.check_signals() {
                         self.client.requeue(state, &item).or_raise(py)?;
                         return Err(interrupt);
                     }
@@ -65,27 +62,6 @@ impl Shared {
     /// Tells this consumer from the others that exist.
     pub(crate) fn id(&self) -> usize {
         std::ptr::from_ref(self).addr()
-    }
-
-    /// Tells the consumer if an error ends a `with` block. `exception` has the arguments of `__exit__`.
-    pub(crate) fn note_exit(&self, exception: &Bound<'_, PyTuple>) -> PyResult<()> {
-        // `KeyboardInterrupt`, `SystemExit` and a cancellation are ordinary ways to stop, and none is an `Exception`.
-        let has_failed = exception.iter().any(|argument| argument.is_instance_of::<PyException>());
-        if !has_failed {
-            return Ok(());
-        }
-        let py = exception.py();
-        let driver = self.client.driver().or_raise(py)?;
-        // The poll loop of a job that has reached its end gets `ClosedError`, which is no failure.
-        let is_closed = matches!(driver.consumer().state(), State::Closing | State::Closed);
-        let is_closed_error = || {
-            let class = errors::exception(py, &Error::new(ErrorKind::Closed, "")).get_type(py);
-            exception.iter().any(|argument| argument.is(&class))
-        };
-        if !(is_closed && is_closed_error()) {
-            driver.set_closing_after_error();
-        }
-        Ok(())
     }
 
     /// See [`Client::revoke_before_close`].

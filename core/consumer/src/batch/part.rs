@@ -142,22 +142,16 @@ impl FramePart {
         i < self.len() && self.slice.frame.acks.advance(self.slice.records.start + i)
     }
 
+    /// Whether record `i` is the next to be acknowledged without the delivery lock.
+    #[inline]
+    pub(crate) fn is_acknowledged_before(&self, i: usize) -> bool {
+        self.slice.frame.acks.position() == self.slice.records.start + i
+    }
+
     /// Returns the identity of the consumer and assignment that these records were read under, which is needed to
     /// commit copies of them.
     pub fn origin(&self) -> Origin {
         Origin { consumer: self.consumer, epoch: self.slice.epoch, seek_epoch: self.slice.seek_epoch }
-    }
-
-    /// Returns the offset of the first record, if these records are from `partition` and were fetched under the given
-    /// epochs.
-    pub(crate) fn first_offset_in(
-        &self,
-        partition: &TopicPartition,
-        epoch: AssignmentEpoch,
-        seek_epoch: u64,
-    ) -> Option<u64> {
-        let this = (&self.slice.partition, self.slice.epoch, self.slice.seek_epoch);
-        (this == (partition, epoch, seek_epoch)).then(|| self.slice.first_offset())
     }
 
     /// Returns the records' partition.

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::driver::{Driver, FramePart, IteratorState, Poll, WaitGuard};
+use super::driver::{Driver, IteratorState, Poll, WaitGuard};
 use super::{Commit, Consumer};
 use crate::batch::{Batch, Record, RecordView};
 use crate::error::Result;
@@ -35,9 +35,6 @@ aliases! {
     Consumer::begin = start_nowait() -> Result<()>;
     #[note = "use `commit_async`"]
     Consumer::begin_commit = commit_async(what: Commit<'_>, timeout: Option<Duration>)
-        -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>>;
-    #[note = "use `commit_async_except`"]
-    Driver::begin_commit_without = commit_async_except(undelivered: &[FramePart], timeout: Option<Duration>)
         -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>>;
     #[note = "use `begin_wait`"]
     Driver::attend = begin_wait() -> WaitGuard;

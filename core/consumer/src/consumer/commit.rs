@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::{Consumer, callbacks::is_inside_callback, deadline, stop::late_commit_error};
-use crate::batch::{BY_HAND, Batch, FencedOffsets, FramePart, Record, Slice};
-use crate::delivery::CommitOrigin;
+use super::{Consumer, deadline, stop::late_commit_error};
+use crate::batch::{BY_HAND, Batch, FencedOffsets, Record, Slice};
 use crate::end_outcome;
 use crate::engine::{CommitRequest, Message};
 use crate::error::{Error, ErrorKind, Result};
@@ -19,24 +18,17 @@ use crate::types::{State, TopicPartition};
 #[derive(Debug, Clone, Copy, Default)]
 #[non_exhaustive]
 pub enum Commit<'a> {
-    /// All records that poll has returned. With acknowledgements or handlers, only those before each partition's first
-    /// unfinished record.
-    ///
-    /// After a [revocation callback](Consumer::on_revoked) has failed, it covers only processed records, until a poll has
-    /// returned that error and the next one begins. The same holds outside such a callback while it outlasts its poll,
-    /// and for the partitions that it revoked once it has ended. Pass the written records to `commit` instead.
-    ///
-    /// It can cover the records that a faster callback has discarded, unless that callback passes them to
-    /// [`nack`](Consumer::nack).
+    /// The records that are already finished. It finishes none, so with `commit_mode=manual` it is an error.
     #[default]
     All,
     /// All records of a batch.
     Batch(&'a Batch),
-    /// This record and all earlier records of its partition.
+    /// One record.
     Record(&'a Record),
-    /// The next offset to read in each partition. It must not exceed the partition's position.
+    /// The next offset to read in each partition, which finishes all earlier records. It must not exceed the partition's
+    /// position.
     Offsets(&'a BTreeMap<TopicPartition, u64>),
-    /// In each partition, everything up to and including the last of these records.
+    /// These records.
     Records(&'a [Record]),
 }
 
@@ -65,22 +57,27 @@ impl<'a> From<&'a BTreeMap<TopicPartition, u64>> for Commit<'a> {
 }
 
 impl Consumer {
-    /// Commits offsets and waits for the coordinator to confirm them. A timeout of `None` waits indefinitely.
-    /// The wait does not count towards `max_poll_interval_ms`.
+    /// Finishes records, commits their offsets, and waits for the coordinator to confirm them. A timeout of `None` waits
+    /// indefinitely. The wait does not count towards `max_poll_interval_ms`.
+    ///
+    /// If the commit fails, the consumer neither delivers its records again nor commits them by itself. Your next commit
+    /// in their partition covers them, so [`nack`](Self::nack) them if you roll back.
     ///
     /// The committed offset is the next offset to read. A commit is atomic for up to 1,024 partitions of one topic, or
     /// 64 in a cooperative group. It stops before a record that was passed to [`nack`](Self::nack), and with
-    /// `commit_mode=ack` or during a run before the first unfinished one.
+    /// `commit_mode=ack` or during a run it finishes no record and stops before the first unfinished one.
     ///
     /// # Errors
     ///
     /// - [`ErrorKind::Rebalancing`] if a partition was revoked after its records were read. Nothing is committed.
     /// - [`ErrorKind::OffsetRegression`] if an offset is below the committed offset. Records that a seek back has
     ///   replayed are no error, and leave that offset alone.
-    /// - [`ErrorKind::InvalidArgument`] for another consumer's records, or an offset past the position.
+    /// - [`ErrorKind::InvalidArgument`] for another consumer's records, an offset past the position, or
+    ///   [`Commit::All`] with `commit_mode=manual`.
     /// - [`ErrorKind::TimedOut`] if the commit could not be sent in time. It is not sent later.
     /// - [`ErrorKind::CommitOutcomeUnknown`] if it was sent, but not confirmed before the timeout or a rebalance.
-    /// - [`ErrorKind::InvalidState`] without a group, and [`ErrorKind::Closed`] after close.
+    /// - [`ErrorKind::InvalidState`] if an earlier record of a partition is unfinished, and without a group.
+    /// - [`ErrorKind::Closed`] after close.
     ///
     /// # Cancel safety
     ///
@@ -122,25 +119,11 @@ impl Consumer {
         what: Commit<'_>,
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
-        let (offsets, may_lag) = self.fenced_offsets(what)?;
-        self.queue_commit(offsets, may_lag, timeout)
-    }
-
-    /// Commits all returned records except `undelivered`, which have not reached the application yet.
-    pub(super) fn commit_async_except(
-        &self,
-        undelivered: &[FramePart],
-        timeout: Option<Duration>,
-    ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
-        self.check_can_commit()?;
-        let offsets = self.offsets_of_all(undelivered)?;
-        self.queue_commit(offsets, MayLag::All, timeout)
-    }
-
-    /// Returns the offsets for a commit without arguments, in every language.
-    fn offsets_of_all(&self, undelivered: &[FramePart]) -> Result<FencedOffsets> {
-        let origin = if is_inside_callback(self) { CommitOrigin::RebalanceCallback } else { CommitOrigin::OtherCode };
-        self.shared().delivery.offsets.of_all(undelivered, origin)
+        let queued =
+            self.fenced_offsets(what).and_then(|(offsets, may_lag)| self.queue_commit(offsets, may_lag, timeout));
+        let outcome = self.reported(queued)?;
+        let shared = Arc::clone(self.shared());
+        Ok(async move { outcome.await.inspect_err(|error| shared.delivery.polls.on_error(error)) })
     }
 
     pub(super) fn queue_commit(
@@ -192,7 +175,7 @@ impl Consumer {
 
         self.check_can_commit()?;
         match what {
-            Commit::All => Ok((self.offsets_of_all(&[])?, MayLag::All)),
+            Commit::All => Ok((offsets.of_finished()?, MayLag::All)),
             Commit::Offsets(explicit) => Ok((offsets.of_explicit(explicit)?, MayLag::Only(BTreeSet::new()))),
             Commit::Batch(batch) => {
                 self.check_own_batch(batch)?;
@@ -223,32 +206,26 @@ impl Consumer {
         Err(Error::new(ErrorKind::InvalidArgument, message))
     }
 
-    /// Marks a record as processed. Records may be acknowledged in any order, so several workers can share a batch. The
-    /// consumer commits up to the first unacknowledged record every `auto_commit_interval_ms` and at close.
+    /// Finishes a record. The consumer commits up to the first unfinished record every `auto_commit_interval_ms` and at
+    /// close. Records may be acknowledged in any order, so several workers can share a batch.
     ///
+    /// It does nothing if the partition was revoked or the consumer is closed, because the record is then delivered again.
     /// During a run it has no effect, because only the handler's outcome counts. After a run has failed, acknowledging
     /// the [failed records](crate::HandlerError::Failed) skips exactly those, in any commit mode and without a group.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Rebalancing`] if the partition was revoked after the record was read; [`ErrorKind::InvalidState`]
-    /// with auto-commit, with `commit_mode=manual` or without a group; [`ErrorKind::InvalidArgument`] for another
-    /// consumer's record; [`ErrorKind::Closed`].
+    /// [`ErrorKind::InvalidState`] in the commit modes `auto` and `manual`, and without a group;
+    /// [`ErrorKind::InvalidArgument`] for another consumer's record.
     ///
     /// # Examples
     ///
     /// ```no_run
-    /// use cursus_consumer::ErrorKind;
-    ///
     /// # async fn example(consumer: cursus_consumer::Consumer) -> cursus_consumer::Result<()> {
     /// let mut records = consumer.records();
     /// while let Some(record) = records.next().await? {
     ///     println!("{record:?}");
-    ///     match consumer.ack(&record) {
-    ///         // The partition's next owner receives the record again.
-    ///         Err(error) if matches!(error.kind(), ErrorKind::Rebalancing | ErrorKind::Closed) => {}
-    ///         result => result?,
-    ///     }
+    ///     consumer.ack(&record)?;
     /// }
     /// # Ok(()) }
     /// ```
@@ -262,8 +239,7 @@ impl Consumer {
 
     /// Acknowledges every record of a batch.
     ///
-    /// For a chunk of a stream, pass the result of [`Batch::from_records`] through [`owned`](Self::owned). Otherwise a
-    /// chunk that spans a rebalance is refused whole, and its partitions' commits stall.
+    /// For a chunk of a stream, pass the result of [`Batch::from_records`].
     ///
     /// # Errors
     /// As for [`ack`](Self::ack). After an error, none of the records is acknowledged.
@@ -274,16 +250,9 @@ impl Consumer {
 
     fn acknowledge(&self, slices: &[Slice]) -> Result<()> {
         let check_group = || self.check_group("an acknowledgement");
-        match self.0.shared.delivery.offsets.acknowledge(slices, check_group) {
-            Ok(skipped) => {
-                self.refetch(skipped);
-                Ok(())
-            }
-            Err(error) => {
-                self.check_open_for_commit()?;
-                Err(error)
-            }
-        }
+        let skipped = self.0.shared.delivery.offsets.acknowledge(slices, check_group)?;
+        self.refetch(skipped);
+        Ok(())
     }
 
     /// Reports that a record failed. That record and all later ones of its batch, in every partition, are delivered again.

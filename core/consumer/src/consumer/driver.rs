@@ -7,12 +7,12 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::{Consumer, callbacks::mixed_use_error, stop::WaitFor};
+use super::{Consumer, callbacks::mixed_use_error, close_deadline, stop::WaitFor};
 use crate::batch::{Batch, Batching, Record};
-use crate::delivery::PollGuard;
+use crate::delivery::{PollGuard, Resumption};
 use crate::error::{Error, ErrorKind, Result};
 use crate::handler::{Policy, RunObserver, RunOptions};
-use crate::types::Iteration;
+use crate::types::{Iteration, State};
 
 pub use crate::batch::{FramePart, Origin, RecordId, RecordLayout};
 #[doc(hidden)]
@@ -106,7 +106,7 @@ impl Driver {
         let max = max_records.map_or(max, |wanted| wanted.min(max));
 
         self.start_unless_closed()?;
-        self.restart_after_loop(None);
+        self.resume(None)?;
         let polling = self.0.0.shared.delivery.polls.begin()?;
         Ok(Poll { consumer: self.0.clone(), max, _polling: polling })
     }
@@ -128,6 +128,15 @@ impl Driver {
         self.0.0.shared.delivery.notifications.wake_up(call)
     }
 
+    /// Call this when a poll or an iterator has timed out.
+    ///
+    /// # Errors
+    ///
+    /// The fatal error, which the caller would have reported once the consumer had closed.
+    pub fn check_timed_out(&self) -> Result<()> {
+        self.0.fatal_error().map_or(Ok(()), Err)
+    }
+
     /// Suspends the `max_poll_interval_ms` timer until the guard is dropped. Hold it while you wait for records.
     pub fn begin_wait(&self) -> WaitGuard {
         WaitGuard(self.0.0.shared.delivery.polls.begin_wait())
@@ -146,7 +155,13 @@ impl Driver {
         self.0.await_manual_assignment(timeout).await
     }
 
-    /// Checks that it is not too late for a commit or an acknowledgement.
+    /// Notes an error that a binding passes to the application later than the consumer returned it, as it does for a
+    /// commit in the background. The next poll or loop step then starts with the unfinished records.
+    pub fn on_error(&self, error: &Error) {
+        self.0.shared().delivery.polls.on_error(error);
+    }
+
+    /// Checks that it is not too late for a commit.
     ///
     /// # Errors
     ///
@@ -189,14 +204,13 @@ impl Driver {
         self.0.0.shared.delivery.notifications.next_rebalance()
     }
 
-    /// Returns an iterator's next record if one is buffered. With auto-commit, this marks the previous record as
-    /// processed.
+    /// Returns an iterator's next record if one is buffered.
     ///
     /// # Errors
     ///
     /// As for [`Records::next`](crate::Records::next).
     pub fn try_next_record(&self, iteration: &IteratorState) -> Result<Iteration<Record>> {
-        self.restart_after_loop(Some(iteration));
+        self.resume(Some(iteration))?;
         let found = self.0.rejoin_if_expired(self.0.0.shared.delivery.polls.next_record(iteration));
         // Start the consumer only if no record was found: a buffered record implies that it has already started.
         if !matches!(found, Ok(Iteration::Item(_))) {
@@ -212,7 +226,7 @@ impl Driver {
     /// As for [`Records::next`](crate::Records::next).
     pub fn try_next_batch(&self, iteration: &IteratorState) -> Result<Iteration<Batch>> {
         self.start_unless_closed()?;
-        self.restart_after_loop(Some(iteration));
+        self.resume(Some(iteration))?;
         let shared = self.0.shared();
         let found = shared.delivery.polls.next_batch(iteration, self.0.max_poll_records());
         if let Some(wake_up) = shared.delivery.polls.batch_wake_up(iteration) {
@@ -321,13 +335,6 @@ impl Driver {
         self.0.close_now(timeout).await;
     }
 
-    /// Call this before a close that an error of the application causes. From then on, a commit without arguments covers
-    /// only processed records, because the application may have lost the others.
-    #[doc(hidden)]
-    pub fn set_closing_after_error(&self) {
-        self.0.shared().delivery.stop.set_closing_after_error();
-    }
-
     /// Prepares a close in a cooperative group with rebalance callbacks: ends delivery and queues the revocation event
     /// while commits still succeed. The consumer then closes within `timeout` even if the event is never handled.
     /// Returns false, and does nothing, in other groups, without callbacks, or if the consumer is closing or has
@@ -346,22 +353,25 @@ impl Driver {
         self.0.0.shared.delivery.polls.advance(iteration);
     }
 
-    /// Reports that the application has left its loop. Unfinished records are delivered again;
-    /// [`position`](Consumer::position), [`lag`](Consumer::lag) and [`Commit::All`](crate::Commit::All) treat them as
-    /// unread.
+    /// Reports that the application has left its loop. The next poll or loop starts with its unfinished records.
     pub fn end_iteration(&self, iteration: &IteratorState) {
         self.0.0.shared.delivery.polls.end_iteration(iteration);
     }
 
-    fn restart_after_loop(&self, iteration: Option<&IteratorState>) {
-        self.0.refetch(self.0.0.shared.delivery.redelivery.restart_after_loop(iteration));
+    /// Deals with the application's unfinished records, because it asks for more.
+    fn resume(&self, iteration: Option<&IteratorState>) -> Result<()> {
+        match self.0.shared().delivery.redelivery.resume(iteration)? {
+            Resumption::Refetch(partitions) => self.0.refetch(partitions),
+            Resumption::Close => self.0.begin_close(close_deadline(None)),
+        }
+        Ok(())
     }
 
-    /// Starts the consumer for a poll or an iterator. Returns the error of a failed consumer, but `Ok` for a closed one,
-    /// because the caller may have to wait for the last commits before it reports the close.
+    /// Starts the consumer for a poll or an iterator. Returns `Ok` for a closed or failed consumer, because the caller may
+    /// have to wait for the last commits before it reports that.
     fn start_unless_closed(&self) -> Result<()> {
         match self.0.start_nowait() {
-            Err(error) if error.kind() != ErrorKind::Closed => Err(error),
+            Err(error) if error.kind() != ErrorKind::Closed && self.0.state() != State::Closing => Err(error),
             _ => Ok(()),
         }
     }
@@ -386,34 +396,6 @@ impl Driver {
         timeout: Option<Duration>,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         self.0.commit_in_background(what, timeout)
-    }
-
-    /// Commits all returned records except `undelivered`, which the binding still holds. A signal handler may commit
-    /// and then raise an exception, in which case those records never reach the application.
-    ///
-    /// # Errors
-    ///
-    /// As for [`Consumer::commit_async`].
-    pub fn commit_async_except(
-        &self,
-        undelivered: &[FramePart],
-        timeout: Option<Duration>,
-    ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
-        self.0.commit_async_except(undelivered, timeout)
-    }
-
-    /// Commits all returned records on behalf of the running rebalance callback, even if it has
-    /// [outlasted its poll](RebalanceEvent::set_overtaken).
-    ///
-    /// # Errors
-    ///
-    /// As for [`Consumer::commit_async`].
-    #[doc(hidden)]
-    pub fn commit_from_callback(
-        &self,
-        timeout: Option<Duration>,
-    ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
-        super::callbacks::as_callback(&self.0, || self.0.commit_async_except(&[], timeout))
     }
 }
 

@@ -347,6 +347,11 @@ impl Consumer {
         self.0.shared.delivery.lifecycle.closed_error()
     }
 
+    /// Passes a result on to the application. An error may interrupt its work on the records that it has.
+    fn reported<T>(&self, result: Result<T>) -> Result<T> {
+        result.inspect_err(|error| self.0.shared.delivery.polls.on_error(error))
+    }
+
     fn send(&self, message: Message) -> Result<()> {
         self.0.messages.send(message).map_err(|_| self.ended())
     }
@@ -386,7 +391,8 @@ impl Consumer {
 
     /// Sets a partition's position. The next record returned is the first with this offset or a higher one.
     ///
-    /// Buffered records of the partition are discarded. Records that were already returned can still be committed.
+    /// Buffered records of the partition are discarded. Records that were already returned can still be committed, but
+    /// need no longer be finished before the next poll.
     /// After a seek below the committed offset, automatic commits resume once that offset is passed. A rebalance resets
     /// the position.
     ///
@@ -409,7 +415,7 @@ impl Consumer {
     pub fn seek(&self, partition: &TopicPartition, offset: u64) -> Result<()> {
         self.check_topic([partition])?;
         check_offset(offset)?;
-        self.refetch(self.0.shared.delivery.flow.seek(partition, offset)?);
+        self.refetch(self.reported(self.0.shared.delivery.flow.seek(partition, offset))?);
         Ok(())
     }
 
@@ -433,7 +439,7 @@ impl Consumer {
     /// ```
     pub fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
         self.check_topic(partitions)?;
-        self.0.shared.delivery.flow.pause(partitions)
+        self.reported(self.0.shared.delivery.flow.pause(partitions))
     }
 
     /// Resumes [paused](Self::pause) partitions. It has no effect on the others.
@@ -443,13 +449,13 @@ impl Consumer {
     /// As for [`seek`](Self::seek). After an error, no partition has changed.
     pub fn resume(&self, partitions: &[TopicPartition]) -> Result<()> {
         self.check_topic(partitions)?;
-        for (partition, epoch) in self.0.shared.delivery.flow.resume(partitions)? {
+        for (partition, epoch) in self.reported(self.0.shared.delivery.flow.resume(partitions))? {
             self.send(Message::Moved(partition, epoch))?;
         }
         Ok(())
     }
 
-    /// Sends pending commits, commits processed records, leaves the group and stops the engine. A timeout of `None`
+    /// Sends pending commits, commits finished records, leaves the group and stops the engine. A timeout of `None`
     /// means 10 seconds. Concurrent calls all wait until the consumer is closed. The statistic `given_up` lists any
     /// work that was abandoned at the timeout.
     ///

@@ -18,7 +18,8 @@ impl Consumer {
     /// them. Returns an empty batch if the timeout expires. A timeout of `None` waits indefinitely, and zero returns
     /// immediately.
     ///
-    /// With auto-commit, each poll marks the records of the previous poll as processed.
+    /// Pass the records to [`commit`](Self::commit) or [`ack_batch`](Self::ack_batch) before the next poll, unless a
+    /// `commit_mode` says otherwise. After an error of this consumer, the next poll starts with the unfinished ones.
     ///
     /// Like the iterators, it yields to the executor after 10 ms without a wait, even if records are ready. Heartbeats
     /// therefore continue on a runtime with one thread, unless one batch takes seconds to process.
@@ -27,7 +28,8 @@ impl Consumer {
     ///
     /// - [`ErrorKind::Rebalancing`] once after each rebalance that revoked partitions. Poll again.
     /// - [`ErrorKind::MaxPollInterval`] once after `max_poll_interval_ms` passed without a poll. Poll again.
-    /// - [`ErrorKind::InvalidState`] for concurrent polls with auto-commit, or if there is nothing to read.
+    /// - [`ErrorKind::InvalidState`] if an earlier record is unfinished, which closes the consumer. Also for concurrent
+    ///   polls, except in the commit modes `ack` and `manual`, and if there is nothing to read.
     /// - [`ErrorKind::HandlerFailed`] if a [rebalance callback](Self::on_assigned) failed.
     /// - [`ErrorKind::Closed`], or the fatal error that closed the consumer.
     ///
@@ -45,6 +47,7 @@ impl Consumer {
     ///             for record in batch.iter() {
     ///                 println!("{record:?}");
     ///             }
+    ///             consumer.ack_batch(&batch)?;
     ///         }
     ///         Err(error) if error.is_retryable() => continue,
     ///         Err(error) => return Err(error),
@@ -93,6 +96,7 @@ impl Consumer {
             }
             let has_changed = slice.watch(pin!(self.wait(changed, deadline))).await;
             if !has_changed {
+                driver.check_timed_out()?;
                 return Ok(Batch::default());
             }
         }
@@ -100,12 +104,11 @@ impl Consumer {
 
     /// Returns an iterator over records. It continues across rebalances without an error.
     ///
-    /// With auto-commit, requesting a record marks the previous one as processed. If the iterator is dropped, its last
-    /// record is delivered again unless it was committed. Only one iterator can be active in that mode: once a newer
-    /// iterator or a poll has started, the older iterator fails with [`ErrorKind::InvalidState`].
+    /// [Acknowledge](Self::ack) or commit each record before you ask for the next, unless a `commit_mode` says otherwise.
     ///
-    /// With `commit_mode=ack`, the next poll or iteration begins with the records that a dropped iterator left
-    /// unacknowledged. With manual commits nothing is redelivered unless you call [`nack`](Self::nack).
+    /// If the iterator is dropped, the next poll or iteration begins with the records that it left unfinished, except with
+    /// `commit_mode=manual`. In the default mode and with `auto`, only one iterator can be active: once a newer iterator or
+    /// a poll has started, the older iterator fails with [`ErrorKind::InvalidState`].
     ///
     /// # Examples
     ///
@@ -114,6 +117,7 @@ impl Consumer {
     /// let mut records = consumer.records();
     /// while let Some(record) = records.next().await? {
     ///     println!("{} at offset {}", record.partition(), record.offset());
+    ///     consumer.ack(&record)?;
     /// }
     /// # Ok(()) }
     /// ```
@@ -138,6 +142,7 @@ impl Consumer {
     ///     for record in &batch {
     ///         println!("{record:?}");
     ///     }
+    ///     consumer.ack_batch(&batch)?;
     /// }
     /// # Ok(()) }
     /// ```
@@ -157,6 +162,7 @@ impl Consumer {
     /// let mut batches = consumer.batches_of(Batching::new(500, std::time::Duration::from_secs(1))?);
     /// while let Some(batch) = batches.next().await? {
     ///     println!("{} records", batch.len());
+    ///     consumer.ack_batch(&batch)?;
     /// }
     /// # Ok(()) }
     /// ```
@@ -279,8 +285,8 @@ impl Batches {
     }
 }
 
-/// Yields before the next record or batch is taken, so that cancelling loses none. The previous one is finished first,
-/// because the engine may commit or rebalance meanwhile.
+/// Yields before the next record or batch is taken, so that cancelling loses none. With auto-commit, the previous one
+/// is finished first, because the engine may commit or rebalance meanwhile.
 async fn yield_between_steps(consumer: &Consumer, iteration: &IteratorState) {
     consumer.driver().advance(iteration);
     consumer.0.time_slice.yield_now(&consumer.shared().environment).await;

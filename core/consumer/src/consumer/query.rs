@@ -61,13 +61,13 @@ impl Consumer {
         if let Some(member) = self.0.shared.delivery.assignment.member() {
             return Ok((member.metadata.clone(), member.ownership.clone()));
         }
-        Err(match self.state() {
+        self.reported(Err(match self.state() {
             State::Closing | State::Closed => self.ended(),
             State::Rebalancing if self.0.shared.delivery.assignment.local_generation() > 0 => {
                 Error::rebalancing("group metadata is unavailable during a rebalance: poll again", vec![], vec![])
             }
             _ => Error::new(ErrorKind::InvalidState, "there is no assignment yet: call start or poll first"),
-        })
+        }))
     }
 
     /// Returns the next offset that poll will return from a partition, or `None` if the partition is not assigned. During
@@ -89,7 +89,8 @@ impl Consumer {
         self.check_group("a committed offset")?;
         self.check_topic([partition])?;
         let query = |responder| Query::Committed(partition.clone(), responder);
-        self.query(query, timeout, &format!("the coordinator did not return the offset of {partition}")).await
+        self.query_for_application(query, timeout, &format!("the coordinator did not return the offset of {partition}"))
+            .await
     }
 
     /// Fetches the earliest retained offset of each partition from its leader. Partitions that do not exist are
@@ -128,7 +129,7 @@ impl Consumer {
     /// [`ErrorKind::TimedOut`]; [`ErrorKind::Closed`]; the consumer's fatal error.
     pub async fn partitions_for(&self, topic: &Topic, timeout: Option<Duration>) -> Result<Vec<TopicPartition>> {
         let query = |responder| Query::Partitions(topic.clone(), responder);
-        self.query(query, timeout, &format!("no broker listed the partitions of {topic}")).await
+        self.query_for_application(query, timeout, &format!("no broker listed the partitions of {topic}")).await
     }
 
     pub(super) async fn bounds(
@@ -140,7 +141,9 @@ impl Consumer {
         self.check_topic(partitions)?;
         let partitions = partitions.iter().cloned().collect();
         let query = |responder| Query::Bounds(partitions, responder);
-        let found = self.query(query, timeout, "the leaders did not return their start and end offsets").await?;
+        let found = self
+            .query_for_application(query, timeout, "the leaders did not return their start and end offsets")
+            .await?;
         Ok(found.into_iter().map(|(partition, bounds)| (partition, bound(bounds))).collect())
     }
 
@@ -171,7 +174,7 @@ impl Consumer {
         let position = |owned: PartitionSnapshot| Position { offset: owned.position, more: owned.has_undelivered };
         let positions = owned.into_iter().map(|(partition, owned)| (partition, position(owned))).collect();
         let query = |responder| Query::Lag(positions, deadline(timeout), responder);
-        self.query(query, timeout, "the leaders did not return their end offsets").await
+        self.query_for_application(query, timeout, "the leaders did not return their end offsets").await
     }
 
     /// Waits until the partitions of the last `assign` are installed. Returns what is left of the timeout.
@@ -202,7 +205,7 @@ impl Consumer {
     pub async fn describe_group(&self, timeout: Option<Duration>) -> Result<GroupDescription> {
         self.check_group("a group description")?;
         let query = |responder| Query::Group(deadline(timeout), responder);
-        self.query(query, timeout, "the coordinator did not describe the group").await
+        self.query_for_application(query, timeout, "the coordinator did not describe the group").await
     }
 
     fn query_timeout(&self, timeout_message: &str) -> Error {
@@ -211,6 +214,15 @@ impl Consumer {
             None => String::new(),
         };
         Error::new(ErrorKind::TimedOut, format!("{timeout_message} in time{why}"))
+    }
+
+    async fn query_for_application<T>(
+        &self,
+        query: impl FnOnce(Responder<T>) -> Query,
+        timeout: Option<Duration>,
+        timeout_message: &str,
+    ) -> Result<T> {
+        self.reported(self.query(query, timeout, timeout_message).await)
     }
 
     /// Sends a query to the engine and waits for the result.

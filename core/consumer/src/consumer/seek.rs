@@ -47,7 +47,7 @@ impl Consumer {
         let remaining = timeout.map(|timeout| timeout.saturating_sub(started.elapsed()));
         let offsets = self.bounds(&partitions, remaining, bound).await?;
 
-        self.shared().delivery.flow.check_seekable(&partitions)?;
+        self.reported(self.shared().delivery.flow.check_seekable(&partitions))?;
         let unknown: Vec<_> = partitions.iter().filter(|partition| !offsets.contains_key(partition)).collect();
         if !unknown.is_empty() {
             let message =

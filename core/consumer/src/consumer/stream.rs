@@ -31,7 +31,7 @@ impl Consumer {
     /// # Examples
     ///
     /// ```no_run
-    /// use cursus_consumer::{Consumer, ErrorKind};
+    /// use cursus_consumer::Consumer;
     /// use futures_util::TryStreamExt;
     ///
     /// # async fn save(_: &[u8]) -> anyhow::Result<()> { Ok(()) }
@@ -39,11 +39,7 @@ impl Consumer {
     ///     let records = consumer.stream()?.map_err(anyhow::Error::from);
     ///     let saved = records.try_for_each_concurrent(16, |record| async move {
     ///         save(record.value()).await?;
-    ///         match consumer.ack(&record) {
-    ///             // The partition's next owner receives the record again.
-    ///             Err(error) if matches!(error.kind(), ErrorKind::Rebalancing | ErrorKind::Closed) => Ok(()),
-    ///             result => Ok(result?),
-    ///         }
+    ///         Ok(consumer.ack(&record)?)
     ///     });
     ///     let result = saved.await;
     ///     consumer.close(None).await;
@@ -56,7 +52,7 @@ impl Consumer {
             let name = settings.spelled("commit_mode");
             let mode = settings.commit_mode().unwrap_or("not set");
             let message =
-                format!("a stream commits only acknowledged records, but {name} is {mode}: set {name} to ack");
+                format!("a stream reads ahead of your acknowledgements, but {name} is {mode}: set {name} to ack");
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
 

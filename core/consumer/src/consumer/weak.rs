@@ -45,9 +45,7 @@ impl Handle {
         if self.stop_signal.get().is_some() {
             return true;
         }
-        let delivery = &self.shared.delivery;
-        // An application may write its last records after its loop, and fail there.
-        self.shared.settings.stop_at_end() && delivery.end.is_reached() && !delivery.stop.is_closing_after_error()
+        self.shared.settings.stop_at_end() && self.shared.delivery.end.is_reached()
     }
 }
 

@@ -199,8 +199,9 @@ fn status(inner: &mut Inner) -> EndStatus {
     inner.revoke_all_leases();
     let awaits_open_records = match inner.rule() {
         FinishRule::Handler | FinishRule::NextPoll => true,
-        FinishRule::Ack | FinishRule::CommitOrAck => inner.ends.has_group && !inner.ends.acks_follow_stop,
-        FinishRule::Commit | FinishRule::CommitUntilAck => false,
+        FinishRule::Ack => inner.ends.has_group && !inner.ends.acks_follow_stop,
+        // The job waits for the commits that are pending. Those that have failed make it incomplete.
+        FinishRule::AckOrCommit | FinishRule::Commit => false,
     };
     let is_finished = |PartitionState { progress, .. }: &PartitionState| {
         let reached = if awaits_open_records { progress.first_unfinished() } else { progress.position() };

@@ -31,14 +31,18 @@ impl Handlers {
             let rule = inner.rule();
             if rule == FinishRule::NextPoll {
                 inner.finish_polled();
+            }
+            if rule.is_sequential() {
                 inner.loops.end_all();
             }
             inner.loops.clear_leftovers();
             for (_, state) in inner.buffer.iter_mut(None) {
-                // The application has finished the records of a commit, even if the coordinator has not confirmed it.
-                state.finish_committed(state.commits.submitted());
+                // Under the other rules, the run repeats the records of an unconfirmed commit, which may fail or have failed.
+                if rule == FinishRule::NextPoll {
+                    state.finish_committed(state.commits.submitted());
+                }
                 state.progress.forget_failures();
-                if !rule.reports_each_record() {
+                if !rule.works_in_background() {
                     // A seek has passed the records before its target. Without a group, nothing can finish any record.
                     let end = if has_group { state.progress.start() } else { state.progress.dequeued_end() };
                     state.progress.write_off(end);

@@ -50,10 +50,7 @@ impl Lifecycle {
 
     /// Records the first fatal error.
     pub(crate) fn fail(&self, error: Error) {
-        self.0.update(|inner| {
-            inner.report_to_job(end_outcome::Event::Failed(error.to_string()));
-            inner.fatal.get_or_insert(error.into_fatal());
-        });
+        self.0.update(|inner| inner.fail(error));
     }
 
     /// Enters `Closing` and stops delivery. The offsets of processed records can still be committed.

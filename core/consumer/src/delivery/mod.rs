@@ -13,7 +13,6 @@
 //!   back into the buffer.
 
 mod assignment;
-mod commit_all;
 mod end_status;
 mod flow;
 mod handlers;
@@ -39,7 +38,6 @@ use std::sync::Arc;
 use cursus_wire::Topic;
 
 pub(crate) use assignment::LossCause;
-pub(crate) use commit_all::CommitOrigin;
 pub(crate) use end_status::EndStatus;
 pub(crate) use flow::Refetch;
 pub(crate) use handlers::{EngineRequests, HandlerView, HeldPartition, Version};
@@ -48,6 +46,7 @@ pub use notifications::{CallbackOutcome, RebalanceEvent, WakeUp};
 pub(crate) use observation::{Observation, PartitionObservation, PollObservation};
 pub use poll_timer::{PollTimer, PollTimerPause};
 pub(crate) use polls::PollGuard;
+pub(crate) use redelivery::Resumption;
 pub(crate) use state::{
     Activity, Calls, Demand, OldestWait, PartitionSnapshot, Progress, RunOrder, Stale, Start, SubscribedPattern,
 };

@@ -92,11 +92,6 @@ impl Notifications {
         inner.effects.log.defer(move || logging::warn!(target: "cursus_consumer::stalled", "{message}"));
     }
 
-    /// Notes that the poll that started the running callback no longer waits for it.
-    pub(crate) fn overtake_callback(&self) {
-        self.0.lock_keeping_leases().events.overtake_callback();
-    }
-
     /// Warns that a poll returns although its callback has run for `limit`, the revocation timeout.
     pub(crate) fn warn_of_overtaken_callback(&self, limit: Duration) {
         let mut inner = self.0.lock_keeping_leases();
@@ -218,37 +213,19 @@ impl RebalanceEvent {
 
     /// Notes that the callback failed, although it may have had records to write. At the end of a job, that leaves the
     /// job incomplete even if every offset is committed.
-    ///
-    /// After a revocation, a commit without arguments covers only processed records until the next poll begins. Report
-    /// the error to the application before that poll.
-    #[doc(hidden)]
-    pub fn set_failed(&self) {
-        let mut inner = self.monitor.lock_keeping_leases();
-        inner.polls.has_failed_revocation |= matches!(self.rebalance, Some(Rebalance::Revoked(_)));
-        inner.report_to_job(end_outcome::Event::CallbackFailed);
-    }
-
-    /// Notes that the poll that started the callback no longer waits for it. Until a revocation callback ends, a commit
-    /// without arguments from other code then covers only processed records.
-    #[doc(hidden)]
-    pub fn set_overtaken(&self) {
-        self.monitor.lock_keeping_leases().events.overtake_callback();
+    fn set_failed(&self) {
+        self.monitor.lock_keeping_leases().report_to_job(end_outcome::Event::CallbackFailed);
     }
 
     /// Keeps the current run from taking further partitions, because the callback's error will end it. Otherwise its busy
     /// handlers would start on them between [`done`](Self::done) and that end.
-    #[doc(hidden)]
-    pub fn set_ending_run(&self) {
+    fn set_ending_run(&self) {
         self.monitor.lock_keeping_leases().events.is_ending_run = true;
     }
 
     /// Marks the event as handled, so that delivery continues.
     pub fn done(mut self) -> Rebalance {
-        let rebalance = self.rebalance.take().expect("only done() takes the event");
-        if let Rebalance::Revoked(partitions) = &rebalance {
-            self.monitor.lock_keeping_leases().end_revocation_callback(partitions);
-        }
-        rebalance
+        self.rebalance.take().expect("only done() takes the event")
     }
 }
 

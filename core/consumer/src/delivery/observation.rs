@@ -167,7 +167,7 @@ fn observe_polls(inner: &Inner) -> PollObservation {
         has_timed_out: inner.run.is_none() && inner.events.has_timeout(),
         found_nothing: inner.polls.found_nothing,
         has_callback: inner.events.has_callback(),
-        uses_acks: inner.run.is_none() && inner.mode_rule.reports_each_record(),
+        uses_acks: inner.run.is_none() && inner.mode_rule.works_in_background(),
         batch_wait: inner.polls.batch_wait,
     }
 }

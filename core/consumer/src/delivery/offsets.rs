@@ -1,17 +1,19 @@
 //! Decides which offsets a commit may contain, and records acknowledgements and completed commits.
+//!
+//! A record is committed only once the application has finished it. Where a commit is what finishes records, it finishes
+//! those that it names even if it fails, and is refused if it would pass any other.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cursus_wire::Topic;
 
-use super::commit_all::{self, CommitOrigin};
 use super::flow::Refetch;
 use super::state::{FinishRule, Inner, Monitor, PartitionState};
-use crate::batch::{AssignmentEpoch, FencedOffset, FencedOffsets, FramePart, Slice};
+use crate::batch::{AssignmentEpoch, FencedOffset, FencedOffsets, Slice};
 use crate::end_outcome;
 use crate::error::{Error, ErrorKind, Result};
-use crate::types::{OffsetMap, TopicPartition, listed};
+use crate::types::{OffsetMap, State, TopicPartition, listed};
 
 pub(crate) struct Offsets(pub(super) Arc<Monitor>);
 
@@ -26,25 +28,26 @@ impl Offsets {
                 state.commits.submit(*offset);
             }
         }
-        // Without a commit mode, only this shows that the application commits instead of acknowledging.
-        if inner.rule() == FinishRule::CommitUntilAck {
-            inner.polls.overlap.report(self.0.config.spelling, &mut inner.effects.log);
-        }
         Ok(())
     }
 
     /// Validates the offsets that the application passed to a commit, and adds each partition's current assignment
-    /// epoch.
+    /// epoch. Each offset stands for all records before it.
     pub(crate) fn of_explicit(&self, offsets: &OffsetMap) -> Result<FencedOffsets> {
-        let inner = self.0.lock_settling_leases();
+        let inner = &mut *self.0.lock_settling_leases();
         inner.check_open()?;
         if let Some(other) = offsets.keys().find(|partition| !inner.topics.was_ever_subscribed(&partition.topic)) {
-            return Err(never_subscribed(&inner, other));
+            return Err(never_subscribed(inner, other));
         }
 
         let mut fenced = FencedOffsets::new();
+        let mut stale = Vec::new();
         for (partition, offset) in offsets {
-            let Some(state) = inner.buffer.get(partition) else { return Err(not_assigned(&inner, offsets)) };
+            let Some(state) = inner.buffer.get(partition).filter(|state| !is_stale(inner, partition, state, *offset))
+            else {
+                stale.push(partition.clone());
+                continue;
+            };
             let read = state.progress.dequeued_end();
             if (read + 1..=state.commits.read_before_reset()).contains(offset) {
                 // The application has not noticed yet that the log has lost these records.
@@ -56,29 +59,50 @@ impl Offsets {
                 );
                 return Err(Error::new(ErrorKind::InvalidArgument, message));
             }
-            if let Some(offset) = capped(state, *offset, commit_cap(&inner, state)) {
+            if let Some(offset) = capped(state, *offset, commit_cap(inner, state)) {
                 fenced.insert(partition.clone(), FencedOffset { epoch: state.epoch, offset });
             }
         }
-        Ok(fenced)
+
+        begin_commit(inner, &fenced);
+        if stale.is_empty() { Ok(fenced) } else { Err(stale_offsets(inner, offsets, stale)) }
     }
 
-    /// Returns the offsets to commit for these records. Fails if any record was read under an earlier assignment.
+    /// Returns the offsets to commit for these records. Fails if any record was read under an earlier assignment, or comes
+    /// after an unfinished one.
     pub(crate) fn of_records(&self, slices: &[Slice]) -> Result<FencedOffsets> {
-        let inner = self.0.lock_settling_leases();
+        let inner = &mut *self.0.lock_settling_leases();
         inner.check_open()?;
-        check_slices(&inner, slices)?;
+        let finishes_named = inner.rule().commit_finishes_named();
+        if finishes_named {
+            for slice in slices {
+                if let Some(state) = inner.buffer.current(&slice.partition, slice.epoch) {
+                    let end = slice.next_offset().min(state.progress.void_from(slice.seek_epoch));
+                    state.begin_commit(slice.first_offset()..end);
+                }
+            }
+        }
+        check_slices(inner, slices)?;
 
+        let reread = if finishes_named { reread_limits(inner, slices) } else { BTreeMap::new() };
         let mut fenced = FencedOffsets::new();
         for slice in slices {
             let state = &inner.buffer[&slice.partition];
-            let limit = commit_cap(&inner, state).min(state.progress.void_from(slice.seek_epoch));
+            let mut limit = commit_cap(inner, state).min(state.progress.void_from(slice.seek_epoch));
+            if let Some(reread) = reread.get(&slice.epoch) {
+                limit = limit.min(*reread);
+            }
             if let Some(offset) = capped(state, slice.next_offset(), limit) {
                 let own = FencedOffset { epoch: slice.epoch, offset };
                 let highest = fenced.entry(slice.partition.clone()).or_insert(own);
                 highest.offset = highest.offset.max(offset);
             }
         }
+
+        if finishes_named {
+            check_finished(inner, &fenced)?;
+        }
+        begin_commit(inner, &fenced);
         Ok(fenced)
     }
 
@@ -91,10 +115,28 @@ impl Offsets {
         slices.iter().filter(is_replayed).map(|slice| slice.partition.clone()).collect()
     }
 
-    /// Returns the offsets for a [commit without arguments](commit_all). They stop before `undelivered` records, which a
-    /// binding has not passed to the application yet.
-    pub(crate) fn of_all(&self, undelivered: &[FramePart], origin: CommitOrigin) -> Result<FencedOffsets> {
-        commit_all::offsets(&mut self.0.lock_settling_leases(), undelivered, origin)
+    /// Returns the offsets for a commit without arguments, which finishes no record.
+    pub(crate) fn of_finished(&self) -> Result<FencedOffsets> {
+        let inner = &mut *self.0.lock_settling_leases();
+        if inner.rule() == FinishRule::Commit {
+            let message = format!(
+                "a commit without arguments finishes no record, so with {} it would never commit any: pass the records \
+                 or the batch that you have processed",
+                self.describe_mode(inner.mode_rule)
+            );
+            return Err(Error::new(ErrorKind::InvalidArgument, message));
+        }
+        check_assignment(inner)?;
+
+        let mut fenced = FencedOffsets::new();
+        for (partition, state) in inner.buffer.iter() {
+            if let Some(offset) = state.progress.finished_prefix()
+                && state.commits.committed().unwrap_or(0) < offset
+            {
+                fenced.insert(partition.clone(), FencedOffset { epoch: state.epoch, offset });
+            }
+        }
+        Ok(fenced)
     }
 
     /// Returns a topic's processed but uncommitted offsets for an automatic commit, and records that they are about to
@@ -162,11 +204,17 @@ impl Offsets {
         if state.commits.has_seeked() { false } else { inner.buffer.skip_to(partition, offset) }
     }
 
-    /// Acknowledges records: all of them or none. Records on which the last run failed are skipped, in any commit mode
-    /// and even without a group. Returns the partitions whose fetchers must restart for that.
+    /// Acknowledges records, except those of revoked partitions. Does nothing once the consumer is closing. Records on
+    /// which the last run failed are skipped, in any commit mode and even without a group. Returns the partitions whose
+    /// fetchers must restart for that.
     pub(crate) fn acknowledge(&self, slices: &[Slice], check_group: impl FnOnce() -> Result<()>) -> Result<Refetch> {
         let mut inner = self.0.lock_settling_leases();
-        inner.check_open()?;
+        if inner.check_open().is_err() {
+            if !slices.is_empty() {
+                inner.report_to_job(end_outcome::Event::LateCommit);
+            }
+            return Ok(Refetch::new());
+        }
         if are_failed(&inner, slices) {
             for slice in slices {
                 inner.buffer.skip(slice);
@@ -177,44 +225,57 @@ impl Offsets {
 
         check_group()?;
         self.check_acknowledgeable(&inner, slices)?;
-        let Some(last) = slices.last() else { return Ok(Refetch::new()) };
         if inner.run.is_some() {
             // In a run, only the handler's outcome counts.
             return Ok(Refetch::new());
         }
 
-        if inner.mode_rule == FinishRule::CommitUntilAck {
-            inner.mode_rule = FinishRule::CommitOrAck;
-        }
         for slice in slices {
-            inner.finish(slice);
-            inner.on_progress(&slice.partition);
+            if is_current(&inner, slice) {
+                inner.finish(slice);
+                inner.on_progress(&slice.partition);
+            }
         }
-        inner.lease_acks(last, last.records.end);
+        if let Some(last) = slices.last() {
+            inner.lease_acks(last, last.records.end);
+        }
         Ok(Refetch::new())
     }
 
     fn check_acknowledgeable(&self, inner: &Inner, slices: &[Slice]) -> Result<()> {
-        check_slices(inner, slices)?;
-        let is_auto = inner.rule() == FinishRule::NextPoll;
-        if is_auto || inner.mode_rule == FinishRule::Commit {
+        if inner.rule() == FinishRule::NextPoll || inner.mode_rule == FinishRule::Commit {
+            let current = self.describe_mode(inner.mode_rule);
             let mode = self.0.config.spelling.spell("commit_mode");
-            let auto = self.0.config.spelling.spell("enable_auto_commit");
-            let current = if is_auto { format!("auto-commit ({auto})") } else { format!("{mode}=manual") };
-            let message = format!("records can't be acknowledged with {current}: set {mode} to ack");
-            return Err(Error::new(ErrorKind::InvalidState, message));
-        }
-
-        let mut partitions = slices.iter().map(|slice| &slice.partition);
-        if let Some(partition) = partitions.find(|partition| inner.buffer[partition].progress.has_overflowed()) {
-            let offset = inner.buffer[partition].progress.first_unfinished();
             let message = format!(
-                "the records of {partition} can't be acknowledged one by one any more: too many since offset {offset} are unacknowledged. \
-                 Seek back to that offset, and acknowledge each record"
+                "records can't be acknowledged with {current}: remove that setting, or replace it with {mode}=ack to \
+                 hold records while you ask for more"
             );
             return Err(Error::new(ErrorKind::InvalidState, message));
         }
+
+        for Slice { partition, .. } in slices.iter().filter(|slice| is_current(inner, slice)) {
+            let progress = &inner.buffer[partition].progress;
+            if progress.has_overflowed() {
+                let offset = progress.first_unfinished();
+                let message = format!(
+                    "the records of {partition} can't be acknowledged one by one any more: too many since offset {offset} are unacknowledged. \
+                     Seek back to that offset, and acknowledge each record"
+                );
+                return Err(Error::new(ErrorKind::InvalidState, message));
+            }
+        }
         Ok(())
+    }
+
+    /// Names both settings that select the `auto` or the `manual` mode.
+    fn describe_mode(&self, rule: FinishRule) -> String {
+        let mode = self.0.config.spelling.spell("commit_mode");
+        let auto = self.0.config.spelling.spell("enable_auto_commit");
+        if rule == FinishRule::NextPoll {
+            format!("{mode}=auto or {auto}=true")
+        } else {
+            format!("{mode}=manual or {auto}=false")
+        }
     }
 
     /// The error for a commit of these offsets, if any is from an assignment that has ended.
@@ -238,13 +299,101 @@ fn never_subscribed(inner: &Inner, partition: &TopicPartition) -> Error {
     Error::new(ErrorKind::InvalidArgument, message)
 }
 
-/// The error for a commit of offsets of which some belong to partitions that are not assigned.
-fn not_assigned(inner: &Inner, offsets: &OffsetMap) -> Error {
-    let (owned, stale) = offsets.keys().cloned().partition(|name| inner.buffer.contains_key(name));
+/// Whether an offset is one that only an earlier assignment of the partition could have committed.
+fn is_stale(inner: &Inner, partition: &TopicPartition, state: &PartitionState, offset: u64) -> bool {
+    let is_unread = offset > state.progress.dequeued_end().max(state.commits.read_before_reset());
+    let is_overtaken = !state.commits.has_seeked() && offset < state.progress.start().min(state.commits.submitted());
+    (is_unread || is_overtaken) && inner.stale_offsets.get(partition).is_some_and(|stale| stale.contains(&offset))
+}
+
+/// The error for a commit of `offsets`, of which those of the `stale` partitions belong to no current assignment.
+fn stale_offsets(inner: &Inner, offsets: &OffsetMap, stale: Vec<TopicPartition>) -> Error {
     let names = listed(&stale);
-    let all = listed(inner.buffer.keys());
-    let message = format!("{names} can't be committed: not assigned to this consumer now, which owns {all}");
+    let message = if stale.iter().any(|name| inner.buffer.contains_key(name)) {
+        format!(
+            "nothing was committed: a rebalance ended the assignment of {names} since these offsets were read. Discard \
+             them, and poll to continue"
+        )
+    } else {
+        format!(
+            "{names} can't be committed: not assigned to this consumer now, which owns {}",
+            listed(inner.buffer.keys())
+        )
+    };
+    let owned = offsets.keys().filter(|name| !stale.contains(name)).cloned().collect();
     Error::rebalancing(message, stale, owned)
+}
+
+/// Fails if a commit without arguments could mean records of an assignment that has ended.
+fn check_assignment(inner: &mut Inner) -> Result<()> {
+    inner.check_open()?;
+
+    let stale: Vec<_> = inner.events.stale().iter().cloned().collect();
+    let has_lost_all = inner.topics.local_generation() > 0 && inner.buffer.is_empty();
+    let awaits_assignment = inner.state == State::Rebalancing && has_lost_all;
+    if stale.is_empty() && !awaits_assignment {
+        return Ok(());
+    }
+    let cause = if stale.is_empty() {
+        "a rebalance is in progress, and nothing is assigned".to_owned()
+    } else {
+        format!("a rebalance ended the assignment of {}", listed(&stale))
+    };
+    inner.events.mark_urgent();
+    let message = format!("nothing was committed: {cause}. Poll to continue");
+    Err(Error::rebalancing(message, stale, Vec::new()))
+}
+
+/// Marks all records before these offsets as passed to a commit, if that finishes them.
+fn begin_commit(inner: &mut Inner, offsets: &FencedOffsets) {
+    if !inner.rule().commit_finishes_named() {
+        return;
+    }
+    for (partition, FencedOffset { epoch, offset }) in offsets {
+        if let Some(state) = inner.buffer.current(partition, *epoch) {
+            state.begin_commit(0..*offset);
+        }
+    }
+}
+
+/// Fails if a commit of these offsets would pass an outstanding record.
+fn check_finished(inner: &Inner, offsets: &FencedOffsets) -> Result<()> {
+    for (partition, FencedOffset { offset, .. }) in offsets {
+        let progress = &inner.buffer[partition].progress;
+        let Some(unfinished) = progress.first_outstanding().filter(|first| first < offset) else { continue };
+        let message = if progress.has_overflowed() {
+            format!(
+                "nothing was committed: {partition} has too many uncommitted records to tell whether those from offset \
+                 {unfinished} on are finished. Commit more often, or commit the offset {offset} instead of records"
+            )
+        } else {
+            format!(
+                "nothing was committed: offset {unfinished} of {partition} is unfinished, and a commit of later records \
+                 would skip it. Pass every record that you have processed or skip on purpose, and nack one that has \
+                 failed. To commit everything before an offset, pass that offset instead of records"
+            )
+        };
+        return Err(Error::new(ErrorKind::InvalidState, message));
+    }
+    Ok(())
+}
+
+/// For the partitions that have gone back since these records were delivered, returns the offset of the first record that
+/// will be delivered again and that no commit has named. The application need not have seen it, so a commit stops there.
+fn reread_limits(inner: &Inner, slices: &[Slice]) -> BTreeMap<AssignmentEpoch, u64> {
+    let is_ahead = |slice: &&Slice| slice.next_offset() > inner.buffer[&slice.partition].progress.position();
+    let mut ahead: Vec<_> = slices.iter().filter(is_ahead).collect();
+    ahead.sort_by_key(|slice| slice.first_offset());
+
+    let mut limits = BTreeMap::new();
+    for slice in ahead {
+        let state = &inner.buffer[&slice.partition];
+        let limit = limits.entry(slice.epoch).or_insert(state.progress.position().max(state.commits.submitted()));
+        if slice.first_offset() <= *limit {
+            *limit = slice.next_offset().max(*limit);
+        }
+    }
+    limits
 }
 
 /// Whether these are all copies that the last run, which has ended, failed on.
@@ -259,7 +408,7 @@ fn are_failed(inner: &Inner, slices: &[Slice]) -> bool {
 
 /// The highest offset that may be committed.
 fn commit_cap(inner: &Inner, state: &PartitionState) -> u64 {
-    if inner.rule().caps_commits() { state.progress.first_unfinished() } else { u64::MAX }
+    if inner.rule().works_in_background() { state.progress.first_unfinished() } else { u64::MAX }
 }
 
 /// Caps an offset at `limit`. Returns `None`, so that the partition is left out of the commit, if the cap lowers it to
@@ -271,9 +420,12 @@ fn capped(state: &PartitionState, offset: u64, limit: u64) -> Option<u64> {
     (limit >= state.commits.submitted() && limit > 0).then_some(limit)
 }
 
+fn is_current(inner: &Inner, slice: &Slice) -> bool {
+    inner.buffer.get(&slice.partition).is_some_and(|state| state.epoch == slice.epoch)
+}
+
 fn check_slices(inner: &Inner, slices: &[Slice]) -> Result<()> {
-    let is_current = |slice: &Slice| inner.buffer.get(&slice.partition).is_some_and(|state| state.epoch == slice.epoch);
-    if slices.iter().all(is_current) {
+    if slices.iter().all(|slice| is_current(inner, slice)) {
         return Ok(());
     }
     check_epochs(inner, &Slice::fenced_offsets(slices))

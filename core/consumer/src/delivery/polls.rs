@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::{Duration, Instant, sleep_until};
 
-use super::state::{ActiveLease, FinishRule, Holder, Inner, IteratorState, Lease, Monitor, concurrent_use};
+use super::state::{ActiveLease, FinishRule, Holder, Inner, IteratorState, Lease, Monitor, taken_over};
 use super::{PollTimer, end_status::is_fetched_to_end};
 use crate::batch::{Batch, Record, Slice};
 use crate::error::{Error, ErrorKind, Result};
@@ -20,31 +20,31 @@ impl Polls {
     /// Starts a poll. With auto-commit, this marks the records of the previous poll as processed.
     pub(crate) fn begin(&self) -> Result<PollGuard> {
         let inner = &mut *self.0.lock_settling_leases();
-        if inner.awaits_verdict() {
+        if inner.awaits_last_commits() {
             inner.polls.begin_wait();
             return Ok(PollGuard { monitor: self.0.clone(), waiter: Waiter::Other });
         }
         inner.check_pollable()?;
         inner.polls.check_not_polling(self.0.config.spelling)?;
 
-        let is_exclusive = inner.rule() == FinishRule::NextPoll;
-        inner.polls.is_exclusive = is_exclusive;
-        if is_exclusive {
+        inner.polls.is_exclusive = inner.rule().is_sequential();
+        if inner.rule() == FinishRule::NextPoll {
             take_over(inner);
         }
-        inner.polls.overlap.on_poll_begun();
-        if inner.rule() == FinishRule::Commit {
-            inner.polls.overlap.report(self.0.config.spelling, &mut inner.effects.log);
-        }
-
-        // A waiting event loop also counts as a poll in `on_poll`, but it may not have received the callback's error yet.
-        inner.polls.has_failed_revocation = false;
         inner.polls.begin_responsive_wait();
         Ok(PollGuard { monitor: self.0.clone(), waiter: Waiter::Poll })
     }
 
     pub(crate) fn timer(&self) -> PollTimer {
         PollTimer(Arc::downgrade(&self.0))
+    }
+
+    /// Notes that a call of the application has failed, so that the next poll or loop step delivers its unfinished
+    /// records again. Its own mistakes do not count, because it would repeat them with those records forever.
+    pub(crate) fn on_error(&self, error: &Error) {
+        if !matches!(error.kind(), ErrorKind::InvalidArgument | ErrorKind::InvalidState) {
+            self.0.lock_settling_leases().polls.was_interrupted = true;
+        }
     }
 
     /// Suspends the poll-interval timer without starting a poll.
@@ -92,7 +92,7 @@ impl Polls {
     /// Dequeues up to `max` records, if any are ready.
     pub(crate) fn try_next(&self, max: usize) -> Result<Option<Batch>> {
         let mut inner = self.0.lock_settling_leases();
-        if inner.awaits_verdict() {
+        if inner.awaits_last_commits() {
             return Ok(None);
         }
         inner.polls.on_response();
@@ -100,7 +100,7 @@ impl Polls {
 
         let batch = if may_deliver(&mut inner)? { self.dequeue(&mut inner, max) } else { None };
         if let Some(batch) = &batch
-            && inner.rule() == FinishRule::NextPoll
+            && inner.rule().is_sequential()
         {
             inner.polls.set_polled(batch.slices());
         }
@@ -201,7 +201,7 @@ impl Polls {
             return None;
         }
         // In the modes that track loops, a loop that has ended or must redeliver another's records needs the lock.
-        let tracks_loops = matches!(inner.rule(), FinishRule::NextPoll | FinishRule::Ack);
+        let tracks_loops = inner.rule() != FinishRule::Commit;
         if tracks_loops && (inner.loops.has_leftovers() || inner.loops.current(iterator.id()).is_none()) {
             return None;
         }
@@ -214,7 +214,7 @@ impl Polls {
         }
         let (active, lease) = ActiveLease::new(self.0.config.consumer_id, Holder::Loop(iterator.id()), records);
         inner.leases.push(active);
-        Some(lease)
+        Some(if inner.rule() == FinishRule::AckOrCommit { lease.awaiting_acks() } else { lease })
     }
 
     /// Dequeues exactly one record, so that the position never passes the records that the application has seen.
@@ -232,7 +232,7 @@ impl Polls {
         let inner = &mut *self.0.lock_settling_leases();
         let Some(last) = inner.loops.end(iterator.id()) else { return };
         if inner.mode_rule == FinishRule::NextPoll {
-            // Nothing can finish these records any more, except a commit that names them.
+            // Nothing can finish these records any more, except a commit that covers them.
             for slice in last {
                 inner.buffer.undeliver(slice);
             }
@@ -261,11 +261,7 @@ impl Polls {
             inner.loops.begin(iterator);
         }
         let is_running = inner.end_step(iterator.id());
-        if !is_running {
-            let condition = "another poll or iteration of this consumer has taken over this iterator's records";
-            return Err(concurrent_use(condition, self.0.config.spelling));
-        }
-        Ok(())
+        if is_running { Ok(()) } else { Err(taken_over(self.0.config.spelling)) }
     }
 
     fn step<T>(
@@ -276,7 +272,7 @@ impl Polls {
         let mut inner = self.0.lock_settling_leases();
         match self.try_advance(&mut inner, iterator) {
             Ok(()) => {}
-            Err(error) if error.kind() != ErrorKind::Closed => return Err(error),
+            Err(error) if error.kind() != ErrorKind::Closed && !inner.awaits_last_commits() => return Err(error),
             // Do not end the application's loop before the final commit is done, because the program may exit right
             // after the loop.
             Err(_) => return Ok(if inner.state == State::Closed { Iteration::End } else { Iteration::Wait }),
@@ -287,7 +283,6 @@ impl Polls {
         inner.events.take_stale();
         let may_deliver = may_deliver(&mut inner)?;
         inner.polls.on_poll();
-        inner.polls.has_failed_revocation = false;
 
         let item = if may_deliver { dequeue(&mut inner, now) } else { None };
         inner.polls.found_nothing = item.is_none();
@@ -353,7 +348,6 @@ impl Drop for PollGuard {
         match self.waiter {
             Waiter::Poll => {
                 polls.is_exclusive = false;
-                polls.overlap.on_poll_ended();
                 polls.end_responsive_wait();
             }
             Waiter::Iterator => polls.end_responsive_wait(),

@@ -1,12 +1,26 @@
-//! Delivers records again: after a `nack`, and in `ack` mode after the application has left a loop early.
+//! Deals with the records that the application has not finished. They are delivered again after a `nack`, and after a loop
+//! was left early. In the default mode, the same holds after an error of the consumer, and asking for more records is
+//! otherwise a fatal error.
 
 use std::collections::BTreeSet;
+use std::mem::take;
 use std::sync::Arc;
 
 use super::flow::Refetch;
-use super::state::{Inner, IteratorState, Monitor, Nacks, Span};
+use super::state::{Buffer, Inner, IteratorState, Monitor, Nacks, Span, taken_over};
 use crate::batch::{AssignmentEpoch, Slice};
-use crate::{end_outcome, error::Result, settings::CommitMode, types::TopicPartition};
+use crate::end_outcome;
+use crate::error::{Error, ErrorKind, Result};
+use crate::settings::{CommitMode, Spelling};
+use crate::types::{State, TopicPartition};
+
+/// What the handle must do before a poll or a loop's step continues.
+pub(crate) enum Resumption {
+    /// Restart the fetchers of these partitions, if there are any.
+    Refetch(Refetch),
+    /// Tell the engine to close, because the consumer has just failed.
+    Close,
+}
 
 pub(crate) struct Redelivery(pub(super) Arc<Monitor>);
 
@@ -24,13 +38,60 @@ impl Redelivery {
         Ok(rewind(&mut inner, spans))
     }
 
-    /// In `ack` mode, requeues the records that ended loops left unacknowledged. Call it before each poll, with `None`,
-    /// and before an iterator takes its next record or batch.
+    /// Call this before each poll, with `None`, and before an iterator takes its next record or batch.
     #[inline]
-    pub(crate) fn restart_after_loop(&self, iterator: Option<&IteratorState>) -> Refetch {
-        if self.0.config.commit_mode != CommitMode::Ack {
-            return Refetch::new();
+    pub(crate) fn resume(&self, iterator: Option<&IteratorState>) -> Result<Resumption> {
+        match self.0.config.commit_mode {
+            CommitMode::Default => self.require_finished(iterator),
+            CommitMode::Ack => Ok(Resumption::Refetch(self.restart_after_loop(iterator))),
+            CommitMode::Auto | CommitMode::Manual => Ok(Resumption::Refetch(Refetch::new())),
         }
+    }
+
+    /// Checks that the application has finished the records that it last received, or else delivers them again if something
+    /// has interrupted it.
+    fn require_finished(&self, iterator: Option<&IteratorState>) -> Result<Resumption> {
+        let inner = &mut *self.0.lock_settling_leases();
+        // The poll or step reports these errors itself.
+        if inner.check_pollable().is_err() || inner.polls.is_exclusive {
+            return Ok(Resumption::Refetch(Refetch::new()));
+        }
+
+        // An earlier loop may have been left although its iterator still exists, so a poll or a new loop replaces it.
+        if iterator.is_none_or(|iterator| iterator.id() == 0) {
+            inner.loops.end_all();
+            if let Some(iterator) = iterator {
+                inner.loops.begin(iterator);
+            }
+        }
+        let mut unfinished = None;
+        for partition in inner.polls.take_polled() {
+            unfinished = unfinished.or(first_outstanding(&mut inner.buffer, &partition));
+        }
+        if let Some(iterator) = iterator {
+            let step = inner.loops.current(iterator.id()).ok_or_else(|| taken_over(self.0.config.spelling))?;
+            for slice in step.drain(..) {
+                unfinished = unfinished.or(first_outstanding(&mut inner.buffer, &slice.partition));
+            }
+        }
+
+        if inner.stop_deadline.is_some() {
+            return Ok(Resumption::Refetch(Refetch::new()));
+        }
+        if inner.loops.has_leftovers() || take(&mut inner.polls.was_interrupted) {
+            return Ok(Resumption::Refetch(redeliver_outstanding(inner)));
+        }
+        let Some((partition, offset)) = unfinished else { return Ok(Resumption::Refetch(Refetch::new())) };
+
+        inner.fail(unfinished_record(&partition, offset, self.0.config.spelling));
+        inner.polls.has_skipped_record = true;
+        inner.set_state(State::Closing);
+        inner.request_wake_up();
+        Ok(Resumption::Close)
+    }
+
+    /// In `ack` mode, requeues the records that ended loops left unacknowledged.
+    fn restart_after_loop(&self, iterator: Option<&IteratorState>) -> Refetch {
         let mut inner = self.0.lock_settling_leases();
         if let Some(iterator) = iterator {
             if iterator.id() == 0 {
@@ -50,6 +111,44 @@ impl Redelivery {
         inner.request_wake_up();
         rewind(&mut inner, abandoned)
     }
+}
+
+/// Returns a partition's first outstanding record, and gives up those that a seek has passed.
+fn first_outstanding(buffer: &mut Buffer, partition: &TopicPartition) -> Option<(TopicPartition, u64)> {
+    let progress = &mut buffer.get_mut(partition)?.progress;
+    if !progress.has_open() {
+        return None;
+    }
+    progress.write_off(progress.start());
+    Some((partition.clone(), progress.first_outstanding()?))
+}
+
+fn redeliver_outstanding(inner: &mut Inner) -> Refetch {
+    inner.requeue_ended_loops();
+    inner.loops.clear_leftovers();
+
+    // Only the last step of an ended loop is kept in memory, so other records must be fetched again.
+    let mut spans = Vec::new();
+    for (_, state) in inner.buffer.iter_mut(None) {
+        state.progress.write_off(state.progress.start());
+        if let Some(first) = state.progress.first_outstanding() {
+            spans.push(Span::rest_of(state, first));
+        }
+    }
+    inner.request_wake_up();
+    rewind(inner, spans)
+}
+
+#[cold]
+fn unfinished_record(partition: &TopicPartition, offset: u64, spelling: Spelling) -> Error {
+    let mode = spelling.spell("commit_mode");
+    let message = format!(
+        "more records were requested while offset {offset} of {partition} was unfinished, so the consumer has closed \
+         without committing that record. Pass each record to ack or commit after you have processed it, and before you \
+         ask for more. To hold records meanwhile, as a buffer or a thread pool does, set {mode} to ack and still ack \
+         each one. To let each request finish all earlier records, processed or not, set {mode} to auto"
+    );
+    Error::new(ErrorKind::InvalidState, message)
 }
 
 /// Counts the first of these records in each partition, unless an earlier `nack` has already sent it back.

@@ -34,14 +34,6 @@ impl Stop {
         })
     }
 
-    pub(crate) fn set_closing_after_error(&self) {
-        self.0.lock_keeping_leases().polls.is_closing_after_error = true;
-    }
-
-    pub(crate) fn is_closing_after_error(&self) -> bool {
-        self.0.lock_keeping_leases().polls.is_closing_after_error
-    }
-
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.0.lock_settling_leases().stop_deadline
     }

@@ -53,7 +53,7 @@ pub(crate) enum Event {
     Closed,
     /// An error closes the consumer.
     Failed(String),
-    /// The application has tried to commit after the close began.
+    /// The application has tried to commit or acknowledge records after the close began.
     LateCommit,
 }
 
@@ -65,8 +65,6 @@ pub(crate) struct Remainder {
     pub(crate) unconfirmed: Option<u64>,
     /// The application has records that it has neither acknowledged nor tried to commit.
     pub(crate) has_open_records: bool,
-    /// A commit without arguments has left out records, and no later commit has covered them.
-    pub(crate) has_left_out_records: bool,
     /// The application may be about to acknowledge or commit records.
     pub(crate) is_flushing: bool,
 }
@@ -168,10 +166,6 @@ impl EndOutcome {
     fn give_up(&mut self, remainder: Remainder, interruption: Reason) {
         if remainder.is_flushing {
             self.add(interruption);
-        }
-        // An earlier reason, such as a failed flush, explains those records and has another remedy.
-        if remainder.has_left_out_records && self.reasons.is_empty() {
-            self.add(Reason::LeftOut);
         }
         self.has_open_records |= remainder.has_open_records;
         if let Some(offset) = remainder.unconfirmed {

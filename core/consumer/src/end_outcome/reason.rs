@@ -37,8 +37,6 @@ pub(crate) enum Reason {
     FlushRebalanced,
     FlushClosed,
     Rewound,
-    /// A commit without arguments has left out records.
-    LeftOut,
     CommitFailed(Vec<TopicPartition>),
     LateCommit,
 }
@@ -121,15 +119,13 @@ impl Reason {
                 "records were put back, as by a nack or a seek, after it had delivered its last one. Run it again to \
                  receive those that were not committed",
             ),
-            Self::LeftOut => incomplete(
-                "a commit without arguments left out records that may not have been written, and they are still \
-                 uncommitted. Pass the written records to commit, and run it again",
-            ),
             Self::CommitFailed(partitions) => incomplete(&format!(
                 "its last commit of {} was not confirmed. Check the brokers, and run it again",
                 listed(partitions)
             )),
-            Self::LateCommit => incomplete(&format!("a commit came after its loop. {}", sink_remedy(spelling))),
+            Self::LateCommit => {
+                incomplete(&format!("a commit or an acknowledgement came after its loop. {}", sink_remedy(spelling)))
+            }
         }
     }
 }
@@ -138,12 +134,12 @@ impl Reason {
 pub(crate) fn sink_remedy(spelling: Spelling) -> &'static str {
     match spelling {
         Spelling::Snake => {
-            "To write records in chunks with commit_mode set to manual, either commit each batch of \
-             batches(max_records, max_wait), or flush and commit your buffer in on_revoked too"
+            "To write records in chunks, either ack each batch of batches(max_records, max_wait), or flush your \
+             buffer in on_revoked too"
         }
         Spelling::Camel => {
-            "To write records in chunks with commitMode set to manual, either commit each batch of \
-             batches({ maxRecords, maxWaitMs }), or flush and commit your buffer in a 'revoked' listener too"
+            "To write records in chunks, either ack each batch of batches({ maxRecords, maxWaitMs }), or flush your \
+             buffer in a 'revoked' listener too"
         }
     }
 }

@@ -104,7 +104,7 @@ pub(crate) fn is_fencing(error: &RequestError) -> bool {
 /// and therefore runs only with manual commits and exported metrics.
 pub(crate) async fn observe_commits(cx: Arc<Context>, offsets: Option<GroupOffsets>) {
     let Some(offsets) = offsets else { return };
-    let commits_manually = matches!(cx.settings.effective_commit_mode(), CommitMode::Manual | CommitMode::Mixed);
+    let commits_manually = cx.settings.effective_commit_mode() == CommitMode::Manual;
     if !commits_manually || !cx.series.is_exported() {
         return;
     }

@@ -112,7 +112,7 @@ impl SettingsBuilder {
     /// # Errors
     ///
     /// [`ErrorKind::InvalidSetting`] if a value is invalid, a required setting is missing or two settings conflict.
-    pub fn build(mut self) -> Result<Settings> {
+    pub fn build(self) -> Result<Settings> {
         if let Some(wrong) = self.wrong {
             return Err(wrong);
         }
@@ -126,9 +126,6 @@ impl SettingsBuilder {
             return Err(Error::new(ErrorKind::InvalidSetting, message));
         }
 
-        if let Some(Some(mode)) = &self.given.commit_mode {
-            self.given.enable_auto_commit.get_or_insert(mode == "auto");
-        }
         let settings = self.given.complete(self.spelling)?;
         settings.check()?;
         Ok(settings)

@@ -196,9 +196,8 @@ settings! {
     /// The isolation level. `read_committed` hides open and aborted transactions; `read_uncommitted` returns the
     /// raw log.
     read_isolation: String => &str = Kind::Choice(&["read_committed", "read_uncommitted"]), Some("read_committed");
-    /// Whether each poll marks the previous records as processed, to be committed periodically and at close.
-    /// Prefer `commit_mode`, which sets this too.
-    enable_auto_commit: bool => bool = Kind::Boolean, Some("true");
+    /// Another way to set `commit_mode`: true means `auto`, and false means `manual`.
+    enable_auto_commit: Option<bool> => Option<bool> = Kind::Boolean, Some("");
     /// The interval between automatic commits, in milliseconds. For 30 seconds after a rebalance, commits are up
     /// to 50 times as frequent, to limit duplicates if another rebalance follows.
     auto_commit_interval_ms: u64 => u64 = Kind::Integer { min: 10, max: 3_600_000 }, Some("5000");
@@ -272,10 +271,9 @@ settings! {
     /// The wire protocol version: `2` for current brokers, `1` for older ones. `auto` detects it with at most one
     /// extra connection, and detects it again if the cluster is replaced.
     wire_version: String => &str = Kind::Choice(&["auto", "1", "2"]), Some("auto");
-    /// How offsets are committed. `auto`: each poll or loop iteration marks the previously returned records as
-    /// processed. `manual`: offsets are committed only when the application calls `commit`. `ack`: only records passed
-    /// to `ack` are ever committed, periodically, at close and by `commit`. If unset, `enable_auto_commit` decides. If
-    /// that is false, `commit()` commits only acknowledged records once `ack` has been called.
+    /// What finishes a record, so that it can be committed. By default, pass each record to `ack` or `commit` before you
+    /// ask for more. `ack`: only `ack` does, and you may hold records meanwhile. `manual`: only `commit` does, and the
+    /// consumer commits nothing by itself. `auto`: asking for more records finishes the earlier ones, processed or not.
     commit_mode: Option<String> => Option<&str> = Kind::Choice(&["auto", "manual", "ack"]), Some("");
     /// The maximum number of bytes that one poll returns, as encoded by the broker. A larger record is returned
     /// alone.
@@ -315,11 +313,11 @@ pub(crate) enum GroupKind {
 /// How records become committed: `commit_mode` and `enable_auto_commit` combined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CommitMode {
+    /// A group member has set neither.
+    Default,
     Auto,
     Manual,
     Ack,
-    /// Auto-commit is off and no mode is set: the application may use both `commit` and `ack`.
-    Mixed,
 }
 
 /// The `auto_offset_reset` policy.
@@ -391,14 +389,12 @@ impl Settings {
             ));
         }
         if let Some(mode) = self.commit_mode()
-            && (mode == "auto") != self.enable_auto_commit
+            && let Some(is_auto) = self.enable_auto_commit
+            && (mode == "auto") != is_auto
         {
             let name = self.spelled("commit_mode");
             let auto = self.spelled("enable_auto_commit");
-            return contradiction(format!(
-                "{name}={mode} contradicts {auto}={}: leave out {auto}",
-                self.enable_auto_commit
-            ));
+            return contradiction(format!("{name}={mode} contradicts {auto}={is_auto}: leave out {auto}"));
         }
 
         if self.group_template.is_some() && self.group_id.is_none() {
@@ -561,11 +557,12 @@ impl Settings {
     }
 
     pub(crate) fn effective_commit_mode(&self) -> CommitMode {
-        match self.commit_mode() {
-            Some("manual") => CommitMode::Manual,
-            Some("ack") => CommitMode::Ack,
-            _ if self.enable_auto_commit => CommitMode::Auto,
-            _ => CommitMode::Mixed,
+        match (self.commit_mode(), self.enable_auto_commit) {
+            (Some("ack"), _) => CommitMode::Ack,
+            (Some("manual"), _) | (None, Some(false)) => CommitMode::Manual,
+            (None, None) if self.group_id.is_some() => CommitMode::Default,
+            // A consumer without a group commits nothing, so it need not finish its records.
+            _ => CommitMode::Auto,
         }
     }
 

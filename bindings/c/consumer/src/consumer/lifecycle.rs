@@ -312,23 +312,13 @@ pub extern "C" fn cursus_consumer_close(
     })
 }
 
-/// Like `cursus_consumer_close`, for a program that closes because of an error of its own, such as a failed write.
-///
-/// If the revocation callback calls `cursus_consumer_commit_all`, that covers only the records that are marked as
-/// processed, because the program may have lost the others. The C++ wrapper calls this while an exception unwinds the
-/// stack.
+/// The same as `cursus_consumer_close`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_close_after_error(
     consumer: Option<&cursus_consumer_t>,
     timeout_ms: i64,
 ) -> Option<Box<cursus_error_t>> {
-    let invalid = ffi_result(|| {
-        let driver = consumer.required("consumer")?.client().driver()?;
-        timeout(timeout_ms)?;
-        driver.set_closing_after_error();
-        Ok(())
-    });
-    invalid.or_else(|| cursus_consumer_close(consumer, timeout_ms))
+    cursus_consumer_close(consumer, timeout_ms)
 }
 
 /// Free a consumer. No other thread may be using it. NULL is allowed.

@@ -62,7 +62,7 @@ impl Turn {
 pub(crate) fn topics_of(target: &CommitTarget<'_>, consumer: &Consumer) -> BTreeSet<Topic> {
     let mut topics = BTreeSet::new();
     match target {
-        CommitTarget::All | CommitTarget::AllFromCallback => {}
+        CommitTarget::All => {}
         CommitTarget::Batch(batch) => topics.extend(batch.partitions().into_iter().map(|partition| partition.topic)),
         CommitTarget::Record(record) => topics.extend([record.partition().topic.clone()]),
         CommitTarget::Offsets(entries) => {

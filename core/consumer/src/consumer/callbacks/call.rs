@@ -47,14 +47,9 @@ pub(super) enum Fault {
 }
 
 /// Whether the running code is part of one of this consumer's callbacks.
-pub(in crate::consumer) fn is_inside_callback(consumer: &Consumer) -> bool {
+pub(super) fn is_inside_callback(consumer: &Consumer) -> bool {
     let id = consumer.shared().delivery.consumer_id;
     ENCLOSING.try_with(|ids| ids.contains(&id)).unwrap_or(false)
-}
-
-/// Runs `operation` as part of one of this consumer's callbacks.
-pub(in crate::consumer) fn as_callback<T>(consumer: &Consumer, operation: impl FnOnce() -> T) -> T {
-    ENCLOSING.sync_scope(vec![consumer.shared().delivery.consumer_id], operation)
 }
 
 pub(super) struct Call {
@@ -91,13 +86,6 @@ impl Call {
     async fn run(mut self, function: Function) {
         let called = async { function(self.consumer.clone(), self.partitions.clone()).await };
         let outcome = AssertUnwindSafe(called).catch_unwind().await;
-        // The callback has released its locks, so another task may be about to commit. Logging must not delay this.
-        if !matches!(outcome, Ok(Ok(())))
-            && let Some(event) = &self.event
-        {
-            event.set_failed();
-        }
-
         let fault = match outcome {
             Ok(Ok(())) => None,
             Ok(Err(cause)) => Some(Fault::Error(self.report(cause))),

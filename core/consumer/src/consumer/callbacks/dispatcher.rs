@@ -123,17 +123,16 @@ impl<'a> Dispatcher<'a> {
     pub(in crate::consumer) async fn run_due(self, mut deadline: Option<Instant>) -> Result<bool> {
         let delivery = &self.consumer.shared().delivery;
         let patience = self.consumer.settings().revocation_timeout();
-        let mut wait = CallbackWait { consumer: self.consumer, has_started: false };
+        let mut has_started_one = false;
         loop {
             let changed = delivery.lifecycle.changed();
             if self.start_due()? {
                 // Returning at the deadline would let the body of the caller's loop overlap the callback. Waiting without
                 // a limit would hang if the caller holds a lock that the callback needs.
                 deadline = deadline.map(|deadline| deadline.max(Instant::now() + patience));
-                wait.has_started = true;
+                has_started_one = true;
             }
             if !self.has_work() {
-                wait.has_started = false;
                 return Ok(true);
             }
 
@@ -145,7 +144,7 @@ impl<'a> Dispatcher<'a> {
             if limit == shutdown {
                 return Ok(true);
             }
-            if wait.has_started {
+            if has_started_one {
                 delivery.notifications.warn_of_overtaken_callback(patience);
             }
             return Ok(false);
@@ -179,21 +178,6 @@ impl<'a> Dispatcher<'a> {
     fn shutdown_deadline(self) -> Option<Instant> {
         let stop = self.consumer.shared().delivery.stop.deadline();
         earliest(stop, self.callbacks.close_deadline.get().copied())
-    }
-}
-
-/// A poll's wait for callbacks. However it ends, even by cancellation, the poll's caller then runs beside any callback
-/// that the poll has started and that still runs.
-struct CallbackWait<'a> {
-    consumer: &'a Consumer,
-    has_started: bool,
-}
-
-impl Drop for CallbackWait<'_> {
-    fn drop(&mut self) {
-        if self.has_started {
-            self.consumer.shared().delivery.notifications.overtake_callback();
-        }
     }
 }
 

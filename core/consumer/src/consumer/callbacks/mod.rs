@@ -14,7 +14,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::handler::AnyError;
 use crate::types::{State, TopicPartition};
 use call::{Function, Kind};
-pub(super) use call::{as_callback, is_inside_callback};
 pub(super) use dispatcher::{Callbacks, Dispatcher};
 
 impl Consumer {
@@ -27,8 +26,7 @@ impl Consumer {
     ///   waits for them. A poll does so until both its timeout and `revocation_timeout_ms` have passed, and then warns
     ///   and returns an empty batch. The timeout of a stop or close also ends the wait.
     /// - Do not hold a lock that a callback needs while you poll or iterate, as
-    ///   `buffer.lock().await.push(consumer.poll(timeout).await?)` does. The callback then hangs. While such a
-    ///   revocation callback runs, a [`Commit::All`](crate::Commit::All) outside it covers only processed records.
+    ///   `buffer.lock().await.push(consumer.poll(timeout).await?)` does. The callback then hangs.
     /// - A stream ends as soon as a stop begins. Call `close` afterwards, which runs `on_revoked`, and only logs its
     ///   error.
     /// - A callback may call any method, but may not poll, iterate or run. Use the consumer that it receives, because a

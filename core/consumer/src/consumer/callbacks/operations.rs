@@ -49,6 +49,7 @@ impl Dispatcher<'_> {
             }
             let has_changed = slice.watch(pin!(self.consumer.wait(changed, deadline))).await;
             if !has_changed {
+                driver.check_timed_out()?;
                 return Ok(Batch::default());
             }
         }

@@ -2,17 +2,15 @@
 
 use crate::settings::CommitMode;
 
-/// The event that finishes a record. Under every rule, so does a commit that covers it.
+/// The event that finishes a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FinishRule {
-    /// The next poll, or the next step of its loop.
+    /// An acknowledgement or a commit, which must come before the application asks for more records.
+    AckOrCommit,
+    /// The next poll, the next step of its loop, or a commit that covers it.
     NextPoll,
-    /// Only a commit.
+    /// A commit.
     Commit,
-    /// Auto-commit is off without a commit mode, and the application has not used `ack` so far.
-    CommitUntilAck,
-    /// Auto-commit is off without a commit mode, and the application uses `ack`.
-    CommitOrAck,
     /// An acknowledgement.
     Ack,
     /// The success of its handler. For a record that is given up, its written dead letter, or else the success of its
@@ -23,26 +21,30 @@ pub(crate) enum FinishRule {
 impl FinishRule {
     pub(super) fn of(mode: CommitMode) -> Self {
         match mode {
+            CommitMode::Default => Self::AckOrCommit,
             CommitMode::Auto => Self::NextPoll,
             CommitMode::Manual => Self::Commit,
-            CommitMode::Mixed => Self::CommitUntilAck,
             CommitMode::Ack => Self::Ack,
         }
     }
 
-    /// Whether a record can be finished before an earlier one.
-    pub(crate) fn allows_any_order(self) -> bool {
-        !matches!(self, Self::NextPoll | Self::Commit)
+    pub(crate) fn allows_acks(self) -> bool {
+        matches!(self, Self::AckOrCommit | Self::Ack)
     }
 
-    /// Whether the application reports the outcome of every record. An open record is then work in progress: a stop or
-    /// revocation waits for it, the statistics show it, and a commit without arguments ends before it.
-    pub(crate) fn reports_each_record(self) -> bool {
-        matches!(self, Self::CommitOrAck | Self::Ack | Self::Handler)
+    /// Whether passing a record to a commit finishes that record, and no other.
+    pub(crate) fn commit_finishes_named(self) -> bool {
+        matches!(self, Self::AckOrCommit | Self::Commit)
     }
 
-    /// Whether even a commit of given records or offsets ends before the first unfinished record.
-    pub(crate) fn caps_commits(self) -> bool {
+    /// Whether asking for more records ends the work on the previous ones, so that polls and loops cannot overlap.
+    pub(crate) fn is_sequential(self) -> bool {
+        matches!(self, Self::AckOrCommit | Self::NextPoll)
+    }
+
+    /// Whether the application reports the outcome of every record, and may receive others meanwhile. An open record is
+    /// then work in progress: a stop or revocation waits for it, the statistics show it, and every commit ends before it.
+    pub(crate) fn works_in_background(self) -> bool {
         matches!(self, Self::Ack | Self::Handler)
     }
 }

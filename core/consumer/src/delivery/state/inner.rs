@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
+use std::ops::RangeInclusive;
 
 use cursus_wire::Topic;
 use tokio::time::Instant;
@@ -47,6 +48,8 @@ pub(crate) struct Inner {
     /// The dead-letter topic of the current run.
     pub(crate) dead_letter_topic: Option<Topic>,
     pub(crate) batches: BatchHistory,
+    /// The offsets that the application could have committed when a partition's earlier assignments ended.
+    pub(crate) stale_offsets: BTreeMap<TopicPartition, RangeInclusive<u64>>,
     pub(crate) ends: Ends,
     pub(crate) loops: Loops,
     pub(crate) events: PendingEvents,
@@ -77,6 +80,7 @@ impl Inner {
             run: None,
             dead_letter_topic: None,
             batches: Default::default(),
+            stale_offsets: BTreeMap::new(),
             ends: Default::default(),
             loops: Default::default(),
             events: Default::default(),
@@ -229,9 +233,7 @@ impl Inner {
         let is_usable = |state: &PartitionState| {
             state.is_source_of(slice) && !state.progress.has_overflowed() && !self.is_draining(state)
         };
-        if matches!(self.rule(), FinishRule::Ack | FinishRule::CommitOrAck)
-            && self.buffer.get(&slice.partition).is_some_and(is_usable)
-        {
+        if self.rule().allows_acks() && self.buffer.get(&slice.partition).is_some_and(is_usable) {
             self.ack_lease = Some(AckLease::open(slice, index));
         }
     }
@@ -249,12 +251,18 @@ impl Inner {
 
     /// Whether handlers, or the body of a poll loop or iterator, may still be working on this partition's records.
     pub(crate) fn is_busy(&self, partition: &TopicPartition, state: &PartitionState) -> bool {
-        state.is_held || (self.polls.is_awaited_for(partition) && state.progress.has_open())
+        state.is_held || (self.polls.is_awaited_for(partition) && self.is_in_progress(state))
+    }
+
+    /// Whether the body of a poll loop or iterator has records of this partition to finish or to commit.
+    fn is_in_progress(&self, state: &PartitionState) -> bool {
+        let may_commit_after_ack = self.rule() == FinishRule::AckOrCommit && state.uncommitted().is_some();
+        state.progress.has_open() || may_commit_after_ack
     }
 
     /// Whether the application still has to acknowledge records of this partition.
     pub(crate) fn awaits_acks(&self, state: &PartitionState) -> bool {
-        self.run.is_none() && self.mode_rule.reports_each_record() && state.progress.has_open()
+        self.run.is_none() && self.mode_rule.works_in_background() && state.progress.has_open()
     }
 
     /// Whether a stopping application may still acknowledge records of this partition, or commit them in a callback.
@@ -267,7 +275,7 @@ impl Inner {
         let progress = &state.progress;
         let open = progress.open_count();
         let finished = progress.uncommittable_count();
-        if !self.rule().reports_each_record() || open + finished == 0 {
+        if !self.rule().works_in_background() || open + finished == 0 {
             return None;
         }
 
@@ -301,6 +309,12 @@ impl Inner {
 
     pub(crate) fn is_closing(&self) -> bool {
         matches!(self.state, State::Closing | State::Closed)
+    }
+
+    /// Records the first fatal error.
+    pub(crate) fn fail(&mut self, error: Error) {
+        self.report_to_job(end_outcome::Event::Failed(error.to_string()));
+        self.fatal.get_or_insert(error.into_fatal());
     }
 
     /// Fails with the fatal error, or because the consumer is closing.
@@ -367,7 +381,8 @@ impl Inner {
                 progress.void(0);
             }
             FinishRule::Handler => progress.void(offset),
-            FinishRule::CommitUntilAck | FinishRule::CommitOrAck | FinishRule::Ack => {}
+            // The application can still finish the records that it has. By default, its next poll writes off the others.
+            FinishRule::AckOrCommit | FinishRule::Ack => {}
         }
     }
 
@@ -394,7 +409,7 @@ impl Inner {
         let revoked = self.buffer.stop(which);
         if self.run.is_none() {
             for partition in &revoked {
-                if self.buffer[partition].progress.has_open() {
+                if self.is_in_progress(&self.buffer[partition]) {
                     self.polls.await_next_poll(partition);
                 }
             }
@@ -415,19 +430,6 @@ impl Inner {
         revoked
     }
 
-    /// Marks the partitions of a revocation callback that has outlasted its poll, except lost ones that have been
-    /// assigned again since.
-    pub(crate) fn end_revocation_callback(&mut self, partitions: &[TopicPartition]) {
-        if !self.events.is_revocation_overtaken() {
-            return;
-        }
-        for partition in partitions {
-            if let Some(state) = self.buffer.get_mut(partition) {
-                state.has_had_slow_callback = state.is_reported;
-            }
-        }
-    }
-
     /// Removes and returns the partitions that `which` selects. Queues the revocation callback for those that have not
     /// had one.
     pub(crate) fn remove(
@@ -445,11 +447,22 @@ impl Inner {
         }
 
         for (partition, state) in &removed {
+            self.note_stale_offsets(partition, state);
             if let Some(remainder) = self.remainder(partition, state) {
                 self.report_to_job(end_outcome::Event::Revoked(remainder));
             }
         }
         removed
+    }
+
+    fn note_stale_offsets(&mut self, partition: &TopicPartition, state: &PartitionState) {
+        let Some(returned) = state.progress.returned() else { return };
+        let committed = state.commits.committed().unwrap_or(0);
+        let offsets = match self.stale_offsets.get(partition) {
+            Some(earlier) => committed.min(*earlier.start())..=returned.max(*earlier.end()),
+            None => committed..=returned,
+        };
+        self.stale_offsets.insert(partition.clone(), offsets);
     }
 
     /// Describes a partition's unfinished work, if a job can still commit it.
@@ -460,15 +473,15 @@ impl Inner {
         }
 
         let PartitionState { progress, commits, .. } = state;
-        let first_open = progress.first_open();
-        let is_open = first_open.is_some();
-        let has_unconfirmed_commit = commits.submitted() > commits.committed().unwrap_or(0);
-        let requested = (is_open && has_unconfirmed_commit).then_some(commits.submitted());
+        let is_open = progress.has_open();
+        // A commit that is rejected at once submits nothing.
+        let highest = commits.submitted().max(progress.committing_end().unwrap_or(0));
+        let has_unconfirmed_commit = highest > commits.committed().unwrap_or(0);
+        let requested = (is_open && has_unconfirmed_commit).then_some(highest);
         Some(Remainder {
             partition: partition.clone(),
             unconfirmed: state.uncommitted().max(requested),
             has_open_records: is_open && (requested.is_none() || requested < progress.returned()),
-            has_left_out_records: first_open.is_some_and(|open| open.max(commits.submitted()) < commits.left_out),
             is_flushing: self.is_flushing(state),
         })
     }
@@ -491,9 +504,10 @@ impl Inner {
         }
     }
 
-    /// Whether a job's verdict depends on the commits of the close in progress. Polls report that close only afterwards.
-    pub(crate) fn awaits_verdict(&self) -> bool {
-        self.state == State::Closing && self.ends.is_finishing()
+    /// Whether polls report the close in progress only after its commits. A job's verdict depends on those, and an
+    /// application that has skipped a record is likely to exit on that error.
+    pub(crate) fn awaits_last_commits(&self) -> bool {
+        self.state == State::Closing && (self.ends.is_finishing() || self.polls.has_skipped_record)
     }
 
     /// Whether the next poll returns a rebalancing or poll-timeout error. A rebalancing error is delayed while other

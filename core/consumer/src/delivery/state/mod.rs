@@ -16,13 +16,14 @@ mod partition;
 
 pub(crate) use activity::{Activity, OldestWait};
 pub(crate) use application::Calls;
-pub(super) use application::{ActiveLease, Holder, Span, concurrent_use};
+pub(super) use application::{ActiveLease, Holder, Span, taken_over};
 pub use application::{Changed, IteratorState, Lease};
 pub(super) use assignment::CallbackEvent;
 pub(crate) use assignment::SubscribedPattern;
-#[cfg(test)]
-pub(super) use buffer::{Buffer, MAX_TURN, share};
+pub(super) use buffer::Buffer;
 pub(crate) use buffer::{Counts, Stale};
+#[cfg(test)]
+pub(super) use buffer::{MAX_TURN, share};
 pub(super) use end_offsets::PartitionEnd;
 pub(super) use finish_rule::FinishRule;
 pub(super) use inner::Inner;

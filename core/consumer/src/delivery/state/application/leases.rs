@@ -29,15 +29,26 @@ struct Cursor {
 pub struct Lease {
     part: FramePart,
     cursor: Arc<Cursor>,
+    /// A record can be claimed only once the previous one is acknowledged.
+    awaits_acks: bool,
 }
 
 impl Lease {
     /// Advances the iterator by one record, and returns that record's index in [`part`](Self::part). Returns `None` if
-    /// the lease is used up or revoked; get the next record from `Driver::try_next_record` then.
+    /// the lease is used up or revoked, or if the previous record had to be acknowledged first; get the next record from
+    /// `Driver::try_next_record` then.
     #[inline]
     pub fn claim(&self) -> Option<usize> {
+        if self.awaits_acks && !self.part.is_acknowledged_before(self.cursor.next.load(Ordering::Acquire)) {
+            return None;
+        }
         let index = self.cursor.next.fetch_add(1, Ordering::AcqRel);
         (index < self.part.len()).then_some(index)
+    }
+
+    /// Makes each claim depend on the acknowledgement of the previous record, through its frame's `AckLease`.
+    pub(crate) fn awaiting_acks(self) -> Self {
+        Self { awaits_acks: true, ..self }
     }
 
     /// Returns all records of the lease. A record counts as delivered only once `claim` has returned its index.
@@ -84,7 +95,7 @@ pub(crate) struct ActiveLease {
 impl ActiveLease {
     pub(crate) fn new(consumer: u64, holder: Holder, slice: Slice) -> (Self, Lease) {
         let cursor = Arc::<Cursor>::default();
-        let lease = Lease { part: FramePart::new(consumer, slice.clone()), cursor: cursor.clone() };
+        let lease = Lease { part: FramePart::new(consumer, slice.clone()), cursor: cursor.clone(), awaits_acks: false };
         (Self { slice, holder, cursor }, lease)
     }
 

@@ -9,8 +9,8 @@ use super::batch_timer::BatchTimer;
 use crate::batch::{Batching, Slice};
 use crate::delivery::state::partition::PartitionState;
 
-/// The identity of one iterator. With auto-commit, the record or batch that it last returned counts as processed only
-/// when the same iterator is asked for the next one, because a loop that ended early may have failed on it.
+/// The identity of one iterator. It tells a loop that asks for its next record from a new loop, whose predecessor may have
+/// failed on its last one.
 #[derive(Debug, Default)]
 pub struct IteratorState(AtomicU64, Option<Mutex<BatchTimer>>);
 
@@ -30,7 +30,8 @@ impl IteratorState {
     }
 }
 
-/// The loops in the commit modes that redeliver after a loop: `auto`, which allows one at a time, and `ack`.
+/// The loops in the commit modes that redeliver after a loop: the default and `auto`, which allow one at a time, and
+/// `ack`.
 #[derive(Default)]
 pub(crate) struct Loops {
     /// The current record or batch of each running loop, by iterator id. Empty while the loop waits for the next one.

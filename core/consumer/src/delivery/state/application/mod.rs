@@ -4,7 +4,6 @@ mod batch_history;
 mod batch_timer;
 mod leases;
 mod loops;
-mod overlap;
 mod poll_state;
 mod wakers;
 
@@ -16,7 +15,7 @@ pub(crate) use leases::{ActiveLease, Holder};
 pub use loops::IteratorState;
 pub(super) use loops::Loops;
 pub(super) use poll_state::PollState;
-pub(crate) use poll_state::{Calls, concurrent_use};
+pub(crate) use poll_state::{Calls, taken_over};
 pub use wakers::Changed;
 pub(super) use wakers::Wakers;
 pub(super) use wakers::{Callback, run_wake_up};

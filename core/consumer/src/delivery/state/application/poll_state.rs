@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use tokio::time::{Duration, Instant};
 
-use super::overlap::{self, Overlap};
 use crate::batch::Slice;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::Reason;
@@ -19,10 +18,9 @@ pub(crate) enum Calls {
 }
 
 pub(crate) struct PollState {
-    /// A poll with auto-commit is in progress, so a concurrent poll fails.
+    /// A poll is in progress under a sequential rule, so a concurrent poll fails.
     pub(crate) is_exclusive: bool,
-    pub(crate) overlap: Overlap,
-    /// With auto-commit, the partitions of the last poll's records, which the next poll finishes.
+    /// Under a sequential rule, the partitions of the last poll's records.
     polled: Vec<TopicPartition>,
     /// The number of polls, iterators and armed wake-ups that wait for records. They suspend the poll-interval timer.
     waiting: u32,
@@ -56,10 +54,10 @@ pub(crate) struct PollState {
     pause: Option<TimerPause>,
     /// Why the last run failed. The next poll, loop or run clears it.
     pub(crate) failed_run: Option<Reason>,
-    /// A revocation callback has failed, and the application has not asked for records since.
-    pub(crate) has_failed_revocation: bool,
-    /// An error of the application causes the close.
-    pub(crate) is_closing_after_error: bool,
+    /// A call of the consumer has failed since the last delivery, which may have kept the application from finishing it.
+    pub(crate) was_interrupted: bool,
+    /// The application has asked for more while a record was unfinished, which closes the consumer.
+    pub(crate) has_skipped_record: bool,
     /// A poll has begun for which a revocation or a start offset was waiting.
     pub(in crate::delivery::state) wakes_waiters: bool,
 }
@@ -76,7 +74,6 @@ impl PollState {
     pub(in crate::delivery::state) fn new() -> Self {
         Self {
             is_exclusive: false,
-            overlap: Overlap::default(),
             polled: Vec::new(),
             waiting: 0,
             responsive: 0,
@@ -95,8 +92,8 @@ impl PollState {
             last_activity: Instant::now(),
             pause: None,
             failed_run: None,
-            has_failed_revocation: false,
-            is_closing_after_error: false,
+            was_interrupted: false,
+            has_skipped_record: false,
             wakes_waiters: false,
         }
     }
@@ -105,7 +102,7 @@ impl PollState {
         self.polled.extend(slices.iter().map(|slice| slice.partition.clone()));
     }
 
-    pub(in crate::delivery::state) fn take_polled(&mut self) -> impl Iterator<Item = TopicPartition> {
+    pub(crate) fn take_polled(&mut self) -> impl Iterator<Item = TopicPartition> {
         self.polled.drain(..)
     }
 
@@ -191,6 +188,7 @@ impl PollState {
     pub(crate) fn on_records(&mut self) {
         self.is_idle = false;
         self.found_nothing = false;
+        self.was_interrupted = false;
     }
 
     /// Like [`on_poll`](Self::on_poll), and suspends the timer until [`end_wait`](Self::end_wait).
@@ -269,13 +267,22 @@ impl PollState {
     }
 }
 
+/// The error of an iterator that a later poll or loop has replaced.
+pub(crate) fn taken_over(spelling: Spelling) -> Error {
+    concurrent_use("another poll or iteration of this consumer has taken over this iterator's records", spelling)
+}
+
 #[cold]
-pub(crate) fn concurrent_use(condition: &str, spelling: Spelling) -> Error {
-    let setting = spelling.spell("enable_auto_commit");
+fn concurrent_use(condition: &str, spelling: Spelling) -> Error {
+    let remedy = match spelling {
+        Spelling::Snake => "Poll from one thread or task, and pass a timeout instead of abandoning a poll",
+        Spelling::Camel => {
+            "Await each poll, and limit it with timeoutMs or signal: a poll that loses a Promise.race still takes records"
+        }
+    };
+    let mode = spelling.spell("commit_mode");
     let message = format!(
-        "{condition}: with {setting} each poll marks the previous records as processed, so polls can't overlap. \
-         {}",
-        overlap::remedy(spelling)
+        "{condition}: in this commit mode, polls can't overlap. {remedy}. For concurrent polls, set {mode} to ack"
     );
     Error::new(ErrorKind::InvalidState, message)
 }

@@ -21,8 +21,6 @@ pub(crate) struct RunningCallback {
     pub(crate) since: Instant,
     /// A warning has said that it takes too long.
     pub(crate) is_reported: bool,
-    /// The poll that started it has stopped waiting for it.
-    pub(crate) is_overtaken: bool,
 }
 
 #[derive(Default)]
@@ -140,7 +138,7 @@ impl PendingEvents {
     pub(crate) fn begin_callback(&mut self) -> Option<CallbackEvent> {
         let event = self.next_event()?;
         let since = Instant::now();
-        self.running = Some(RunningCallback { event: event.clone(), since, is_reported: false, is_overtaken: false });
+        self.running = Some(RunningCallback { event: event.clone(), since, is_reported: false });
         Some(event)
     }
 
@@ -179,18 +177,6 @@ impl PendingEvents {
 
     pub(crate) fn is_in_callback(&self) -> bool {
         self.running.is_some()
-    }
-
-    pub(crate) fn overtake_callback(&mut self) {
-        if let Some(callback) = &mut self.running {
-            callback.is_overtaken = true;
-        }
-    }
-
-    /// Whether a revocation callback is still running although the poll that started it has returned.
-    pub(crate) fn is_revocation_overtaken(&self) -> bool {
-        let Some(callback) = &self.running else { return false };
-        callback.is_overtaken && matches!(callback.event.rebalance, Rebalance::Revoked(_))
     }
 
     /// The running callback, if it has taken at least `limit`.

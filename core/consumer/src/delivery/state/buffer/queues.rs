@@ -305,18 +305,22 @@ impl Buffer {
             for offsets in slice.offset_runs() {
                 state.progress.enqueue(offsets);
             }
-        } else if rule.allows_any_order() {
+        } else if rule == FinishRule::NextPoll {
+            // Finishing a record finishes all earlier offsets, so gaps need not be found.
+            state.progress.deliver(slice.offsets(), now);
+        } else {
             for offsets in slice.offset_runs() {
                 state.progress.deliver(offsets, now);
             }
-        } else {
-            // Finishing a record finishes all earlier offsets, so gaps need not be found.
-            state.progress.deliver(slice.offsets(), now);
+        }
+        // Under the other rules, the size of a batch or `max_pending` limits the open records.
+        if matches!(rule, FinishRule::Commit | FinishRule::Ack) {
+            state.progress.limit_open();
         }
         Some(slice)
     }
 
-    /// Marks the open records of a delivered slice as undelivered, except those that a seek or `nack` has replaced.
+    /// Marks the outstanding records of a delivered slice as undelivered, except those that a seek or `nack` has replaced.
     /// Returns the part of the slice that may have such records.
     pub(crate) fn undeliver(&mut self, slice: &Slice) -> Option<Slice> {
         let state = self.partitions.get_mut(&slice.partition)?;

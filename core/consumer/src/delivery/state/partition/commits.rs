@@ -22,8 +22,6 @@ pub(crate) struct CommitHistory {
     pub(crate) limit: Option<u64>,
     /// The highest offset that `limit` has kept from being committed. An automatic commit makes up for it.
     withheld: Option<u64>,
-    /// The offset after the polled records that a commit without arguments has left out, or 0.
-    pub(crate) left_out: u64,
 }
 
 impl CommitHistory {

@@ -1,6 +1,7 @@
 //! The state of one assigned partition.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use tokio::time::{Duration, Instant};
 
@@ -49,8 +50,6 @@ pub(crate) struct PartitionState {
     pub(crate) is_held: bool,
     /// The revocation callback was queued, or is not needed.
     pub(crate) is_reported: bool,
-    /// The revocation callback has ended after outlasting its poll, and the partition only waits for its release.
-    pub(crate) has_had_slow_callback: bool,
     /// The offset named in the last warning about a long-unfinished record, so that the warning is not repeated.
     pub(crate) reported_stall: Option<u64>,
     pub(crate) nacks: Option<Nacks>,
@@ -151,8 +150,19 @@ impl PartitionState {
         self.finish_committed(offset);
     }
 
-    /// Finishes the records that a commit of `offset` covers. A commit from before the last seek covers none.
+    /// Records that the application has passed these records to a commit.
+    pub(crate) fn begin_commit(&mut self, offsets: Range<u64>) {
+        self.progress.begin_commit(offsets);
+        // No request is sent for replayed records that are committed already.
+        if let Some(committed) = self.commits.committed() {
+            self.progress.confirm_committing(committed);
+        }
+    }
+
+    /// Finishes the records that a commit of `offset` covers. A commit from before the last seek covers only the records
+    /// that were passed to it, and that the seek has not asked for again.
     pub(crate) fn finish_committed(&mut self, offset: u64) {
+        self.progress.confirm_committing(offset);
         if self.commits.is_since_seek(offset) {
             self.progress.finish_committed(offset);
             // Records that have not left the buffer are delivered despite the commit, so their skips must stay.

@@ -3,6 +3,10 @@
 //! A record that has left the buffer is *queued* (waiting for a handler, or put back), *open* (delivered to the
 //! application) or finished. Only the first two are stored, so offsets without a record never block a commit. The
 //! position, the offset to commit and the work that a stop or revocation waits for are all derived from them.
+//!
+//! A record that the application passes to a commit stays open until the coordinator confirms that commit, so no automatic
+//! commit can send it after a failure. Meanwhile it is marked as *committing*, and no longer *outstanding*: the
+//! application owes nothing more for it.
 
 mod ranges;
 
@@ -34,6 +38,8 @@ pub(crate) struct Progress {
     open: Ranges<Instant>,
     /// `open` exceeded `MAX_RANGES` and was merged into one range, which includes offsets that nothing will finish.
     has_overflowed: bool,
+    /// The offsets that the application has passed to a commit. Only those of open records matter.
+    committing: Ranges,
     /// The offset after the highest finished record.
     finished_end: u64,
     /// The offset after the highest record delivered since the last seek or rewind, even if it was put back.
@@ -135,12 +141,39 @@ impl Progress {
         self.processed
     }
 
+    /// Like [`processed`](Self::processed), but also covers the records whose commit is pending or has failed.
+    pub(crate) fn finished_prefix(&self) -> Option<u64> {
+        let Some(committing_end) = self.committing_end() else { return self.processed };
+        let first_unfinished = self.first_outstanding().unwrap_or(u64::MAX).min(self.position());
+        let end = committing_end.max(self.finished_end).min(first_unfinished);
+        let covers_records = self.first_open().is_some_and(|first| first < end);
+        self.processed.max(covers_records.then_some(end))
+    }
+
     pub(crate) fn has_open(&self) -> bool {
         !self.open.is_empty()
     }
 
     pub(crate) fn first_open(&self) -> Option<u64> {
         self.open.first().map(|(open, _)| open.start)
+    }
+
+    /// The first open record that the application has not passed to a commit, except those that a seek has passed.
+    pub(crate) fn first_outstanding(&self) -> Option<u64> {
+        let mut from = self.start;
+        loop {
+            let open = self.open.within(from..u64::MAX).next()?;
+            match self.committing.get(open.start) {
+                Some((committing, ())) => from = committing.end,
+                None => return Some(open.start),
+            }
+        }
+    }
+
+    /// The offset after the last record whose commit is pending or has failed, if there is one.
+    pub(crate) fn committing_end(&self) -> Option<u64> {
+        let open = self.committing.iter().flat_map(|(committing, ())| self.open.within(committing));
+        open.last().map(|last| last.end)
     }
 
     /// The offset and delivery time of the record that has been open for the longest time.
@@ -218,9 +251,13 @@ impl Progress {
         }
         self.queued.remove(offsets.clone());
 
-        // Handlers receive only queued records, whose number `max_pending` limits.
-        let Some(new) = self.dequeue(&offsets) else { return };
-        self.open.insert(new, since);
+        if let Some(new) = self.dequeue(&offsets) {
+            self.open.insert(new, since);
+        }
+    }
+
+    /// Bounds the memory for the open records of an application that may hold any number of them.
+    pub(in crate::delivery::state) fn limit_open(&mut self) {
         if self.open.len() > MAX_RANGES {
             self.merge_open();
         }
@@ -249,12 +286,32 @@ impl Progress {
         self.has_overflowed = true;
     }
 
-    /// Queues the open ones of these records again, because the application did not get to process them.
+    /// Queues the outstanding ones of these records again, because the application did not get to process them.
     pub(crate) fn put_back(&mut self, offsets: Range<u64>) {
-        for open in self.open.within(offsets.clone()) {
-            self.queued.insert(open, ());
+        for outstanding in self.committing.gaps(offsets) {
+            for open in self.open.within(outstanding.clone()) {
+                self.queued.insert(open, ());
+            }
+            self.open.remove(outstanding);
         }
-        self.open.remove(offsets);
+    }
+
+    /// Records that the application has passed these records to a commit.
+    pub(crate) fn begin_commit(&mut self, offsets: Range<u64>) {
+        self.committing.insert(offsets.start..offsets.end.min(self.next), ());
+    }
+
+    /// Finishes the records below the group's committed offset that the application has passed to a commit.
+    pub(crate) fn confirm_committing(&mut self, offset: u64) {
+        let before = self.first_unfinished();
+        while let Some((committing, ())) = self.committing.first()
+            && committing.start < offset
+        {
+            let confirmed = committing.start..committing.end.min(offset);
+            self.committing.remove(confirmed.clone());
+            self.remove(confirmed);
+        }
+        self.on_commit_confirmed(offset, before);
     }
 
     /// Marks records as finished. Offsets that have not left the buffer are ignored.
@@ -279,9 +336,13 @@ impl Progress {
     pub(crate) fn finish_committed(&mut self, offset: u64) {
         let before = self.first_unfinished();
         self.remove(0..offset);
+        self.on_commit_confirmed(offset, before);
+    }
+
+    fn on_commit_confirmed(&mut self, offset: u64, first_unfinished_before: u64) {
         // A manual commit causes no automatic one, unless it unblocks records that were finished after it.
         if self.finished_end > offset {
-            self.update_processed(before);
+            self.update_processed(first_unfinished_before);
         }
     }
 
@@ -348,6 +409,7 @@ impl Progress {
         self.queued.clear();
         self.waiting = 0;
         self.open.remove(offset..u64::MAX);
+        self.committing.remove(offset..u64::MAX);
         self.finished_end = self.finished_end.min(offset);
         self.processed = self.processed.map(|processed| processed.min(offset));
         self.resume_after_skipped();
