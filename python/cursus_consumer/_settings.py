@@ -58,10 +58,7 @@ class OptionalSettings(TypedDict, total=False):
     `read_committed` by default.
     """
     enable_auto_commit: bool | None
-    """Whether each poll marks the previous records as processed, to be committed periodically and at close. Prefer
-    `commit_mode`, which sets this too.
-    True by default.
-    """
+    """Another way to set `commit_mode`: true means `auto`, and false means `manual`. False by default."""
     auto_commit_interval_ms: int | None
     """The interval between automatic commits, in milliseconds. For 30 seconds after a rebalance, commits are up to 50
     times as frequent, to limit duplicates if another rebalance follows.
@@ -176,10 +173,9 @@ class OptionalSettings(TypedDict, total=False):
     `auto` by default.
     """
     commit_mode: Literal["auto", "manual", "ack"] | None
-    """How offsets are committed. `auto`: each poll or loop iteration marks the previously returned records as
-    processed. `manual`: offsets are committed only when the application calls `commit`. `ack`: only records passed to
-    `ack` are ever committed, periodically, at close and by `commit`. If unset, `enable_auto_commit` decides. If that is
-    false, `commit()` commits only acknowledged records once `ack` has been called.
+    """What finishes a record, so that it can be committed. By default, pass each record to `ack` or `commit` before you
+    ask for more. `ack`: only `ack` does, and you may hold records meanwhile. `manual`: only `commit` does, and the
+    consumer commits nothing by itself. `auto`: asking for more records finishes the earlier ones, processed or not.
     Not set by default.
     """
     max_poll_bytes: int | None

@@ -55,10 +55,7 @@ export interface ConsumerSettings {
    * `read_committed` by default.
    */
   readonly readIsolation?: 'read_committed' | 'read_uncommitted' | null | undefined
-  /**
-   * Whether each poll marks the previous records as processed, to be committed periodically and at close. Prefer `commitMode`,
-   * which sets this too. `true` by default.
-   */
+  /** Another way to set `commitMode`: true means `auto`, and false means `manual`. Not set by default. */
   readonly enableAutoCommit?: boolean | null | undefined
   /**
    * The interval between automatic commits, in milliseconds. For 30 seconds after a rebalance, commits are up to 50 times as
@@ -167,10 +164,9 @@ export interface ConsumerSettings {
    */
   readonly wireVersion?: 'auto' | '1' | '2' | 1 | 2 | null | undefined
   /**
-   * How offsets are committed. `auto`: each poll or loop iteration marks the previously returned records as processed. `manual`:
-   * offsets are committed only when the application calls `commit`. `ack`: only records passed to `ack` are ever committed,
-   * periodically, at close and by `commit`. If unset, `enableAutoCommit` decides. If that is false, `commit()` commits only
-   * acknowledged records once `ack` has been called. Not set by default.
+   * What finishes a record, so that it can be committed. By default, pass each record to `ack` or `commit` before you ask for
+   * more. `ack`: only `ack` does, and you may hold records meanwhile. `manual`: only `commit` does, and the consumer commits
+   * nothing by itself. `auto`: asking for more records finishes the earlier ones, processed or not. Not set by default.
    */
   readonly commitMode?: 'auto' | 'manual' | 'ack' | null | undefined
   /**

@@ -94,10 +94,9 @@ pub extern "C" fn cursus_settings_set_read_isolation(settings: Option<&cursus_se
     cursus_settings_t::set_deferred(settings, "read_isolation", value);
 }
 
-/// Whether each poll marks the previous records as processed, to be committed periodically and at close.
-/// Prefer `commit_mode`, which sets this too.
+/// Another way to set `commit_mode`: true means `auto`, and false means `manual`.
 ///
-/// Default: true.
+/// Not set by default.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_settings_set_enable_auto_commit(settings: Option<&cursus_settings_t>, value: bool) {
     cursus_settings_t::set_deferred(settings, "enable_auto_commit", value);
@@ -350,10 +349,9 @@ pub extern "C" fn cursus_settings_set_wire_version(settings: Option<&cursus_sett
     cursus_settings_t::set_deferred(settings, "wire_version", value);
 }
 
-/// How offsets are committed. `auto`: each poll or loop iteration marks the previously returned records as
-/// processed. `manual`: offsets are committed only when the application calls `commit`. `ack`: only records passed
-/// to `ack` are ever committed, periodically, at close and by `commit`. If unset, `enable_auto_commit` decides. If
-/// that is false, `commit()` commits only acknowledged records once `ack` has been called.
+/// What finishes a record, so that it can be committed. By default, pass each record to `ack` or `commit` before you
+/// ask for more. `ack`: only `ack` does, and you may hold records meanwhile. `manual`: only `commit` does, and the
+/// consumer commits nothing by itself. `auto`: asking for more records finishes the earlier ones, processed or not.
 ///
 /// One of auto, manual, ack. Not set by default.
 #[unsafe(no_mangle)]
