@@ -5,7 +5,7 @@
 //!
 //! # A loop
 //!
-//! Asking for the next record marks the previous one as processed, and the consumer commits in the background.
+//! [Acknowledge](Consumer::ack) each record before you ask for the next. The consumer commits those records in the background.
 //!
 //! ```no_run
 //! use cursus_consumer::{Consumer, Environment, Settings};
@@ -20,6 +20,7 @@
 //!     let mut records = consumer.records();
 //!     while let Some(record) = records.next().await? {
 //!         println!("{}@{}: {}", record.partition(), record.offset(), record.value().escape_ascii());
+//!         consumer.ack(&record)?;
 //!     }
 //!     Ok(())
 //! }
@@ -76,14 +77,13 @@
 //!
 //! # Acknowledgements
 //!
-//! With `commit_mode=ack`, a loop decides for each record whether it is finished or delivered again.
+//! A loop decides for each record whether it is finished or delivered again.
 //!
 //! ```no_run
 #![doc = include_str!("../tests/cluster/front_example.rs")]
 //! ```
 //!
-//! To acknowledge a chunk of a stream, call `consumer.ack_batch(&consumer.owned(&Batch::from_records(&chunk)?))`.
-//! Without `owned`, a chunk that spans a rebalance is refused whole, and its partitions' commits stall.
+//! To hold records while you ask for more, as a [`stream`](Consumer::stream) does, set `commit_mode` to `ack`.
 //!
 //! # Setting up
 //!

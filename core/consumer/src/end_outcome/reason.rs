@@ -134,12 +134,12 @@ impl Reason {
 pub(crate) fn sink_remedy(spelling: Spelling) -> &'static str {
     match spelling {
         Spelling::Snake => {
-            "To write records in chunks, either ack each batch of batches(max_records, max_wait), or flush your \
-             buffer in on_revoked too"
+            "To write records in chunks, either ack each batch of batches(max_records, max_wait), or set commit_mode \
+             to manual, and flush and commit your buffer in on_revoked too"
         }
         Spelling::Camel => {
-            "To write records in chunks, either ack each batch of batches({ maxRecords, maxWaitMs }), or flush your \
-             buffer in a 'revoked' listener too"
+            "To write records in chunks, either ack each batch of batches({ maxRecords, maxWaitMs }), or set commitMode \
+             to manual, and flush and commit your buffer in a 'revoked' listener too"
         }
     }
 }

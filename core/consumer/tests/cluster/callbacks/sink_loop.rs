@@ -1,6 +1,5 @@
-/// Close the consumer afterwards.
+/// Needs `commit_mode=manual`. Close the consumer afterwards.
 async fn consume(consumer: &Consumer) -> anyhow::Result<()> {
-    anyhow::ensure!(!consumer.settings().enable_auto_commit(), "this sink needs commit_mode=manual");
     let buffer = Buffer::default();
     let shared = buffer.clone();
     consumer.on_revoked(move |consumer, _| flush(consumer, shared.clone()))?;

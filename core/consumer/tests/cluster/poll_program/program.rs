@@ -7,7 +7,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         ("brokers", brokers().into()),
         ("topic", "orders".into()),
         ("group_id", "billing".into()),
-        ("commit_mode", "manual".into()),
     ])?;
     let consumer = Consumer::new(settings, Environment::current());
     consumer.stop_on_signals(None)?;
