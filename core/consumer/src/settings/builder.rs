@@ -112,7 +112,7 @@ impl SettingsBuilder {
     /// # Errors
     ///
     /// [`ErrorKind::InvalidSetting`] if a value is invalid, a required setting is missing or two settings conflict.
-    pub fn build(self) -> Result<Settings> {
+    pub fn build(mut self) -> Result<Settings> {
         if let Some(wrong) = self.wrong {
             return Err(wrong);
         }
@@ -125,6 +125,11 @@ impl SettingsBuilder {
             let message = format!("required settings are missing: {}", missing.join("; "));
             return Err(Error::new(ErrorKind::InvalidSetting, message));
         }
+
+        // Either of these two settings implies the other.
+        let implied_mode = self.given.enable_auto_commit.map(|is_auto| if is_auto { "auto" } else { "manual" });
+        let mode = self.given.commit_mode.get_or_insert(implied_mode.map(str::to_owned));
+        self.given.enable_auto_commit.get_or_insert(mode.as_deref() == Some("auto"));
 
         let settings = self.given.complete(self.spelling)?;
         settings.check()?;

@@ -197,7 +197,7 @@ settings! {
     /// raw log.
     read_isolation: String => &str = Kind::Choice(&["read_committed", "read_uncommitted"]), Some("read_committed");
     /// Another way to set `commit_mode`: true means `auto`, and false means `manual`.
-    enable_auto_commit: Option<bool> => Option<bool> = Kind::Boolean, Some("");
+    enable_auto_commit: bool => bool = Kind::Boolean, Some("");
     /// The interval between automatic commits, in milliseconds. For 30 seconds after a rebalance, commits are up
     /// to 50 times as frequent, to limit duplicates if another rebalance follows.
     auto_commit_interval_ms: u64 => u64 = Kind::Integer { min: 10, max: 3_600_000 }, Some("5000");
@@ -389,11 +389,11 @@ impl Settings {
             ));
         }
         if let Some(mode) = self.commit_mode()
-            && let Some(is_auto) = self.enable_auto_commit
-            && (mode == "auto") != is_auto
+            && (mode == "auto") != self.enable_auto_commit
         {
             let name = self.spelled("commit_mode");
             let auto = self.spelled("enable_auto_commit");
+            let is_auto = self.enable_auto_commit;
             return contradiction(format!("{name}={mode} contradicts {auto}={is_auto}: leave out {auto}"));
         }
 
@@ -557,10 +557,10 @@ impl Settings {
     }
 
     pub(crate) fn effective_commit_mode(&self) -> CommitMode {
-        match (self.commit_mode(), self.enable_auto_commit) {
-            (Some("ack"), _) => CommitMode::Ack,
-            (Some("manual"), _) | (None, Some(false)) => CommitMode::Manual,
-            (None, None) if self.group_id.is_some() => CommitMode::Default,
+        match self.commit_mode() {
+            Some("ack") => CommitMode::Ack,
+            Some("manual") => CommitMode::Manual,
+            None if self.group_id.is_some() => CommitMode::Default,
             // A consumer without a group commits nothing, so it need not finish its records.
             _ => CommitMode::Auto,
         }
