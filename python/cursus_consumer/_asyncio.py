@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mappi
 from contextlib import suppress
 from contextvars import ContextVar
 from datetime import timedelta
-from functools import wraps
 from inspect import isawaitable
 from types import EllipsisType, TracebackType
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, final, overload
@@ -67,18 +66,12 @@ def _deadline(timeout: Timeout) -> float | None:
 class _CallbackContext:
     """Identifies the poll that started a running rebalance callback, so that a poll inside the callback is rejected."""
 
-    __slots__ = ("abandoned", "consumer", "event", "poller")
+    __slots__ = ("abandoned", "poller")
 
-    def __init__(self, consumer: "AsyncConsumer[Any, Any]", event: RebalanceEvent, poller: Poller[Any]) -> None:
-        self.consumer: AsyncConsumer[Any, Any] | None = consumer
-        self.event = event
+    def __init__(self, poller: Poller[Any]) -> None:
         self.poller: Poller[Any] | None = poller
+        # True if no call awaits the callback any more, so that it continues in the background.
         self.abandoned = False
-
-    def abandon(self) -> None:
-        """Let the callback continue in the background."""
-        self.abandoned = True
-        self.event.set_overtaken()
 
 
 _current_callback: ContextVar[_CallbackContext | None] = ContextVar("cursus_consumer_callback", default=None)
@@ -94,11 +87,12 @@ class AsyncConsumer(BaseConsumer[K, V]):
         async with AsyncConsumer(brokers=["127.0.0.1:9000"], topic="orders", group_id="billing") as consumer:
             async for record in consumer:
                 await process(record)
+                consumer.ack(record)
 
     It works with uvloop and with several event loops in one process.
 
-    Cancelling a poll loses no records. A cancelled `commit` or `close` continues in the background, and a failed commit
-    is logged. Polling yields to the event loop every few milliseconds, even while records are buffered.
+    Cancelling a poll or `anext` loses no records. A cancelled `commit` or `close` continues in the background, and a
+    failed commit is logged. Polling yields to the event loop every few milliseconds, even while records are buffered.
 
     Callbacks may be coroutine functions. Each runs in its own task, which continues if the call that awaits it is
     cancelled or times out. No record of the new assignment is returned before the callback is done. If it then fails,
@@ -150,25 +144,11 @@ class AsyncConsumer(BaseConsumer[K, V]):
         self, what: Collection[Record[K, V]] | Mapping[TopicPartition, int] | Mapping[int, int], timeout: Timeout = None
     ) -> None: ...
     async def commit(self, what: Any = ..., timeout: Timeout = None) -> None:
-        """Commit a batch, records, offsets, or all polled records: see `Consumer.commit`.
+        """Finish and commit a batch, records or offsets: see `Consumer.commit`.
 
         The commit continues if this call is cancelled.
         """
-        await await_result(self._async_calls.commit(self._commit_target(what), timeout))
-
-    # Type checkers use the overloads of the base class.
-    if not TYPE_CHECKING:
-
-        @wraps(BaseConsumer.commit_async, assigned=["__doc__"])
-        def commit_async(self, what=..., timeout=None):
-            return super().commit_async(self._commit_target(what), timeout)
-
-    def _commit_target(self, what: Any) -> Any:
-        """Replace the missing argument of a callback's own commit with its event, so that the engine knows it."""
-        context = _current_callback.get()
-        if what is ... and context is not None and context.consumer is self:
-            return context.event
-        return what
+        await await_result(self._async_calls.commit(what, timeout))
 
     async def committed(self, partition: TopicPartition | int, timeout: Timeout = None) -> int | None:
         """Fetch the group's committed offset for a partition, or None if there is none."""
@@ -208,7 +188,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
 
     @without_inherited_runs
     async def close(self, timeout: Timeout = 10.0) -> None:
-        """Commit processed records, leave the group and stop all background work: see `Consumer.close`.
+        """Commit finished records, leave the group and stop all background work: see `Consumer.close`.
 
         A thread that a handler starts is not part of that handler, unless the handler passes it its context, as
         `to_thread` does. On free-threaded Python, such a thread must submit this call itself, as in
@@ -283,7 +263,6 @@ class AsyncConsumer(BaseConsumer[K, V]):
     async def __aexit__(self, *exception: type[BaseException] | BaseException | TracebackType | None) -> None:
         # A forked child must not close the parent's consumer.
         with suppress(ForkedError):
-            self._async_calls.note_exit(exception)
             await self.close()
 
     def _watch_caller(self) -> None:
@@ -338,7 +317,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
             elif isinstance(step, YieldToLoop):
                 await _yield_to_loop()
             elif isinstance(step, RebalanceEvent):
-                if not await self._dispatch(step, _CallbackContext(self, step, poller), deadline):
+                if not await self._dispatch(step, _CallbackContext(poller), deadline):
                     return None
             elif isinstance(step, End):
                 return None
@@ -362,13 +341,13 @@ class AsyncConsumer(BaseConsumer[K, V]):
         try:
             await asyncio.wait([task], timeout=_remaining(deadline))
         except asyncio.CancelledError:
-            context.abandon()
+            context.abandoned = True
             done = task.done() and not task.cancelled()
             if done and isinstance(error := task.exception(), Exception):
                 self._failures.append(error)
             raise
         if not task.done():
-            context.abandon()
+            context.abandoned = True
             return False
         task.result()
         return True
@@ -388,7 +367,7 @@ class AsyncConsumer(BaseConsumer[K, V]):
             self._failures.append(error)
         finally:
             # The callback has ended, so let tasks that it started poll without being rejected as inside a callback.
-            context.poller = context.consumer = None
+            context.poller = None
             event.end(outcome)
         if context.abandoned and getattr(self, "_close_returned", False):
             # `close` timed out and returned while this callback ran, so no call of the application will run the
@@ -448,7 +427,7 @@ class _RunEvents:
             elif isinstance(step, YieldToLoop):
                 await _yield_to_loop()
             elif isinstance(step, RebalanceEvent):
-                self._context = _CallbackContext(self._consumer, step, self._poller)
+                self._context = _CallbackContext(self._poller)
                 self._callback = self._consumer._start_callback(step, self._context)
                 # Continue the run with a new poller. The old poller is registered as running the callback, so its next
                 # step would be rejected as a call from inside that callback.
@@ -460,7 +439,7 @@ class _RunEvents:
 
     def abandon_callback(self) -> None:
         if self._context:
-            self._context.abandon()
+            self._context.abandoned = True
 
 
 @final

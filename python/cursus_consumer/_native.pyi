@@ -795,9 +795,6 @@ class AsyncCalls(Generic[_K, _V]):
     def partitions_for(self, topic: str, timeout: Timeout) -> AsyncResult[list[TopicPartition]]: ...
     def lag(self, timeout: Timeout) -> AsyncResult[dict[TopicPartition, int]]: ...
     def describe_group(self, timeout: Timeout) -> AsyncResult[GroupDescription]: ...
-    def note_exit(self, exception: tuple[object, ...]) -> None:
-        """Tell the consumer if an error ends an `async with` block. `exception` has the arguments of `__aexit__`."""
-
     def revoke_before_close(self, timeout: Timeout) -> Poller[None] | None:
         """Return a poller for the rebalance callbacks that must run before `close`, if there are any."""
 
@@ -1020,9 +1017,6 @@ class RebalanceEvent:
     def partitions(self) -> list[TopicPartition]: ...
     def requeue(self) -> None:
         """Put the event back before its callback has started."""
-
-    def set_overtaken(self) -> None:
-        """Note that the callback continues in the background, so that only it can commit the records of its flush."""
 
     def end(self, outcome: Literal["returned", "failed", "interrupted"]) -> None:
         """End the callback, even if it failed. A later poll runs an interrupted callback again."""
