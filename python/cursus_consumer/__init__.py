@@ -5,6 +5,7 @@
     with Consumer(brokers=["127.0.0.1:9000"], topic="orders", group_id="billing") as consumer:
         for record in consumer:
             print(record.partition, record.offset, record.value, flush=True)
+            consumer.ack(record)
 
 `Consumer` shares a topic's partitions with the other members of its group, or reads manually assigned partitions.
 `AsyncConsumer` is its asyncio form. `errors` has the exceptions, and `testing` an embedded cluster for tests.

@@ -105,7 +105,10 @@ class InvalidArgumentError(CursusError, ValueError):
 
 
 class InvalidStateError(CursusError):
-    """The call is not allowed in the consumer's current state."""
+    """The call is not allowed in the consumer's current state.
+
+    If the application asked for more records while one was unfinished, this error has also closed the consumer.
+    """
 
     code = "ERR_INVALID_STATE"
     number = 3
@@ -121,9 +124,9 @@ class ClosedError(CursusError):
 class RebalancingError(RetryableError):
     """The partitions were revoked, or a rebalance is in progress. Poll again to continue.
 
-    `poll` raises this error once after each rebalance. `commit` raises it for records that were read before their
-    partition was revoked, and then commits nothing. Calls such as `seek` and `pause` raise it for a partition that was
-    just revoked.
+    `poll` raises this error once after each rebalance. `commit` raises it for records or offsets that were read before
+    their partition was revoked, and then commits nothing. Calls such as `seek` and `pause` raise it for a partition
+    that was just revoked. `ack` never raises it.
     """
 
     code = "ERR_REBALANCING"
@@ -132,8 +135,8 @@ class RebalancingError(RetryableError):
     stale: list["TopicPartition"]
     """The revoked partitions, including any that were assigned to this consumer again.
 
-    Records that were read from them before the rebalance cannot be committed. Only these partitions are delivered
-    again, so keep any unprocessed records of the others.
+    Records that were read from them before the rebalance cannot be committed. In the commit modes `ack` and `manual`,
+    only these partitions are delivered again, so keep any unprocessed records of the others.
     """
     owned: list["TopicPartition"]
     """Partitions that were not revoked: for `poll`, all of them, and for a call such as `commit`, those that it named.

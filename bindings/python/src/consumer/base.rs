@@ -177,10 +177,11 @@ impl BaseConsumer {
 
     /// Start a commit without waiting for it. Takes the same arguments as `commit`.
     ///
-    /// Errors that are detected locally are raised immediately: a revoked partition, records of another consumer, or an
-    /// offset that was not read. Commits started while another is in flight are merged into the next request. A commit
-    /// that cannot be sent before the timeout is cancelled. The commit proceeds even if you discard the result, and
-    /// `close` waits for it. A failure that is never retrieved is logged as a warning.
+    /// Errors that are detected locally are raised immediately: a revoked partition, an earlier unfinished record,
+    /// records of another consumer, or an offset that was not read. You can poll again while the commit is pending.
+    /// Commits started while another is in flight are merged into the next request. A commit that cannot be sent before
+    /// the timeout is cancelled. The commit proceeds even if you discard the result, and `close` waits for it. A
+    /// failure that is never retrieved is logged as a warning.
     #[pyo3(
         signature = (what=CommitArg::All, timeout=Seconds::NEVER),
         text_signature = "($self, what=..., timeout=None)"
@@ -259,15 +260,18 @@ impl BaseConsumer {
         Ok(())
     }
 
-    /// Mark a record, a batch or a list of records as processed, in any order. Does not block.
+    /// Finish a record, a batch or a list of records, in any order. Does not block.
     ///
-    /// Each partition is committed up to its first unacknowledged record, every `auto_commit_interval_ms` and on close,
-    /// so several workers can share a batch. Use it with `commit_mode="ack"`.
+    /// Call it after you have processed the records. Each partition is committed up to its first unfinished record,
+    /// every `auto_commit_interval_ms` and on close, so several workers can share a batch. To ask for more records
+    /// before you acknowledge earlier ones, set `commit_mode="ack"`.
     ///
-    /// During a run it has no effect. After `HandlerFailedError`, it skips the failed record or batch, in any mode.
+    /// It has no effect if the partition was revoked or the consumer is closed, because the record is then delivered
+    /// again. Nor has it any during a run. After `HandlerFailedError`, it skips the failed record or batch, in any
+    /// mode.
     ///
-    /// Raises `RebalancingError` if the partition was revoked after the record was read; `InvalidStateError` in the
-    /// commit modes `auto` and `manual`, and without a group; `InvalidArgumentError` for a record of another consumer.
+    /// Raises `InvalidStateError` in the commit modes `auto` and `manual`, and without a group; `InvalidArgumentError`
+    /// for a record of another consumer.
     fn ack(&self, py: Python<'_>, record: RecordsArg<'_>) -> PyResult<()> {
         match record {
             RecordsArg::One(record) => self.client().ack(&record.get().record()).or_raise(py),

@@ -27,12 +27,13 @@ use crate::state::Shared;
 /// Settings are keyword arguments, listed in `ConsumerSettings`. Only `brokers` is required. With a `group_id`, the
 /// group assigns the partitions of `topic`, or of the topics passed to `subscribe`. Without one, call `assign`.
 ///
-/// Iterating yields records until the consumer is closed, and continues across rebalances. With `enable_auto_commit`,
-/// requesting the next record marks the previous one as processed.
+/// Iterating yields records until the consumer is closed, and continues across rebalances. A record is committed only
+/// after you have finished it, with `ack` or `commit`. Do so before you ask for more records, or the consumer closes
+/// and raises `InvalidStateError`. To hold records meanwhile, as a buffer or a thread pool does, set
+/// `commit_mode="ack"`.
 ///
-/// All methods are thread-safe. With `enable_auto_commit`, poll or iterate from one thread only, because each call
-/// marks all earlier records as processed. The consumer connects on the first `start`, `poll`, `assign`, iteration,
-/// `with` or broker query.
+/// All methods are thread-safe, but only the commit modes `ack` and `manual` allow several threads to poll or iterate
+/// at once. The consumer connects on the first `start`, `poll`, `assign`, iteration, `with` or broker query.
 ///
 /// Leaving `with` closes the consumer. If it is garbage collected while open, it emits a `ResourceWarning` and makes no
 /// final commit.
@@ -140,13 +141,16 @@ impl Consumer {
     /// Wait for records from the assigned partitions and return them as a batch.
     ///
     /// The batch has at most `max_records` records, and never more than `max_poll_records`. It is empty on timeout.
-    /// With `enable_auto_commit`, this call marks the previous batch as processed, even if your code failed on it. In
-    /// that case call `nack` first, or use iteration, which redelivers after an exception.
+    ///
+    /// Pass the batch to `commit` or `ack` before you poll again, or to `nack` if your code failed on it. In a group
+    /// without a `commit_mode`, a poll that finds an unfinished record closes the consumer and raises
+    /// `InvalidStateError`. If the consumer itself has raised an error since the last poll, or a loop was left, the
+    /// poll starts with the unfinished records instead.
     ///
     /// Raises `RebalancingError` once after each rebalance, and `MaxPollIntervalError` once if polls were more than
     /// `max_poll_interval_ms` apart. Poll again to continue. Unreachable brokers raise nothing: the batch is empty, and
-    /// `stats` reports the cause and duration. Raises `InvalidStateError` for concurrent polls with
-    /// `enable_auto_commit`, and if there is neither a group nor a manual assignment.
+    /// `stats` reports the cause and duration. Raises `InvalidStateError` for concurrent polls, except in the commit
+    /// modes `ack` and `manual`, and if there is neither a group nor a manual assignment.
     #[pyo3(
         signature = (timeout=Seconds::NEVER, *, max_records=None),
         text_signature = "($self, timeout=None, *, max_records=None)"
@@ -158,16 +162,21 @@ impl Consumer {
         Ok(shared.batch(slf.py(), batch))
     }
 
-    /// Commit a batch, a list of records, a record and its predecessors, offsets, or all polled records.
+    /// Finish and commit a batch, a record, a list of records, or all records before the given offsets.
     ///
     /// Blocks until the coordinator acknowledges the commit. Offsets are the next ones to read. With a single topic, a
-    /// partition can be given by its number.
+    /// partition can be given by its number. Without an argument, this finishes nothing, and commits the records that
+    /// are already finished. With `commit_mode="ack"` and during a run, no commit finishes records, and each stops
+    /// before the first unfinished one.
     ///
-    /// A commit is atomic for up to 1,024 partitions of one topic, or 64 in a cooperative group.
+    /// If a commit fails, the consumer neither delivers its records again nor commits them by itself. Your next commit
+    /// in their partition covers them, so `nack` them if you roll back. A commit is atomic for up to 1,024 partitions
+    /// of one topic, or 64 in a cooperative group.
     ///
     /// Raises `RebalancingError`, without sending anything, if a partition was revoked after it was read;
-    /// `OffsetRegressionError` for an offset below the committed one; `InvalidArgumentError` for records of another
-    /// consumer or an offset that was not read; `TimedOutError` if the commit timed out before it was sent;
+    /// `InvalidStateError` if an earlier record of a partition is unfinished; `OffsetRegressionError` for an offset
+    /// below the committed one; `InvalidArgumentError` for records of another consumer, an offset that was not read, or
+    /// no argument with `commit_mode="manual"`; `TimedOutError` if the commit timed out before it was sent;
     /// `CommitOutcomeUnknownError` if it timed out after it was sent.
     #[pyo3(
         signature = (what=CommitArg::All, timeout=Seconds::NEVER),
@@ -270,7 +279,7 @@ impl Consumer {
         block_on(slf.py(), client(slf).committed(partition.0, timeout.0))
     }
 
-    /// Flush pending commits, commit processed records, leave the group and stop all background work.
+    /// Flush pending commits, commit finished records, leave the group and stop all background work.
     ///
     /// This is idempotent and thread-safe: every call returns once the consumer is closed. Work abandoned at the
     /// timeout is listed in `stats().given_up`. A poll in progress raises `ClosedError`, and an iteration ends.
@@ -380,10 +389,8 @@ impl Consumer {
     /// A batch is returned once it has `max_records` records (by default `max_poll_records`), or with fewer after
     /// `max_wait` seconds. It is never empty.
     ///
-    /// With `enable_auto_commit`, requesting the next batch marks the previous one as processed. After an exception or
-    /// `break`, the next loop or poll redelivers the current batch. Only one loop can be active in this mode, and a
-    /// superseded loop raises `InvalidStateError`. With `commit_mode="ack"`, the next loop starts with the
-    /// unacknowledged records. Otherwise it continues after the last record returned, unless you call `nack`.
+    /// Pass each batch to `ack` or `commit` once you have processed it. The rules for unfinished records, and for
+    /// leaving the loop, are those of iterating over the consumer.
     ///
     /// If the loop body exceeds `max_poll_interval_ms`, the iterator raises `MaxPollIntervalError` once. Iterating
     /// again rejoins the group.
@@ -400,10 +407,13 @@ impl Consumer {
 
     /// Iterate over records until the consumer is closed, continuing across rebalances.
     ///
-    /// With `enable_auto_commit`, requesting the next record marks the previous one as processed. After an exception or
-    /// `break`, the next loop or poll redelivers the current record. Only one loop can be active in this mode, and a
-    /// superseded loop raises `InvalidStateError`. With `commit_mode="ack"`, the next loop starts with the
-    /// unacknowledged records. Otherwise it continues after the last record returned, unless you call `nack`.
+    /// Pass each record to `ack` or `commit` once you have processed it. In a group without a `commit_mode`, asking for
+    /// the next record while one is unfinished closes the consumer and raises `InvalidStateError`. If the consumer
+    /// itself has raised an error in the loop body, the loop continues with the unfinished record instead.
+    ///
+    /// After an exception or `break`, the next loop or poll starts with the unfinished records. With
+    /// `commit_mode="manual"`, it continues after the last record returned, unless you call `nack`. Only the modes
+    /// `ack` and `manual` allow several loops at once. Otherwise a superseded loop raises `InvalidStateError`.
     ///
     /// If the loop body exceeds `max_poll_interval_ms`, the iterator raises `MaxPollIntervalError` once. Iterating
     /// again rejoins the group.

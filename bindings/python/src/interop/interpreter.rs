@@ -101,7 +101,7 @@ pub(crate) fn call_python<T>(call: impl FnOnce() -> T) -> T {
 }
 
 /// Turns a `StopIteration` from application code into a `RuntimeError`, as PEP 479 does for generators. It would otherwise end the
-/// surrounding loop silently, and the unprocessed records would be committed.
+/// surrounding loop silently, as if it had no more records.
 #[cold]
 pub(crate) fn replace_stop_iteration(py: Python<'_>, source: &str, error: PyErr) -> PyErr {
     if !error.is_instance_of::<PyStopIteration>(py) && !error.is_instance_of::<PyStopAsyncIteration>(py) {

@@ -28,7 +28,7 @@ use crate::interop::interpreter::{call_python, type_name};
 /// revoked or the consumer is closed, but can then no longer be committed.
 ///
 /// `Batch(records)` builds a batch from the records of one consumer, or from records constructed for a test. Committing
-/// it commits each partition up to its highest offset.
+/// it is the same as committing a list of those records.
 ///
 /// Each pass over a batch creates new records, which run the deserializers again. A change to one record's value
 /// therefore affects neither the next pass nor `values()`. To keep such changes, keep the records: `list(batch)`.
