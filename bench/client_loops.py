@@ -6,7 +6,6 @@ whatever a client has prefetched by then.
 
 import argparse
 import json
-from collections.abc import Iterator
 from itertools import islice
 
 import cursus
@@ -14,12 +13,8 @@ from cursus_consumer import Consumer
 from poll import Meter
 
 
-def parse(values: Iterator[str | bytes], records: int, meter: Meter) -> dict[str, float]:
-    """Parse this many values, and return the measurement."""
-    parsed = 0
-    for value in islice(values, records):
-        json.loads(value)
-        parsed += 1
+def finish(meter: Meter, parsed: int, records: int) -> dict[str, float]:
+    """Return the measurement of a loop that had to parse this many records."""
     if parsed < records:
         raise SystemExit(f"the loop ended after {parsed} of {records} records: check the brokers, and run it again")
     return meter.stop(parsed)
@@ -27,9 +22,14 @@ def parse(values: Iterator[str | bytes], records: int, meter: Meter) -> dict[str
 
 def with_cursus_consumer(arguments: argparse.Namespace) -> dict[str, float]:
     """Read with this package's default settings."""
+    parsed = 0
     meter = Meter()
     with Consumer(brokers=arguments.brokers.split(","), topic=arguments.topic, group_id=arguments.group) as consumer:
-        return parse((record.value for record in consumer), arguments.records, meter)
+        for record in islice(consumer, arguments.records):
+            json.loads(record.value)
+            consumer.ack(record)
+            parsed += 1
+        return finish(meter, parsed, arguments.records)
 
 
 def with_cursus_client(arguments: argparse.Namespace) -> dict[str, float]:
@@ -39,9 +39,13 @@ def with_cursus_client(arguments: argparse.Namespace) -> dict[str, float]:
     )
     if arguments.commit_batch_size is not None:
         config.commit_batch_size = arguments.commit_batch_size
+    parsed = 0
     meter = Meter()
     with cursus.Consumer(config) as consumer:
-        return parse((message.payload for message in consumer), arguments.records, meter)
+        for message in islice(consumer, arguments.records):
+            json.loads(message.payload)
+            parsed += 1
+        return finish(meter, parsed, arguments.records)
 
 
 LOOPS = {"cursus-consumer": with_cursus_consumer, "cursus-client": with_cursus_client}

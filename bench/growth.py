@@ -41,6 +41,7 @@ def main() -> None:
         if arguments.way == "loop":
             for record in consumer:
                 process(record)
+                consumer.ack(record)
         else:
             consumer.run(process, ordering=arguments.way, concurrency=64, max_retries=3)
     print(json.dumps({"records": next(calls), "growth_bytes": memory("VmHWM") - before}))

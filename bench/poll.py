@@ -26,13 +26,8 @@ HANDLERS: dict[str, Any] = {
 }
 # The concurrency of each handler that parses JSON three times.
 CPU_BOUND = {"cpu-key": 64, "cpu-key-serial": 1}
-SETTINGS: dict[str, Any] = {
-    "iterate": {"enable_auto_commit": True},
-    "parse": {"enable_auto_commit": True},
-    "cpu-loop": {"enable_auto_commit": True},
-    "ack": {"commit_mode": "ack"},
-    **{name: {"commit_mode": "ack"} for name in [*HANDLERS, *CPU_BOUND, "batch-handler", "slow"]},
-}
+# The other programs use the default commit mode.
+SETTINGS: dict[str, Any] = {"ack": {"commit_mode": "ack"}}
 
 
 class Meter:
@@ -68,7 +63,9 @@ def poll(consumer: Consumer) -> Batch:
 def batches(consumer: Consumer, records: int) -> None:
     """Poll, and only count the records."""
     while records > 0:
-        records -= len(poll(consumer))
+        batch = poll(consumer)
+        consumer.ack(batch)
+        records -= len(batch)
 
 
 def arrow(consumer: Consumer, records: int) -> None:
@@ -76,13 +73,16 @@ def arrow(consumer: Consumer, records: int) -> None:
     while records > 0:
         batch = poll(consumer)
         batch.__arrow_c_array__()
+        consumer.ack(batch)
         records -= len(batch)
 
 
 def values(consumer: Consumer, records: int) -> None:
     """Poll, and take all values at once."""
     while records > 0:
-        records -= len(poll(consumer).values())
+        batch = poll(consumer)
+        records -= len(batch.values())
+        consumer.ack(batch)
 
 
 def one_by_one(consumer: Consumer, records: int) -> None:
@@ -91,19 +91,13 @@ def one_by_one(consumer: Consumer, records: int) -> None:
         batch = poll(consumer)
         for record in batch:
             _ = record.value
+        consumer.ack(batch)
         records -= len(batch)
 
 
+
+
 def iterate(consumer: Consumer, records: int) -> None:
-    """Iterate over the consumer, and read every value."""
-    for record in consumer:
-        _ = record.value
-        records -= 1
-        if not records:
-            break
-
-
-def ack(consumer: Consumer, records: int) -> None:
     """Iterate over the consumer, and read and acknowledge every record."""
     for record in consumer:
         _ = record.value
@@ -117,6 +111,7 @@ def parse(consumer: Consumer, records: int) -> None:
     """Iterate over the consumer, and parse every value."""
     for record in consumer:
         json.loads(record.value)
+        consumer.ack(record)
         records -= 1
         if not records:
             break
@@ -153,6 +148,7 @@ def cpu_bound_loop(consumer: Consumer, records: int) -> None:
     for record in consumer:
         for _ in range(3):
             json.loads(record.value)
+        consumer.ack(record)
         records -= 1
         if not records:
             break
@@ -193,16 +189,9 @@ def bad_records(retries: int, consumer: Consumer, records: int) -> None:
     )
 
 
-async def loop(consumer: AsyncConsumer, records: int) -> None:
-    """Iterate over the consumer on an event loop."""
-    async for record in consumer:
-        _ = record.value
-        records -= 1
-        if not records:
-            break
 
 
-async def async_ack(consumer: AsyncConsumer, records: int) -> None:
+async def async_iterate(consumer: AsyncConsumer, records: int) -> None:
     """Iterate on an event loop, and acknowledge every record."""
     async for record in consumer:
         _ = record.value
@@ -216,6 +205,7 @@ async def async_parse(consumer: AsyncConsumer, records: int) -> None:
     """Iterate on an event loop, and parse every value."""
     async for record in consumer:
         json.loads(record.value)
+        consumer.ack(record)
         records -= 1
         if not records:
             break
@@ -273,8 +263,8 @@ async def tasks(_: AsyncConsumer, records: int) -> None:
 
 
 ASYNC: dict[str, Callable[[AsyncConsumer, int], Awaitable[None]]] = {
-    "async-iterate": loop,
-    "async-ack": async_ack,
+    "async-iterate": async_iterate,
+    "async-ack": async_iterate,
     "async-parse": async_parse,
     "async-batch-handler": async_batch_handler,
     **{f"async-{name}": partial(async_handler, options) for name, options in HANDLERS.items()},
@@ -283,10 +273,9 @@ ASYNC: dict[str, Callable[[AsyncConsumer, int], Awaitable[None]]] = {
 }
 
 
-def finish_first(consumer: Consumer | AsyncConsumer, batch: Batch, settings: Any) -> int:
+def finish_first(consumer: Consumer | AsyncConsumer, batch: Batch) -> int:
     """Finish the first batch, which is not measured, so that no run repeats it. Return its size."""
-    if settings.get("commit_mode") == "ack":
-        consumer.ack(batch)
+    consumer.ack(batch)
     return len(batch)
 
 
@@ -301,7 +290,7 @@ async def delays(found: list[float]) -> None:
 async def measure(program: Callable[[AsyncConsumer, int], Awaitable[None]], records: int, settings: Any) -> Any:
     """Measure an asyncio program and the event loop's delay."""
     async with AsyncConsumer(**settings) as consumer:
-        left = records - finish_first(consumer, await consumer.poll(timeout=POLL_TIMEOUT), settings)
+        left = records - finish_first(consumer, await consumer.poll(timeout=POLL_TIMEOUT))
         found: list[float] = []
         meter, beside = Meter(), asyncio.create_task(delays(found))
         await program(consumer, left)
@@ -316,7 +305,7 @@ PROGRAMS: dict[str, Callable[[Consumer, int], None]] = {
     "values": values,
     "records": one_by_one,
     "iterate": iterate,
-    "ack": ack,
+    "ack": iterate,
     "batch-handler": batch_handler,
     "parse": parse,
     **{name: partial(handler, options) for name, options in HANDLERS.items()},
@@ -362,7 +351,6 @@ def main() -> None:
         "brokers": arguments.brokers.split(","),
         "topic": arguments.topic,
         "group_id": arguments.group,
-        "enable_auto_commit": False,
         "fetch_batch_size": arguments.batch,
         "max_poll_records": arguments.most,
         **SETTINGS.get(arguments.program.removeprefix("async-"), {}),
@@ -373,7 +361,7 @@ def main() -> None:
     program = PROGRAMS[arguments.program]
     with Consumer(**settings) as consumer:
         scrapes = scraper(consumer) if arguments.metrics else None
-        left = arguments.records - finish_first(consumer, poll(consumer), settings)
+        left = arguments.records - finish_first(consumer, poll(consumer))
         meter = Meter()
         if scrapes:
             scrapes.start()

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Callable
 
-from cursus_consumer import Consumer, CursusError, RebalancingError, RetryableError
+from cursus_consumer import Batch, Consumer, CursusError, RebalancingError, RetryableError
 from output import console, log, table
 
 #: The time without new records after which the consumer counts as caught up.
@@ -65,7 +66,7 @@ def read_in_group(brokers: str, topic: str, group: str, read: dict[int, int]) ->
     with Consumer(brokers=brokers, topic=topic, group_id=group, consumer_id="demo") as consumer:
         consumer.start(timeout=TIMEOUT)
         log(f"Joined as {consumer.stats().member}, with {len(consumer.assignment())} partitions.")
-        follow(consumer, read)
+        follow(consumer, read, consumer.ack)
         try:
             consumer.commit()
         except RetryableError as error:
@@ -77,8 +78,8 @@ def read_in_group(brokers: str, topic: str, group: str, read: dict[int, int]) ->
     return all(done == position or (position == 0 and done is None) for _, position, done in positions)
 
 
-def follow(consumer: Consumer, read: dict[int, int]) -> None:
-    """Poll until no records arrive for QUIET_SECONDS, or until Ctrl-C."""
+def follow(consumer: Consumer, read: dict[int, int], ack: Callable[[Batch], None] | None = None) -> None:
+    """Poll until no records arrive for QUIET_SECONDS, or until Ctrl-C. A group's member passes its `ack` method."""
     last, reported = time.monotonic(), 0
     try:
         while time.monotonic() - last < QUIET_SECONDS:
@@ -90,6 +91,8 @@ def follow(consumer: Consumer, read: dict[int, int]) -> None:
                 continue
             for record in batch:
                 read[record.partition] = read.get(record.partition, 0) + 1
+            if ack is not None:
+                ack(batch)
             if batch:
                 last = time.monotonic()
             total = sum(read.values())

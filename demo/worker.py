@@ -34,7 +34,6 @@ def main() -> None:
         group_id=options.group,
         consumer_id="demo",
         group_protocol="cooperative",
-        commit_mode="manual",
         heartbeat_interval_ms=200,
         max_poll_records=500,
     )

@@ -51,15 +51,14 @@ def process_all(group: str, partition: TopicPartition, batch: Batch) -> None:
 
 def main(brokers: str, topic: str, group: str) -> None:
     """Process until SIGTERM or Ctrl-C."""
-    with Consumer(brokers=brokers, topic=topic, group_id=group, commit_mode="manual") as consumer:
+    with Consumer(brokers=brokers, topic=topic, group_id=group) as consumer:
         consumer.stop_on_signals()
         while True:
             try:
                 batch = consumer.poll()
-                # Finish the whole batch before a call that can raise: only revoked partitions are delivered again.
                 for partition, part in batch.by_partition().items():
                     process_all(group, partition, part)
-                consumer.commit_async(batch.owned())
+                consumer.commit(batch)
             except RetryableError:
                 continue
             except ClosedError:

@@ -12,6 +12,7 @@ def main() -> None:
     with Consumer(brokers=arguments.brokers.split(","), topic=arguments.topic, group_id=arguments.group) as consumer:
         for record in consumer:
             workload.handle(orjson.loads(record.value))
+            consumer.ack(record)
 
 
 if __name__ == "__main__":

@@ -50,6 +50,7 @@ producer = Producer({"bootstrap.servers": mock, "queue.buffering.max.messages": 
 with Consumer(brokers=arguments.brokers.split(","), topic=arguments.topic, group_id=f"copy-{uuid4()}") as source:
     for record in islice(source, arguments.records):
         producer.produce(arguments.topic, value=record.value, key=record.key)
+        source.ack(record)
 producer.flush()
 print(json.dumps({"brokers": mock.split(",")}), flush=True)
 signal.pause()

@@ -25,8 +25,11 @@ parser.add_argument("--records", type=int, required=True, help="how many records
 parser.add_argument("--rate", type=int, required=True, help="records per second")
 arguments = parser.parse_args()
 
+records = []
 with Consumer(brokers=arguments.brokers.split(","), topic=arguments.topic, group_id=f"copy-{uuid4()}") as source:
-    records = [(record.key, record.value) for record in islice(source, arguments.records)]
+    for record in islice(source, arguments.records):
+        records.append((record.key, record.value))
+        source.ack(record)
 producer = Producer({"test.mock.num.brokers": 1, "linger.ms": 0, "log_level": 4})
 brokers = producer.list_topics(arguments.topic).brokers.values()
 print(json.dumps({"brokers": [f"{broker.host}:{broker.port}" for broker in brokers]}), flush=True)

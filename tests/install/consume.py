@@ -8,7 +8,7 @@ from cursus_consumer import Consumer
 if sysconfig.get_config_var("Py_GIL_DISABLED"):
     assert not sys._is_gil_enabled()
 
-with Consumer(brokers=[sys.argv[1]], topic="orders", group_id="billing", commit_mode="manual") as consumer:
+with Consumer(brokers=[sys.argv[1]], topic="orders", group_id="billing") as consumer:
     for record in consumer:
         print(record.offset)
         consumer.commit(record)

@@ -88,6 +88,7 @@ def main(way, name):
         else:
             for record in consumer:
                 work(record)
+                consumer.ack(record)
 
 
 if __name__ == "__main__":

@@ -303,7 +303,7 @@ def test_the_recorded_lag_equals_that_of_a_real_standalone_broker(tmp_path):
         broker.produce("orders", ["a", "b", "c"], 0)
         broker.produce("orders", ["d", "e"], 1)
         eventually(lambda: broker.end_offsets("orders") == {0: 3, 1: 2})
-        with Consumer(brokers=broker.brokers, topic="orders", group_id="billing", commit_mode="manual") as consumer:
+        with Consumer(brokers=broker.brokers, topic="orders", group_id="billing") as consumer:
             consumer.commit(next(iter(consumer)))
         samples = re.findall(r"^(cursus_\S+) (\S+)$", broker.metrics(), re.MULTILINE)
 

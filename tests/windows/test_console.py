@@ -35,7 +35,7 @@ settings = dict(brokers=[sys.argv[1]], topic=sys.argv[2], group_id=sys.argv[3])
 
 BLOCKING = """
 try:
-    with Consumer(**settings, commit_mode="manual") as consumer:
+    with Consumer(**settings) as consumer:
         for record in consumer:
             consumer.commit(record)
             print(record.offset)
@@ -46,7 +46,7 @@ except KeyboardInterrupt:
 ASYNCIO = """
 async def main():
     assert isinstance(asyncio.get_running_loop(), asyncio.ProactorEventLoop)
-    async with AsyncConsumer(**settings, commit_mode="manual") as consumer:
+    async with AsyncConsumer(**settings) as consumer:
         async for record in consumer:
             await consumer.commit(record)
             print(record.offset)
