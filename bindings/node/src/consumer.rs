@@ -20,7 +20,7 @@ use crate::arguments::{
 use crate::commit_waits::CommitWaits;
 use crate::hooks::{cleanup, enter, promise};
 use crate::poller::Poller;
-use crate::records::{RecordRef, Span, position, positions};
+use crate::records::{Span, position, positions};
 use crate::run_options::run_options;
 use crate::runner::Runner;
 use crate::settings::settings;
@@ -252,10 +252,9 @@ impl Consumer {
         self.spawn_commit(env, |client| client.commit(CommitTarget::All, timeout(timeout_ms)?))
     }
 
-    /// Commits each partition up to the highest offset among the records.
     #[napi]
-    pub fn commit_records(&self, env: &Env, records: Vec<RecordRef>, timeout_ms: Option<f64>) -> napi::Result<f64> {
-        self.spawn_commit(env, |client| client.commit(CommitTarget::Batch(&batch(&records)?), timeout(timeout_ms)?))
+    pub fn commit_records(&self, env: &Env, spans: Vec<Span>, timeout_ms: Option<f64>) -> napi::Result<f64> {
+        self.spawn_commit(env, |client| client.commit(CommitTarget::Batch(&positions(&spans)?), timeout(timeout_ms)?))
     }
 
     #[napi]
@@ -281,14 +280,14 @@ impl Consumer {
         self.commit_waits.end_wait();
     }
 
-    /// Returns, for each record, whether it can still be committed.
+    /// Returns, for each span, whether it can still be committed.
     #[napi]
-    pub fn owned(&self, env: &Env, records: Vec<RecordRef>) -> napi::Result<Vec<bool>> {
-        let is_owned = |record: &RecordRef| {
-            let batch = Batch::from_records([&record.record()?])?;
+    pub fn owned(&self, env: &Env, spans: Vec<Span>) -> napi::Result<Vec<bool>> {
+        let is_owned = |span: &Span| {
+            let batch = Batch::from_records([&span.first()?])?;
             Ok(!self.client.owned(&batch)?.is_empty())
         };
-        enter(env, || records.iter().map(is_owned).collect())
+        enter(env, || spans.iter().map(is_owned).collect())
     }
 
     #[napi]
@@ -465,11 +464,6 @@ impl Consumer {
     pub fn metrics(&self, env: &Env) -> napi::Result<OwnedValue> {
         enter(env, || Ok(OwnedValue::list(self.client.consumer()?.metrics())))
     }
-}
-
-fn batch(records: &[RecordRef]) -> Result<Batch> {
-    let records = records.iter().map(RecordRef::record).collect::<Result<Vec<_>>>()?;
-    Batch::from_records(&records)
 }
 
 /// Returns the default timeout of `close` in milliseconds.

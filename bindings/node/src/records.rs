@@ -243,21 +243,7 @@ pub(crate) fn chunk<'env>(
     Ok((chunk.buffers(env, None)?.into(), count))
 }
 
-/// A reference to a record: the index buffer of its chunk, and the record's position in that chunk.
-#[napi(object, object_to_js = false)]
-pub struct RecordRef {
-    pub index: Buffer,
-    pub record: u32,
-}
-
-impl RecordRef {
-    /// Rebuilds the record with an empty key and value, which suffices to commit it.
-    pub(crate) fn record(&self) -> Result<Record> {
-        position(&self.index, self.record)
-    }
-}
-
-/// The records `from..to` of the chunk whose index buffer is `index`.
+/// The records `from..to` of the chunk whose index buffer is `index`. They all belong to one part.
 #[napi(object, object_to_js = false)]
 pub struct Span {
     pub index: Buffer,
@@ -265,10 +251,35 @@ pub struct Span {
     pub to: u32,
 }
 
-/// Rebuilds the records with empty keys and values, as a batch to acknowledge or redeliver.
+impl Span {
+    /// Rebuilds the first record with an empty key and value.
+    pub(crate) fn first(&self) -> Result<Record> {
+        position(&self.index, self.from)
+    }
+
+    fn positions(&self) -> Result<FramePart> {
+        let Entry { origin, partition, .. } = Entry::read(&self.index, self.from)?;
+        let offsets = self.offsets().ok_or_else(corrupt_index)?;
+        FramePart::of_offsets(origin, partition, &offsets)
+    }
+
+    fn offsets(&self) -> Option<Vec<u64>> {
+        let parts = u32::from_ne_bytes(*self.index.get(4..)?.first_chunk()?);
+        let entries = self.index.get(HEAD + PART * parts as usize..)?;
+        let entries = entries.get(RECORD * self.from as usize..RECORD * self.to as usize)?;
+        let offset = |entry: &[u8]| Some(u64::from_ne_bytes(*entry.first_chunk()?));
+        entries.chunks_exact(RECORD).map(offset).collect()
+    }
+}
+
+/// Rebuilds the records with empty keys and values, as a batch to commit, acknowledge or redeliver.
 pub(crate) fn positions(spans: &[Span]) -> Result<Batch> {
-    let records = spans.iter().flat_map(|span| (span.from..span.to).map(|i| position(&span.index, i)));
-    Batch::from_records(&records.collect::<Result<Vec<_>>>()?)
+    let parts = spans.iter().map(Span::positions).collect::<Result<_>>()?;
+    FramePart::join(parts)
+}
+
+fn corrupt_index() -> Error {
+    Error::new(ErrorKind::Internal, "a record's index buffer is corrupt")
 }
 
 /// One record's metadata, decoded from a chunk's index buffer.
@@ -304,7 +315,7 @@ impl<'a> Entry<'a> {
                 after_value: envelopes.get(gap..word(at + 28)?)?,
             })
         };
-        read().ok_or_else(|| Error::new(ErrorKind::Internal, "a record's index buffer is corrupt"))
+        read().ok_or_else(corrupt_index)
     }
 }
 

@@ -351,12 +351,12 @@ export class Consumer<K = Buffer, V = Buffer>
   }
 
   #startCommit(what: Records | Offsets | undefined, timeoutMs: number | undefined): number {
-    if (what === undefined) return this.#native.commitAll(timeoutMs, this.#driver.isInListener())
-    if (what instanceof Record) return this.#native.commitRecords([what._ref()], timeoutMs)
+    if (what === undefined) return this.#native.commitAll(timeoutMs)
+    if (what instanceof Record) return this.#native.commitRecords(spansOf([what]), timeoutMs)
     const input = offsets(what)
     if (input !== undefined) return this.#native.commitOffsets(input, timeoutMs)
     const batch = asBatch(what, COMMIT_REMEDY)
-    if (batch !== undefined) return this.#native.commitRecords(batch._last(), timeoutMs)
+    if (batch !== undefined) return this.#native.commitRecords(spansOf(batch), timeoutMs)
     const hint = what === null ? '. To commit all polled records, omit the argument' : ''
     throw new TypeError(
       `expected a Batch, a Record, an array of records or offsets by partition, not ${typeName(what)}${hint}`,
@@ -655,7 +655,7 @@ export class Consumer<K = Buffer, V = Buffer>
   /** The records of a batch that may still be committed: see {@link Batch.owned}. */
   owned(batch: Batch<K, V>): Batch<K, V> {
     if (!(batch instanceof Batch)) throw new TypeError(`expected a Batch, not ${typeName(batch)}`)
-    const owned = this.#native.owned(batch._last())
+    const owned = this.#native.owned(spansOf(batch))
     return new Batch(
       batch._parts().filter((_, i) => owned[i]),
       this.#driver.weak,

@@ -37,11 +37,10 @@ interface EndedPoll {
 
 /**
  * The async context of running listeners. It identifies their poller, so that reentrant polls can be rejected. A timer
- * that a listener starts keeps its context, so both fields are cleared when the listeners end.
+ * that a listener starts keeps its context, so the field is cleared when the listeners end.
  */
 interface ListenerContext {
   poller: Operation | undefined
-  consumer: Consumer | undefined
 }
 
 const listenerContext = new AsyncLocalStorage<ListenerContext>()
@@ -178,11 +177,6 @@ export class PollDriver {
     }
   }
 
-  /** Whether the running code is part of one of this consumer's rebalance listeners, which has not ended yet. */
-  isInListener(): boolean {
-    return listenerContext.getStore()?.consumer === this.#consumer
-  }
-
   /** Throws if called from a listener that this poller is running, because queueing the call would deadlock. */
   rejectReentrant(poller: native.Poller): void {
     if (listenerContext.getStore()?.poller === poller) poller.rejectReentrant()
@@ -235,7 +229,6 @@ export class PollDriver {
       await listeners
       return true
     }
-    poller.rebalanceOvertaken()
     const poll = { signal, wasAborted: signal?.aborted === true, isRevocation: rebalance[0] !== 'assigned' }
     void this.#finishInBackground(listeners, poll)
     signal?.throwIfAborted()
@@ -274,7 +267,7 @@ export class PollDriver {
    */
   async #dispatch(poller: Operation, [kind, entries]: Rebalance, onError?: (error: unknown) => void): Promise<void> {
     const event = kind === 'lost' && this.#consumer.rawListeners(kind).length === 0 ? 'revoked' : kind
-    const call: ListenerContext = { poller, consumer: this.#consumer }
+    const call: ListenerContext = { poller }
     let hasFailed = false
     activeListeners += 1
     try {
@@ -293,7 +286,6 @@ export class PollDriver {
     } finally {
       // The listeners have ended, so let background work that they started poll without being rejected as reentrant.
       call.poller = undefined
-      call.consumer = undefined
       poller.rebalanceDone(hasFailed)
       // Async context tracking slows every promise in the process, so enable it only while listeners run.
       if (--activeListeners === 0) listenerContext.disable()

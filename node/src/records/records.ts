@@ -33,12 +33,6 @@ const BufferView = Reflect.get(Buffer, Symbol.species) as new (
   length: number,
 ) => Buffer
 
-/** A reference from which the addon can rebuild a record. @internal */
-export interface RecordRef {
-  index: Buffer
-  record: number
-}
-
 /**
  * A group of records of one topic, as copied from the addon: an index buffer with their metadata, and a data buffer
  * with their keys and values.
@@ -364,11 +358,6 @@ export class Record<K = Buffer, V = Buffer> {
     return { topic, partition, offset: String(offset), key: key.toString(), value: value.toString() }
   }
 
-  /** @internal */
-  _ref(): RecordRef {
-    return { index: this.#chunk.index, record: this.#i }
-  }
-
   /** Describe the record without its contents, which may be sensitive. */
   toString(): string {
     return `Record ${this.topic}-${this.partition}@${this.offset}, key of ${this.keyBytes.length} bytes, value of ${this.valueBytes.length} bytes`
@@ -442,11 +431,7 @@ export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
     return new Batch(chunks.map(whole), consumer)
   }
 
-  /**
-   * Build a batch from the records of one consumer, or from records constructed for a test.
-   *
-   * Committing the batch commits each partition up to its highest offset in the batch.
-   */
+  /** Build a batch from the records of one consumer, or from records constructed for a test. */
   static from<K = Buffer, V = Buffer>(records: Iterable<Record<K, V>>): Batch<K, V> {
     const spans: Span[] = []
     for (const record of records) {
@@ -591,11 +576,6 @@ export class Batch<K = Buffer, V = Buffer> implements Iterable<Record<K, V>> {
       else spans.push(part)
     }
     return withJson(new Map([...all].map(([partition, spans]) => [partition, new Batch(spans, this.#consumer)])))
-  }
-
-  /** The last record of each range from {@link Batch._parts}. A commit needs only these records' offsets. @internal */
-  _last(): RecordRef[] {
-    return this._parts().map(({ chunk, to }) => ({ index: chunk.index, record: to - 1 }))
   }
 
   /** The offsets that committing this batch would commit: the last offset plus one, per partition. */

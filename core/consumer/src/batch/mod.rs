@@ -108,9 +108,7 @@ impl Batch {
         let records: Vec<_> = records.into_iter().collect();
         let Some(first) = records.first() else { return Ok(Self::default()) };
         if records.iter().any(|record| record.consumer != first.consumer) {
-            return Err(invalid_argument(
-                "records of several consumers can't be combined into one batch: build a separate batch for each consumer",
-            ));
+            return Err(several_consumers());
         }
         let slices = merge_slices(records.iter().map(|record| (&record.slice, record.index)));
         Ok(Self::new(first.consumer, None, slices))
@@ -225,6 +223,12 @@ fn merge_slices<'a>(records: impl IntoIterator<Item = (&'a Slice, usize)>) -> Ve
         }
     }
     slices
+}
+
+fn several_consumers() -> Error {
+    invalid_argument(
+        "records of several consumers can't be combined into one batch: build a separate batch for each consumer",
+    )
 }
 
 fn invalid_argument(message: impl Into<String>) -> Error {

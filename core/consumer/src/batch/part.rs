@@ -2,8 +2,11 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::frame::{AssignmentEpoch, Slice};
-use super::{BY_HAND, Batch, Record, RecordView};
+use cursus_wire::RecordBatch;
+
+use super::frame::{AssignmentEpoch, Frame, Slice};
+use super::{BY_HAND, Batch, Record, RecordView, check_offset, invalid_argument, several_consumers};
+use crate::error::Result;
 use crate::types::TopicPartition;
 
 /// Consecutive records of one frame (fetch response), for bindings that read the frame's memory directly.
@@ -107,6 +110,40 @@ impl FramePart {
     pub(crate) fn new(consumer: u64, slice: Slice) -> Self {
         slice.frame.mark_delivered();
         Self { consumer, slice }
+    }
+
+    /// Rebuilds records that a binding has copied, with empty keys and values. They can be committed and acknowledged
+    /// like the originals. One frame holds them all, which is much cheaper than a [`Record::of`] for each.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) unless the offsets could be those of one fetch
+    /// response: at least one, in ascending order.
+    pub fn of_offsets(origin: Origin, partition: TopicPartition, offsets: &[u64]) -> Result<Self> {
+        let Some(last) = offsets.last() else { return Err(invalid_argument("a part needs at least one offset")) };
+        check_offset(*last)?;
+
+        let empty_record = |offset: &u64| cursus_wire::Record { offset: *offset, ..Default::default() };
+        let records: Vec<_> = offsets.iter().map(empty_record).collect();
+        let encoded = cursus_wire::batch::encode(partition.topic.as_str(), partition.partition, "1", false, &records);
+        let batch = RecordBatch::parse(encoded).map_err(|error| invalid_argument(error.to_string()))?;
+
+        let frame = Arc::new(Frame::new(batch, Arc::default()));
+        let Origin { consumer, epoch, seek_epoch } = origin;
+        Ok(Self::new(consumer, Slice { partition, epoch, seek_epoch, frame, records: 0..offsets.len() }))
+    }
+
+    /// Builds a batch from parts, like [`Batch::from_records`].
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) if the parts come from different consumers.
+    pub fn join(parts: Vec<Self>) -> Result<Batch> {
+        let Some(consumer) = parts.first().map(|first| first.consumer) else { return Ok(Batch::default()) };
+        if parts.iter().any(|part| part.consumer != consumer) {
+            return Err(several_consumers());
+        }
+        Ok(Batch::new(consumer, None, parts.into_iter().map(|part| part.slice).collect()))
     }
 
     #[inline]
