@@ -149,9 +149,9 @@ typedef struct cursus_call_t cursus_call_t;
 /**
  * A consumer, either a member of a consumer group or with manually assigned partitions.
  *
- * All functions except `cursus_consumer_free` are thread-safe. With "enable_auto_commit", poll from
- * one thread only, because each poll marks the previous batch as processed. The consumer connects
- * on the first call that starts it, polls, assigns partitions or queries a broker.
+ * All functions except `cursus_consumer_free` are thread-safe. Polls must not overlap unless
+ * "commit_mode" is "ack" or "manual". The consumer connects on the first call that starts it,
+ * polls, assigns partitions or queries a broker.
  *
  * Timeouts are in milliseconds: 0 returns immediately and `CURSUS_WAIT_FOREVER` blocks
  * indefinitely. Functions that may block are documented as such.
@@ -202,10 +202,14 @@ typedef struct cursus_histogram_t cursus_histogram_t;
  * An iterator over a consumer's records. It continues across rebalances and ends when the consumer
  * is closed.
  *
- * With "enable_auto_commit", requesting the next record marks the previous one as processed. If the
- * iteration is freed early, the next iteration or poll redelivers its current record. Only one
- * iteration can be active in this mode: once a newer one is in use, the older one fails with
- * `CURSUS_ERR_INVALID_STATE`.
+ * In a group, finish each record with `cursus_iteration_ack`, and each batch with
+ * `cursus_consumer_ack_batch` or a commit, before you request the next one. Otherwise the consumer
+ * closes, and that request fails with `CURSUS_ERR_INVALID_STATE`. To hold records meanwhile, set
+ * "commit_mode" to "ack".
+ *
+ * If the iteration is freed early, the next iteration or poll starts with the unfinished records,
+ * except in the commit mode "manual". Unless the mode is "ack" or "manual", only one iteration can
+ * be active: once a newer one is in use, the older one fails with `CURSUS_ERR_INVALID_STATE`.
  *
  * An iteration keeps its consumer alive, even after `cursus_consumer_free`.
  */
@@ -542,13 +546,11 @@ void cursus_settings_set_read_isolation(cursus_settings_t *settings,
                                         const char *value);
 
 /**
- * Whether each poll marks the previous records as processed, to be committed periodically and at
- * close. Prefer `commit_mode`, which sets this too.
+ * Another way to set `commit_mode`: true means `auto`, and false means `manual`.
  *
- * Default: true.
+ * Not set by default.
  */
-void cursus_settings_set_enable_auto_commit(cursus_settings_t *settings,
-                                            bool value);
+void cursus_settings_set_enable_auto_commit(cursus_settings_t *settings, bool value);
 
 /**
  * The interval between automatic commits, in milliseconds. For 30 seconds after a rebalance,
@@ -792,11 +794,10 @@ void cursus_settings_set_wire_version(cursus_settings_t *settings,
                                       const char *value);
 
 /**
- * How offsets are committed. `auto`: each poll or loop iteration marks the previously returned
- * records as processed. `manual`: offsets are committed only when the application calls `commit`.
- * `ack`: only records passed to `ack` are ever committed, periodically, at close and by `commit`.
- * If unset, `enable_auto_commit` decides. If that is false, `commit()` commits only acknowledged
- * records once `ack` has been called.
+ * What finishes a record, so that it can be committed. By default, pass each record to `ack` or
+ * `commit` before you ask for more. `ack`: only `ack` does, and you may hold records meanwhile.
+ * `manual`: only `commit` does, and the consumer commits nothing by itself. `auto`: asking for more
+ * records finishes the earlier ones, processed or not.
  *
  * One of auto, manual, ack. Not set by default.
  */
@@ -918,9 +919,11 @@ cursus_error_t *cursus_consumer_start(cursus_consumer_t *consumer,
  * The batch has at most "max_poll_records" records and is empty on timeout. The caller must free
  * it, even if it is empty. On failure, `*batch` is NULL.
  *
- * With "enable_auto_commit", this call marks the previous batch as processed, even if your code
- * failed to process it. To receive those records again, call `cursus_consumer_nack_batch` before
- * you poll.
+ * In a group, pass each batch to `cursus_consumer_commit` or `cursus_consumer_ack_batch` before you
+ * poll again, or to `cursus_consumer_nack_batch` to receive it again. Otherwise the consumer
+ * closes, and the poll fails with `CURSUS_ERR_INVALID_STATE`. After an error of the consumer that
+ * is not your program's mistake, the poll starts with the unfinished records instead. The setting
+ * "commit_mode" selects other rules.
  *
  * Fails with `CURSUS_ERR_REBALANCING` once after each rebalance, and with
  * `CURSUS_ERR_MAX_POLL_INTERVAL` once if polls were more than "max_poll_interval_ms" apart. Poll
@@ -941,8 +944,8 @@ cursus_error_t *cursus_consumer_poll_up_to(cursus_consumer_t *consumer,
  * Start a graceful stop and return immediately. This is the only async-signal-safe function.
  *
  * The consumer delivers no more records. It waits until running handlers return, until the
- * application polls or iterates again, which shows that it has finished the previous records, and
- * until outstanding acknowledgements arrive. Then it commits, leaves the group and closes:
+ * application polls or iterates again if it still has records, and in the commit mode "ack" until
+ * outstanding acknowledgements arrive. Then it commits, leaves the group and closes:
  * `cursus_run_work` and iterations end normally, and a poll fails with `CURSUS_ERR_CLOSED`. After
  * that, call `cursus_consumer_close` to wait until the consumer is closed.
  *
@@ -976,7 +979,7 @@ cursus_error_t *cursus_consumer_stop_on_signals(cursus_consumer_t *consumer,
                                                 int64_t timeout_ms);
 
 /**
- * Flush pending commits, commit processed records, leave the group and stop all background work.
+ * Flush pending commits, commit finished records, leave the group and stop all background work.
  * Blocks for at most `timeout_ms`; 10,000 is a good value.
  *
  * This is idempotent and thread-safe: every call returns once the consumer is closed. Work
@@ -995,14 +998,7 @@ cursus_error_t *cursus_consumer_stop_on_signals(cursus_consumer_t *consumer,
 cursus_error_t *cursus_consumer_close(cursus_consumer_t *consumer,
                                       int64_t timeout_ms);
 
-/**
- * Like `cursus_consumer_close`, for a program that closes because of an error of its own, such as a
- * failed write.
- *
- * If the revocation callback calls `cursus_consumer_commit_all`, that covers only the records that
- * are marked as processed, because the program may have lost the others. The C++ wrapper calls this
- * while an exception unwinds the stack.
- */
+/** The same as `cursus_consumer_close`. */
 cursus_error_t *cursus_consumer_close_after_error(cursus_consumer_t *consumer,
                                                   int64_t timeout_ms);
 
@@ -1043,10 +1039,9 @@ cursus_error_t *cursus_batch_slice(const cursus_batch_t *batch,
                                    cursus_batch_t **slice);
 
 /**
- * Create a batch of the records at the given indices, in that order. Committing the new batch
- * commits each partition up to the highest selected offset, including any records that were left
- * out before it. The caller must free the new batch. Fails with `CURSUS_ERR_INVALID_ARGUMENT` if an
- * index is out of range.
+ * Create a batch of the records at the given indices, in that order. A commit of the new batch
+ * cannot pass an unfinished record that was left out. The caller must free the new batch. Fails
+ * with `CURSUS_ERR_INVALID_ARGUMENT` if an index is out of range.
  */
 cursus_error_t *cursus_batch_select(const cursus_batch_t *batch,
                                     const size_t *places,
@@ -1277,8 +1272,13 @@ bool cursus_dead_letter_details_omitted(const cursus_dead_letter_t *letter);
 void cursus_dead_letter_free(cursus_dead_letter_t *letter);
 
 /**
- * Commit a batch: for each partition, the offset after its last record in the batch. Blocks until
- * the coordinator acknowledges the commit.
+ * Finish the records of a batch, and commit their offsets. Blocks until the coordinator
+ * acknowledges the commit.
+ *
+ * If the commit fails, the consumer neither delivers its records again nor commits them by itself.
+ * Your next commit in their partition covers them, so call `cursus_consumer_nack_batch` if you roll
+ * back. In the commit mode "ack" and during a run, a commit finishes no record, and stops before
+ * the first unfinished one.
  *
  * A commit is atomic for up to 1,024 partitions of one topic, or 64 in a cooperative group.
  *
@@ -1286,23 +1286,24 @@ void cursus_dead_letter_free(cursus_dead_letter_t *letter);
  * its records were read; `CURSUS_ERR_OFFSET_REGRESSION` for an offset below the committed one;
  * `CURSUS_ERR_INVALID_ARGUMENT` for a batch of another consumer; `CURSUS_ERR_TIMED_OUT` if the
  * commit timed out before it was sent; `CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN` if it timed out after it
- * was sent.
+ * was sent; `CURSUS_ERR_INVALID_STATE` if an earlier record of a partition is unfinished.
  */
 cursus_error_t *cursus_consumer_commit(cursus_consumer_t *consumer,
                                        const cursus_batch_t *batch,
                                        int64_t timeout_ms);
 
 /**
- * Commit all polled records or, when using acknowledgements, each partition up to its first
- * unacknowledged record. May block. Fails like `cursus_consumer_commit`.
+ * Commit the records that are already finished. It finishes none, so in the commit mode "manual" it
+ * fails with `CURSUS_ERR_INVALID_ARGUMENT`. May block. Otherwise it fails like
+ * `cursus_consumer_commit`.
  */
 cursus_error_t *cursus_consumer_commit_all(cursus_consumer_t *consumer,
                                            int64_t timeout_ms);
 
 /**
- * Commit the given offsets. Each is the next offset to read from its partition. May block. Fails
- * like `cursus_consumer_commit`, and also for an offset beyond the records that this consumer has
- * read.
+ * Commit the given offsets. Each is the next offset to read from its partition, and finishes all
+ * earlier records. May block. Fails like `cursus_consumer_commit`, and also for an offset beyond
+ * the records that this consumer has read.
  */
 cursus_error_t *cursus_consumer_commit_offsets(cursus_consumer_t *consumer,
                                                const cursus_partition_t *partitions,
@@ -1325,7 +1326,10 @@ cursus_error_t *cursus_consumer_commit_async(cursus_consumer_t *consumer,
                                              cursus_commit_callback_t callback,
                                              void *user_data);
 
-/** Start committing all polled records. Otherwise like `cursus_consumer_commit_async`. */
+/**
+ * Like `cursus_consumer_commit_all`, but without blocking. Otherwise like
+ * `cursus_consumer_commit_async`.
+ */
 cursus_error_t *cursus_consumer_commit_all_async(cursus_consumer_t *consumer,
                                                  int64_t timeout_ms,
                                                  cursus_commit_callback_t callback,
@@ -1351,18 +1355,18 @@ cursus_error_t *cursus_consumer_owned(cursus_consumer_t *consumer,
                                       cursus_batch_t **owned);
 
 /**
- * Mark record `i` of a batch as processed. Records can be acknowledged in any order.
+ * Finish record `i` of a batch. Records can be acknowledged in any order.
  *
- * Each partition is committed up to its first unacknowledged record, every
- * "auto_commit_interval_ms" and on close, so several workers can share a batch. Use it with
- * "commit_mode" set to "ack".
+ * Each partition is committed up to its first unfinished record, every "auto_commit_interval_ms"
+ * and on close, so several workers can share a batch. To request more records before you have
+ * acknowledged the earlier ones, set "commit_mode" to "ack".
  *
- * During a run it has no effect. After `CURSUS_ERR_HANDLER_FAILED`, it skips a record of
- * `cursus_error_records`, in any mode.
+ * It does nothing if the partition was revoked or the consumer is closed, because the record is
+ * then delivered again. During a run it has no effect. After `CURSUS_ERR_HANDLER_FAILED`, it skips
+ * a record of `cursus_error_records`, in any mode.
  *
- * Fails with `CURSUS_ERR_REBALANCING` if the partition was revoked after the record was read;
- * `CURSUS_ERR_INVALID_STATE` in the commit modes "auto" and "manual", and without a group;
- * `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.
+ * Fails with `CURSUS_ERR_INVALID_STATE` in the commit modes "auto" and "manual", and without a
+ * group; `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.
  */
 cursus_error_t *cursus_consumer_ack(cursus_consumer_t *consumer,
                                     const cursus_batch_t *batch,
@@ -1768,6 +1772,15 @@ cursus_error_t *cursus_iteration_next_record(cursus_iteration_t *iteration,
                                              const cursus_record_t **record);
 
 /**
+ * Finish the record that `cursus_iteration_next_record` returned last. Call it after you have
+ * processed the record, and before you request the next one. It does not block.
+ *
+ * Otherwise like `cursus_consumer_ack`. It also fails with `CURSUS_ERR_INVALID_STATE` if there is
+ * no current record.
+ */
+cursus_error_t *cursus_iteration_ack(cursus_iteration_t *iteration);
+
+/**
  * Get the current record as a batch that can be kept, acknowledged or committed. The batch is empty
  * if there is no current record. The caller must free it.
  */
@@ -1783,8 +1796,8 @@ cursus_error_t *cursus_iteration_next_batch(cursus_iteration_t *iteration,
                                             cursus_batch_t **batch);
 
 /**
- * With "enable_auto_commit", mark the current record or batch as processed without dequeuing the
- * next. Does nothing in the other commit modes, or for NULL. It does not block.
+ * With "commit_mode" set to "auto", or without a group, finish the current record or batch without
+ * dequeuing the next. Does nothing in the other commit modes, or for NULL. It does not block.
  */
 void cursus_iteration_advance(cursus_iteration_t *iteration);
 

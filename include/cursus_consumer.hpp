@@ -138,10 +138,18 @@ public:
     return polled;
   }
 
-  /** Iterates over records until the consumer is closed: `for (auto record : consumer.records())`. */
+  /**
+   * Iterates over records until the consumer is closed. In a group, finish each one before the next:
+   *
+   *     auto records = consumer.records();
+   *     for (auto record : records) {
+   *       process(record);
+   *       records.ack();
+   *     }
+   */
   iteration<record> records() &;
   iteration<record> records() && = delete;
-  /** Iterates over batches until the consumer is closed. */
+  /** Iterates over batches until the consumer is closed. Pass each to `ack_batch` or `commit` before the next. */
   iteration<batch> batches() &;
   iteration<batch> batches() && = delete;
   /**
@@ -170,6 +178,7 @@ public:
   void commit(const batch &target, timeout limit = timeout::never()) {
     cursus::check(cursus_consumer_commit(get(), target.get(), detail::wait_ms(limit)));
   }
+  /** Commits the records that are already finished. It finishes none. */
   void commit_all(timeout limit = timeout::never()) {
     cursus::check(cursus_consumer_commit_all(get(), detail::wait_ms(limit)));
   }
@@ -196,9 +205,9 @@ public:
     });
   }
 
-  /** Marks record `i` of a batch as processed. */
+  /** Finishes record `i` of a batch. For the record of a loop, use `iteration::ack`. */
   void ack(const batch &source, std::size_t i) { cursus::check(cursus_consumer_ack(get(), source.get(), i)); }
-  /** Marks every record of a batch as processed. */
+  /** Finishes every record of a batch. */
   void ack_batch(const batch &all) { cursus::check(cursus_consumer_ack_batch(get(), all.get())); }
   /** Redelivers the failed record `i` and all later records of its batch, in every partition. */
   void nack(const batch &source, std::size_t i) { cursus::check(cursus_consumer_nack(get(), source.get(), i)); }
@@ -337,8 +346,9 @@ public:
   void stop_on_signals(timeout limit = std::chrono::seconds(10)) {
     cursus::check(cursus_consumer_stop_on_signals(get(), detail::wait_ms(limit)));
   }
-  /** While an exception unwinds the stack, this and the destructor call `cursus_consumer_close_after_error`. */
-  void close(timeout limit = std::chrono::seconds(10)) { check_with_callbacks(close_handle(detail::wait_ms(limit))); }
+  void close(timeout limit = std::chrono::seconds(10)) {
+    check_with_callbacks(cursus_consumer_close(get(), detail::wait_ms(limit)));
+  }
 
   cursus_consumer_t *get() const { return consumer_.get(); }
 
@@ -379,18 +389,10 @@ private:
    */
   void close_quietly() noexcept {
     if (!consumer_) return;
-    cursus_error_free(close_handle(10'000));
+    cursus_error_free(cursus_consumer_close(get(), 10'000));
     // A destructor cannot throw, so discard any exception from a callback.
     detail::pending_exception() = nullptr;
   }
-
-  cursus_error_t *close_handle(std::int64_t timeout_ms) noexcept {
-    if (std::uncaught_exceptions() > earlier_exceptions_) return cursus_consumer_close_after_error(get(), timeout_ms);
-    return cursus_consumer_close(get(), timeout_ms);
-  }
-
-  /** A consumer that a destructor creates during unwinding has not failed. */
-  int earlier_exceptions_ = std::uncaught_exceptions();
 
   static void check_with_callbacks(cursus_error_t *error) {
     if (detail::pending_exception()) {
@@ -459,8 +461,9 @@ private:
 };
 
 /**
- * A single-pass range over records or batches that ends when the consumer is closed. Leaving the loop does not mark the
- * current record or batch as processed. Another loop over the same range continues after the last item that was read.
+ * A single-pass range over records or batches that ends when the consumer is closed. Leaving the loop does not finish the
+ * current record or batch. Another loop over the same range continues after the last item that was read, so finish that
+ * item first. A new range starts with the unfinished records.
  */
 template <class Item>
 class iteration {
@@ -493,6 +496,13 @@ public:
     iteration *source_;
   };
 
+  /** Finishes the record that the loop dequeued last, and never waits for another: see `cursus_iteration_ack`. */
+  void ack() {
+    static_assert(std::is_same_v<Item, record>, "pass a loop's batch to consumer::ack_batch");
+    cursus::check(cursus_iteration_ack(iteration_.get()));
+    is_unread_ = false;
+  }
+
   /**
    * The current record, as a batch that can be kept, acknowledged or committed.
    *
@@ -517,7 +527,7 @@ public:
   std::optional<cursus::dead_letter> dead_letter() const { return current().dead_letter(0); }
 
   iterator begin() {
-    // A comparison with `end` may have dequeued an item. Advancing again would commit it unseen.
+    // A comparison with `end` may have dequeued an item. Advancing again would skip it.
     if (is_behind_ || !is_unread_) next();
     return iterator(this);
   }
@@ -534,7 +544,7 @@ private:
         })) {}
 
   /**
-   * `std::views::take` increments once more than it reads, and a commit can cover every dequeued record. The next item is
+   * `std::views::take` increments once more than it reads, and every dequeued record must be finished. The next item is
    * therefore dequeued only when the program asks for it.
    */
   void increment() {

@@ -40,15 +40,19 @@ fn commit_async(
     consumer.shared().commit_callbacks.on_completion(commit, topics, timeout, callback, user_data)
 }
 
-/// Commit a batch: for each partition, the offset after its last record in the batch. Blocks until the coordinator
-/// acknowledges the commit.
+/// Finish the records of a batch, and commit their offsets. Blocks until the coordinator acknowledges the commit.
+///
+/// If the commit fails, the consumer neither delivers its records again nor commits them by itself. Your next commit in
+/// their partition covers them, so call `cursus_consumer_nack_batch` if you roll back. In the commit mode "ack" and
+/// during a run, a commit finishes no record, and stops before the first unfinished one.
 ///
 /// A commit is atomic for up to 1,024 partitions of one topic, or 64 in a cooperative group.
 ///
 /// Fails with `CURSUS_ERR_REBALANCING`, without sending anything, if a partition was revoked after its records were
 /// read; `CURSUS_ERR_OFFSET_REGRESSION` for an offset below the committed one; `CURSUS_ERR_INVALID_ARGUMENT` for a
 /// batch of another consumer; `CURSUS_ERR_TIMED_OUT` if the commit timed out before it was sent;
-/// `CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN` if it timed out after it was sent.
+/// `CURSUS_ERR_COMMIT_OUTCOME_UNKNOWN` if it timed out after it was sent; `CURSUS_ERR_INVALID_STATE` if an earlier
+/// record of a partition is unfinished.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_commit(
     consumer: Option<&cursus_consumer_t>,
@@ -58,8 +62,8 @@ pub extern "C" fn cursus_consumer_commit(
     ffi_result(|| commit(consumer, batch_target(batch), timeout_ms))
 }
 
-/// Commit all polled records or, when using acknowledgements, each partition up to its first unacknowledged record. May
-/// block. Fails like `cursus_consumer_commit`.
+/// Commit the records that are already finished. It finishes none, so in the commit mode "manual" it fails with
+/// `CURSUS_ERR_INVALID_ARGUMENT`. May block. Otherwise it fails like `cursus_consumer_commit`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_commit_all(
     consumer: Option<&cursus_consumer_t>,
@@ -68,8 +72,8 @@ pub extern "C" fn cursus_consumer_commit_all(
     ffi_result(|| commit(consumer, Ok(CommitTarget::All), timeout_ms))
 }
 
-/// Commit the given offsets. Each is the next offset to read from its partition. May block. Fails like
-/// `cursus_consumer_commit`, and also for an offset beyond the records that this consumer has read.
+/// Commit the given offsets. Each is the next offset to read from its partition, and finishes all earlier records. May
+/// block. Fails like `cursus_consumer_commit`, and also for an offset beyond the records that this consumer has read.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_commit_offsets<'a>(
     consumer: Option<&cursus_consumer_t>,
@@ -98,7 +102,7 @@ pub extern "C" fn cursus_consumer_commit_async(
     ffi_result(|| commit_async(consumer, batch_target(batch), timeout_ms, callback, user_data))
 }
 
-/// Start committing all polled records. Otherwise like `cursus_consumer_commit_async`.
+/// Like `cursus_consumer_commit_all`, but without blocking. Otherwise like `cursus_consumer_commit_async`.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_commit_all_async(
     consumer: Option<&cursus_consumer_t>,
@@ -141,16 +145,17 @@ pub extern "C" fn cursus_consumer_owned(
     })
 }
 
-/// Mark record `i` of a batch as processed. Records can be acknowledged in any order.
+/// Finish record `i` of a batch. Records can be acknowledged in any order.
 ///
-/// Each partition is committed up to its first unacknowledged record, every "auto_commit_interval_ms" and on close, so
-/// several workers can share a batch. Use it with "commit_mode" set to "ack".
+/// Each partition is committed up to its first unfinished record, every "auto_commit_interval_ms" and on close, so
+/// several workers can share a batch. To request more records before you have acknowledged the earlier ones, set
+/// "commit_mode" to "ack".
 ///
+/// It does nothing if the partition was revoked or the consumer is closed, because the record is then delivered again.
 /// During a run it has no effect. After `CURSUS_ERR_HANDLER_FAILED`, it skips a record of `cursus_error_records`, in
 /// any mode.
 ///
-/// Fails with `CURSUS_ERR_REBALANCING` if the partition was revoked after the record was read;
-/// `CURSUS_ERR_INVALID_STATE` in the commit modes "auto" and "manual", and without a group;
+/// Fails with `CURSUS_ERR_INVALID_STATE` in the commit modes "auto" and "manual", and without a group;
 /// `CURSUS_ERR_INVALID_ARGUMENT` for a record of another consumer.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_consumer_ack(

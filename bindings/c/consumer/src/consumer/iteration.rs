@@ -1,31 +1,47 @@
 //! `cursus_iteration_t`: an iterator over a consumer's records or batches.
 
 use std::slice;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use cursus_bindings_common::timeout::Deadline;
+use cursus_bindings_common::timeout::{Deadline, Timeout};
 use cursus_bindings_common::{Caller, PollState};
 use cursus_c_pointers::{Address, Out, Required as _};
-use cursus_consumer::driver::IteratorState;
+use cursus_consumer::driver::{IteratorState, Lease};
 use cursus_consumer::{Batch, Batching, Error, ErrorKind, Record, Result, State};
 
 use super::lifecycle::{cursus_consumer_t, named_timeout, timeout};
 use crate::dispatch::Shared;
 use crate::values::errors::{cursus_error_t, ffi_result, or_on_panic};
-use crate::values::partitions::intern_topic;
+use crate::values::partitions::LastTopic;
 use crate::values::record::{cursus_batch_t, cursus_record_t};
 
 /// An iterator over a consumer's records. It continues across rebalances and ends when the consumer is closed.
 ///
-/// With "enable_auto_commit", requesting the next record marks the previous one as processed. If the iteration is freed
-/// early, the next iteration or poll redelivers its current record. Only one iteration can be active in this mode: once
-/// a newer one is in use, the older one fails with `CURSUS_ERR_INVALID_STATE`.
+/// In a group, finish each record with `cursus_iteration_ack`, and each batch with `cursus_consumer_ack_batch` or a
+/// commit, before you request the next one. Otherwise the consumer closes, and that request fails with
+/// `CURSUS_ERR_INVALID_STATE`. To hold records meanwhile, set "commit_mode" to "ack".
+///
+/// If the iteration is freed early, the next iteration or poll starts with the unfinished records, except in the commit
+/// mode "manual". Unless the mode is "ack" or "manual", only one iteration can be active: once a newer one is in use,
+/// the older one fails with `CURSUS_ERR_INVALID_STATE`.
 ///
 /// An iteration keeps its consumer alive, even after `cursus_consumer_free`.
 pub struct cursus_iteration_t {
     shared: Arc<Shared>,
     state: IteratorState,
-    last: Mutex<Option<LastRecord>>,
+    /// Otherwise `cursus_iteration_advance` has nothing to do, and must not end the lease by taking the engine's lock.
+    steps_finish_records: bool,
+    cursor: Mutex<Cursor>,
+}
+
+/// The position of an iteration over records.
+#[derive(Default)]
+struct Cursor {
+    last: Option<LastRecord>,
+    last_topic: LastTopic,
+    lease: Option<Lease>,
+    /// `cursus_iteration_advance` takes the engine's lock between records, so no lease would ever be used.
+    is_advanced_separately: bool,
 }
 
 /// The record that was returned last, and the C struct that points into it.
@@ -34,10 +50,17 @@ struct LastRecord {
     view: cursus_record_t,
 }
 
-impl LastRecord {
-    fn new(record: Record) -> Self {
-        let view = cursus_record_t::new(intern_topic(&record.partition().topic), &record.view());
-        Self { record, view }
+impl Cursor {
+    /// Replaces the current record, and returns the address of its C struct.
+    fn set_last(&mut self, record: Option<Record>) -> Address<cursus_record_t> {
+        let Some(record) = record else {
+            self.last = None;
+            return Address::NULL;
+        };
+        let topic = self.last_topic.intern(&record.partition().topic);
+        let view = cursus_record_t::new(topic, &record.view());
+        let last = self.last.insert(LastRecord { record, view });
+        Address::new(slice::from_ref(&last.view))
     }
 }
 
@@ -82,8 +105,42 @@ pub extern "C" fn cursus_iteration_new_batches(
 impl cursus_iteration_t {
     fn new(consumer: Option<&cursus_consumer_t>, state: IteratorState) -> Result<Box<Self>> {
         let shared = Arc::clone(consumer.required("consumer")?.shared());
-        shared.client.driver()?;
-        Ok(Box::new(Self { shared, state, last: Mutex::default() }))
+        let settings = shared.client.consumer()?.settings();
+        let steps_finish_records = settings.commit_mode().map_or(settings.group_id().is_none(), |mode| mode == "auto");
+        Ok(Box::new(Self { shared, state, steps_finish_records, cursor: Mutex::default() }))
+    }
+
+    fn cursor(&self) -> MutexGuard<'_, Cursor> {
+        self.cursor.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn next_record(&self, timeout: Timeout) -> Result<Option<Record>> {
+        if let Some(record) = self.claim()? {
+            return Ok(Some(record));
+        }
+
+        let step = PollState::record(Caller::this_thread(), &self.state).with_timeout(timeout);
+        let deadline = step.deadline();
+        let next = self.shared.poll(step)?;
+        let mut cursor = self.cursor();
+        if next.is_some() && !cursor.is_advanced_separately {
+            cursor.lease = self.shared.client.driver()?.lease(&self.state);
+        }
+        self.check_timeout(next, deadline)
+    }
+
+    /// Takes the next record without the engine's lock, unless a full step has more to do.
+    fn claim(&self) -> Result<Option<Record>> {
+        let may_skip_step = self.shared.may_skip_step()?;
+        let mut cursor = self.cursor();
+        if may_skip_step
+            && let Some(lease) = &cursor.lease
+            && let Some(index) = lease.claim()
+        {
+            return Ok(Some(lease.record(index)));
+        }
+        cursor.lease = None;
+        Ok(None)
     }
 
     /// Returns `next`, or a timeout error if it is `None` because the deadline has passed. C callers would take a NULL
@@ -113,18 +170,32 @@ pub extern "C" fn cursus_iteration_next_record(
     ffi_result(|| {
         let record = record.required("record")?;
         let iteration = iteration.required("iteration")?;
-        let step = PollState::record(Caller::this_thread(), &iteration.state).with_timeout(timeout(timeout_ms)?);
-        let deadline = step.deadline();
-        let next = iteration.shared.poll(step).and_then(|next| iteration.check_timeout(next, deadline));
-
-        // A failed call also releases the previous record, and writes NULL.
-        let mut last = iteration.last.lock().unwrap_or_else(PoisonError::into_inner);
-        *last = match &next {
-            Ok(Some(next)) => Some(LastRecord::new(next.clone())),
-            Ok(None) | Err(_) => None,
+        let (next, result) = match iteration.next_record(timeout(timeout_ms)?) {
+            Ok(next) => (next, Ok(())),
+            // A failed call also releases the previous record, and writes NULL.
+            Err(error) => (None, Err(error)),
         };
-        record.put(last.as_ref().map_or(Address::NULL, |last| Address::new(slice::from_ref(&last.view))));
-        next.map(drop)
+        record.put(iteration.cursor().set_last(next));
+        result
+    })
+}
+
+/// Finish the record that `cursus_iteration_next_record` returned last. Call it after you have processed the record, and
+/// before you request the next one. It does not block.
+///
+/// Otherwise like `cursus_consumer_ack`. It also fails with `CURSUS_ERR_INVALID_STATE` if there is no current record.
+#[unsafe(no_mangle)]
+pub extern "C" fn cursus_iteration_ack(iteration: Option<&cursus_iteration_t>) -> Option<Box<cursus_error_t>> {
+    ffi_result(|| {
+        let iteration = iteration.required("iteration")?;
+        let consumer = iteration.shared.client.consumer()?;
+        let cursor = iteration.cursor();
+        let Some(last) = &cursor.last else {
+            let message = "the iteration has no current record to acknowledge: acknowledge a record before you request \
+                           the next one, and pass a batch to cursus_consumer_ack_batch";
+            return Err(Error::new(ErrorKind::InvalidState, message));
+        };
+        consumer.ack(&last.record)
     })
 }
 
@@ -137,8 +208,8 @@ pub extern "C" fn cursus_iteration_last(
 ) -> Option<Box<cursus_error_t>> {
     ffi_result(|| {
         let batch = batch.cleared("batch")?;
-        let last = iteration.required("iteration")?.last.lock().unwrap_or_else(PoisonError::into_inner);
-        let records = Batch::from_records(last.as_ref().map(|last| &last.record))?;
+        let cursor = iteration.required("iteration")?.cursor();
+        let records = Batch::from_records(cursor.last.as_ref().map(|last| &last.record))?;
         batch.put(Some(Box::new(records.into())));
         Ok(())
     })
@@ -164,14 +235,16 @@ pub extern "C" fn cursus_iteration_next_batch(
     })
 }
 
-/// With "enable_auto_commit", mark the current record or batch as processed without dequeuing the next. Does nothing in
-/// the other commit modes, or for NULL. It does not block.
+/// With "commit_mode" set to "auto", or without a group, finish the current record or batch without dequeuing the next.
+/// Does nothing in the other commit modes, or for NULL. It does not block.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_iteration_advance(iteration: Option<&cursus_iteration_t>) {
     or_on_panic((), || {
         if let Some(iteration) = iteration
+            && iteration.steps_finish_records
             && let Ok(driver) = iteration.shared.client.driver()
         {
+            iteration.cursor().is_advanced_separately = true;
             driver.advance(&iteration.state);
         }
     });

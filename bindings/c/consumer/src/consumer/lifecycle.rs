@@ -19,9 +19,8 @@ pub const CURSUS_WAIT_FOREVER: i64 = -1;
 
 /// A consumer, either a member of a consumer group or with manually assigned partitions.
 ///
-/// All functions except `cursus_consumer_free` are thread-safe. With "enable_auto_commit", poll from one thread only,
-/// because each poll marks the previous batch as processed. The consumer connects on the first call that starts it,
-/// polls, assigns partitions or queries a broker.
+/// All functions except `cursus_consumer_free` are thread-safe. Polls must not overlap unless "commit_mode" is "ack" or
+/// "manual". The consumer connects on the first call that starts it, polls, assigns partitions or queries a broker.
 ///
 /// Timeouts are in milliseconds: 0 returns immediately and `CURSUS_WAIT_FOREVER` blocks indefinitely. Functions that
 /// may block are documented as such.
@@ -177,8 +176,10 @@ pub(crate) fn block_on<T: Send>(query: impl Future<Output = Result<T>> + Send) -
 /// The batch has at most "max_poll_records" records and is empty on timeout. The caller must free it, even if it is
 /// empty. On failure, `*batch` is NULL.
 ///
-/// With "enable_auto_commit", this call marks the previous batch as processed, even if your code failed to process it.
-/// To receive those records again, call `cursus_consumer_nack_batch` before you poll.
+/// In a group, pass each batch to `cursus_consumer_commit` or `cursus_consumer_ack_batch` before you poll again, or to
+/// `cursus_consumer_nack_batch` to receive it again. Otherwise the consumer closes, and the poll fails with
+/// `CURSUS_ERR_INVALID_STATE`. After an error of the consumer that is not your program's mistake, the poll starts with
+/// the unfinished records instead. The setting "commit_mode" selects other rules.
 ///
 /// Fails with `CURSUS_ERR_REBALANCING` once after each rebalance, and with `CURSUS_ERR_MAX_POLL_INTERVAL` once if polls
 /// were more than "max_poll_interval_ms" apart. Poll again to continue. Unreachable brokers are not an error: the batch
@@ -228,7 +229,7 @@ fn poll(
 /// Start a graceful stop and return immediately. This is the only async-signal-safe function.
 ///
 /// The consumer delivers no more records. It waits until running handlers return, until the application polls or
-/// iterates again, which shows that it has finished the previous records, and until outstanding acknowledgements
+/// iterates again if it still has records, and in the commit mode "ack" until outstanding acknowledgements
 /// arrive. Then it commits, leaves the group and closes: `cursus_run_work` and iterations end normally, and a poll
 /// fails with `CURSUS_ERR_CLOSED`. After that, call `cursus_consumer_close` to wait until the consumer is closed.
 ///
@@ -271,7 +272,7 @@ pub extern "C" fn cursus_consumer_stop_on_signals(
     })
 }
 
-/// Flush pending commits, commit processed records, leave the group and stop all background work. Blocks for at most
+/// Flush pending commits, commit finished records, leave the group and stop all background work. Blocks for at most
 /// `timeout_ms`; 10,000 is a good value.
 ///
 /// This is idempotent and thread-safe: every call returns once the consumer is closed. Work abandoned at the timeout is

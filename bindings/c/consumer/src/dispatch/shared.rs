@@ -134,6 +134,15 @@ impl Shared {
         }
     }
 
+    /// Whether an iteration may take a leased record instead of calling [`poll`](Self::poll), which would run no callback.
+    /// A requested stop revokes the lease.
+    pub(crate) fn may_skip_step(&self) -> Result<bool> {
+        self.client.driver()?;
+        self.commit_callbacks.reject_reentrant("iteration")?;
+        self.apply_stop()?;
+        Ok(!self.has_queued_callbacks())
+    }
+
     /// Calls a rebalance callback without holding a lock. It has failed if it calls [`cursus_return_early`].
     pub(crate) fn call_rebalance_callback(&self, event: &RebalanceEvent) -> Result<CallbackOutcome> {
         let rebalance = event.rebalance()?;

@@ -74,9 +74,9 @@ pub extern "C" fn cursus_batch_slice(
     })
 }
 
-/// Create a batch of the records at the given indices, in that order. Committing the new batch commits each partition
-/// up to the highest selected offset, including any records that were left out before it. The caller must free the new
-/// batch. Fails with `CURSUS_ERR_INVALID_ARGUMENT` if an index is out of range.
+/// Create a batch of the records at the given indices, in that order. A commit of the new batch cannot pass an
+/// unfinished record that was left out. The caller must free the new batch. Fails with
+/// `CURSUS_ERR_INVALID_ARGUMENT` if an index is out of range.
 #[unsafe(no_mangle)]
 pub extern "C" fn cursus_batch_select<'a>(
     batch: Option<&cursus_batch_t>,
