@@ -188,7 +188,7 @@ impl Poller {
     }
 
     /// Cancels the poll or iteration. Buffered records stay buffered, and the record or batch that an iteration
-    /// returned last is not marked as processed.
+    /// returned last stays unfinished.
     #[napi]
     pub fn cancel(&mut self) {
         self.step.cancel();

@@ -20,7 +20,6 @@ import {
   type StopOptions,
   warnOfExtraArguments,
   warnOfUnknownFields,
-  warnOnce,
 } from '../base/options.js'
 import {
   byPartition,
@@ -283,22 +282,24 @@ export class Consumer<K = Buffer, V = Buffer>
   /**
    * Wait for records from the assigned partitions and return them as a batch.
    *
-   * The batch has at most `maxRecords` records and is empty on timeout. With `enableAutoCommit`, this call marks the
-   * previous batch as processed, even if your code failed to process it. To receive those records again, call `nack`
-   * before you poll, or use `for await`, which redelivers after an error.
+   * The batch has at most `maxRecords` records and is empty on timeout.
+   *
+   * In a group, pass each batch to `commit` or `ack` before you poll again, or to `nack` to receive it again. Otherwise
+   * the consumer closes, and the poll rejects with `InvalidStateError`. After an error of the consumer that is not your
+   * program's mistake, the poll starts with the unfinished records instead. The setting `commitMode` selects other rules.
    *
    * Rejects with `RebalancingError` once after each rebalance, and with `MaxPollIntervalError` once if polls were more
    * than `maxPollIntervalMs` apart. Poll again to continue. Unreachable brokers are not an error: the batch is empty,
    * and {@link Consumer.stats} reports the cause and duration. Rejects with `InvalidStateError` for concurrent polls
-   * with `enableAutoCommit`, and if there is neither a group nor a manual assignment.
+   * unless `commitMode` is `ack` or `manual`, and if there is neither a group nor a manual assignment.
    *
    * A rebalance listener that is still running at the timeout continues in the background. Later polls return no
    * records until it has finished. If it fails, the next poll rejects with its error. If `signal` aborted the
    * listener's poll, the error becomes the process warning `CURSUS_LISTENER_FAILED`, and the next poll rejects only for
    * a `revoked` or `lost` listener. A listener that honours the signal causes no warning, and no error in `close`.
    *
-   * Aborting with `signal` loses no records. Abandoning the promise in `Promise.race` can lose records, because the
-   * poll keeps running and nothing receives its batch.
+   * Aborting with `signal` loses no records. Do not abandon the promise in `Promise.race`: the poll keeps running,
+   * and nothing finishes its batch, so the next poll rejects with `InvalidStateError`.
    */
   async poll(options: PollOptions = {}): Promise<Batch<K, V>> {
     checkWait(options, 'signal', 'maxRecords')
@@ -313,33 +314,33 @@ export class Consumer<K = Buffer, V = Buffer>
   }
 
   /**
-   * Commit a batch, an array of records, a record or explicit offsets. Without an argument, commit all polled records.
-   * Committing a record also commits the earlier records of its partition.
+   * Finish a batch, an array of records or a record, and commit their offsets. An explicit offset is the next one to
+   * read from its partition, and finishes all earlier records. With a single topic, a partition can be given by its
+   * number.
    *
-   * The commit starts immediately and resolves when the coordinator acknowledges it. An explicit offset is the next one
-   * to read from its partition. With a single topic, a partition can be given by its number.
+   * The commit starts immediately and resolves when the coordinator acknowledges it. It is atomic for up to 1,024
+   * partitions of one topic, or 64 in a cooperative group.
    *
-   * A commit is atomic for up to 1,024 partitions of one topic, or 64 in a cooperative group.
+   * If the commit fails, the consumer neither delivers its records again nor commits them by itself. Your next commit
+   * in their partition covers them, so `nack` them if you roll back. With `commitMode: 'ack'` and during a run, a commit
+   * finishes no record, and stops before the first unfinished one.
    *
    * Rejects with `RebalancingError`, without sending anything, if a partition was revoked after its records were read;
-   * `OffsetRegressionError` for an offset below the committed one; `InvalidArgumentError` for records of another
-   * consumer or an offset that was not read; `TimedOutError` if the commit timed out before it was sent;
-   * `CommitOutcomeUnknownError` if it timed out after it was sent.
+   * `InvalidStateError` if an earlier record of a partition is unfinished; `OffsetRegressionError` for an offset below
+   * the committed one; `InvalidArgumentError` for records of another consumer or an offset that was not read;
+   * `TimedOutError` if the commit timed out before it was sent; `CommitOutcomeUnknownError` if it timed out after it
+   * was sent.
    */
   commit(what: Records | Offsets, options?: TimeoutOptions): Promise<void>
-  /** With options, `undefined` stands for all polled records. */
-  commit(what: Records | Offsets | undefined, options: TimeoutOptions | undefined): Promise<void>
   /**
-   * @deprecated `undefined` commits all polled records, even unprocessed ones. Skip the call while the argument is
-   * `undefined`, or call `commit()` to commit them all.
+   * Commit the records that are already finished. This finishes none, so with `commitMode: 'manual'` it rejects with
+   * `InvalidArgumentError`. Pass `undefined` only together with options: `commit(undefined)` is a `TypeError`.
    */
-  // eslint-disable-next-line @typescript-eslint/unified-signatures -- only this form is deprecated
-  commit(what: Records | Offsets | undefined, options?: TimeoutOptions): Promise<void>
-  // Every overload has both parameters, so that a wrapper or test double with one signature fits them all.
-  /** Commit all polled records. */
+  // Both overloads have both parameters, so that a wrapper or test double with one signature fits them.
+  // eslint-disable-next-line @typescript-eslint/unified-signatures -- the forms have different documentation
   commit(what?: Records | Offsets, options?: TimeoutOptions): Promise<void>
   async commit(what?: Records | Offsets, options: TimeoutOptions = {}): Promise<void> {
-    if (what === undefined && arguments.length === 1) warnOfUndefinedCommit('commit')
+    if (what === undefined && arguments.length === 1) throw undefinedCommitError('commit')
     await awaitCommit(this.#native, this.#keepAlive.wait(this.#commit(what, options)))
   }
 
@@ -357,7 +358,7 @@ export class Consumer<K = Buffer, V = Buffer>
     if (input !== undefined) return this.#native.commitOffsets(input, timeoutMs)
     const batch = asBatch(what, COMMIT_REMEDY)
     if (batch !== undefined) return this.#native.commitRecords(spansOf(batch), timeoutMs)
-    const hint = what === null ? '. To commit all polled records, omit the argument' : ''
+    const hint = what === null ? '. To commit the records that are already finished, omit the argument' : ''
     throw new TypeError(
       `expected a Batch, a Record, an array of records or offsets by partition, not ${typeName(what)}${hint}`,
     )
@@ -371,30 +372,24 @@ export class Consumer<K = Buffer, V = Buffer>
    * waits for the commit.
    */
   commitAsync(what: Records | Offsets, options?: TimeoutOptions): PendingCommit
-  /** With options, `undefined` stands for all polled records. */
-  commitAsync(what: Records | Offsets | undefined, options: TimeoutOptions | undefined): PendingCommit
-  /**
-   * @deprecated `undefined` commits all polled records, even unprocessed ones. Skip the call while the argument is
-   * `undefined`, or call `commitAsync()` to commit them all.
-   */
-  // eslint-disable-next-line @typescript-eslint/unified-signatures -- only this form is deprecated
-  commitAsync(what: Records | Offsets | undefined, options?: TimeoutOptions): PendingCommit
-  /** Start a commit of all polled records. */
+  /** Start a commit of the records that are already finished. */
+  // eslint-disable-next-line @typescript-eslint/unified-signatures -- the forms have different documentation
   commitAsync(what?: Records | Offsets, options?: TimeoutOptions): PendingCommit
   commitAsync(what?: Records | Offsets, options: TimeoutOptions = {}): PendingCommit {
-    if (what === undefined && arguments.length === 1) warnOfUndefinedCommit('commitAsync')
+    if (what === undefined && arguments.length === 1) throw undefinedCommitError('commitAsync')
     return pending(new WeakRef(this.#native), this.#keepAlive.wait(this.#commit(what, options)) as Promise<void>)
   }
 
   /**
-   * Mark a record, a batch or an array of records as processed, in any order. Does not wait.
+   * Finish a record, a batch or an array of records, in any order. Call it after you have processed them. Does not wait.
    *
-   * Each partition is committed up to its first unacknowledged record, every `autoCommitIntervalMs` and on close, so
-   * several workers can share a batch. Use it with `commitMode: 'ack'`.
+   * Each partition is committed up to its first unfinished record, every `autoCommitIntervalMs` and on close, so
+   * several workers can share a batch. To ask for more records before you have acknowledged the earlier ones, set
+   * `commitMode: 'ack'`.
    *
+   * It does nothing if the partition was revoked or the consumer is closed, because the records are then delivered again.
    * During a run it has no effect. After `HandlerFailedError`, it skips the failed record or batch, in any mode.
    *
-   * @throws {RebalancingError} if the partition was revoked after the record was read.
    * @throws {InvalidStateError} in the commit modes `auto` and `manual`, and without a group.
    * @throws {InvalidArgumentError} for a record of another consumer.
    */
@@ -736,7 +731,7 @@ export class Consumer<K = Buffer, V = Buffer>
   }
 
   /**
-   * Flush pending commits, commit processed records, leave the group and stop all background work.
+   * Flush pending commits, commit finished records, leave the group and stop all background work.
    *
    * This is idempotent: every call resolves once the consumer is closed. `timeoutMs` defaults to 10 seconds, and work
    * abandoned at the timeout is listed in `stats().givenUp`. A poll in progress rejects with `ClosedError`, and an
@@ -780,11 +775,12 @@ export class Consumer<K = Buffer, V = Buffer>
   /**
    * Iterate over batches until the consumer is closed, continuing across rebalances.
    *
-   * With `enableAutoCommit`, requesting the next batch marks the previous one as processed. After an error or `break`,
-   * the next loop or poll redelivers the current batch. Only one loop can be active in this mode: once a newer loop has
-   * started, the older one rejects with `InvalidStateError`. With `commitMode: 'ack'`, the next loop starts with the
-   * unacknowledged records. In the other commit modes, the next loop continues after the last record returned, unless
-   * you call `nack`.
+   * In a group, pass each batch to `ack` or `commit` before you request the next one. Otherwise the consumer closes, and
+   * the iterator rejects with `InvalidStateError`. To hold records meanwhile, set `commitMode: 'ack'`.
+   *
+   * After an error or `break`, the next loop or poll starts with the unfinished records. With `commitMode: 'manual'`, it
+   * continues after the last record returned instead, unless you call `nack`. Unless the mode is `ack` or `manual`, only
+   * one loop can be active: once a newer loop has started, the older one rejects with `InvalidStateError`.
    *
    * If the loop body exceeds `maxPollIntervalMs`, the iterator rejects with `MaxPollIntervalError` once. A new loop
    * rejoins the group.
@@ -808,9 +804,9 @@ export class Consumer<K = Buffer, V = Buffer>
   /**
    * Iterate over records until the consumer is closed. Otherwise like {@link Consumer.batches}.
    *
-   * For a pipeline, use {@link Consumer.stream}. `Readable.from` reads ahead, so auto-commit would commit records that
-   * are still in the stream's buffer, unprocessed. With an iterator as its source, `pipeline` also reports a failed sink
-   * only when the next record arrives.
+   * For a pipeline, use {@link Consumer.stream}. `Readable.from` and RxJS's `from` read ahead, so they need
+   * `commitMode: 'ack'` too. With an iterator as its source, `pipeline` also reports a failed sink only when the next
+   * record arrives.
    */
   records(options: StopOptions = {}): AsyncIterableIterator<Record<K, V>> {
     checkNames(options, 'signal', 'stopTimeoutMs')
@@ -830,14 +826,15 @@ export class Consumer<K = Buffer, V = Buffer>
    * A graceful stop ends the stream at once, so that later pipeline stages can flush. The consumer closes when the
    * records in those stages are acknowledged. Await `close` after the pipeline to wait for the final commit.
    *
-   * @throws {InvalidStateError} in a group, unless `commitMode` is `ack`.
+   * @throws {InvalidStateError} in a group, unless `commitMode` is `ack`, because a stream reads ahead.
    */
   stream(options: StopOptions = {}): RecordStream<K, V> {
     this.#native.checkIterable()
     const { group, commitMode } = this.#native
     if (group !== null && commitMode !== 'ack') {
       throw new InvalidStateError(
-        `a stream commits only acknowledged records, but commitMode is ${commitMode ?? 'not set'}: set commitMode to ack`,
+        `a stream reads records before the earlier ones are finished, but commitMode is ${commitMode ?? 'not set'}: ` +
+          'set commitMode to ack, and acknowledge each record in the last stage',
       )
     }
     const stream = new RecordStream({
@@ -945,11 +942,11 @@ async function watch(consumer: WeakRef<Consumer<unknown, unknown>>, keepAlive: K
   updateSignalListeners()
 }
 
-/** Programs may rely on `commit(undefined)`, so it still commits. More often, a variable has not been set yet. */
-function warnOfUndefinedCommit(call: string): void {
-  warnOnce(
-    `${call}(undefined) commits all polled records, even unprocessed ones; ` +
-      `skip the call while its argument is undefined, or call ${call}() to commit them all`,
+/** The argument is most likely a variable that has not been set yet. */
+function undefinedCommitError(call: string): TypeError {
+  return new TypeError(
+    `${call} expected records or offsets, not undefined: skip the call while its argument is undefined, ` +
+      `or call ${call}() to commit the records that are already finished`,
   )
 }
 

@@ -257,7 +257,7 @@ export class PollDriver {
     }
     if (!honoursSignal) warnOfFailedListener('its poll was aborted', error)
     // An aborted poll has already rejected with the signal's reason. But unless the program learns that its flush has
-    // failed, its next commit covers the records that were not written.
+    // failed, it may go on to commit offsets beyond the records that were not written.
     if (!wasAborted || isRevocation) this.#pollError ??= { error }
   }
 

@@ -6,7 +6,6 @@
 
 import { Readable } from 'node:stream'
 
-import { ClosedError, MaxPollIntervalError, RebalancingError } from '../base/errors.js'
 import { onAbort, yieldToEventLoop } from '../engine/eventloop.js'
 import type { Record } from '../records/records.js'
 
@@ -40,23 +39,9 @@ export class RecordStream<K = Buffer, V = Buffer> extends Readable {
     this.#removeStopListener = onAbort(source.stopping, () => void this.#drain())
   }
 
-  /**
-   * Mark a record, a batch or an array of records as processed, in any order.
-   *
-   * Unlike {@link Consumer.ack}, this does not throw if a partition was revoked or the consumer has closed. It skips
-   * the affected records, which their next owner reads again, and returns false.
-   */
-  ack(records: Record<unknown, unknown> | Iterable<Record<unknown, unknown>>): boolean {
-    if (typeof records === 'object' && records !== null && Symbol.iterator in records) {
-      return Array.from(records, (record) => this.ack(record)).every(Boolean)
-    }
-    try {
-      this.#source.ack(records)
-      return true
-    } catch (error) {
-      if ([RebalancingError, MaxPollIntervalError, ClosedError].some((type) => error instanceof type)) return false
-      throw error
-    }
+  /** Finish a record, a batch or an array of records, like {@link Consumer.ack}. Without a group, it does nothing. */
+  ack(records: Record<unknown, unknown> | Iterable<Record<unknown, unknown>>): void {
+    this.#source.ack(records)
   }
 
   override [Symbol.asyncIterator](): NodeJS.AsyncIterator<Record<K, V>> {
