@@ -18,6 +18,7 @@ use crate::arguments::{
     BatchingArg, PartitionArg, offset, offsets, optional_partition_refs, partition_refs, starts, timeout,
 };
 use crate::commit_waits::CommitWaits;
+use crate::errors::error_by_number;
 use crate::hooks::{cleanup, enter, promise};
 use crate::poller::Poller;
 use crate::records::{Span, position, positions};
@@ -278,6 +279,16 @@ impl Consumer {
     #[napi]
     pub fn resume_poll_timer(&self) {
         self.commit_waits.end_wait();
+    }
+
+    /// Notes that the application receives the error with this number now, so that its next poll starts with the
+    /// unfinished records.
+    #[napi]
+    pub fn on_error(&self, env: &Env, number: u32) -> napi::Result<()> {
+        enter(env, || {
+            self.client.driver()?.on_error(&error_by_number(number, String::new()));
+            Ok(())
+        })
     }
 
     /// Returns, for each span, whether it can still be committed.

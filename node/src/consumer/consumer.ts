@@ -6,7 +6,7 @@
 
 import { inspect } from 'node:util'
 
-import { type CursusError, InvalidStateError } from '../base/errors.js'
+import { CursusError, InvalidStateError, TimedOutError } from '../base/errors.js'
 import { type GroupDescription, type GroupMetadata, withRedaction } from '../base/group.js'
 import type { Health, MetricFamily } from '../base/monitoring.js'
 import {
@@ -51,6 +51,7 @@ import type { ConsumerSettings } from '../generated/settings.js'
 import type { PartitionStatistics, Statistics } from '../generated/statistics.js'
 import { checkRun, type Handler, type RunBatchesOptions, type RunOptions } from '../handlers/handlers.js'
 import { callbackWrappers, Runner } from '../handlers/runner.js'
+import { isCausedByAbort } from '../polling/aborts.js'
 import { BatchIterator, RecordIterator } from '../polling/iterators.js'
 import { PollDriver } from '../polling/poll.js'
 import { RecordStream } from '../polling/stream.js'
@@ -110,7 +111,8 @@ export interface PendingCommit {
   readonly done: boolean
   /**
    * Wait for the commit to complete. Rejects like {@link Consumer.commit}, or with `TimedOutError` on timeout, in which
-   * case the commit continues and you can call `result` again.
+   * case the commit continues and you can call `result` again. After a rejection, the next poll starts with the records
+   * that you have not finished.
    */
   result(options?: WaitOptions): Promise<void>
 }
@@ -970,11 +972,19 @@ function pending(consumer: WeakRef<native.Consumer>, outcome: Promise<void>): Pe
     get done() {
       return done
     },
-    result: (options) =>
-      awaitCommit(
-        consumer.deref(),
-        withTimeout(outcome, options, 'the commit is still in progress: call result() again'),
-      ),
+    async result(options) {
+      try {
+        await awaitCommit(
+          consumer.deref(),
+          withTimeout(outcome, options, 'the commit is still in progress: call result() again'),
+        )
+      } catch (error) {
+        // The program may have polled since the commit failed, and the engine knows nothing of a timeout or an abort.
+        if (isCausedByAbort(error, options?.signal)) consumer.deref()?.onError(TimedOutError.traits.number)
+        else if (error instanceof CursusError) consumer.deref()?.onError(error.number)
+        throw error
+      }
+    },
   }
 }
 
