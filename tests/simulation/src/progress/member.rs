@@ -209,10 +209,15 @@ impl Member {
         }
     }
 
+    pub(super) fn is_stopping(&self) -> bool {
+        self.trial.model().is_stopping(self.id)
+    }
+
     pub(super) fn stop(&self, timeout: Duration) {
         self.notice_handovers();
         self.note("stop", format_args!("within {timeout:?}"));
         *lock(&self.stopped_in) = self.consumer.group_metadata().ok().map(|group| group.generation);
+        self.trial.model().stop(self.id);
         self.consumer.stop(Some(timeout));
     }
 }

@@ -167,7 +167,9 @@ impl Handlers {
             return self.succeed(&held);
         }
         let hangs = self.options.has_timeout && trial.draw.one_in(2);
-        let is_final = self.count_failure(&held[0]) > self.options.max_retries && !self.options.has_failure_callback;
+        // After a stop, the failure callback is not called. The record stays unfinished, and no commit may pass it.
+        let is_given_up = self.options.has_failure_callback && !member.is_stopping();
+        let is_final = self.count_failure(&held[0]) > self.options.max_retries && !is_given_up;
         self.fail(&held, hangs || is_final);
         if hangs { pending().await } else { Err(()) }
     }

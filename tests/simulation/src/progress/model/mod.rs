@@ -47,6 +47,7 @@ struct Member {
     fills_gaps: bool,
     /// The member has the time that its handovers need.
     is_graceful: bool,
+    is_stopping: bool,
     tenures: BTreeMap<u32, Tenure>,
 }
 
@@ -71,13 +72,29 @@ impl Model {
     /// Adds a member, and returns its number.
     pub(super) fn join(&mut self, mode: Mode) -> usize {
         let (uses_acks, tenures) = (mode == Mode::Ack, BTreeMap::new());
-        self.members.push(Member { mode, uses_acks, is_in_run: false, fills_gaps: false, is_graceful: true, tenures });
+        self.members.push(Member {
+            mode,
+            uses_acks,
+            is_in_run: false,
+            fills_gaps: false,
+            is_graceful: true,
+            is_stopping: false,
+            tenures,
+        });
         self.members.len() - 1
     }
 
     /// The member is closed, expired or given too little time, so its handovers may repeat records.
     pub(super) fn hurry(&mut self, member: usize) {
         self.members[member].is_graceful = false;
+    }
+
+    pub(super) fn stop(&mut self, member: usize) {
+        self.members[member].is_stopping = true;
+    }
+
+    pub(super) fn is_stopping(&self, member: usize) -> bool {
+        self.members[member].is_stopping
     }
 
     /// The first invariant: a committed record was finished, or skipped on purpose.
