@@ -199,7 +199,7 @@ class Batch(Sequence[Record[_K, _V]]):
     revoked or the consumer is closed, but can then no longer be committed.
 
     `Batch(records)` builds a batch from the records of one consumer, or from records constructed for a test. Committing
-    it commits each partition up to its highest offset.
+    it is the same as committing a list of those records.
 
     Each pass over a batch creates new records, which run the deserializers again. A change to one record's value
     therefore affects neither the next pass nor `values()`. To keep such changes, keep the records: `list(batch)`.
@@ -336,10 +336,11 @@ class BaseConsumer(Generic[_K, _V]):
     ) -> PendingCommit:
         """Start a commit without waiting for it. Takes the same arguments as `commit`.
 
-        Errors that are detected locally are raised immediately: a revoked partition, records of another consumer, or an
-        offset that was not read. Commits started while another is in flight are merged into the next request. A commit
-        that cannot be sent before the timeout is cancelled. The commit proceeds even if you discard the result, and
-        `close` waits for it. A failure that is never retrieved is logged as a warning.
+        Errors that are detected locally are raised immediately: a revoked partition, an earlier unfinished record,
+        records of another consumer, or an offset that was not read. You can poll again while the commit is pending.
+        Commits started while another is in flight are merged into the next request. A commit that cannot be sent before
+        the timeout is cancelled. The commit proceeds even if you discard the result, and `close` waits for it. A
+        failure that is never retrieved is logged as a warning.
         """
 
     @overload
@@ -384,15 +385,18 @@ class BaseConsumer(Generic[_K, _V]):
         """Remove the handlers of `stop_on_signals`, if this consumer was the last to need them."""
 
     def ack(self, record: Record[_K, _V] | Collection[Record[_K, _V]]) -> None:
-        """Mark a record, a batch or a list of records as processed, in any order. Does not block.
+        """Finish a record, a batch or a list of records, in any order. Does not block.
 
-        Each partition is committed up to its first unacknowledged record, every `auto_commit_interval_ms` and on close,
-        so several workers can share a batch. Use it with `commit_mode="ack"`.
+        Call it after you have processed the records. Each partition is committed up to its first unfinished record,
+        every `auto_commit_interval_ms` and on close, so several workers can share a batch. To ask for more records
+        before you acknowledge earlier ones, set `commit_mode="ack"`.
 
-        During a run it has no effect. After `HandlerFailedError`, it skips the failed record or batch, in any mode.
+        It has no effect if the partition was revoked or the consumer is closed, because the record is then delivered
+        again. Nor has it any during a run. After `HandlerFailedError`, it skips the failed record or batch, in any
+        mode.
 
-        Raises `RebalancingError` if the partition was revoked after the record was read; `InvalidStateError` in the
-        commit modes `auto` and `manual`, and without a group; `InvalidArgumentError` for a record of another consumer.
+        Raises `InvalidStateError` in the commit modes `auto` and `manual`, and without a group; `InvalidArgumentError`
+        for a record of another consumer.
         """
 
     def nack(self, record: Record[_K, _V] | Collection[Record[_K, _V]]) -> None:
@@ -567,12 +571,13 @@ class Consumer(BaseConsumer[_K, _V]):
     Settings are keyword arguments, listed in `ConsumerSettings`. Only `brokers` is required. With a `group_id`, the
     group assigns the partitions of `topic`, or of the topics passed to `subscribe`. Without one, call `assign`.
 
-    Iterating yields records until the consumer is closed, and continues across rebalances. With `enable_auto_commit`,
-    requesting the next record marks the previous one as processed.
+    Iterating yields records until the consumer is closed, and continues across rebalances. A record is committed only
+    after you have finished it, with `ack` or `commit`. Do so before you ask for more records, or the consumer closes
+    and raises `InvalidStateError`. To hold records meanwhile, as a buffer or a thread pool does, set
+    `commit_mode="ack"`.
 
-    All methods are thread-safe. With `enable_auto_commit`, poll or iterate from one thread only, because each call
-    marks all earlier records as processed. The consumer connects on the first `start`, `poll`, `assign`, iteration,
-    `with` or broker query.
+    All methods are thread-safe, but only the commit modes `ack` and `manual` allow several threads to poll or iterate
+    at once. The consumer connects on the first `start`, `poll`, `assign`, iteration, `with` or broker query.
 
     Leaving `with` closes the consumer. If it is garbage collected while open, it emits a `ResourceWarning` and makes no
     final commit.
@@ -593,13 +598,16 @@ class Consumer(BaseConsumer[_K, _V]):
         """Wait for records from the assigned partitions and return them as a batch.
 
         The batch has at most `max_records` records, and never more than `max_poll_records`. It is empty on timeout.
-        With `enable_auto_commit`, this call marks the previous batch as processed, even if your code failed on it. In
-        that case call `nack` first, or use iteration, which redelivers after an exception.
+
+        Pass the batch to `commit` or `ack` before you poll again, or to `nack` if your code failed on it. In a group
+        without a `commit_mode`, a poll that finds an unfinished record closes the consumer and raises
+        `InvalidStateError`. If the consumer itself has raised an error since the last poll, or a loop was left, the
+        poll starts with the unfinished records instead.
 
         Raises `RebalancingError` once after each rebalance, and `MaxPollIntervalError` once if polls were more than
         `max_poll_interval_ms` apart. Poll again to continue. Unreachable brokers raise nothing: the batch is empty, and
-        `stats` reports the cause and duration. Raises `InvalidStateError` for concurrent polls with
-        `enable_auto_commit`, and if there is neither a group nor a manual assignment.
+        `stats` reports the cause and duration. Raises `InvalidStateError` for concurrent polls, except in the commit
+        modes `ack` and `manual`, and if there is neither a group nor a manual assignment.
         """
 
     # Mapping keys are invariant, so the result of `next_offsets` needs its own overload.
@@ -609,16 +617,21 @@ class Consumer(BaseConsumer[_K, _V]):
         what: Sequence[Record[_K, _V]] | Record[_K, _V] | Mapping[TopicPartition | int, int] | EllipsisType = ...,
         timeout: Timeout = None,
     ) -> None:
-        """Commit a batch, a list of records, a record and its predecessors, offsets, or all polled records.
+        """Finish and commit a batch, a record, a list of records, or all records before the given offsets.
 
         Blocks until the coordinator acknowledges the commit. Offsets are the next ones to read. With a single topic, a
-        partition can be given by its number.
+        partition can be given by its number. Without an argument, this finishes nothing, and commits the records that
+        are already finished. With `commit_mode="ack"` and during a run, no commit finishes records, and each stops
+        before the first unfinished one.
 
-        A commit is atomic for up to 1,024 partitions of one topic, or 64 in a cooperative group.
+        If a commit fails, the consumer neither delivers its records again nor commits them by itself. Your next commit
+        in their partition covers them, so `nack` them if you roll back. A commit is atomic for up to 1,024 partitions
+        of one topic, or 64 in a cooperative group.
 
         Raises `RebalancingError`, without sending anything, if a partition was revoked after it was read;
-        `OffsetRegressionError` for an offset below the committed one; `InvalidArgumentError` for records of another
-        consumer or an offset that was not read; `TimedOutError` if the commit timed out before it was sent;
+        `InvalidStateError` if an earlier record of a partition is unfinished; `OffsetRegressionError` for an offset
+        below the committed one; `InvalidArgumentError` for records of another consumer, an offset that was not read, or
+        no argument with `commit_mode="manual"`; `TimedOutError` if the commit timed out before it was sent;
         `CommitOutcomeUnknownError` if it timed out after it was sent.
         """
 
@@ -673,7 +686,7 @@ class Consumer(BaseConsumer[_K, _V]):
         """Fetch the group's committed offset for a partition, or None if there is none."""
 
     def close(self, timeout: Timeout = 10.0) -> None:
-        """Flush pending commits, commit processed records, leave the group and stop all background work.
+        """Flush pending commits, commit finished records, leave the group and stop all background work.
 
         This is idempotent and thread-safe: every call returns once the consumer is closed. Work abandoned at the
         timeout is listed in `stats().given_up`. A poll in progress raises `ClosedError`, and an iteration ends.
@@ -749,10 +762,8 @@ class Consumer(BaseConsumer[_K, _V]):
         A batch is returned once it has `max_records` records (by default `max_poll_records`), or with fewer after
         `max_wait` seconds. It is never empty.
 
-        With `enable_auto_commit`, requesting the next batch marks the previous one as processed. After an exception or
-        `break`, the next loop or poll redelivers the current batch. Only one loop can be active in this mode, and a
-        superseded loop raises `InvalidStateError`. With `commit_mode="ack"`, the next loop starts with the
-        unacknowledged records. Otherwise it continues after the last record returned, unless you call `nack`.
+        Pass each batch to `ack` or `commit` once you have processed it. The rules for unfinished records, and for
+        leaving the loop, are those of iterating over the consumer.
 
         If the loop body exceeds `max_poll_interval_ms`, the iterator raises `MaxPollIntervalError` once. Iterating
         again rejoins the group.
@@ -761,10 +772,13 @@ class Consumer(BaseConsumer[_K, _V]):
     def __iter__(self) -> Records[_K, _V]:
         """Iterate over records until the consumer is closed, continuing across rebalances.
 
-        With `enable_auto_commit`, requesting the next record marks the previous one as processed. After an exception or
-        `break`, the next loop or poll redelivers the current record. Only one loop can be active in this mode, and a
-        superseded loop raises `InvalidStateError`. With `commit_mode="ack"`, the next loop starts with the
-        unacknowledged records. Otherwise it continues after the last record returned, unless you call `nack`.
+        Pass each record to `ack` or `commit` once you have processed it. In a group without a `commit_mode`, asking for
+        the next record while one is unfinished closes the consumer and raises `InvalidStateError`. If the consumer
+        itself has raised an error in the loop body, the loop continues with the unfinished record instead.
+
+        After an exception or `break`, the next loop or poll starts with the unfinished records. With
+        `commit_mode="manual"`, it continues after the last record returned, unless you call `nack`. Only the modes
+        `ack` and `manual` allow several loops at once. Otherwise a superseded loop raises `InvalidStateError`.
 
         If the loop body exceeds `max_poll_interval_ms`, the iterator raises `MaxPollIntervalError` once. Iterating
         again rejoins the group.
@@ -1027,6 +1041,9 @@ class PendingCommit:
 
     A failure is raised by `result` or `await`. If you use neither, it is logged as a warning when this object is
     discarded. Uncommitted records are redelivered after a rebalance or a restart.
+
+    After `result` or `await` has raised, the next poll or loop step starts with any records that you have not finished,
+    as it does after an error of `commit`.
     """
 
     def done(self) -> bool:

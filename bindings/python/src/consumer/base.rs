@@ -187,7 +187,7 @@ impl BaseConsumer {
         text_signature = "($self, what=..., timeout=None)"
     )]
     fn commit_async(&self, py: Python<'_>, what: CommitArg<'_>, timeout: Seconds) -> PyResult<PendingCommit> {
-        enter(py, || what.begin(self.client(), timeout))
+        enter(py, || what.begin(&self.shared.client, timeout))
     }
 
     /// Start a graceful shutdown and return immediately. Safe in signal handlers, record handlers and other threads.
@@ -274,6 +274,7 @@ impl BaseConsumer {
     /// for a record of another consumer.
     fn ack(&self, py: Python<'_>, record: RecordsArg<'_>) -> PyResult<()> {
         match record {
+            RecordsArg::One(record) if record.get().try_ack(&self.shared.client) => Ok(()),
             RecordsArg::One(record) => self.client().ack(&record.get().record()).or_raise(py),
             RecordsArg::Many(batch) => self.client().ack_batch(&batch).or_raise(py),
         }

@@ -183,7 +183,7 @@ impl Consumer {
         text_signature = "($self, what=..., timeout=None)"
     )]
     fn commit(slf: &Bound<'_, Self>, what: CommitArg<'_>, timeout: Seconds) -> PyResult<()> {
-        let commit = enter(slf.py(), || what.begin(client(slf), timeout))?;
+        let commit = enter(slf.py(), || what.begin(&shared(slf).client, timeout))?;
         commit.result(slf.py(), Seconds::NEVER)
     }
 

@@ -1,8 +1,8 @@
 //! The arguments of `commit`, `ack` and `nack`, and the `PendingCommit` that `commit_async` returns.
 
 use std::borrow::Borrow;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
 use cursus_bindings_common::client::{CommitTarget, PartitionRef};
 use cursus_bindings_common::{Client, ForkGuard, SharedFuture};
@@ -68,7 +68,7 @@ pub(crate) enum CommitArg<'py> {
 
 impl CommitArg<'_> {
     /// Starts the commit.
-    pub(crate) fn begin(self, client: &Client, timeout: Seconds) -> Result<PendingCommit> {
+    pub(crate) fn begin(self, client: &Arc<Client>, timeout: Seconds) -> Result<PendingCommit> {
         let commit = match self {
             Self::All => client.commit(CommitTarget::All, timeout.0),
             Self::Records(RecordsArg::Many(batch)) => client.commit(CommitTarget::Batch(&batch), timeout.0),
@@ -77,7 +77,7 @@ impl CommitArg<'_> {
             }
             Self::Offsets(offsets) => client.commit(CommitTarget::Offsets(offsets), timeout.0),
         };
-        PendingCommit::spawn(commit?, client.driver()?.poll_timer())
+        PendingCommit::spawn(commit?, client)
     }
 }
 
@@ -109,12 +109,27 @@ impl<'py> FromPyObject<'_, 'py> for CommitArg<'py> {
 struct Outcome {
     result: ForkGuard<Result<()>>,
     retrieved: AtomicBool,
+    client: Weak<Client>,
 }
 
 impl Outcome {
     fn retrieve(&self) -> Result<()> {
         self.retrieved.store(true, Ordering::Relaxed);
-        self.result.get()?.clone()
+        let result = self.result.get()?.clone();
+        if let Err(error) = &result {
+            report_error(&self.client, error);
+        }
+        result
+    }
+}
+
+/// Tells the consumer that the application receives this error now, so that its next poll starts with the unfinished
+/// records. The engine has noted a failed commit already, but the application may have polled since.
+fn report_error(client: &Weak<Client>, error: &Error) {
+    if let Some(client) = client.upgrade()
+        && let Ok(driver) = client.driver()
+    {
+        driver.on_error(error);
     }
 }
 
@@ -132,19 +147,26 @@ impl Drop for Outcome {
 ///
 /// A failure is raised by `result` or `await`. If you use neither, it is logged as a warning when this object is
 /// discarded. Uncommitted records are redelivered after a rebalance or a restart.
+///
+/// After `result` or `await` has raised, the next poll or loop step starts with any records that you have not finished,
+/// as it does after an error of `commit`.
 #[pyclass(frozen, weakref, module = "cursus_consumer")]
 pub(crate) struct PendingCommit {
     outcome: ForkGuard<SharedFuture<Arc<Outcome>>>,
     poll_timer: PollTimer,
+    client: Weak<Client>,
 }
 
 impl PendingCommit {
-    fn spawn(commit: impl Future<Output = Result<()>> + Send + 'static, poll_timer: PollTimer) -> Result<Self> {
+    fn spawn(commit: impl Future<Output = Result<()>> + Send + 'static, client: &Arc<Client>) -> Result<Self> {
+        let poll_timer = client.driver()?.poll_timer();
+        let weak_client = Arc::downgrade(client);
         let outcome = async {
             let result = ForkGuard::new(commit.await);
-            Ok(Arc::new(Outcome { result, retrieved: AtomicBool::new(false) }))
+            Ok(Arc::new(Outcome { result, retrieved: AtomicBool::new(false), client: weak_client }))
         };
-        Ok(Self { outcome: ForkGuard::new(SharedFuture::spawn(outcome)?), poll_timer })
+        let outcome = ForkGuard::new(SharedFuture::spawn(outcome)?);
+        Ok(Self { outcome, poll_timer, client: Arc::downgrade(client) })
     }
 
     /// Waits for the outcome, with the poll-interval timer paused.
@@ -188,7 +210,9 @@ impl PendingCommit {
             Some(outcome) => outcome.and_then(|outcome| outcome.retrieve()).or_raise(py),
             None => {
                 let message = "the wait timed out, and the commit is still in progress: call result() again";
-                Err(Error::new(ErrorKind::TimedOut, message)).or_raise(py)
+                let error = Error::new(ErrorKind::TimedOut, message);
+                report_error(&self.client, &error);
+                Err(error).or_raise(py)
             }
         }
     }

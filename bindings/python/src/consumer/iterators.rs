@@ -38,7 +38,7 @@ impl Records {
         let Some(record) = self.shared.poll(self.consumer.bind(py), next)? else { return Ok(None) };
 
         if let Some(lease) = self.shared.client.driver().or_raise(py)?.lease(&self.iteration) {
-            let lease = LoopLease::new(py, lease)?;
+            let lease = LoopLease::new(py, &self.shared, lease)?;
             self.lease.with(py, |current| current.replace(lease));
         }
         self.shared.record(py, record).map(Some)

@@ -13,15 +13,17 @@ use crate::state::Shared;
 pub(crate) struct LoopLease(ForkGuard<Py<SharedLease>>);
 
 impl LoopLease {
-    pub(crate) fn new(py: Python<'_>, lease: driver::Lease) -> PyResult<Self> {
-        Ok(Self(ForkGuard::new(Py::new(py, SharedLease(lease))?)))
+    pub(crate) fn new(py: Python<'_>, shared: &Shared, records: driver::Lease) -> PyResult<Self> {
+        let lease = SharedLease { records, client: Some(Arc::downgrade(&shared.client)) };
+        Ok(Self(ForkGuard::new(Py::new(py, lease)?)))
     }
 
-    /// Claims the next record. Returns `None` if the lease is used up or revoked; the iterator must then poll the buffer.
+    /// Claims the next record. Returns `None` if the lease is used up or revoked, or if the previous record needs an
+    /// `ack` and has none; the iterator must then poll the buffer.
     #[inline(always)]
     pub(crate) fn claim(&self, py: Python<'_>) -> Option<Source> {
         let lease = self.0.get().ok()?;
-        let index = lease.get().0.claim()?;
+        let index = lease.get().records.claim()?;
         Some(Source::Leased(lease.clone_ref(py), index))
     }
 }

@@ -94,7 +94,7 @@ impl Active {
         let leased = if is_batched { None } else { self.job.leased() };
         if let Some((lease, index)) = leased
             && let Some(shared) = &self.lease
-            && shared.get().0.is_same(lease)
+            && shared.get().records.is_same(lease)
         {
             return Item::Leased(shared.clone_ref(py), index);
         }
@@ -239,7 +239,7 @@ impl Job {
             Some(Item::Record(record)) => Source::Owned(record),
             Some(Item::Leased(lease, index)) => Source::Leased(lease, index),
             Some(Item::NewLease(lease, index)) => {
-                let lease = Py::new(py, SharedLease(*lease))?;
+                let lease = Py::new(py, SharedLease { records: *lease, client: None })?;
                 self.with_active(py, |active| active.lease.replace(lease.clone_ref(py)))?;
                 Source::Leased(lease, index)
             }

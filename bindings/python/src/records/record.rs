@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
+use std::sync::{Arc, Weak};
 
+use cursus_bindings_common::Client;
 use cursus_bindings_common::details::{time_ms, with_details};
 use cursus_consumer::Topic;
 use cursus_consumer::driver::{Lease, pack, unpack};
@@ -55,7 +57,11 @@ pub(crate) struct Deserialized {
 /// Each `Record` from the lease refers to this object, which keeps the fetch response alive. Python's
 /// reference count is cheaper than the atomic one of an engine record.
 #[pyclass(frozen, module = "cursus_consumer._native")]
-pub(crate) struct SharedLease(pub(crate) Lease);
+pub(crate) struct SharedLease {
+    pub(crate) records: Lease,
+    /// The consumer whose loop reads the records. `None` in a run, where `ack` has no effect.
+    pub(crate) client: Option<Weak<Client>>,
+}
 
 /// Where a record's data is: in an engine record of its own, or at an index of a `SharedLease`.
 pub(crate) enum Source {
@@ -88,7 +94,7 @@ impl Record {
     fn location(&self) -> &cursus_consumer::TopicPartition {
         match &self.source {
             Source::Owned(record) => record.partition(),
-            Source::Leased(lease, _) => lease.get().0.part().partition(),
+            Source::Leased(lease, _) => lease.get().records.part().partition(),
         }
     }
 
@@ -98,7 +104,7 @@ impl Record {
             (Source::Owned(record), Part::Key) => record.key(),
             (Source::Owned(record), Part::Value) => record.value(),
             (Source::Leased(lease, index), _) => {
-                let record = lease.get().0.part().view(*index);
+                let record = lease.get().records.part().view(*index);
                 if matches!(field, Part::Key) { record.key() } else { record.value() }
             }
         }
@@ -108,8 +114,18 @@ impl Record {
     pub(crate) fn record(&self) -> Cow<'_, cursus_consumer::Record> {
         match &self.source {
             Source::Owned(record) => Cow::Borrowed(record),
-            Source::Leased(lease, index) => Cow::Owned(lease.get().0.record(*index)),
+            Source::Leased(lease, index) => Cow::Owned(lease.get().records.record(*index)),
         }
+    }
+
+    /// Acknowledges a leased record of `client` without building an engine record. After `false`, call `Client::ack`.
+    #[inline]
+    pub(crate) fn try_ack(&self, client: &Arc<Client>) -> bool {
+        let Source::Leased(lease, index) = &self.source else { return false };
+        let lease = lease.get();
+        let is_own = lease.client.as_ref().is_some_and(|reader| reader.as_ptr() == Arc::as_ptr(client));
+        // In a forked child, `driver` fails.
+        is_own && client.driver().is_ok() && lease.records.part().try_ack(*index)
     }
 
     /// Wraps an engine record in a Python object.
@@ -239,7 +255,7 @@ impl Record {
     fn offset(&self) -> u64 {
         match &self.source {
             Source::Owned(record) => record.offset(),
-            Source::Leased(lease, index) => lease.get().0.part().view(*index).offset(),
+            Source::Leased(lease, index) => lease.get().records.part().view(*index).offset(),
         }
     }
 
