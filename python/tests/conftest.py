@@ -123,8 +123,8 @@ def make_consumer(request: pytest.FixtureRequest, group: str, consumer_class: Ma
 
 @pytest.fixture
 def consumer(make_consumer: MakeConsumer) -> Consumer:
-    """A consumer of `orders` without auto-commit."""
-    return make_consumer(enable_auto_commit=False)
+    """A consumer of `orders` in manual mode, which may hold records and commits nothing by itself."""
+    return make_consumer(commit_mode="manual")
 
 
 @pytest.fixture

@@ -119,7 +119,7 @@ def test_invalid_timeouts_are_rejected(call: Callable[[Consumer, Any], object]) 
 
 def test_none_or_huge_timeout_waits_indefinitely(make_consumer: MakeConsumer, cluster: EmbeddedCluster) -> None:
     cluster.produce("orders", ["x"], partition=0)
-    consumer = make_consumer()
+    consumer = make_consumer(commit_mode="manual")
     consumer.start(timeout=None)
     for timeout in (None, math.inf, 10**400, 1e300, 10, timedelta.max):
         cluster.produce("orders", ["x"], partition=0)

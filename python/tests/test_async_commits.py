@@ -34,7 +34,7 @@ def test_a_pending_commit_is_done_once_the_coordinator_has_it(
     cluster: EmbeddedCluster, read: Consumer, group: str
 ) -> None:
     with cluster.hold("BATCH_COMMIT") as hold:
-        pending = read.commit_async()
+        pending = read.commit_async(TEN_EACH)
         cluster.wait_for(hold.is_reached)
         assert pending.done() is False
         assert repr(pending) == "<PendingCommit, in progress>"
@@ -72,7 +72,7 @@ def test_discarded_pending_commit_still_completes(cluster: EmbeddedCluster, read
         pending = read.commit_async({0: 5})
         cluster.wait_for(hold.is_reached)
         del pending
-        read.commit_async()
+        read.commit_async(TEN_EACH)
         gc.collect()
     cluster.wait_for(lambda: cluster.committed(group, "orders") == TEN_EACH)
 
@@ -89,7 +89,7 @@ def test_local_errors_are_raised_immediately(
 
 def test_result_raises_the_error_on_every_call(cluster: EmbeddedCluster, read: Consumer) -> None:
     cluster.fail_next("BATCH_COMMIT", 1, "NOT_AUTHORIZED_FOR_OPERATION command=BATCH_COMMIT permission=commit")
-    pending = read.commit_async()
+    pending = read.commit_async(TEN_EACH)
     for _ in range(2):
         with pytest.raises(AuthorizationError, match="rejected the commit") as caught:
             pending.result(timeout=10.0)
@@ -111,7 +111,7 @@ def test_commit_that_times_out_before_sending_is_cancelled(cluster: EmbeddedClus
 
 def test_close_waits_for_a_pending_commit(cluster: EmbeddedCluster, read: Consumer, group: str) -> None:
     with cluster.hold("BATCH_COMMIT") as hold:
-        pending = read.commit_async()
+        pending = read.commit_async(TEN_EACH)
         cluster.wait_for(hold.is_reached)
         close = Background(read.close)
         until(lambda: read.state != "running", "the consumer is closing")
@@ -120,7 +120,7 @@ def test_close_waits_for_a_pending_commit(cluster: EmbeddedCluster, read: Consum
     pending.result(timeout=10.0)
     assert cluster.committed(group, "orders") == TEN_EACH
     with pytest.raises(ClosedError):
-        read.commit_async()
+        read.commit_async(TEN_EACH)
 
 
 def test_pending_commit_cannot_be_constructed() -> None:
@@ -131,7 +131,7 @@ def test_pending_commit_cannot_be_constructed() -> None:
 
 def test_acks_commit_up_to_the_first_gap(cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str) -> None:
     cluster.produce("orders", [str(i) for i in range(10)], partition=1)
-    consumer = make_consumer(enable_auto_commit=False, auto_commit_interval_ms=10)
+    consumer = make_consumer(commit_mode="ack", auto_commit_interval_ms=10)
     records = poll_records(consumer, 10)
     for i in (1, 0, 3, 2, 9):
         consumer.ack(records[i].detach())
@@ -140,8 +140,8 @@ def test_acks_commit_up_to_the_first_gap(cluster: EmbeddedCluster, make_consumer
     consumer.ack(records[4])
     consumer.close()
     assert cluster.committed(group, "orders") == {1: 5}, "and close commits the rest"
-    with pytest.raises(ClosedError):
-        consumer.ack(records[5])
+    consumer.ack(records[5])
+    assert cluster.committed(group, "orders") == {1: 5}, "a later ack is ignored"
 
 
 def test_only_unretrieved_failures_are_logged(read: Consumer, caplog: pytest.LogCaptureFixture) -> None:

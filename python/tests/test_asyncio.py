@@ -63,6 +63,7 @@ def test_docstring_example(cluster: EmbeddedCluster, run: Run, group: str) -> No
                 seen.append(record.value)
                 if len(seen) == 2:
                     await consumer.close()
+                consumer.ack(record)
 
     run(main())
     assert seen == [b"one", b"two"]
@@ -137,6 +138,7 @@ def test_cancelled_loop_redelivers_its_current_record(cluster: EmbeddedCluster, 
                 if record.offset == 2:
                     at.set()
                     await asyncio.Event().wait()
+                consumer.ack(record)
 
         async with AsyncConsumer(brokers=cluster.brokers, group_id=group, **QUICK) as consumer:
             reading = asyncio.create_task(read(consumer))
@@ -378,7 +380,7 @@ def test_a_callback_may_read_from_another_consumer(
     cluster.create_topic("names", 1)
     cluster.fill("names", 100, 10)
     cluster.produce("orders", ["a"])
-    settings = {**QUICK, "topic": "names", "max_poll_records": 10}
+    settings = {**QUICK, "topic": "names", "max_poll_records": 10, "commit_mode": "manual"}
 
     async def main() -> None:
         async with AsyncConsumer(brokers=cluster.brokers, group_id=f"{group}-names", **settings) as other:

@@ -203,7 +203,9 @@ def test_batch_is_built_from_the_records_of_one_consumer(
     assert [record.offset for record in consumer.owned(some)] == [1, 3]
     with pytest.raises(InvalidStateError, match=r"consumer\.owned"):
         some.owned()
-    consumer.commit(some)
+    with pytest.raises(InvalidStateError, match="offset 0 of orders-2 is unfinished"):
+        consumer.commit(some)
+    consumer.commit(Batch([batch[2], *some, batch[0]]))
     assert cluster.committed(group, "orders") == {2: 4}
     other = poll_records(make_consumer(group_id="other"), 1)
     with pytest.raises(InvalidArgumentError, match="several consumers"):
@@ -244,6 +246,7 @@ def test_unpickled_batch_can_be_committed(cluster: EmbeddedCluster, consumer: Co
     with pytest.raises(InvalidStateError, match=r"use consumer\.owned"):
         again.owned()
     assert list(consumer.owned(again)) == list(again)
+    consumer.commit(batch[0])
     consumer.commit(again)
     assert cluster.committed(group, "orders") == {2: 4}
     assert list(copy.deepcopy(batch)) == list(copy.copy(batch)) == list(batch)
@@ -351,6 +354,7 @@ def test_detached_record_is_equal_and_releases_its_frame(
     detached = record.detach()
     assert detached == record and detached.is_control == record.is_control
     held = consumer.stats().held_bytes
+    consumer.ack(batch[:-1])
     del batch, record
     after = consumer.stats().held_bytes
     assert after < held / 10 and after >= 1000

@@ -45,8 +45,12 @@ class Service:
 
     def serve(self, **settings):
         """Run to the end, and return the processed values."""
+        values = []
         with self.consumer(stop_at_end=True, **settings) as job:
-            return sorted(record.value.decode() for record in job)
+            for record in job:
+                values.append(record.value.decode())
+                job.ack(record)
+        return sorted(values)
 
     def command(self, *options):
         return cli(self.cluster, f"--settings={self.file}", "-gbilling", *options)

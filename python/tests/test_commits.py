@@ -7,6 +7,7 @@ from conftest import MakeConsumer
 from cursus_consumer import (
     Consumer,
     InvalidArgumentError,
+    InvalidStateError,
     OffsetRegressionError,
     RebalancingError,
     TimedOutError,
@@ -14,6 +15,8 @@ from cursus_consumer import (
 )
 from cursus_consumer.testing import EmbeddedCluster
 from support import Background, duration, poll_records, until
+
+TEN_EACH = dict.fromkeys(range(4), 10)
 
 
 @pytest.fixture
@@ -24,20 +27,33 @@ def read(cluster: EmbeddedCluster, consumer: Consumer) -> Consumer:
     return consumer
 
 
-def test_commit_without_arguments_covers_all_polled_records(
-    cluster: EmbeddedCluster, read: Consumer, group: str
+def test_commit_without_arguments_sends_only_finished_records(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
 ) -> None:
-    cluster.fill("orders", 4, 10)
-    read.commit()
-    assert cluster.committed(group, "orders") == dict.fromkeys(range(4), 10)
-    assert read.stats().commits == 1
-    read.commit()
-    assert read.stats().commits == 1, "an unchanged commit is not sent"
+    cluster.produce("orders", ["a", "b", "c"], partition=3)
+    consumer = make_consumer(auto_commit_interval_ms=600_000)
+    consumer.ack(consumer.poll(timeout=10.0)[:2])
+    consumer.commit()
+    assert cluster.committed(group, "orders") == {3: 2}
+    assert consumer.stats().commits == 1
+    consumer.commit_async().result()
+    assert consumer.stats().commits == 1, "an unchanged commit is not sent"
+
+
+def test_in_manual_mode_a_commit_needs_an_argument(cluster: EmbeddedCluster, read: Consumer, group: str) -> None:
+    for commit in (read.commit, read.commit_async):
+        with pytest.raises(InvalidArgumentError, match="pass the records or the batch"):
+            commit()
+    read.close()
+    assert cluster.committed(group, "orders") == {}
 
 
 def test_a_commit_of_a_record_includes_it(cluster: EmbeddedCluster, consumer: Consumer, group: str) -> None:
     cluster.produce("orders", ["a", "b", "c"], partition=3)
-    record = poll_records(consumer, 3)[1]
+    first, record, _ = poll_records(consumer, 3)
+    with pytest.raises(InvalidStateError, match="offset 0 of orders-3 is unfinished"):
+        consumer.commit(record)
+    consumer.commit(first)
     consumer.commit(record)
     assert cluster.committed(group, "orders") == {3: 2}
     consumer.commit(record)
@@ -91,14 +107,14 @@ def test_records_of_another_consumer_are_rejected(
 
 def test_a_commit_survives_a_lost_reply(cluster: EmbeddedCluster, read: Consumer, group: str) -> None:
     cluster.lose_reply("BATCH_COMMIT")
-    read.commit(timeout=10.0)
-    assert cluster.committed(group, "orders") == dict.fromkeys(range(4), 10)
+    read.commit(TEN_EACH, timeout=10.0)
+    assert cluster.committed(group, "orders") == TEN_EACH
 
 
 def test_rejected_commit_carries_the_broker_error(cluster: EmbeddedCluster, read: Consumer) -> None:
     cluster.fail_next("BATCH_COMMIT", 1, "NOT_AUTHORIZED_FOR_OPERATION command=BATCH_COMMIT permission=commit")
     with pytest.raises(Exception, match="rejected the commit") as caught:
-        read.commit(timeout=10.0)
+        read.commit(TEN_EACH, timeout=10.0)
     failure = caught.value.broker  # type: ignore[attr-defined]
     assert failure.code == "NOT_AUTHORIZED_FOR_OPERATION"
     assert (failure.class_, failure.fields["permission"]) == ("authorization", "commit")
@@ -106,14 +122,14 @@ def test_rejected_commit_carries_the_broker_error(cluster: EmbeddedCluster, read
 
 def test_close_waits_for_commits_of_other_threads(cluster: EmbeddedCluster, read: Consumer, group: str) -> None:
     hold = cluster.hold("BATCH_COMMIT")
-    commit = Background(read.commit)
+    commit = Background(lambda: read.commit(TEN_EACH))
     cluster.wait_for(hold.is_reached)
     close = Background(read.close)
     until(lambda: read.state != "running", "the consumer is closing")
     hold.release()
     commit.result()
     close.result()
-    assert cluster.committed(group, "orders") == dict.fromkeys(range(4), 10)
+    assert cluster.committed(group, "orders") == TEN_EACH
     assert read.stats().given_up == []
 
 

@@ -27,6 +27,7 @@ with Consumer(**settings) as consumer:
         if record.offset == 0:
             exhaust()
         print(record.offset)
+        consumer.ack(record)
         if record.offset == 1:
             break
 """
@@ -38,6 +39,7 @@ async def main():
             if record.offset == 0:
                 exhaust()
             print(record.offset)
+            consumer.ack(record)
             if record.offset == 1:
                 break
 

@@ -13,7 +13,9 @@ from ways import async_batch_loop, async_poll, async_record_loop
 
 async def timed_poll(consumer, sink):
     while True:
-        sink(await consumer.poll(10 * TIMEOUT))
+        batch = await consumer.poll(10 * TIMEOUT)
+        sink(batch)
+        consumer.ack(batch)
 
 
 async def handler(consumer, sink):

@@ -21,7 +21,7 @@ def test_a_job_whose_flush_is_cut_short_has_not_reached_the_end(cluster, make_jo
         if cause == "failed commit":
             cluster.fail_next("BATCH_COMMIT", 1_000_000, "coordinator_not_available")
             with suppress(RetryableError):
-                job.commit(timeout=0.1)
+                job.commit({0: 5}, timeout=0.1)
             return
         if cause == "stop":
             job.stop(0.1)
@@ -59,7 +59,7 @@ def test_a_commit_after_the_loop_gets_the_remedy(make_job):
     job.on_revoked(lambda *_: None)
     chunk = list(job)
     assert job.reached_end, "so far, it may be a job that stores its offsets elsewhere"
-    for call in (job.commit, job.commit_async, job.ack):
+    for call in (job.commit, job.commit_async):
         with pytest.raises(ClosedError, match=r"batches.*on_revoked"):
             call(chunk)
     assert not job.reached_end

@@ -61,7 +61,9 @@ def test_ctrl_c_cancels_the_running_call(cluster: EmbeddedCluster, brokers: str)
     assert cluster.committed("children", "orders") == {0: 3}
 
 
-@pytest.mark.parametrize("loop", ["consumer.run(handle)", "for record in consumer: handle(record)"])
+@pytest.mark.parametrize(
+    "loop", ["consumer.run(handle)", "for record in consumer: handle(record); consumer.ack(record)"]
+)
 def test_stop_in_a_signal_handler_finishes_the_record(cluster: EmbeddedCluster, brokers: str, loop: str) -> None:
     program = f"""
         stopped = []
@@ -98,7 +100,9 @@ def test_stuck_handler_does_not_block_exit(brokers: str, stuck: str, ending: str
     assert run_python(program, brokers) == "exiting"
 
 
-@pytest.mark.parametrize("loop", ["consumer.run(handle)", "for record in consumer: handle(record)"])
+@pytest.mark.parametrize(
+    "loop", ["consumer.run(handle)", "for record in consumer: handle(record); consumer.ack(record)"]
+)
 def test_forked_child_gets_no_further_records(cluster: EmbeddedCluster, brokers: str, loop: str) -> None:
     program = f"""
         def handle(record):

@@ -182,7 +182,7 @@ def test_close_keeps_its_timeout_if_brokers_do_not_respond(
     cluster.fill("orders", 40, 10)
     poll_records(consumer, 40)
     with cluster.hold("BATCH_COMMIT") as hold, cluster.hold("LEAVE_GROUP"):
-        commit = Background(consumer.commit)
+        commit = Background(lambda: consumer.commit({0: 10}))
         cluster.wait_for(hold.is_reached)
         with duration(0.3, 0.6):
             consumer.close(timeout=0.4)
@@ -233,11 +233,11 @@ def test_default_start_prints_nothing(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, capfd: pytest.CaptureFixture[str]
 ) -> None:
     cluster.fill("orders", 10, 10)
-    with make_consumer() as consumer:
-        poll_records(consumer, 10)
+    with make_consumer(commit_mode="ack") as consumer:
+        consumer.ack(poll_records(consumer, 10))
         cluster.cut_connections()
         cluster.fill("orders", 10, 10)
-        poll_records(consumer, 10)
+        consumer.ack(poll_records(consumer, 10))
     assert capfd.readouterr() == ("", "")
 
 

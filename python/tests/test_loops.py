@@ -25,7 +25,7 @@ def test_calls_between_records_see_the_exact_position(cluster: EmbeddedCluster, 
         return next(islice(records, 4, None)).offset
 
     assert (fifth(), consumer.position(0)) == (4, 5)
-    assert (fifth(), consumer.commit(), consumer.committed(0)) == (9, None, 10)
+    assert (fifth(), consumer.commit({0: 10}), consumer.committed(0)) == (9, None, 10)
     assert (fifth(), consumer.seek(0, 50), fifth()) == (14, None, 54)
     assert (consumer.nack(next(records)), fifth()) == (None, 59)
     consumer.pause(0)
@@ -40,7 +40,7 @@ def test_records_outlive_their_loop(make_consumer: MakeConsumer) -> None:
     records = list(islice(consumer, 10))
     assert [(record.key, record.value) for record in records] == [(b"key%d" % i, i) for i in range(10)]
     assert records == pickle.loads(pickle.dumps(records)) == list(Batch(records)) == [it.detach() for it in records]
-    assert (consumer.commit(records[4]), consumer.committed(0)) == (None, 5)
+    assert (consumer.commit(records[:5]), consumer.committed(0)) == (None, 5)
     assert (consumer.commit(records), consumer.committed(0)) == (None, 10)
 
 
@@ -58,6 +58,7 @@ def test_stop_commits_the_current_record(cluster: EmbeddedCluster, make_consumer
     for record in consumer:
         if record.offset == 7:
             consumer.stop()
+        consumer.ack(record)
     assert (record.offset, consumer.state, cluster.committed(group, "orders")) == (7, "closed", {0: 8})
     consumer.stop()
     assert list(consumer) == list(consumer.batches()) == []
@@ -68,7 +69,7 @@ def test_stop_commits_the_current_record(cluster: EmbeddedCluster, make_consumer
 
 def test_stop_ends_an_idle_loop(cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str) -> None:
     consumer = make_consumer()
-    loop = Background(lambda: len(list(consumer)))
+    loop = Background(lambda: len([consumer.ack(record) for record in consumer]))
     until(lambda: consumer.position(0) == 100, "all records are delivered")
     consumer.stop(None)
     assert (loop.result(), cluster.committed(group, "orders")) == (100, {0: 100})

@@ -200,7 +200,10 @@ def test_a_timeout_on_a_thread_has_its_place_in_the_letter_and_its_stack_once_in
     run(handle, handler_timeout=0.5, max_retries=0, dead_letter_topic="dead")
 
     location = f"{line_of(wait)}, in threading.wait"
-    letters = [record.dead_letter() for record in poll_records(make_consumer(topic="dead", group_id="reader"), 2)]
+    letters = [
+        record.dead_letter()
+        for record in poll_records(make_consumer(topic="dead", group_id="reader", commit_mode="manual"), 2)
+    ]
     assert [letter.location for letter in letters] == [location] * 2
     assert letters[0].cause.endswith(f"It was at {location}, called from {line_of(handle)}")
     until(lambda: location in caplog.text, "the timeout is not logged")

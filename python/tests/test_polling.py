@@ -1,4 +1,4 @@
-"""Poll and iteration: records arrive once and in order, and requesting more marks earlier ones as processed."""
+"""Poll and iteration: records arrive once and in order, and only finished ones are committed."""
 
 import threading
 import time
@@ -54,6 +54,7 @@ def test_poll_returns_at_most_max_poll_records(cluster: EmbeddedCluster, make_co
         batch = consumer.poll(timeout=10.0)
         assert 1 <= len(batch) <= 7
         records += batch
+        consumer.ack(batch)
     assert len(set(positions(records))) == 100
 
 
@@ -77,8 +78,9 @@ def test_iteration_commits_all_but_the_current_record(
         for record in consumer:
             if record.offset == 41:
                 break
+            consumer.ack(record)
     assert cluster.committed(group, "single") == {0: 41}, "record 41 was being processed, 0 to 40 were done"
-    with make_consumer(topic="single") as consumer:
+    with make_consumer(topic="single", commit_mode="manual") as consumer:
         records = iter(consumer)
         assert [next(records).offset for _ in range(59)] == list(range(41, 100))
 
@@ -90,7 +92,12 @@ def test_iterating_by_batches(cluster: EmbeddedCluster, make_consumer: MakeConsu
         fetched(cluster, consumer, "single")
         batches = consumer.batches()
         assert iter(batches) is batches
-        seen = [record.offset for _, batch in zip(range(5), batches, strict=False) for record in batch]
+        seen = []
+        for batch in batches:
+            seen += [record.offset for record in batch]
+            if len(seen) == 50:
+                break
+            consumer.ack(batch)
     assert seen == list(range(50))
     assert cluster.committed(group, "single") == {0: 40}, "the fifth batch was being processed"
 
@@ -101,10 +108,12 @@ def test_the_rest_of_an_abandoned_iteration_is_polled_first(
     cluster.create_topic("single", 1)
     cluster.produce("single", [str(i) for i in range(20)])
     consumer = make_consumer(topic="single")
+    fetched(cluster, consumer, "single")
     for record in consumer:
         if record.offset == 4:
             break
-    assert [record.offset for record in poll_records(consumer, 16)] == list(range(4, 20)), "4 wasn't finished"
+        consumer.ack(record)
+    assert [record.offset for record in consumer.poll(TIMEOUT)] == list(range(4, 20)), "4 wasn't finished"
 
 
 @pytest.mark.parametrize("left", ["error", "break"])
@@ -142,12 +151,12 @@ def test_leaving_a_loop_redelivers_its_current_record(
 
 
 @pytest.mark.parametrize("loop", ["records", "batches"])
-def test_leaving_a_loop_rewinds_the_position_to_its_current_record(
+def test_in_auto_mode_leaving_a_loop_rewinds_the_position_to_its_current_record(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str, loop: str
 ) -> None:
     cluster.create_topic("one", 1)
     cluster.produce("one", [str(i) for i in range(10)])
-    consumer = make_consumer(topic="one", max_poll_records=4)
+    consumer = make_consumer(topic="one", max_poll_records=4, commit_mode="auto")
     fetched(cluster, consumer, "one")
     with pytest.raises(OSError, match="at 4"):
         for taken in consumer if loop == "records" else consumer.batches():
@@ -162,17 +171,18 @@ def test_leaving_a_loop_rewinds_the_position_to_its_current_record(
     assert next(iter(consumer)).offset == 4
 
 
-def test_with_auto_commit_a_second_loop_takes_over_from_the_first(
-    cluster: EmbeddedCluster, make_consumer: MakeConsumer
+@pytest.mark.parametrize("mode", [None, "auto"])
+def test_a_second_loop_takes_over_from_the_first(
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, mode: str | None
 ) -> None:
     cluster.create_topic("one", 1)
     cluster.produce("one", [str(i) for i in range(10)])
-    consumer = make_consumer(topic="one")
+    consumer = make_consumer(topic="one", commit_mode=mode)
     mine = iter(consumer)
     assert next(mine).offset == 0
     others = Background(lambda: next(iter(consumer)).offset)
     assert others.result() == 0, "the first loop's current record"
-    with pytest.raises(InvalidStateError, match="enable_auto_commit"):
+    with pytest.raises(InvalidStateError, match="has taken over"):
         next(mine)
 
 
@@ -181,17 +191,20 @@ def test_position_and_commit_follow_the_last_iterated_record(
 ) -> None:
     cluster.create_topic("single", 1)
     cluster.produce("single", [str(i) for i in range(20)])
-    consumer = make_consumer(topic="single", enable_auto_commit=False)
+    consumer = make_consumer(topic="single")
     records = iter(consumer)
     for offset in range(5):
-        assert next(records).offset == offset
+        record = next(records)
+        assert record.offset == offset
+        consumer.ack(record)
         assert consumer.position(0) == consumer.stats().records == offset + 1
     consumer.commit()
     assert cluster.committed(group, "single") == {0: 5}
 
 
-def test_with_auto_commit_polls_may_not_overlap(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
-    consumer = make_consumer()
+@pytest.mark.parametrize("mode", [None, "auto"])
+def test_polls_may_not_overlap(cluster: EmbeddedCluster, make_consumer: MakeConsumer, mode: str | None) -> None:
+    consumer = make_consumer(commit_mode=mode)
     consumer.start(timeout=10.0)
     first = Background(lambda: consumer.poll(timeout=None))
 
@@ -206,6 +219,7 @@ def test_with_auto_commit_polls_may_not_overlap(cluster: EmbeddedCluster, make_c
     until(refused, "the second poll is rejected")
     cluster.produce("orders", ["x"])
     assert len(first.result()) == 1
+    consumer.commit(first.result())
     consumer.poll(timeout=0)
 
 
@@ -249,6 +263,7 @@ def test_prefetch_memory_is_bounded(cluster: EmbeddedCluster, make_consumer: Mak
     for batch in consumer.batches():
         assert consumer.stats().buffered_bytes <= 260_000, "the limit and one frame"
         records += positions(batch)
+        consumer.ack(batch)
         if len(records) == 400:
             break
     assert len(set(records)) == 400
@@ -278,7 +293,7 @@ def test_both_modes_deliver_the_same(
     consumer = make_consumer(mode=mode, enable_auto_commit=False)
     records = poll_records(consumer, 400)
     assert positions(records) == [(partition, offset) for partition in range(4) for offset in range(100)]
-    consumer.commit()
+    consumer.commit(records)
     assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
     asked = {request.command for request in cluster.requests()}
     assert ("STREAM" in asked) == (mode == "streaming")
@@ -306,7 +321,7 @@ def test_control_records_appear_only_with_read_uncommitted(
 ) -> None:
     with TransactionalWriter(cluster.brokers, "billing").transaction() as transaction:
         transaction.publish("orders", "x", partition=0)
-    raw = make_consumer(group_id="raw", read_isolation="read_uncommitted")
+    raw = make_consumer(group_id="raw", read_isolation="read_uncommitted", commit_mode="manual")
     assert [(record.offset, record.is_control) for record in poll_records(raw, 2)] == [(0, False), (1, True)]
     committed = make_consumer()
     [record] = poll_records(committed, 1)
@@ -319,7 +334,7 @@ def test_control_records_appear_only_with_read_uncommitted(
 def test_max_records_is_capped_by_max_poll_records(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     cluster.create_topic("single", partitions=1)
     cluster.fill("single", 20, 10)
-    with make_consumer(topic="single", max_poll_records=5) as consumer:
+    with make_consumer(topic="single", max_poll_records=5, commit_mode="manual") as consumer:
         fetched(cluster, consumer, "single")
         assert len(consumer.poll(TIMEOUT, max_records=2)) == 2
         assert len(consumer.poll(TIMEOUT, max_records=10**30)) == 5

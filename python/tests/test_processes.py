@@ -53,7 +53,7 @@ def test_child_cannot_use_inherited_objects_or_harm_the_parent(cluster: Embedded
         CHILD
         + """
 import gc
-consumer = Consumer(brokers=sys.argv[1].split(","), **SETTINGS, max_poll_records=5)
+consumer = Consumer(brokers=sys.argv[1].split(","), **SETTINGS, max_poll_records=5, commit_mode="ack")
 batch = consumer.poll(timeout=10)
 records, batches = iter(consumer), consumer.batches()
 pending = consumer.commit_async({0: 0})
@@ -94,6 +94,19 @@ print("well")
 
 
 @forks
+def test_child_cannot_acknowledge_the_record_of_an_inherited_loop(cluster: EmbeddedCluster) -> None:
+    cluster.produce("orders", ["x"] * 10, partition=0)
+    program = """
+with Consumer(brokers=sys.argv[1].split(","), **SETTINGS, stop_at_end=True) as consumer:
+    for record in consumer:
+        ends(lambda: refused(lambda: consumer.ack(record)))
+        consumer.ack(record)
+"""
+    run_python(CHILD + program, ",".join(cluster.brokers))
+    assert cluster.committed("children", "orders") == {0: 10}
+
+
+@forks
 def test_child_can_exit_an_inherited_with_block(cluster: EmbeddedCluster) -> None:
     output = run_python(
         """
@@ -122,7 +135,9 @@ def read(group):
     seen = set()
     with Consumer(brokers=brokers, **{**SETTINGS, "group_id": group}) as consumer:
         while len(seen) < 40:
-            seen.update((record.partition, record.offset) for record in consumer.poll(timeout=10))
+            batch = consumer.poll(timeout=10)
+            seen.update((record.partition, record.offset) for record in batch)
+            consumer.ack(batch)
 
 def child():
     read("child")
@@ -153,7 +168,9 @@ seen = set()
 
 def read():
     while len(seen) < 20_000:
-        seen.update((record.partition, record.offset) for record in consumer.poll(timeout=10))
+        batch = consumer.poll(timeout=10)
+        seen.update((record.partition, record.offset) for record in batch)
+        consumer.ack(batch)
 
 reading = threading.Thread(target=read)
 reading.start()
@@ -340,7 +357,9 @@ def read(brokers, group):
     seen = set()
     with Consumer(brokers=brokers, topic="orders", group_id=group) as consumer:
         while len(seen) < 40:
-            seen.update((record.partition, record.offset) for record in consumer.poll(timeout=10))
+            batch = consumer.poll(timeout=10)
+            seen.update((record.partition, record.offset) for record in batch)
+            consumer.ack(batch)
     return len(seen)
 
 if __name__ == "__main__":
@@ -438,7 +457,6 @@ if __name__ == "__main__":
             for late in (done[0], Batch(done)):
                 error = refused(RebalancingError, lambda: consumer.commit(late))
                 assert [partition.partition for partition in error.stale] == [0]
-            refused(RebalancingError, lambda: consumer.ack(done[0]))
             assert cluster.committed("pool", "orders") == committed, "nothing of it was committed"
 
             again = consumer.poll(timeout=10)
@@ -476,7 +494,7 @@ EXITS = {
 import threading
 def read():
     while True:
-        consumer.poll(timeout=0.01)
+        consumer.ack(consumer.poll(timeout=0.01))
 threading.Thread(target=read, daemon=True).start()
 consumer.start(timeout=10)
 time.sleep(0.1)
@@ -485,7 +503,7 @@ time.sleep(0.1)
 import threading
 consumers = [Consumer(brokers=sys.argv[1].split(","), **SETTINGS) for _ in range(2)]
 def read(consumer):
-    for record in consumer: pass
+    for record in consumer: consumer.ack(record)
 for each in consumers: threading.Thread(target=read, args=(each,), daemon=True).start()
 consumer.start(timeout=10)
 """,
@@ -548,28 +566,32 @@ time.sleep(0.05)
 
 
 READING = {
-    "in a thread": "threading.Thread(target=lambda: [None for _ in consumer], daemon=True).start()",
+    "in a thread": "threading.Thread(target=lambda: [consumer.ack(each) for each in consumer], daemon=True).start()",
     "with logging on": """
 import logging
 logging.basicConfig(level="DEBUG", stream=open(os.devnull, "w", buffering=1))
 def read():
     for record in consumer:
         logging.getLogger("service").debug("%s", record)
+        consumer.ack(record)
 threading.Thread(target=read, daemon=True).start()
 """,
     "on an event loop": """
 import asyncio
 async def read():
-    async for record in AsyncConsumer(brokers=sys.argv[1].split(","), **SETTINGS):
-        pass
+    own = AsyncConsumer(brokers=sys.argv[1].split(","), **SETTINGS)
+    async for record in own:
+        own.ack(record)
 threading.Thread(target=lambda: asyncio.run(read()), daemon=True).start()
 """,
     "with a deserializer": """
 import json
 SETTINGS["value_deserializer"] = lambda value: json.loads(b"[7]")
 def read():
-    for record in Consumer(brokers=sys.argv[1].split(","), **SETTINGS):
+    own = Consumer(brokers=sys.argv[1].split(","), **SETTINGS)
+    for record in own:
         record.value
+        own.ack(record)
 threading.Thread(target=read, daemon=True).start()
 """,
     "and asked for statistics": """
@@ -579,7 +601,7 @@ for _ in range(3): threading.Thread(target=ask, daemon=True).start()
 """,
     "and polled at exit": """
 import atexit
-threading.Thread(target=lambda: [None for _ in consumer.batches()], daemon=True).start()
+threading.Thread(target=lambda: [consumer.ack(each) for each in consumer.batches()], daemon=True).start()
 atexit.register(lambda: Consumer(brokers=sys.argv[1].split(","), **SETTINGS).poll(timeout=0))
 """,
 }

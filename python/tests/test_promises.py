@@ -301,8 +301,9 @@ def live_ways(programs):
 
 def test_a_hung_program_stops_being_live(cluster, make_program):
     cluster.produce("orders", ["order"], partition=0)
-    ways = [*WAYS, behind_a_queue, after_a_timed_out_step, beside_a_pending_step, beside_a_pending_poll]
-    programs = [make_program(way, max_poll_interval_ms=SHORT_TIMEOUT_MS) for way in ways]
+    reading_ahead = [behind_a_queue, after_a_timed_out_step, beside_a_pending_step, beside_a_pending_poll]
+    programs = [make_program(way, max_poll_interval_ms=SHORT_TIMEOUT_MS) for way in WAYS]
+    programs += [make_program(way, max_poll_interval_ms=SHORT_TIMEOUT_MS, commit_mode="auto") for way in reading_ahead]
     hung, may_return = [], Event()
 
     def sink(records):
@@ -311,7 +312,7 @@ def test_a_hung_program_stops_being_live(cluster, make_program):
 
     running = run_together(programs, sink)
     try:
-        until(lambda: len(hung) == len(ways), "every sink hangs")
+        until(lambda: len(hung) == len(programs), "every sink hangs")
         cluster.produce("orders", ["order"] * 3, partition=0)
         with suppress(AssertionError):
             until(lambda: not live_ways(programs), "none is live")
@@ -376,7 +377,7 @@ def test_a_job_whose_last_chunk_is_put_back_is_not_complete(cluster, make_progra
 
     if moment == "in on_revoked":
         program.consumer.on_revoked(fail_to_write)
-    program.consume(chunk.extend)
+    program.consume(chunk.extend, acks=False)
     if moment == "after the loop":
         fail_to_write()
     assert (len(chunk), program.committed(), program.consumer.reached_end) == (5, 0, False)
@@ -446,7 +447,8 @@ RESUMED = [
 @pytest.mark.parametrize("way", WAYS + RESUMED)
 def test_only_seen_records_are_committed(cluster, make_program, way):
     cluster.produce("orders", ["order"] * 20, partition=0)
-    program, seen = make_program(way, max_poll_records=3), set()
+    # The resumed programs acknowledge nothing.
+    program, seen = make_program(way, max_poll_records=3, commit_mode="auto" if way in RESUMED else None), set()
     exits = [4, 10] if way in WAYS else []
 
     def sink(records):
@@ -513,7 +515,7 @@ def test_a_dead_letter_has_the_cause_without_the_value(cluster, make_program, ma
 
     program = make_program(way, stop_at_end=True, max_poll_records=1)
     program.consume(sink, dead_letter_topic="dead", max_consecutive_failures=0)
-    letters = poll_records(make_consumer(topic="dead"), len(rows))
+    letters = poll_records(make_consumer(topic="dead", commit_mode="manual"), len(rows))
     causes = [json.loads(letter.details().metadata)["cause"] for letter in letters]
     expected = [text for _, text in rows]
     assert [(text, cause) for text, cause in zip(expected, causes, strict=True) if text not in cause] == []

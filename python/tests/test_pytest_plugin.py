@@ -8,13 +8,13 @@ from threading import Thread
 from types import SimpleNamespace
 
 import pytest
-from cursus_consumer import Consumer, RebalancingError
+from cursus_consumer import Consumer
 
 
 @contextmanager
 def my_service(brokers):
     with Consumer(
-        brokers=brokers, topic="orders", group_id="billing", enable_auto_commit=False, retry_backoff_max_ms=100,
+        brokers=brokers, topic="orders", group_id="billing", retry_backoff_max_ms=100,
         heartbeat_interval_ms=50, request_timeout_ms=1000, connect_timeout_ms=1000,
     ) as consumer:
         service = SimpleNamespace(processed=0, seen=set())
@@ -23,10 +23,7 @@ def my_service(brokers):
             for record in consumer:
                 service.seen.add((record.partition, record.offset))
                 service.processed = len(service.seen)
-                try:
-                    consumer.ack(record)
-                except RebalancingError:
-                    pass
+                consumer.ack(record)
 
         running = Thread(target=run)
         running.start()

@@ -61,7 +61,10 @@ def test_record_iteration_continues_across_a_rebalance(cluster: EmbeddedCluster,
     consumer = make_consumer()
     cluster.fill("orders", 40, 10)
     records = iter(consumer)
-    seen = set(positions(islice(records, 40)))
+    seen = set()
+    for record in islice(records, 40):
+        seen.add((record.partition, record.offset))
+        consumer.ack(record)
     other = make_consumer()
     other.start(timeout=10.0)
     until(lambda: len(consumer.assignment()) == 2, "the partitions are shared")
@@ -70,6 +73,7 @@ def test_record_iteration_continues_across_a_rebalance(cluster: EmbeddedCluster,
     while len(seen) < 80:
         record = next(records)
         seen.add((record.partition, record.offset))
+        consumer.ack(record)
 
 
 def test_batch_iteration_continues_across_a_rebalance(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
@@ -85,6 +89,7 @@ def test_batch_iteration_continues_across_a_rebalance(cluster: EmbeddedCluster, 
             until(lambda: len(consumer.assignment()) == 2, "the partitions are shared")
             other.close()
             cluster.fill("orders", 40, 10)
+        consumer.ack(batch)
         if len(seen) == 80:
             break
 

@@ -34,6 +34,7 @@ def loop(settings: dict[str, Any], visit: Visit) -> None:
         for record in consumer:
             if visit(record):
                 break
+            consumer.ack(record)
 
 
 def handler(settings: dict[str, Any], visit: Visit) -> None:
@@ -46,6 +47,7 @@ async def async_loop(settings: dict[str, Any], visit: Visit) -> None:
         async for record in consumer:
             if visit(record):
                 break
+            consumer.ack(record)
 
 
 async def async_handler(settings: dict[str, Any], visit: Visit) -> None:
@@ -106,12 +108,16 @@ def test_threads_that_share_an_iterator_get_distinct_records(consumer: Consumer)
 def test_an_idle_consumer_keeps_no_records_for_reuse(make_consumer: MakeConsumer, uses_handler: bool) -> None:
     consumer, seen = make_consumer(), []
 
+    def process(record: Record) -> None:
+        seen.append(record.offset)
+        consumer.ack(record)
+
     def consume() -> None:
         if uses_handler:
             consumer.run(lambda record: seen.append(record.offset))
         else:
             # `map` has no loop variable that would keep the last record.
-            seen.extend(map(lambda record: record.offset, consumer))  # noqa: C417
+            list(map(process, consumer))
 
     with ThreadPoolExecutor(1) as thread:
         consuming = thread.submit(consume)

@@ -18,7 +18,7 @@ def everything(cluster: EmbeddedCluster) -> list[tuple[int, int]]:
 
 
 def test_a_leader_moves(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
-    consumer = make_consumer(metadata_refresh_ms=100)
+    consumer = make_consumer(metadata_refresh_ms=100, commit_mode="manual")
     records = []
     for broker in (1, 2, 0):
         for partition in range(4):
@@ -43,8 +43,9 @@ def test_lost_and_error_replies_lose_nothing(
         cluster.lose_reply(command)
     cluster.fail_next("CONSUME", 2, "raft_apply_failed reason=test")
     cluster.fill("orders", 40, 10)
-    assert set(positions(poll_records(consumer, 40))) == set(everything(cluster))
-    consumer.commit(timeout=10.0)
+    records = poll_records(consumer, 40)
+    assert set(positions(records)) == set(everything(cluster))
+    consumer.commit(records, timeout=10.0)
     assert cluster.committed(group, "orders") == cluster.end_offsets("orders")
 
 

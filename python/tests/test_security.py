@@ -44,10 +44,10 @@ def test_consume_and_commit_with_all_security_features(
         tls_key_file=str(tmp_path / "client.key"),
         enable_auto_commit=False,
     )
-    count = 0
-    while count < 40:
-        count += len(consumer.poll(timeout=10.0))
-    consumer.commit(timeout=10.0)
+    records = []
+    while len(records) < 40:
+        records += consumer.poll(timeout=10.0)
+    consumer.commit(records, timeout=10.0)
     assert sum(cluster.committed(group, "orders").values()) == 40
 
 

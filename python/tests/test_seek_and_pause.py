@@ -19,7 +19,7 @@ def test_seek_keeps_earlier_batches_committable(cluster: EmbeddedCluster, consum
     cluster.produce("orders", ["a", "b", "c"], partition=1)
     batch = poll_records(consumer, 3)
     consumer.seek(1, 0)
-    consumer.commit(batch[1])
+    consumer.commit(batch[:2])
     assert cluster.committed(group, "orders") == {1: 2}
 
 

@@ -72,7 +72,7 @@ def test_only_a_finished_job_fails_no_probe_while_another_consumer_is_open(clust
         assert get(server.address, "/livez")[0] == 503
 
 
-@pytest.mark.parametrize("failing", ["callback", "handler", "flush after the loop"])
+@pytest.mark.parametrize("failing", ["callback", "handler"])
 def test_a_job_that_has_failed_fails_the_probes_while_another_consumer_is_open(cluster, consumer, failing):
     def fail(*_):
         raise OSError
@@ -83,8 +83,6 @@ def test_a_job_that_has_failed_fails_the_probes_while_another_consumer_is_open(c
                 job.run(fail if failing == "handler" else lambda _: None)
             finally:
                 job.stop()
-            if failing == "flush after the loop":
-                fail()
 
     cluster.produce("orders", ["x"])
     consumer.start(TIMEOUT)
@@ -101,7 +99,7 @@ def test_a_job_whose_closed_error_leaves_its_block_has_finished(cluster, consume
     def poll_job():
         with job:
             while True:
-                job.poll(TIMEOUT)
+                job.commit(job.poll(TIMEOUT))
 
     cluster.produce("orders", ["x"])
     consumer.start(TIMEOUT)

@@ -202,8 +202,11 @@ def test_topics_come_from_a_file_or_a_variable(cluster: EmbeddedCluster, variabl
     file = Path(__file__).parents[2] / "tests/settings/topics.toml"
     environment = {"CURSUS_CONSUMER_TOPICS": variable}
     with Consumer(**load_settings(file, environment=environment, brokers=cluster.brokers, stop_at_end=True)) as job:
-        topics = sorted(record.topic for record in job)
-    assert topics == (["refunds", "returns"] if variable else ["orders", "refunds"])
+        topics = []
+        for record in job:
+            topics.append(record.topic)
+            job.ack(record)
+    assert sorted(topics) == (["refunds", "returns"] if variable else ["orders", "refunds"])
     assert cluster.committed("billing.refunds", "refunds") == {0: 1}
     with pytest.raises(InvalidSettingError, match=r"topic=orders and topics=.* are both given"):
         Consumer(**load_settings(file, environment=environment, brokers=cluster.brokers, topic="orders"))

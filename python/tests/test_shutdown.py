@@ -122,6 +122,7 @@ def test_close_does_not_wait_for_a_loop_that_has_ended(cluster, make_consumer, g
 def test_close_in_the_revocation_callback_of_a_stop_does_not_wait_for_itself(cluster, make_consumer, group):
     consumer = make_consumer()
     consumer.on_revoked(lambda *_: consumer.close(NEVER))
-    for _ in consumer:
+    for record in consumer:
         consumer.stop(NEVER)
+        consumer.ack(record)
     assert cluster.committed(group, "orders")[0] == 1

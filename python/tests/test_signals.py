@@ -127,6 +127,8 @@ def test_ctrl_c_loses_no_record(cluster: EmbeddedCluster) -> None:
         print("ready", flush=True)
         while sum(map(len, batches)) < 400:
             try:
+                if batches:
+                    consumer.ack(batches[-1])
                 polling = True
                 # Poll and store in one bytecode, because a signal could interrupt `batch = poll()` before the `=`.
                 batches.extend(starmap(poll, [()]))
@@ -196,7 +198,9 @@ def test_ignored_sigint_does_not_affect_waits(cluster: EmbeddedCluster) -> None:
     process = start_python(
         """
         consumer = Consumer(brokers=sys.argv[1].split(","), **SETTINGS)
-        print(len(consumer.poll(timeout=20)), flush=True)
+        batch = consumer.poll(timeout=20)
+        print(len(batch), flush=True)
+        consumer.ack(batch)
         print(len(consumer.poll(timeout=0.3)), flush=True)
         for record in consumer:
             print(record.value.decode(), flush=True)
@@ -303,7 +307,7 @@ def test_commit_in_a_signal_handler_excludes_undelivered_records(cluster: Embedd
             raise Stop
         signal.signal(signal.SIGALRM, stop)
         for run in range(60):
-            settings = {**SETTINGS, "group_id": f"last-{run}", "enable_auto_commit": False, "max_poll_records": 10}
+            settings = {**SETTINGS, "group_id": f"last-{run}", "commit_mode": "auto", "max_poll_records": 10}
             consumer = Consumer(brokers=sys.argv[1].split(","), **settings)
             poll_records = consumer.poll if run % 2 else lambda records=iter(consumer): next(records)
             try:

@@ -7,7 +7,7 @@ import pytest
 from conftest import MakeConsumer
 from cursus_consumer import Batch, Consumer, InvalidStateError, RebalancingError
 from cursus_consumer.testing import EmbeddedCluster
-from support import held_in_a_rebalance, partitions, poll_records, rebalanced
+from support import held_in_a_rebalance, partitions, rebalanced
 
 Call = Callable[[Consumer, Batch], object]
 
@@ -32,11 +32,15 @@ EMPTY: dict[str, object] = {"position": None, "assignment": [], "paused": [], "e
 
 
 @pytest.fixture
+def consumer(make_consumer: MakeConsumer) -> Consumer:
+    """A consumer in the default commit mode, which allows each of the calls."""
+    return make_consumer()
+
+
+@pytest.fixture
 def batch(cluster: EmbeddedCluster, consumer: Consumer) -> Batch:
     """A batch from the consumer's current assignment."""
     cluster.produce("orders", ["x", "y"], partition=0)
-    poll_records(consumer, 2)
-    consumer.seek(0, 0)
     return consumer.poll(timeout=10.0)
 
 
@@ -69,14 +73,14 @@ def test_before_the_first_assignment(cluster: EmbeddedCluster, consumer: Consume
 def test_while_rebalancing(cluster: EmbeddedCluster, consumer: Consumer, group: str, batch: Batch) -> None:
     with held_in_a_rebalance(cluster, consumer, group):
         messages = {name: answer(call, consumer, batch) for name, call in CALLS.items()}
-    assert messages == {name: EMPTY.get(name, RebalancingError) for name in CALLS}
+    assert messages == {name: {**EMPTY, "ack": None}.get(name, RebalancingError) for name in CALLS}
 
 
 @pytest.mark.parametrize("wire_version", [1])
 def test_revoked_partitions(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
     cluster.produce("orders", ["x", "y"], partition=0)
     # Wire v1 assigns partitions in the order of member ids. On Wire v2, the first member would keep partition 0.
-    consumer = make_consumer(consumer_id="b", enable_auto_commit=False)
+    consumer = make_consumer(consumer_id="b", commit_mode="ack")
     batch = consumer.poll(timeout=10.0)
     make_consumer(consumer_id="a", enable_auto_commit=False).start(timeout=10.0)
     rebalanced(consumer)
@@ -89,6 +93,7 @@ def test_revoked_partitions(cluster: EmbeddedCluster, make_consumer: MakeConsume
     events: dict[str, object] = {
         "commit": None,
         "commit_async": None,
+        "ack": None,
         "seek": InvalidStateError,
         "pause": InvalidStateError,
         "resume": InvalidStateError,

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 from conftest import MakeCluster, MakeConsumer
-from cursus_consumer import BrokerResponseError, Record, State, TopicPartition
+from cursus_consumer import BrokerResponseError, Consumer, Record, State, TopicPartition
 from cursus_consumer.testing import EmbeddedCluster
 from support import TIMEOUT, positions, until
 
@@ -18,11 +18,19 @@ def records(cluster: EmbeddedCluster) -> None:
     cluster.append_marker("orders", 1)
 
 
-@pytest.mark.parametrize("mode", ["auto", "manual", "ack"])
+def read_to_end(job: Consumer) -> list[Record]:
+    seen = []
+    for record in job:
+        seen.append(record)
+        job.ack(record)
+    return seen
+
+
+@pytest.mark.parametrize("mode", [None, "auto", "manual", "ack"])
 @pytest.mark.parametrize("has_group", [True, False])
 @pytest.mark.parametrize("batches", [True, False])
 def test_a_loop_ends_without_the_later_records(
-    cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str, mode: str, has_group: bool, batches: bool
+    cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str, mode: str | None, has_group: bool, batches: bool
 ) -> None:
     consumer = make_consumer(stop_at_end=True, commit_mode=mode, standalone=not has_group)
     if not has_group:
@@ -34,16 +42,16 @@ def test_a_loop_ends_without_the_later_records(
         seen += item if batches else [item]
         if has_group and mode == "manual":
             consumer.commit(item)
-        if has_group and mode == "ack":
+        if has_group and mode in (None, "ack"):
             consumer.ack(item)
     assert (sorted(positions(seen)), consumer.state) == (EXPECTED, State.CLOSED)
     if has_group:
         assert cluster.committed(group, "orders") == {0: 5, 1: 5}
 
 
-@pytest.mark.parametrize("mode", ["auto", "ack"])
+@pytest.mark.parametrize("mode", [None, "auto", "ack"])
 @pytest.mark.parametrize("way", ["break", "nack"])
-def test_an_unfinished_last_record_is_delivered_again(make_consumer: MakeConsumer, mode: str, way: str) -> None:
+def test_an_unfinished_last_record_is_delivered_again(make_consumer: MakeConsumer, mode: str | None, way: str) -> None:
     consumer = make_consumer(stop_at_end=True, commit_mode=mode)
     seen: list[Record] = []
     for _ in range(2):
@@ -53,7 +61,7 @@ def test_an_unfinished_last_record_is_delivered_again(make_consumer: MakeConsume
                 break
             if len(seen) == len(EXPECTED):
                 consumer.nack(record)
-            elif mode == "ack":
+            elif mode != "auto":
                 consumer.ack(record)
     assert positions(seen[len(EXPECTED) :]) == positions([seen[len(EXPECTED) - 1]])
 
@@ -70,16 +78,19 @@ def test_another_member_may_commit_beyond_the_end(cluster: EmbeddedCluster, make
         other.commit(taken, TIMEOUT)
         until(lambda: len(consumer.assignment()) == 2, "it has noticed the other member")
     until(lambda: len(consumer.assignment()) == 4, "it has every partition again")
-    assert sorted(positions(consumer)) == [each for each in EXPECTED if TopicPartition("orders", each[0]) not in taken]
+    assert positions(read_to_end(consumer)) == [
+        each for each in EXPECTED if TopicPartition("orders", each[0]) not in taken
+    ]
 
 
 def test_a_member_that_expires_at_its_last_record_still_commits(
     cluster: EmbeddedCluster, make_consumer: MakeConsumer, group: str
 ) -> None:
     consumer = make_consumer(stop_at_end=True, heartbeat_interval_ms=3000)
-    for count, _ in enumerate(consumer, 1):
+    for count, record in enumerate(consumer, 1):
         if count == len(EXPECTED):
             cluster.expire_member(group, str(consumer.stats().member))
+        consumer.ack(record)
     assert cluster.committed(group, "orders") == {0: 5, 1: 5}
 
 
@@ -91,18 +102,19 @@ def test_a_restart_that_loses_the_group_does_not_end_the_loop(
     cluster.create_topic("orders", 1)
     cluster.fill("orders", 5, 10)
     consumer = make_consumer(brokers=cluster.brokers, group_id="g", stop_at_end=True)
-    for count, _ in enumerate(consumer):
+    for count, record in enumerate(consumer):
         if count == 2:
             cluster.kill_broker(0)
             cluster.restart_broker(0)
             cluster.fill("orders", 5, 10)
+        consumer.ack(record)
     assert cluster.committed("g", "orders") == {0: 5}
 
 
 def test_a_job_that_skips_a_named_topic_says_which(make_consumer, caplog):
     job = make_consumer(stop_at_end=True, group_template="{group}.{topic}", topic_missing_timeout_ms=100)
     job.subscribe(["orders", "absent"])
-    assert (len(list(job)), job.reached_end) == (len(EXPECTED), False)
+    assert (len(read_to_end(job)), job.reached_end) == (len(EXPECTED), False)
     until(lambda: "the job ends without topic absent" in caplog.text, "it names the topic")
 
 

@@ -59,9 +59,9 @@ async def main():
 asyncio.run(main())
 """
 WAYS = {
-    "loop": "with make() as consumer:\n    for record in consumer: handle(record)",
+    "loop": "with make() as consumer:\n    for record in consumer: handle(record); consumer.ack(record)",
     "run": "with make() as consumer: consumer.run(handle)",
-    "async loop": ASYNC.format("async for record in consumer: handle(record)"),
+    "async loop": ASYNC.format("async for record in consumer: handle(record); consumer.ack(record)"),
     "async run": ASYNC.format("await consumer.run(handle)"),
 }
 UVLOOP = "import uvloop" + WAYS["async run"].replace("asyncio.run", "uvloop.run")

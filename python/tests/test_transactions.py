@@ -68,7 +68,7 @@ def test_records_are_visible_only_after_commit(
         transaction.send_offsets(member, {0: 5, TopicPartition("orders", 1): 7})
         assert visible(cluster) == []
     assert cluster.committed(member.group, "orders") == {0: 5, 1: 7}
-    reader = make_consumer(group_id="reader")
+    reader = make_consumer(group_id="reader", commit_mode="manual")
     records = poll_records(reader, 2)
     assert [(record.partition, record.key, record.value) for record in records] == [(2, b"k", b"one"), (2, b"", b"two")]
 

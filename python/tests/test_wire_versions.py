@@ -49,7 +49,7 @@ def batch(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> Batch:
     produce_all_fields(cluster)
     for _ in range(3):
         cluster.produce_record("orders", 0, "", "{}")
-    return Batch(poll_records(make_consumer(read_isolation="read_uncommitted"), 4))
+    return Batch(poll_records(make_consumer(read_isolation="read_uncommitted", commit_mode="manual"), 4))
 
 
 @both_versions

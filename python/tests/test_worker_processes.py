@@ -71,7 +71,7 @@ def job(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> Job:
 @pytest.fixture
 def letters(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> Callable[[], list[DeadLetter]]:
     def read() -> list[Any]:
-        reader = make_consumer(topic="failed", group_id="reader")
+        reader = make_consumer(topic="failed", group_id="reader", commit_mode="manual")
         return [record.dead_letter() for record in poll_records(reader, cluster.end_offsets("failed")[0])]
 
     return read
