@@ -1733,8 +1733,9 @@ cursus_error_t *cursus_consumer_event_handle(cursus_consumer_t *consumer,
 
 /**
  * From inside a callback, make the enclosing poll or `cursus_iteration_next_*` call return without
- * records as soon as the callback returns. If a rebalance or commit callback calls this inside
- * `cursus_run_work`, the run is aborted.
+ * records as soon as the callback returns. If a commit callback calls this inside
+ * `cursus_run_work`, or a rebalance callback calls it on any thread during a run, the run is
+ * aborted.
  *
  * This is for wrappers in languages with exceptions, which must not propagate through C. The
  * wrapper catches the exception, calls this function, and rethrows after the poll, so no records

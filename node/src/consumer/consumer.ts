@@ -137,7 +137,8 @@ export interface PendingCommit {
  *
  * If a listener fails after you have aborted its poll, its error becomes a process warning, unless it is the signal's
  * reason or an `AbortError`. If the listener was for `revoked` or `lost`, the next poll rejects too, whatever the error
- * was, because a flush may be unwritten. `close` does not reject.
+ * was, because a flush may be unwritten. `close` does not reject. If a run has begun meanwhile, any error ends that run
+ * instead.
  *
  * After `close`, methods fail with `ClosedError`; after a fatal error they fail with that error.
  */

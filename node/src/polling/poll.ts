@@ -62,6 +62,8 @@ export class PollDriver {
   /** The error of a background listener that only a program that keeps polling must get. `close` does not throw it. */
   #pollError: { error: unknown } | undefined
   #isClosing = false
+  /** Ends the current run with an error. Undefined outside a run. */
+  #failRun: ((error: unknown) => void) | undefined
   /**
    * Creates a poller for the rebalance events that `close` did not deliver before its timeout. Undefined until `close`
    * has returned.
@@ -164,6 +166,19 @@ export class PollDriver {
     if (outer !== undefined) runner.nestIn(outer.caller())
     this.#begin()
     this.#throwLateError()
+    this.#failRun = onError
+    try {
+      await this.#advanceRun(runner, onEvent, onError)
+    } finally {
+      if (this.#failRun === onError) this.#failRun = undefined
+    }
+  }
+
+  async #advanceRun(
+    runner: native.Runner,
+    onEvent: (event: number) => void,
+    onError: (error: unknown) => void,
+  ): Promise<void> {
     for (;;) {
       // Let finished handlers report their outcome to the engine before another job starts. Its handler may block the
       // thread, which would delay those reports.
@@ -226,7 +241,10 @@ export class PollDriver {
     const rebalance = poller.rebalance()
     const listeners = this.#dispatch(poller, rebalance)
     if (await settlesBy(listeners, deadline, signal)) {
-      await listeners
+      await listeners.catch((error: unknown) => {
+        this.#passToRun(error)
+        throw error
+      })
       return true
     }
     const poll = { signal, wasAborted: signal?.aborted === true, isRevocation: rebalance[0] !== 'assigned' }
@@ -239,7 +257,7 @@ export class PollDriver {
     try {
       await listeners
     } catch (error) {
-      this.#reportLateFailure(error, poll)
+      if (!this.#passToRun(error)) this.#reportLateFailure(error, poll)
     }
     if (this.#remainingEvents === undefined) return
     try {
@@ -247,6 +265,16 @@ export class PollDriver {
     } catch (error) {
       warnOfFailedListener('close had returned', error)
     }
+  }
+
+  /**
+   * Ends a run that began while a poll's listener was running, because that listener has failed. Returns false if there
+   * is no run, or if `close` is ending it anyway.
+   */
+  #passToRun(error: unknown): boolean {
+    if (this.#failRun === undefined || this.#isClosing) return false
+    this.#failRun(error)
+    return true
   }
 
   #reportLateFailure(error: unknown, { signal, wasAborted, isRevocation }: EndedPoll): void {

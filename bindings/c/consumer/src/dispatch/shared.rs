@@ -3,12 +3,12 @@
 
 use std::cell::{Cell, RefCell};
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use cursus_bindings_common::callbacks::{CallbackOutcome, RebalanceEvent};
 use cursus_bindings_common::poll::source::PollSource;
 use cursus_bindings_common::timeout::Deadline;
-use cursus_bindings_common::{Caller, Client, ForkGuard, PollState, Step};
+use cursus_bindings_common::{Caller, Client, ForkGuard, PollState, Runner, Step};
 use cursus_consumer::Result;
 use cursus_consumer::driver::WakeUp;
 use futures_util::future::select;
@@ -33,6 +33,7 @@ pub(crate) struct Shared {
     event: Arc<OnceLock<EventFd>>,
     /// Makes the `event` descriptor readable when a poll would make progress, for example because records have arrived.
     wake_up: OnceLock<ForkGuard<WakeUp>>,
+    latest_run: Mutex<Weak<Runner>>,
 }
 
 thread_local! {
@@ -43,7 +44,8 @@ thread_local! {
 }
 
 /// From inside a callback, make the enclosing poll or `cursus_iteration_next_*` call return without records as soon as
-/// the callback returns. If a rebalance or commit callback calls this inside `cursus_run_work`, the run is aborted.
+/// the callback returns. If a commit callback calls this inside `cursus_run_work`, or a rebalance callback calls it on
+/// any thread during a run, the run is aborted.
 ///
 /// This is for wrappers in languages with exceptions, which must not propagate through C. The wrapper catches the
 /// exception, calls this function, and rethrows after the poll, so no records are lost.
@@ -87,7 +89,29 @@ impl Shared {
             commit_callbacks,
             event,
             wake_up: OnceLock::new(),
+            latest_run: Mutex::default(),
         })
+    }
+
+    /// Starts a run, which a failed rebalance callback aborts even if a poll or dispatch on another thread has called it.
+    pub(crate) fn start_run(&self, start: impl FnOnce() -> Result<Runner>) -> Result<Arc<Runner>> {
+        // The lock keeps such a failure from missing a run that has just started.
+        let mut latest_run = self.latest_run.lock().unwrap_or_else(PoisonError::into_inner);
+        let runner = Arc::new(start()?);
+        *latest_run = Arc::downgrade(&runner);
+        Ok(runner)
+    }
+
+    /// Aborts the current run, unless a stop or close is ending it anyway.
+    fn abort_run(&self) -> Result<()> {
+        if self.client.driver()?.was_stopped() || self.client.open().is_err() {
+            return Ok(());
+        }
+        let runner = self.latest_run.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+        if let Some(runner) = runner {
+            runner.abort();
+        }
+        Ok(())
     }
 
     pub(crate) fn apply_stop(&self) -> Result<()> {
@@ -155,6 +179,9 @@ impl Shared {
     fn run_rebalance_callback(&self, event: RebalanceEvent) -> Result<()> {
         let outcome = self.call_rebalance_callback(&event)?;
         event.end(outcome);
+        if outcome == CallbackOutcome::Failed {
+            self.abort_run()?;
+        }
         Ok(())
     }
 

@@ -47,7 +47,7 @@ pub type cursus_failure_callback_t = Option<
 /// A partition is committed up to its first unfinished record. Polls fail until the run has ended. A run keeps its consumer
 /// alive, even after `cursus_consumer_free`.
 pub struct cursus_run_t {
-    runner: Runner,
+    runner: Arc<Runner>,
     shared: Arc<Shared>,
     concurrency: usize,
     handler: Handler,
@@ -89,7 +89,7 @@ impl cursus_run_t {
         let options = options.build()?;
         let concurrency = options.effective_concurrency(shared.client.consumer()?.settings());
 
-        let runner = shared.client.run(&options, batching, on_failure.is_some())?;
+        let runner = shared.start_run(|| shared.client.run(&options, batching, on_failure.is_some()))?;
         Ok(Box::new(Self {
             runner,
             shared,
