@@ -67,7 +67,7 @@ static void parse_all(const cursus_batch_t *batch) {
 
 static bool is(const char *program, const char *name) { return strcmp(program, name) == 0; }
 
-/* Polls. "values" looks at each record, "ack" also acknowledges each, and "parse" parses each value. */
+/* Polls and acknowledges. "values" looks at each record, "ack" also acknowledges them singly, and "parse" parses each. */
 static unsigned loop(cursus_consumer_t *consumer, const char *program, uint64_t records) {
   bool acknowledges = is(program, "ack"), touches = acknowledges || is(program, "values"),
        parses = is(program, "parse");
@@ -78,6 +78,7 @@ static unsigned loop(cursus_consumer_t *consumer, const char *program, uint64_t 
     if (touches) seen += look(batch);
     if (parses) parse_all(batch);
     for (size_t i = 0; acknowledges && i < count; i++) check(cursus_consumer_ack(consumer, batch, i));
+    if (!acknowledges) check(cursus_consumer_ack_batch(consumer, batch));
     read += count;
     cursus_batch_free(batch);
   }
@@ -166,7 +167,6 @@ int main(int count, char **arguments) {
   cursus_settings_set_brokers(settings, option(arguments, "--brokers"));
   cursus_settings_set_topic(settings, option(arguments, "--topic"));
   cursus_settings_set_group_id(settings, option(arguments, "--group"));
-  cursus_settings_set_enable_auto_commit(settings, false);
   if (is(program, "ack")) cursus_settings_set_commit_mode(settings, "ack");
   cursus_settings_set_fetch_batch_size(settings, strtoull(option(arguments, "--batch"), NULL, 10));
   cursus_consumer_t *consumer;
@@ -176,7 +176,7 @@ int main(int count, char **arguments) {
   /* Start after the first batch, to exclude connecting and joining. */
   cursus_batch_t *first = poll(consumer);
   uint64_t records = strtoull(option(arguments, "--records"), NULL, 10) - cursus_batch_count(first);
-  if (!is_loop || is(program, "ack")) check(cursus_consumer_ack_batch(consumer, first));
+  check(cursus_consumer_ack_batch(consumer, first));
   cursus_batch_free(first);
   struct rusage before, now;
   struct timeval begun, ended;

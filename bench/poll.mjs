@@ -25,6 +25,16 @@ async function poll(consumer) {
   return batch
 }
 
+/** Poll for this many records, and acknowledge each batch after `work`. */
+async function polls(consumer, records, work) {
+  while (records > 0) {
+    const batch = await poll(consumer)
+    work(batch)
+    consumer.ack(batch)
+    records -= batch.length
+  }
+}
+
 /** Register the consumer's metrics, and return the registry. */
 async function register(consumer) {
   const require = createRequire(new URL('package.json', packageUrl))
@@ -38,43 +48,39 @@ async function register(consumer) {
 const programs = {
   /** Poll, and only count the records. */
   async batches(consumer, records) {
-    while (records > 0) records -= (await poll(consumer)).length
+    await polls(consumer, records, () => {})
   },
   /** Poll, and take all values at once. */
   async values(consumer, records) {
-    while (records > 0) records -= (await poll(consumer)).values().length
+    await polls(consumer, records, (batch) => batch.values())
   },
   /** The same as text. */
   async texts(consumer, records) {
-    while (records > 0) records -= (await poll(consumer)).values('latin1').length
+    await polls(consumer, records, (batch) => batch.values('latin1'))
   },
   /** Poll, and take every record's value. */
   async records(consumer, records) {
-    while (records > 0) {
-      const batch = await poll(consumer)
+    await polls(consumer, records, (batch) => {
       for (const record of batch) record.value
-      records -= batch.length
-    }
+    })
   },
-  /** Iterate over the consumer, and read every value. */
+  /** Iterate over the consumer, and read and acknowledge every record. */
   async iterate(consumer, records) {
-    for await (const record of consumer) {
-      record.value
-      if (--records === 0) break
-    }
-  },
-  /** The same, and acknowledge each record. */
-  async ack(consumer, records) {
     for await (const record of consumer) {
       record.value
       consumer.ack(record)
       if (--records === 0) break
     }
   },
+  /** The same in the commit mode `ack`. */
+  async ack(consumer, records) {
+    await programs.iterate(consumer, records)
+  },
   /** Iterate over the consumer, and parse every value as JSON. */
   async parse(consumer, records) {
     for await (const record of consumer) {
       JSON.parse(record.value.toString())
+      consumer.ack(record)
       if (--records === 0) break
     }
   },
@@ -133,23 +139,16 @@ const programs = {
   },
 }
 
-/** The settings of the programs that need their own. */
-const settings = {
-  iterate: { enableAutoCommit: true },
-  parse: { enableAutoCommit: true },
-  ack: { commitMode: 'ack' },
-}
-
 const consumer = new Consumer({
   brokers,
   topic,
   groupId: group,
   fetchBatchSize: Number(batch),
-  ...(settings[program] ?? { enableAutoCommit: false }),
+  commitMode: program === 'ack' ? 'ack' : undefined,
 })
 const registry = program === 'metrics' && (await register(consumer))
 const first = await poll(consumer)
-if (program === 'ack') consumer.ack(first)
+consumer.ack(first)
 const left = Number(records) - first.length
 const stop = measure(left)
 await programs[program](consumer, left)

@@ -83,7 +83,6 @@ int main(int count, char **arguments) {
   cursus_settings_set_group_id(settings, option(arguments, "--group"));
   cursus_settings_set_consumer_id(settings, "demo-c");
   cursus_settings_set_group_protocol(settings, "cooperative");
-  cursus_settings_set_commit_mode(settings, "manual");
   cursus_settings_set_heartbeat_interval_ms(settings, 200);
   cursus_settings_set_max_poll_records(settings, 500);
   cursus_consumer_t *consumer;

@@ -18,7 +18,6 @@ const consumer = new Consumer({
   groupId: values.group,
   consumerId: 'demo-node',
   groupProtocol: 'cooperative',
-  commitMode: 'manual',
   heartbeatIntervalMs: 200,
   maxPollRecords: 500,
 })

@@ -61,10 +61,11 @@ static bool consume(cursus_consumer_t *consumer, size_t *seen) {
   }
   bool retry = !error || cursus_error_is_retryable(error);
   if (failed(error)) return retry;
-  /* Process the records here. With auto-commit, the next poll marks them as processed. */
+  /* Process the records here. Unlike a commit, the acknowledgement does not block the loop. */
   *seen += cursus_batch_count(batch);
+  error = cursus_consumer_ack_batch(consumer, batch);
   cursus_batch_free(batch);
-  return true;
+  return !failed(error);
 }
 
 int main(int count, char **arguments) {
@@ -77,7 +78,6 @@ int main(int count, char **arguments) {
   cursus_settings_set_brokers(settings, arguments[1]);
   cursus_settings_set_topic(settings, arguments[2]);
   cursus_settings_set_group_id(settings, arguments[3]);
-  cursus_settings_set_commit_mode(settings, "auto");
   cursus_consumer_t *consumer;
   cursus_error_t *error = cursus_consumer_new(settings, &consumer);
   cursus_settings_free(settings);

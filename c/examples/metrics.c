@@ -22,7 +22,8 @@ static bool consume(cursus_consumer_t *consumer) {
   for (;;) {
     cursus_batch_t *batch;
     cursus_error_t *error = cursus_consumer_poll(consumer, CURSUS_WAIT_FOREVER, &batch);
-    /* Process the batch here. The next poll marks it as processed. */
+    /* Process the batch here, before you acknowledge it. */
+    if (!error) error = cursus_consumer_ack_batch(consumer, batch);
     cursus_batch_free(batch);
     if (cursus_error_code(error) == CURSUS_ERR_CLOSED) {
       cursus_error_free(error);

@@ -63,7 +63,6 @@ int main(int count, char **arguments) {
   cursus_settings_set_brokers(settings, arguments[1]);
   cursus_settings_set_topic(settings, arguments[2]);
   cursus_settings_set_group_id(settings, arguments[3]);
-  cursus_settings_set_commit_mode(settings, "manual");
   cursus_consumer_t *consumer;
   cursus_error_t *error = cursus_consumer_new(settings, &consumer);
   cursus_settings_free(settings);

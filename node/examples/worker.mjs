@@ -2,7 +2,7 @@
 //
 //     node examples/worker.mjs BROKERS TOPIC GROUP
 //
-// Requesting the next record marks the previous one as processed. Offsets are committed every few seconds and on close.
+// Acknowledged records are committed every few seconds and on close.
 // Start two instances to see them share the partitions.
 
 import { promisify } from 'node:util'
@@ -14,7 +14,7 @@ const write = promisify(process.stdout.write.bind(process.stdout))
 process.stdout.on('error', () => {})
 
 const [brokers, topic, groupId] = process.argv.slice(2)
-const consumer = new Consumer({ brokers, topic, groupId, commitMode: 'auto' })
+const consumer = new Consumer({ brokers, topic, groupId })
 
 // Stopping lets the current record finish, commits it and ends the loop.
 consumer.stopOnSignals()
@@ -22,8 +22,9 @@ consumer.stopOnSignals()
 try {
   for await (const record of consumer) {
     await write(`${record.topicPartition}@${record.offset}: ${record.value}\n`)
+    consumer.ack(record)
   }
 } finally {
-  // Commits the processed records and leaves the group, even if a record has failed.
+  // Commits the acknowledged records and leaves the group, even if a record has failed.
   await consumer.close()
 }

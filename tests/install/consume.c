@@ -18,7 +18,6 @@ int main(int argc, char **argv) {
   cursus_settings_set_brokers(settings, argv[1]);
   cursus_settings_set_topic(settings, "orders");
   cursus_settings_set_group_id(settings, "billing");
-  cursus_settings_set_commit_mode(settings, "manual");
   cursus_consumer_t *consumer;
   check(cursus_consumer_new(settings, &consumer));
   cursus_settings_free(settings);

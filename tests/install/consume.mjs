@@ -3,7 +3,7 @@
 import { Consumer } from 'cursus-consumer'
 
 async function main(brokers) {
-  const consumer = new Consumer({ brokers, topic: 'orders', groupId: 'billing', commitMode: 'manual' })
+  const consumer = new Consumer({ brokers, topic: 'orders', groupId: 'billing' })
   for await (const record of consumer) {
     console.log(String(record.offset))
     await consumer.commit(record)

@@ -21,4 +21,9 @@ const [way, name] = process.argv.slice(2)
 const consumer = new Consumer(loadSettings())
 console.log(`Listening on ${serveMonitoring(consumer, '127.0.0.1:0').address}`)
 if (way === 'node') await consumer.run(kinds[name])
-else for await (const record of consumer) await kinds[name](record)
+else {
+  for await (const record of consumer) {
+    await kinds[name](record)
+    consumer.ack(record)
+  }
+}
