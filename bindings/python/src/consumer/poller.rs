@@ -178,7 +178,7 @@ impl RebalanceEvent {
     fn end(&self, outcome: &str) -> PyResult<()> {
         let outcome = match outcome {
             "returned" => CallbackOutcome::Returned,
-            "failed" => CallbackOutcome::FailedEndingRun,
+            "failed" => CallbackOutcome::Failed,
             "interrupted" => CallbackOutcome::Interrupted,
             _ => return Err(PyValueError::new_err(format!("{outcome:?} is not an outcome of a callback"))),
         };

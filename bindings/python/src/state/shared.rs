@@ -100,7 +100,7 @@ impl Shared {
     /// Runs a rebalance callback without holding a lock. The event counts as delivered even if the callback raises.
     pub(crate) fn dispatch(&self, consumer: &Bound<'_, PyAny>, event: RebalanceEvent) -> PyResult<()> {
         let result = self.run_callback(consumer, &event);
-        event.end(if result.is_ok() { CallbackOutcome::Returned } else { CallbackOutcome::FailedEndingRun });
+        event.end(if result.is_ok() { CallbackOutcome::Returned } else { CallbackOutcome::Failed });
         result
     }
 

@@ -159,11 +159,9 @@ fn describe_overtaken(event: &CallbackEvent, limit: Duration, spelling: Spelling
 pub enum CallbackOutcome {
     /// It has returned, which does not prove that it has written anything.
     Returned,
-    /// It has raised an error. Report that to the application before the next poll. A run continues unless the binding
-    /// aborts it, because the error may belong to an earlier poll or another thread.
+    /// It has raised an error. Report that to the application before the next poll. The binding must end the current run,
+    /// if there is one, because it takes no further partitions.
     Failed,
-    /// Like `Failed`, and the error is about to end the current run, which must take no further partitions meanwhile.
-    FailedEndingRun,
     /// It was cancelled. That counts as a failed flush, and a later poll runs the callback again.
     Interrupted,
 }
@@ -198,10 +196,6 @@ impl RebalanceEvent {
         match outcome {
             CallbackOutcome::Returned => drop(self.done()),
             CallbackOutcome::Failed => {
-                self.set_failed();
-                self.done();
-            }
-            CallbackOutcome::FailedEndingRun => {
                 self.set_failed();
                 self.set_ending_run();
                 self.done();

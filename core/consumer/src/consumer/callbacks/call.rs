@@ -110,7 +110,7 @@ impl Call {
 
     fn end(&mut self, fault: Option<Fault>) {
         let Some(event) = self.event.take() else { return };
-        let outcome = if fault.is_some() { CallbackOutcome::FailedEndingRun } else { CallbackOutcome::Returned };
+        let outcome = if fault.is_some() { CallbackOutcome::Failed } else { CallbackOutcome::Returned };
         // Store the fault first, because the end lets polls deliver records and a stop close the consumer.
         if let Some(fault) = fault
             && let Some(dispatcher) = self.consumer.dispatcher()
