@@ -5,8 +5,7 @@ use cursus_consumer::{Consumer, Environment, Settings};
 #[tokio::main]
 async fn main() -> cursus_consumer::Result<()> {
     let broker = std::env::args().nth(1).expect("the broker's address");
-    let settings =
-        [("brokers", broker.as_str()), ("topic", "orders"), ("group_id", "billing"), ("commit_mode", "manual")];
+    let settings = [("brokers", broker.as_str()), ("topic", "orders"), ("group_id", "billing")];
     let settings = Settings::from_values(settings.map(|(name, value)| (name, value.into())))?;
     let consumer = Consumer::new(settings, Environment::current());
     let mut records = consumer.records();

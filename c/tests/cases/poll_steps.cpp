@@ -54,6 +54,7 @@ void read(context &context, const json &step) {
       }
       expected.pop_front();
     }
+    if (step.value("ack", false)) reader.consumer.ack_batch(batch);
     reader.read.push_back(batch);
     reader.last = batch;
   }

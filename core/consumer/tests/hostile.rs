@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cursus_consumer::{Commit, Consumer, Environment, ErrorKind, Settings, State};
+use cursus_consumer::{Consumer, Environment, ErrorKind, Settings, State};
 use cursus_embedded::Cluster;
 use peer::{Act, between, framed};
 use tokio::time::{Instant, timeout};
@@ -233,7 +233,9 @@ async fn commit_all(name: &str, cluster: &Cluster, consumer: &Consumer) {
     let all = BTreeMap::from([(0, 50), (1, 50)]);
     let committing = async {
         loop {
-            match consumer.commit(Commit::All, Some(Duration::from_secs(1))).await {
+            let partitions = consumer.statistics().partitions.into_iter();
+            let offsets: BTreeMap<_, _> = partitions.map(|(name, partition)| (name, partition.position)).collect();
+            match consumer.commit(&offsets, Some(Duration::from_secs(1))).await {
                 Ok(()) => break,
                 // An earlier attempt with an unknown outcome was stored, so nothing will be redelivered.
                 Err(error) if error.kind() == ErrorKind::Rebalancing && cluster.committed("g", "t") == all => break,

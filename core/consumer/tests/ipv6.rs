@@ -7,7 +7,7 @@ use std::net::Ipv6Addr;
 use std::process::ExitCode;
 
 use common::*;
-use cursus_consumer::{Commit, Consumer, Environment};
+use cursus_consumer::{Consumer, Environment};
 use cursus_embedded::{Cluster, Options};
 use cursus_net::{Network, Tcp};
 use libtest_mimic::{Arguments, Completion, Trial};
@@ -53,7 +53,7 @@ async fn read_moved_committed_and_closed(mode: &'static str, advertised_host: Op
     cluster.fill("t", 60, 10).unwrap();
     read(&consumer, &mut seen, 120).await;
     seen.assert_exactly_in_order();
-    within_timeout("a commit", consumer.commit(Commit::All, Some(TIMEOUT))).await.unwrap();
+    within_timeout("a commit", consumer.commit(&polled(&consumer), Some(TIMEOUT))).await.unwrap();
     assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
     wait_until("the new leaders and coordinator", &consumer, |c| is_found(&cluster, c)).await;
     let after = consumer.statistics();
@@ -66,7 +66,7 @@ async fn broker_that_advertises_localhost(mode: &'static str) {
     let cluster = cluster_on_ipv6(1, None).await;
     let consumer = consumer_in(mode, &cluster);
     read(&consumer, &mut Seen::default(), 60).await;
-    within_timeout("a commit", consumer.commit(Commit::All, Some(TIMEOUT))).await.unwrap();
+    within_timeout("a commit", consumer.commit(&polled(&consumer), Some(TIMEOUT))).await.unwrap();
     assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
     closed(&consumer).await;
 }

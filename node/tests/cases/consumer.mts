@@ -65,6 +65,7 @@ export const consumerSteps: Steps = {
         if (expected === undefined) throw new Mismatch(`${place(record)} was not expected`)
         if (Number(record.offset) !== expected) throw new Mismatch(`${place(record)} arrived instead of ${expected}`)
       }
+      if (step.ack) reader.consumer.ack(batch)
       reader.read.push(batch)
       reader.last = batch
     }

@@ -53,6 +53,8 @@ class ConsumerSteps(CaseContext):
                 expected = missing[record.partition].pop(0)
                 if record.offset != expected:
                     raise Mismatch(f"{place(record)} arrived instead of {expected}")
+            if step.get("ack"):
+                reader.consumer.ack(batch)
             reader.read.append(batch)
             reader.last = batch
 

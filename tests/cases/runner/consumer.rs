@@ -191,6 +191,9 @@ impl World {
                     None => return Err(format!("unexpected extra record {}@{offset}", record.partition())),
                 }
             }
+            if step.ack {
+                reader.consumer.ack_batch(&batch).map_err(|error| format!("ack failed: {error:?}"))?;
+            }
             locked(&reader.read).push(batch.clone());
             *locked(&reader.last) = batch;
         }

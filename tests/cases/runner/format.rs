@@ -180,7 +180,7 @@ steps! {
     Requests { command: String, broker: Option<usize>, says: Option<String>, is: Check, within_ms: Option<u64>, }
     Create { consumer: String, error: Option<Failure>, }
     Start { consumer: String, timeout_ms: Option<u64>, error: Option<Failure>, }
-    Read { consumer: String, records: Ranges, #[serde(default)] control: BTreeMap<u32, Vec<u64>>, within_ms: Option<u64>, }
+    Read { consumer: String, records: Ranges, #[serde(default)] control: BTreeMap<u32, Vec<u64>>, #[serde(default)] ack: bool, within_ms: Option<u64>, }
     ReadTogether { consumers: Vec<String>, records: Ranges, #[serde(default)] commit: bool, within_ms: Option<u64>, }
     PollNothing { consumer: String, timeout_ms: u64, }
     PollUntilError { consumer: String, error: Failure, within_ms: Option<u64>, }

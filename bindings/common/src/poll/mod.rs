@@ -366,7 +366,7 @@ mod tests {
         let (cluster, client) = client(1, &[]);
         // `start` can return before the engine has announced that the consumer is running. The first record follows
         // that announcement.
-        block(client.consumer().unwrap().poll(None)).unwrap();
+        client.ack_batch(&block(client.consumer().unwrap().poll(None)).unwrap()).unwrap();
         let mut changed = client.driver().unwrap().state_changed();
         cluster.fill("t", 1, 10).unwrap();
         block(client.consumer().unwrap().poll(None)).unwrap();

@@ -35,7 +35,7 @@ pub(super) fn tp(partition: u32) -> TopicPartition {
 }
 
 pub(super) fn delivery(max_buffered: u64, auto_commit: bool) -> Arc<Delivery> {
-    let mode = if auto_commit { CommitMode::Auto } else { CommitMode::Mixed };
+    let mode = if auto_commit { CommitMode::Auto } else { CommitMode::Manual };
     Arc::new(Delivery::new(1, Some(topic()), max_buffered, 500, usize::MAX, mode, Spelling::Snake))
 }
 
@@ -194,18 +194,18 @@ fn commits_are_limited_to_owned_partitions_and_the_position() {
 
 #[test]
 fn a_commit_of_all_is_empty_before_the_first_assignment_and_fails_during_a_rebalance() {
-    let delivery = delivery(1 << 20, false);
+    let delivery = delivery(1 << 20, true);
     delivery.lifecycle.enter(State::Rebalancing);
-    assert!(delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap().is_empty());
+    assert!(delivery.offsets.of_finished().unwrap().is_empty());
     install(&delivery, &[(0, 0)]);
     delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
-    assert_eq!(delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap_err().stale(), [tp(0)]);
+    assert_eq!(delivery.offsets.of_finished().unwrap_err().stale(), [tp(0)]);
     assert!(delivery.polls.try_next(1).is_err(), "told");
-    let error = delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap_err();
+    let error = delivery.offsets.of_finished().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Rebalancing);
     assert!(error.message().contains("nothing is assigned"), "{error}");
     install(&delivery, &[(0, 0)]);
-    assert!(delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap().is_empty());
+    assert!(delivery.offsets.of_finished().unwrap().is_empty());
 }
 
 #[test]
@@ -299,7 +299,8 @@ fn concurrent_rebalances_deliver_no_stale_record_and_lose_no_current_one() {
 
 #[test]
 fn acks_are_stored_up_to_the_first_unacknowledged_record() {
-    let delivery = delivery(1 << 20, false);
+    let delivery =
+        Arc::new(Delivery::new(1, Some(topic()), 1 << 20, 500, usize::MAX, CommitMode::Ack, Spelling::Snake));
     install(&delivery, &[(0, 3)]);
     let epoch = epoch(&delivery, 0);
     push(&delivery, 0, epoch, 3..6).unwrap();
@@ -310,8 +311,9 @@ fn acks_are_stored_up_to_the_first_unacknowledged_record() {
         assert_eq!(stored(&delivery, 0), expected, "after record {index}");
     }
     delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration);
-    let error = delivery.offsets.acknowledge(&[batch.get(0).unwrap().to_slice()], || Ok(())).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Rebalancing);
+    install(&delivery, &[(0, 3)]);
+    delivery.offsets.acknowledge(batch.slices(), || Ok(())).unwrap();
+    assert_eq!(stored(&delivery, 0), None, "revoked records are ignored");
 }
 
 proptest! {
@@ -365,11 +367,7 @@ fn an_iteration_moves_the_position_record_by_record_and_leaves_the_rest_to_poll(
         let owned = delivery.assignment.get(&tp(0)).unwrap();
         assert_eq!((owned.position, stored(&delivery, 0)), (offset + 1, (offset > 0).then_some(offset)));
     }
-    assert_eq!(
-        delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap()[&tp(0)].offset,
-        4,
-        "only delivered records"
-    );
+    assert_eq!(delivery.offsets.of_finished().unwrap()[&tp(0)].offset, 3, "not the current record");
     let _polling = delivery.polls.begin().unwrap();
     assert_eq!(
         offsets(&delivery.polls.try_next(100).unwrap().unwrap()),
@@ -443,7 +441,8 @@ async fn running_handlers_keep_the_poll_interval_timer_running() {
 
 #[test]
 fn gaps_inside_a_frame_do_not_block_acks() {
-    let delivery = delivery(1 << 20, false);
+    let delivery =
+        Arc::new(Delivery::new(1, Some(topic()), 1 << 20, 500, usize::MAX, CommitMode::Ack, Spelling::Snake));
     install(&delivery, &[(0, 0)]);
     let epoch = epoch(&delivery, 0);
     let reservation = delivery.intake.reserve(&tp(0), epoch, 0, Demand::Frame(1)).now_or_never().unwrap().unwrap();
@@ -466,7 +465,7 @@ fn auto_commit_skips_offsets_that_are_already_committed() {
     assert_eq!(delivery.offsets.uncommitted(&topic())[&tp(0)].offset, 10);
     delivery.offsets.set_committed(&tp(0), epoch(&delivery, 0), 10);
     assert!(delivery.offsets.uncommitted(&topic()).is_empty());
-    assert!(delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap().is_empty());
+    assert!(delivery.offsets.of_finished().unwrap().is_empty());
     assert!(delivery.assignment.lose(Some(&topic()), LossCause::NewGeneration).is_empty());
 }
 
@@ -507,7 +506,7 @@ fn a_new_record_waits_at_most_one_turn_per_other_partition() {
 #[test]
 fn a_turn_is_at_most_one_poll() {
     let delivery =
-        Arc::new(Delivery::new(1, Some(topic()), 1 << 30, 2, usize::MAX, CommitMode::Mixed, Spelling::Snake));
+        Arc::new(Delivery::new(1, Some(topic()), 1 << 30, 2, usize::MAX, CommitMode::Manual, Spelling::Snake));
     install(&delivery, &[(0, 0), (1, 0)]);
     for partition in [0, 1] {
         push(&delivery, partition, epoch(&delivery, partition), 0..4).unwrap();

@@ -9,13 +9,7 @@ fn partition() -> TopicPartition {
 }
 
 fn clean() -> Remainder {
-    Remainder {
-        partition: partition(),
-        unconfirmed: None,
-        has_open_records: false,
-        has_left_out_records: false,
-        is_flushing: false,
-    }
+    Remainder { partition: partition(), unconfirmed: None, has_open_records: false, is_flushing: false }
 }
 
 fn open() -> Remainder {
@@ -24,10 +18,6 @@ fn open() -> Remainder {
 
 fn flushing() -> Remainder {
     Remainder { is_flushing: true, ..open() }
-}
-
-fn left_out() -> Remainder {
-    Remainder { has_left_out_records: true, ..open() }
 }
 
 fn unconfirmed() -> Remainder {
@@ -58,10 +48,7 @@ fn events_lead_to_one_verdict() {
         (vec![EndReached, Revoked(flushing()), closing(clean())], Done, Some(Reason::FlushRebalanced)),
         (vec![EndReached, closing(flushing())], Done, Some(Reason::FlushClosed)),
         (vec![EndReached, Revoked(clean()), closing(clean())], Done, None),
-        (vec![EndReached, Flushed, closing(left_out())], Done, Some(Reason::LeftOut)),
-        (vec![EndReached, CallbackFailed, Flushed, closing(left_out())], Done, Some(Reason::FlushFailed)),
         // The partition's next owner reads those records again.
-        (vec![Revoked(left_out()), EndReached, closing(clean())], Done, None),
         // Committing.
         (vec![EndReached, closing(unconfirmed()), committed(5), Closed], Done, None),
         (vec![EndReached, closing(unconfirmed()), committed(4), Closed], Done, commit_failed()),

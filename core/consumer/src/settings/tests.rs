@@ -19,7 +19,7 @@ fn the_defaults_are_the_documented_ones() {
     let settings = with(&[]).unwrap();
     assert_eq!((settings.heartbeat_interval_ms(), settings.expected_session_timeout_ms()), (3000, 10_000));
     assert_eq!(settings.read_isolation(), "read_committed");
-    assert!(settings.enable_auto_commit());
+    assert_eq!((settings.commit_mode(), settings.enable_auto_commit()), (None, false));
 }
 
 #[test]
@@ -188,6 +188,9 @@ fn commit_mode_implies_enable_auto_commit_and_may_not_contradict_it() {
         assert!(
             refused(&[("commit_mode", mode.into()), ("enable_auto_commit", (!is_auto).into())]).contains("contradicts")
         );
+    }
+    for (is_auto, mode) in [(true, "auto"), (false, "manual")] {
+        assert_eq!(with(&[("enable_auto_commit", is_auto.into())]).unwrap().commit_mode(), Some(mode));
     }
 }
 

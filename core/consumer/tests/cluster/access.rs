@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::common::*;
-use cursus_consumer::{Commit, Consumer, Error, ErrorKind, Settings, State, Value};
+use cursus_consumer::{Consumer, Error, ErrorKind, Settings, State, Value};
 use cursus_embedded::{Certificate, Clients, Cluster, Compression};
 use tempfile::TempDir;
 
@@ -21,7 +21,7 @@ async fn consume(cluster: &Cluster, more: &[(&str, Value)]) {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
     seen.assert_exactly_in_order();
-    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap();
     assert_eq!(cluster.committed("g", "t").values().sum::<u64>(), 20);
     closed(&consumer).await;
 }

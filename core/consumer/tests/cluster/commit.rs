@@ -37,26 +37,26 @@ async fn two_batches(records: u64) -> (Cluster, Arc<Consumer>, Batch, Batch) {
 }
 
 #[tokio::test]
-async fn the_next_offset_is_committed_by_batch_record_offsets_and_all() {
+async fn the_next_offset_is_committed_by_batch_record_and_offsets() {
     let cluster = cluster_with(1, 1, 100).await;
     let consumer = consumer_with(&cluster, &[("max_poll_records", 10u64.into())]);
     fetched(&cluster, &consumer).await;
     let committed = || cluster.committed("g", "t").get(&0).copied();
     let batch = within_timeout("records", consumer.poll(None)).await.unwrap();
-    consumer.commit(&batch.get(3).unwrap(), Some(TIMEOUT)).await.unwrap();
-    assert_eq!(committed(), Some(4));
+    consumer.commit(&batch.get(0).unwrap(), Some(TIMEOUT)).await.unwrap();
+    assert_eq!(committed(), Some(1));
     consumer.commit(&batch, Some(TIMEOUT)).await.unwrap();
     assert_eq!(committed(), Some(10));
     let _ = within_timeout("records", consumer.poll(None)).await.unwrap();
     consumer.commit(&BTreeMap::from([(tp(0), 15)]), Some(TIMEOUT)).await.unwrap();
     assert_eq!(committed(), Some(15));
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
     assert_eq!(committed(), Some(20));
     assert_eq!(consumer.committed(&tp(0), Some(TIMEOUT)).await.unwrap(), Some(20));
     assert_eq!(consumer.statistics().commits, 4);
     // Repeating the commit succeeds without a request.
     cluster.clear_requests();
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
     consumer.commit(&BTreeMap::from([(tp(0), 20)]), Some(TIMEOUT)).await.unwrap();
     assert_eq!(received(&cluster, "BATCH_COMMIT"), 0);
     closed(&consumer).await;
@@ -70,7 +70,7 @@ async fn the_next_offset_is_committed_by_batch_record_offsets_and_all() {
 async fn offsets_below_the_commit_or_past_the_position_are_rejected_locally() {
     let (cluster, consumer, first, second) = two_batches(100).await;
     let partition = first.partitions()[0].clone();
-    consumer.commit(&second, Some(TIMEOUT)).await.unwrap();
+    consumer.commit(&second.next_offsets(), Some(TIMEOUT)).await.unwrap();
     cluster.clear_requests();
     let error = consumer.commit(&first, Some(TIMEOUT)).await.expect_err("an offset regression");
     assert_eq!(error.kind(), ErrorKind::OffsetRegression);
@@ -243,7 +243,7 @@ async fn superseded_commit_succeeds_and_reading_skips_to_the_committed_offset() 
         cluster.fill("t", 60, 10).unwrap();
         read(&consumer, &mut rest, 60).await;
         assert_eq!(rest.0, BTreeMap::from([(tp(0), (480..530).collect()), (tp(1), (520..530).collect())]));
-        consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+        consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
         assert_eq!(cluster.committed("g", "t"), [(0, 530), (1, 530)].into());
         closed(&consumer).await;
     }
@@ -324,7 +324,7 @@ async fn a_commit_that_times_out_reports_whether_it_was_sent() {
 async fn duplicate_of_an_in_flight_commit_has_an_unknown_outcome() {
     let (cluster, consumer, _, second) = two_batches(20).await;
     let hold = cluster.hold("BATCH_COMMIT");
-    let sent = consumer.commit_async((&second).into(), None).unwrap();
+    let sent = consumer.commit_async((&second.next_offsets()).into(), None).unwrap();
     within_timeout("the commit to arrive", hold.reached()).await;
     let error = consumer.commit(&second, Some(Duration::from_millis(50))).await.expect_err("it isn't answered");
     assert_eq!(error.kind(), ErrorKind::CommitOutcomeUnknown, "{error}");
@@ -516,7 +516,7 @@ async fn failed_retry_of_an_unknown_commit_is_still_unknown() {
 async fn commit_below_an_in_flight_commit_is_rejected_immediately() {
     let (cluster, consumer, first, second) = two_batches(20).await;
     let hold = cluster.hold("BATCH_COMMIT");
-    let further = consumer.commit_async((&second).into(), Some(TIMEOUT)).unwrap();
+    let further = consumer.commit_async((&second.next_offsets()).into(), Some(TIMEOUT)).unwrap();
     within_timeout("the commit to arrive", hold.reached()).await;
     let error = within_timeout("the error", consumer.commit(&first, None)).await.expect_err("an offset regression");
     assert_eq!(error.kind(), ErrorKind::OffsetRegression);

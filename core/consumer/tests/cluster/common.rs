@@ -195,6 +195,13 @@ pub async fn read(consumer: &Consumer, seen: &mut Seen, count: u64) {
     .await;
 }
 
+/// The offsets that commit every polled record.
+pub fn polled(consumer: &Consumer) -> BTreeMap<TopicPartition, u64> {
+    let partitions = consumer.statistics().partitions.into_iter();
+    let uncommitted = partitions.filter(|(_, partition)| partition.position > partition.committed.unwrap_or(0));
+    uncommitted.map(|(name, partition)| (name, partition.position)).collect()
+}
+
 /// Starts a consumer and waits until it has buffered all records of `t`.
 pub async fn fetched(cluster: &Cluster, consumer: &Consumer) {
     started(consumer).await;

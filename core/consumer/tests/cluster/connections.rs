@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use crate::common::*;
-use cursus_consumer::{Commit, Consumer, Environment, ErrorKind};
+use cursus_consumer::{Consumer, Environment, ErrorKind};
 use cursus_embedded::{Cluster, Options};
 use cursus_net::{BoxFuture, Listener, Network, Socket, Tcp};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
@@ -61,7 +61,7 @@ async fn a_host_with_a_dead_address_is_reached_at_its_other_address() {
         let consumer = Consumer::new(settings, environment);
         let mut seen = Seen::default();
         read(&consumer, &mut seen, 20).await;
-        consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+        consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
         assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
         // Each reconnect must find the working address again.
         cluster.cut_connections(None).unwrap();
@@ -343,7 +343,7 @@ async fn half_open_connections_are_replaced() {
         skip_time(Duration::from_secs(16)).await;
     }
     read(&consumer, &mut seen, 60).await;
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
     assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
     let after = consumer.statistics();
     assert_eq!((after.member, after.generation, after.rebalances), (before.member, before.generation, 0));
@@ -365,7 +365,7 @@ async fn swapped_broker_addresses_are_followed() {
         cluster.fill("t", 30, 10).unwrap();
         let so_far = seen.total();
         read(&consumer, &mut seen, so_far + 30).await;
-        consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+        consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
     }
     seen.assert_exactly_in_order();
     assert_eq!(cluster.committed("g", "t").values().collect::<Vec<_>>(), [&30, &30, &30]);
@@ -445,7 +445,7 @@ async fn persistently_partial_commit_is_reported() {
     let (consumer, network) = understated(&cluster, u64::MAX);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
-    let error = within_timeout("the commit's end", consumer.commit(Commit::All, None)).await.unwrap_err();
+    let error = within_timeout("the commit's end", consumer.commit(&polled(&consumer), None)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::CommitOutcomeUnknown);
     assert!(error.message().contains("stored only 1 of 2 offsets"), "{error}");
     assert!(network.done.load(Ordering::SeqCst) <= 10, "retries must be limited");
@@ -465,7 +465,7 @@ async fn partial_commit_is_retried() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
     cluster.clear_requests();
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
     assert_eq!((received(&cluster, "BATCH_COMMIT"), network.done.load(Ordering::SeqCst)), (2, 2));
     closed(&consumer).await;
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::*;
-use cursus_consumer::{Commit, Consumer, Environment, ErrorKind, Rebalance, Settings, State, Value};
+use cursus_consumer::{Consumer, Environment, ErrorKind, Rebalance, Settings, State, Value};
 
 fn offsets(seen: &Seen, partition: u32) -> Vec<u64> {
     seen.0.get(&tp(partition)).cloned().unwrap_or_default()
@@ -78,18 +78,6 @@ async fn seek_is_honoured_below_an_unconfirmed_committed_offset() {
         assert_eq!(offsets(&seen, 0), (0..20).collect::<Vec<_>>());
         closed(&consumer).await;
     }
-}
-
-#[tokio::test]
-async fn commit_all_uses_returned_records_not_the_seek_position() {
-    let cluster = cluster_with(1, 2, 40).await;
-    let consumer = consumer(&cluster);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 40).await;
-    consumer.seek(&tp(0), 1_000).unwrap();
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
-    assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(1, 20)]));
-    closed(&consumer).await;
 }
 
 // Pause
@@ -177,7 +165,7 @@ async fn a_group_is_described_with_members_owners_and_lag() {
     let first = consumer_with(&cluster, &[("consumer_id", "one".into())]);
     let mut seen = Seen::default();
     read(&first, &mut seen, 300).await;
-    first.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    first.commit(&polled(&first), Some(TIMEOUT)).await.unwrap();
     cluster.fill("t", 30, 10).unwrap();
     let group = first.describe_group(Some(TIMEOUT)).await.unwrap();
     assert_eq!((group.group.as_str(), group.topic.as_str(), group.state.as_str()), ("g", "t", "Stable"));
@@ -411,7 +399,7 @@ async fn manual_assignment_reads_without_a_coordinator() {
     );
     assert_eq!(consumer.lag(Some(TIMEOUT)).await.unwrap(), BTreeMap::from([(tp(1), 0)]));
     for error in [
-        consumer.commit(Commit::All, None).await.unwrap_err(),
+        consumer.commit(&polled(&consumer), None).await.unwrap_err(),
         consumer.committed(&tp(0), None).await.unwrap_err(),
         consumer.describe_group(None).await.unwrap_err(),
         consumer.group_metadata().unwrap_err(),
@@ -452,7 +440,7 @@ async fn querying_a_group_does_not_join_it() {
     let member = consumer(&cluster);
     let mut seen = Seen::default();
     read(&member, &mut seen, 20).await;
-    member.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    member.commit(&polled(&member), Some(TIMEOUT)).await.unwrap();
     let outside = consumer(&cluster);
     let group = outside.describe_group(Some(TIMEOUT)).await.unwrap();
     assert_eq!((group.members.len(), group.partitions[&tp(0)].lag), (1, Some(0)));
@@ -473,19 +461,4 @@ async fn unknown_group_is_described_as_empty() {
     assert_eq!((group.partitions[&tp(0)].committed, group.partitions[&tp(0)].lag), (None, Some(20)));
     assert!(cluster.group("g").is_none(), "a query must not create the group");
     closed(&outside).await;
-}
-
-#[tokio::test]
-async fn commit_all_covers_only_acknowledged_records_once_ack_is_used() {
-    let cluster = cluster_with(1, 1, 20).await;
-    let consumer = consumer_with(&cluster, &[("auto_commit_interval_ms", 3_600_000u64.into())]);
-    let (mut records, mut next) = (Vec::new(), consumer.records());
-    while records.len() < 5 {
-        records.push(within_timeout("a record", next.next()).await.unwrap().unwrap());
-    }
-    consumer.ack(&records[0]).unwrap();
-    consumer.ack(&records[3]).unwrap();
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
-    assert_eq!(cluster.committed("g", "t")[&0], 1);
-    closed(&consumer).await;
 }

@@ -25,7 +25,7 @@ async fn redirects_to_a_dead_coordinator_are_retried() {
     wait_until("the consumer to notice", &consumer, |c| c.statistics().coordinator_unreachable_seconds.is_some()).await;
     cluster.fill("t", 10, 10).unwrap();
     read(&consumer, &mut seen, 20).await;
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
     wait_until("the failure to clear", &consumer, |c| c.statistics().coordinator_unreachable_seconds.is_none()).await;
     let after = consumer.statistics();
     assert_eq!((after.member, after.generation, after.rebalances), (before.member, before.generation, 0));
@@ -57,7 +57,7 @@ async fn coordinator_redirect_without_an_address_causes_a_lookup() {
     read(&consumer, &mut Seen::default(), 10).await;
     cluster.clear_requests();
     cluster.fail_next("BATCH_COMMIT", 1, "NOT_COORDINATOR").unwrap();
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
     assert_eq!(received(&cluster, "BATCH_COMMIT"), 2);
     assert_eq!(coordinator_lookups(&cluster), 1);
     assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
@@ -87,7 +87,7 @@ async fn transient_errors_are_retried_for_every_group_command() {
     for code in ["raft_apply_failed", "raft_batch_apply_failed", "offset_sync_failed", "find_coordinator_failed"] {
         cluster.fail_next("BATCH_COMMIT", 2, &format!("{code} {never}")).unwrap();
     }
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
     assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
     let beats = cluster.wait_for("heartbeats again", |c| received(c, "HEARTBEAT") > 4);
     within_timeout("heartbeats again", beats).await;
@@ -109,7 +109,7 @@ async fn failed_coordinator_lookup_does_not_fail_a_commit() {
     read(&consumer, &mut seen, 10).await;
     cluster.lose_reply("BATCH_COMMIT", 1).unwrap();
     cluster.fail_next("FIND_COORDINATOR", 2, "unforeseen class=internal retryable=false").unwrap();
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.expect("the third lookup finds the coordinator");
+    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.expect("the third lookup finds the coordinator");
     assert_eq!(coordinator_lookups(&cluster), 4, "one lookup at the start, and three now");
     closed(&consumer).await;
 }
@@ -129,7 +129,7 @@ async fn lagging_coordinator_does_not_rewind_the_position() {
     for round in 1..=4 {
         cluster.fill("t", 20, 10).unwrap();
         read(&consumer, &mut seen, 20 * round).await;
-        consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+        consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
         // The next assignment asks for offsets at once.
         cluster.expire_member("g", &consumer.statistics().member.unwrap()).unwrap();
         wait_until("another assignment", &consumer, |c| {
@@ -159,14 +159,14 @@ async fn fetch_from_a_stale_committed_offset_delivers_no_duplicates() {
     let consumer = consumer(&cluster);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 40).await;
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
     within_timeout("the commit of offset 40 to be visible", async {
         while consumer.committed(&tp(0), Some(TIMEOUT)).await.unwrap() != Some(40) {}
     })
     .await;
     cluster.fill("t", 60, 10).unwrap();
     read(&consumer, &mut seen, 100).await;
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
     // The position equals the committed offset, so the fetch names the group, and the lagging broker starts it at 40.
     cluster.cut_connections(Some(0)).unwrap();
     wait_until("the old records", &consumer, |c| c.statistics().dropped_records >= 60).await;
@@ -201,9 +201,11 @@ async fn pending_commits_are_sent_when_the_coordinator_returns() {
         .await;
     }
     assert_eq!(consumer.state(), State::Running);
-    let waiting = consumer.commit_async(Commit::All, Some(TIMEOUT)).unwrap();
-    let error =
-        consumer.commit(Commit::All, Some(Duration::from_millis(50))).await.expect_err("the coordinator is down");
+    let waiting = consumer.commit_async(Commit::Offsets(&polled(&consumer)), Some(TIMEOUT)).unwrap();
+    let error = consumer
+        .commit(&polled(&consumer), Some(Duration::from_millis(50)))
+        .await
+        .expect_err("the coordinator is down");
     assert_eq!(error.kind(), ErrorKind::TimedOut);
     cluster.fill("t", 20, 10).unwrap();
     read(&consumer, &mut seen, 140).await;
@@ -235,7 +237,7 @@ async fn a_commit_that_cannot_connect_is_reported_as_not_sent() {
     // A timed-out query ensures that the consumer has noticed the closed connection.
     let asked = consumer.committed(&tp(0), Some(Duration::from_millis(100))).await;
     assert_eq!(asked.expect_err("the broker is down").kind(), ErrorKind::TimedOut);
-    let commit = consumer.commit(Commit::All, Some(Duration::from_millis(200))).await;
+    let commit = consumer.commit(&polled(&consumer), Some(Duration::from_millis(200))).await;
     assert_eq!(commit.expect_err("the broker is down").kind(), ErrorKind::TimedOut);
     closed(&consumer).await;
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::common::*;
 use cursus_consumer::driver::IteratorState;
-use cursus_consumer::{Commit, Consumer, Environment, ErrorKind, Record, RunError, RunOptions, State, Worker};
+use cursus_consumer::{Consumer, Environment, ErrorKind, Record, RunError, RunOptions, State, Worker};
 use cursus_embedded::Cluster;
 use futures_util::FutureExt;
 use tokio::sync::Notify;
@@ -466,11 +466,11 @@ async fn commit_all_covers_only_handled_records() {
         let handed = |c: &Consumer| c.position(&tp(0)) == Some(last + 1);
         wait_until("the failing call", &consumer, handed).await;
         if last == 0 {
-            consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+            consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
         }
         gate.notify_one();
         within_timeout("the run to end", running).await.unwrap().expect_err("a handler failed");
-        consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+        consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
         assert_eq!(cluster.committed("g", "t").get(&0), (last > 0).then_some(&last), "{last} records were handled");
     }
     closed(&consumer).await;

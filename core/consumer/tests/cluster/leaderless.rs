@@ -33,7 +33,9 @@ async fn leaderless_partition_delays_no_other_and_starts_at_its_end_with_latest(
             ("topic", "t".into()),
             ("auto_offset_reset", "latest".into()),
         ];
-        values.extend(grouped.then(|| ("group_id", "g".into())));
+        if grouped {
+            values.extend([("group_id", "g".into()), ("commit_mode", "manual".into())]);
+        }
         let consumer = Consumer::new(Settings::from_values(values).unwrap(), Environment::current());
         if !grouped {
             consumer.assign((0..3).map(|partition| (tp(partition), None))).unwrap();

@@ -1,7 +1,6 @@
 //! Reading continues without loss when partition leaders move, fail or are reported wrongly.
 
 use crate::common::*;
-use cursus_consumer::Commit;
 use cursus_embedded::Cluster;
 
 /// Fails the next fetch requests. Open streams send none, so their connections are cut.
@@ -87,7 +86,7 @@ async fn full_cluster_restart_loses_no_records() {
         }
         read(&consumer, &mut seen, 1200).await;
         seen.assert_exactly_in_order();
-        consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+        consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
         let after = consumer.statistics();
         assert_eq!((after.member, after.rebalances), (before.member, 0));
         closed(&consumer).await;

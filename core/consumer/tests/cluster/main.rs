@@ -16,6 +16,7 @@ mod coordinators;
 mod credential_files;
 mod default_warnings;
 mod executors;
+mod finishing;
 mod front_example;
 mod handler_errors;
 mod handlers;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cursus_consumer::admin::Admin;
-use cursus_consumer::{Commit, Consumer, Environment, Value};
+use cursus_consumer::{Consumer, Environment, Value};
 use cursus_embedded::{Certificate, Clients, Cluster, Options, WireVersion};
 use tempfile::TempDir;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -67,7 +67,7 @@ async fn consume(cluster: &Cluster, more: &[(&str, Value)]) {
     let (consumer, mut seen) = (consumer_with(cluster, more), Seen::default());
     read(&consumer, &mut seen, 30).await;
     seen.assert_exactly_in_order();
-    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap();
     closed(&consumer).await;
     assert_eq!(cluster.committed("g", "t").values().sum::<u64>(), 30);
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::common::*;
-use cursus_consumer::{Commit, Consumer, ErrorKind, State};
+use cursus_consumer::{Consumer, ErrorKind, State};
 use cursus_embedded::{Cluster, Options};
 
 /// Whether a command was received whose text has all of these words.
@@ -31,7 +31,7 @@ async fn membership_resumes_after_a_disconnect_and_earlier_records_can_be_commit
     let (member, generation) = (member_word(&consumer), format!("generation={}", before.generation.unwrap()));
     let resume = cluster.wait_for("the resume", |c| asked(c, "JOIN_GROUP", &[&member, &generation]));
     within_timeout("the resume", resume).await;
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.expect("the assignment is still valid");
+    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.expect("the assignment is still valid");
     assert_eq!(cluster.committed("g", "t"), cluster.end_offsets("t"));
     let after = consumer.statistics();
     assert_eq!((after.member, after.generation, after.rebalances), (before.member, before.generation, 0));
@@ -55,7 +55,7 @@ async fn disconnect_between_heartbeats_causes_no_join() {
     skip_time(Duration::from_secs(5)).await;
     let heartbeat = cluster.wait_for("a heartbeat", |c| asked(c, "HEARTBEAT", &[&member]));
     within_timeout("a heartbeat", heartbeat).await;
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.expect("the assignment is still valid");
+    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.expect("the assignment is still valid");
     assert_eq!(received(&cluster, "JOIN_GROUP"), 0);
     closed(&consumer).await;
 }
@@ -84,7 +84,7 @@ async fn resume_with_a_stale_generation_causes_a_sync() {
     let first = consumer(&cluster);
     let mut seen = Seen::default();
     read(&first, &mut seen, 40).await;
-    first.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    first.commit(&polled(&first), Some(TIMEOUT)).await.unwrap();
     let member = first.statistics().member;
     // Hold the first member's heartbeat, so that it misses the new generation.
     let hold = cluster.hold("HEARTBEAT");
@@ -113,7 +113,7 @@ async fn recovering_coordinator_does_not_revoke_the_assignment() {
     cluster.fail_next("JOIN_GROUP", 4, denial).unwrap();
     cluster.fail_next("BATCH_COMMIT", 1, denial).unwrap();
     // Both the commit and the resulting resume get `group_not_found`, and are retried until the coordinator recovers.
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
     cluster.fail_next("JOIN_GROUP", 4, denial).unwrap();
     cluster.fail_next("HEARTBEAT", 1, denial).unwrap();
     wait_until("the error to be reported", &consumer, |c| c.statistics().failing_seconds.is_some()).await;
@@ -186,7 +186,7 @@ async fn committed_offsets_are_reset_after_a_broker_loses_its_data() {
         let consumer = consumer(&cluster);
         let mut seen = Seen::default();
         read(&consumer, &mut seen, 100).await;
-        consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+        consumer.commit(&polled(&consumer), Some(TIMEOUT)).await.unwrap();
         // Start a new cluster on the same address, without the group and with different records.
         let port = cluster.brokers()[0].rsplit_once(':').unwrap().1.parse().unwrap();
         cluster.stop().await;

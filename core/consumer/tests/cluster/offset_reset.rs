@@ -113,13 +113,13 @@ async fn latest_resumes_at_the_committed_offset() {
 }
 
 #[tokio::test]
-async fn commit_all_includes_records_returned_before_an_offset_reset() {
+async fn records_returned_before_an_offset_reset_can_be_committed() {
     let cluster = cluster_with(1, 1, 10).await;
     let consumer = consumer(&cluster);
-    let mut seen = Seen::default();
-    read(&consumer, &mut seen, 10).await;
+    fetched(&cluster, &consumer).await;
+    let batch = consumer.poll(None).await.unwrap();
     overtake_by_retention(&cluster, &consumer).await;
-    consumer.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    consumer.commit(&batch, Some(TIMEOUT)).await.unwrap();
     assert_eq!(cluster.committed("g", "t")[&0], 10);
     closed(&consumer).await;
 }
@@ -182,7 +182,7 @@ async fn stale_committed_offsets_from_a_lagging_broker_are_ignored() {
     let first = consumer(&cluster);
     let mut seen = Seen::default();
     read(&first, &mut seen, 200).await;
-    first.commit(Commit::All, Some(TIMEOUT)).await.unwrap();
+    first.commit(&polled(&first), Some(TIMEOUT)).await.unwrap();
     // A second member joins before the commit is visible, which makes the first fetch its offsets again.
     let second = consumer(&cluster);
     started(&second).await;

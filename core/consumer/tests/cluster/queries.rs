@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::common::*;
-use cursus_consumer::{Commit, Consumer, ErrorKind, Result};
+use cursus_consumer::{Consumer, ErrorKind, Result};
 use cursus_embedded::{Cluster, WireVersion};
 
 /// The error that a recovering broker returns for an existing topic.
@@ -20,7 +20,7 @@ async fn at_the_end(
     let consumer = consumer_with(&cluster, more);
     let mut seen = Seen::default();
     read(&consumer, &mut seen, u64::from(partitions) * 10).await;
-    within_timeout("a commit", consumer.commit(Commit::All, Some(TIMEOUT))).await.expect("the commit succeeds");
+    within_timeout("a commit", consumer.commit(&polled(&consumer), Some(TIMEOUT))).await.expect("the commit succeeds");
     for partition in 0..partitions {
         cluster.append_marker("t", partition).expect("a partition of the topic");
     }

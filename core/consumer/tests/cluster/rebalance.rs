@@ -70,13 +70,9 @@ async fn a_commit_from_before_a_rebalance_is_rejected_locally() {
         assert_eq!(error.kind(), ErrorKind::Rebalancing);
         assert!(first.owned(batch).is_empty());
     }
-    let error = first
-        .commit(Commit::All, Some(TIMEOUT))
-        .await
-        .expect_err("the returned records are stale, although no poll has reported it");
+    let error = first.commit(&batches[0].next_offsets(), Some(TIMEOUT)).await.expect_err("the offsets are stale too");
     assert_eq!(error.kind(), ErrorKind::Rebalancing);
     reported(&first).await;
-    first.commit(Commit::All, Some(TIMEOUT)).await.expect("nothing of the new assignment was read: nothing to commit");
     assert_eq!((received(&cluster, "BATCH_COMMIT"), received(&cluster, "COMMIT_OFFSET")), (0, 0));
     assert!(cluster.committed("g", "t").is_empty());
     assert_eq!(cluster.group("g").unwrap().generation, generation, "a stale commit must not cause a rebalance");

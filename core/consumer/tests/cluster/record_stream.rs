@@ -29,7 +29,7 @@ async fn a_stream_needs_ack_mode_only_in_a_group() {
     let cluster = cluster_with(1, 1, 1).await;
     let error = consumer_with(&cluster, &[("enable_auto_commit", true.into())]).stream().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidState);
-    assert!(error.message().ends_with("commit_mode is not set: set commit_mode to ack"), "{error}");
+    assert!(error.message().ends_with("commit_mode is auto: set commit_mode to ack"), "{error}");
 
     let reader = consumer_with(&cluster, &[("group_id", "".into())]);
     reader.assign([(tp(0), None)]).unwrap();

@@ -69,7 +69,7 @@ async fn nack_of_a_batch_keeps_the_batches_before_it() {
         consumer.nack_batch(&failed).unwrap();
         // A second nack never moves a partition forward.
         consumer.nack(&failed.get(1).unwrap()).unwrap();
-        consumer.commit(Commit::All, None).await.unwrap();
+        consumer.commit(&polled(&consumer), None).await.unwrap();
         fetched(&cluster, &consumer).await;
         assert_eq!(ids(&batches.next().await.unwrap().unwrap()), ids(&failed));
         assert_eq!(committed_at_close(cluster, &consumer).await, 7);
@@ -117,7 +117,7 @@ async fn in_ack_mode_a_seek_back_does_not_unlock_the_old_batch() {
 async fn nack_of_a_list_equals_nack_of_its_records() {
     let (cluster, consumer) = buffered("auto").await;
     consumer.nack_batch(&poll(&consumer).await.select([14, 4])).unwrap();
-    consumer.commit(Commit::All, None).await.unwrap();
+    consumer.commit(&polled(&consumer), None).await.unwrap();
     assert_eq!(committed_at_close(cluster, &consumer).await, 4);
 }
 
@@ -164,7 +164,7 @@ async fn in_ack_mode_records_abandoned_after_a_requeued_one_are_redelivered() {
     drop(second);
     while cluster.committed("g", "t").values().sum::<u64>() < 30 {
         consumer.ack_batch(&poll(&consumer).await).unwrap();
-        consumer.commit(Commit::All, None).await.unwrap();
+        consumer.commit(&polled(&consumer), None).await.unwrap();
     }
     assert_eq!(committed_at_close(cluster, &consumer).await, 30);
 }
@@ -174,8 +174,8 @@ async fn manual_mode_rejects_ack_and_commits_a_list() {
     let (cluster, consumer) = buffered("manual").await;
     let batch = poll(&consumer).await;
     assert_eq!(consumer.ack_batch(&batch).unwrap_err().kind(), ErrorKind::InvalidState);
-    consumer.commit(&[12, 4, 1].map(|i| batch.get(i).unwrap())[..], None).await.unwrap();
-    assert_eq!(committed_at_close(cluster, &consumer).await, 5 + 3);
+    consumer.commit(&[11, 2, 0, 10, 1].map(|i| batch.get(i).unwrap())[..], None).await.unwrap();
+    assert_eq!(committed_at_close(cluster, &consumer).await, 3 + 2);
 }
 
 #[tokio::test]

@@ -101,7 +101,7 @@ async fn commit_error_for_one_partition_does_not_affect_the_others() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 20).await;
     cluster.fail_next("BATCH_COMMIT", 1, "STALE_EPOCH requested=1 group=g member=m").unwrap();
-    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap();
     assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(0, 10), (1, 10)]));
     closed(&consumer).await;
 }

@@ -2,7 +2,6 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::pin::pin;
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 
@@ -58,17 +57,6 @@ fn inspect(settings: Vec<(&'static str, Value)>, scenario: impl AsyncFn(&Cluster
     has_finished.recv_timeout(TIMEOUT).expect("the scenario has deadlocked or failed");
 }
 
-fn manual_commits() -> Vec<(&'static str, Value)> {
-    vec![("commit_mode", "manual".into()), ("enable_auto_commit", "".into())]
-}
-
-/// Logs the warning about overlapping polls on the current thread. No record may be left to poll.
-fn overlap_polls(consumer: &Consumer) {
-    let mut first = pin!(consumer.poll(None));
-    assert!(first.as_mut().now_or_never().is_none());
-    assert!(consumer.poll(None).now_or_never().is_none());
-}
-
 #[test]
 fn a_layer_may_call_the_consumer_when_a_broker_fails_and_recovers() {
     inspect(vec![], async |cluster, inspector| {
@@ -77,15 +65,6 @@ fn a_layer_may_call_the_consumer_when_a_broker_fails_and_recovers() {
         inspector.consumer.commit(&batch, Some(TIMEOUT)).await.unwrap();
         inspector.wait_for("failed").await;
         inspector.wait_for("works again").await;
-    });
-}
-
-#[test]
-fn a_layer_may_call_the_consumer_when_polls_overlap() {
-    inspect(manual_commits(), async |_, inspector| {
-        read(&inspector.consumer, &mut Seen::default(), 10).await;
-        overlap_polls(&inspector.consumer);
-        inspector.wait_for("a poll began while another was in progress").await;
     });
 }
 
@@ -135,14 +114,14 @@ fn heartbeats_continue_while_the_log_writer_of_an_application_thread_blocks() {
     let [brokers, engine] =
         [(); 2].map(|()| Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap());
     let cluster = brokers.block_on(cluster_with(1, 1, 0));
-    let consumer = engine.block_on(async { consumer_with(&cluster, &manual_commits()) });
+    let consumer = engine.block_on(async { consumer_with(&cluster, &[("stop_at_end", true.into())]) });
     engine.block_on(started(&consumer));
 
     let writer = Arc::new(BlockingWriter { cluster, runtime: brokers, written: Mutex::default() });
     let _second = Dispatch::new(Registry::default());
     let subscriber = tracing_subscriber::fmt().with_writer(Arc::clone(&writer)).finish();
-    tracing::subscriber::with_default(subscriber, || overlap_polls(&consumer));
+    tracing::subscriber::with_default(subscriber, || consumer.close(None).now_or_never());
 
-    assert!(writer.written.lock().unwrap().contains("a poll began while another was in progress"));
+    assert!(writer.written.lock().unwrap().contains("the job is incomplete"));
     engine.block_on(closed(&consumer));
 }

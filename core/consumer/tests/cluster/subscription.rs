@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::*;
-use cursus_consumer::{Commit, Consumer, ErrorKind, Rebalance, State, Value};
+use cursus_consumer::{Consumer, ErrorKind, Rebalance, State, Value};
 use cursus_embedded::Cluster;
 
 /// A cluster with these topics, of two partitions and 100 records each.
@@ -38,7 +38,7 @@ async fn two_topics_are_read_and_committed_each_by_its_group() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 200).await;
     seen.assert_exactly_in_order();
-    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap();
     for topic in ["t", "u"] {
         assert_eq!(cluster.committed(&format!("g.{topic}"), topic), BTreeMap::from([(0, 50), (1, 50)]));
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::common::*;
-use cursus_consumer::{Commit, Consumer, ErrorKind, Rebalance, State, TopicPartition, Value};
+use cursus_consumer::{Consumer, ErrorKind, Rebalance, State, TopicPartition, Value};
 use cursus_embedded::{Cluster, SubscriptionGroups};
 use tokio::sync::{Notify, Semaphore};
 
@@ -34,7 +34,7 @@ async fn one_group_reads_and_commits_several_topics() {
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 200).await;
     seen.assert_exactly_in_order();
-    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap();
     for topic in ["t", "u"] {
         assert_eq!(cluster.committed("g", topic), BTreeMap::from([(0, 50), (1, 50)]));
         assert_eq!(within_timeout("the answer", consumer.committed(&named(topic, 1), None)).await.unwrap(), Some(50));
@@ -49,7 +49,7 @@ async fn a_second_member_takes_only_its_share_and_the_first_keeps_the_rest() {
     let first = subscriber(&cluster, &["t", "u"], &[]).await;
     let mut seen = Seen::default();
     read(&first, &mut seen, 200).await;
-    within_timeout("the commit", first.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", first.commit(&polled(&first), None)).await.unwrap();
     let generation = first.statistics().local_generation;
     let second = subscriber(&cluster, &["t", "u"], &[]).await;
     wait_until("the first member to own two partitions", &first, |c| {
@@ -133,7 +133,7 @@ async fn expired_member_drops_its_partitions_and_rejoins() {
     let consumer = subscriber(&cluster, &["t", "u"], &[]).await;
     let mut seen = Seen::default();
     read(&consumer, &mut seen, 200).await;
-    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap();
     let member = cluster.subscription_group("g").unwrap().members.into_keys().next().unwrap();
     cluster.expire_member("g", &member).unwrap();
     let error = within_timeout("the error", consumer.poll(None)).await.unwrap_err();
@@ -218,7 +218,7 @@ async fn revoked_partition_can_be_committed_until_the_listener_finishes() {
     )
     .await;
     assert_eq!(second.assignment(), [], "the partition is not released yet");
-    within_timeout("the commit", first.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", first.commit(&BTreeMap::from([(tp(0), 50), (tp(1), 50)]), None)).await.unwrap();
     assert_eq!(cluster.committed("g", "t"), BTreeMap::from([(0, 50), (1, 50)]));
     event.done();
     wait_until("the handover", &second, |c| c.assignment() == revoked).await;

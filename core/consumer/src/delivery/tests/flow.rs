@@ -132,9 +132,9 @@ fn a_handler_that_completes_after_a_seek_or_its_run_stores_nothing() {
     assert_eq!(delivery.assignment.get(&tp(0)).unwrap().position, 3, "the refetched record 5 is not handled");
     assert!(!complete(&delivery, &new.get(1).unwrap()), "the run has ended");
     push(&delivery, 0, epoch(&delivery, 0), 3..10).unwrap();
-    delivery.polls.try_next(10).unwrap().unwrap();
+    let polled = delivery.polls.try_next(10).unwrap().unwrap();
     assert_eq!(
-        delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap()[&tp(0)].offset,
+        delivery.offsets.of_records(polled.slices()).unwrap()[&tp(0)].offset,
         10,
         "polls determine the offsets again"
     );

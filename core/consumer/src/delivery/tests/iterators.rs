@@ -93,10 +93,10 @@ fn position_and_commit_stop_at_the_item_of_an_ended_loop() {
     let epoch = epoch(&delivery, 0);
     push(&delivery, 0, epoch, 0..10).unwrap();
     let position = || delivery.assignment.get(&tp(0)).unwrap().position;
-    let all = || delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap().get(&tp(0)).map(|fenced| fenced.offset);
+    let all = || delivery.offsets.of_finished().unwrap().get(&tp(0)).map(|fenced| fenced.offset);
     let iteration = IteratorState::default();
     assert_eq!((next(&delivery, &iteration), next(&delivery, &iteration)), (0, 1));
-    assert_eq!((position(), all()), (2, Some(2)), "inside the loop, the current record counts as returned");
+    assert_eq!((position(), all()), (2, Some(1)), "inside the loop, the current record is returned but not finished");
     delivery.polls.end_iteration(&IteratorState::default());
     assert_eq!(position(), 2, "ending an unstarted iterator has no effect");
     delivery.polls.end_iteration(&iteration);

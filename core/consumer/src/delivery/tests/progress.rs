@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::batch::Record;
 
-const MODES: [CommitMode; 4] = [CommitMode::Auto, CommitMode::Manual, CommitMode::Ack, CommitMode::Mixed];
+const MODES: [CommitMode; 4] = [CommitMode::Auto, CommitMode::Manual, CommitMode::Ack, CommitMode::Default];
 
 /// Assigns partition 0, with ten buffered records.
 fn filled(mode: CommitMode) -> Arc<Delivery> {
@@ -53,7 +53,7 @@ fn acks_in_order_need_no_lock_until_something_else_takes_it() {
 #[test]
 fn a_loop_in_ack_mode_takes_and_acknowledges_records_without_the_lock() {
     let (delivery, iterator) = (filled(CommitMode::Ack), IteratorState::default());
-    delivery.redelivery.restart_after_loop(Some(&iterator));
+    delivery.redelivery.resume(Some(&iterator)).unwrap();
     let Ok(Iteration::Item(first)) = delivery.polls.next_record(&iterator) else { panic!("no record") };
     let lease = delivery.polls.lease(&iterator).unwrap();
     let next = || lease.record(lease.claim().unwrap());
@@ -61,8 +61,69 @@ fn a_loop_in_ack_mode_takes_and_acknowledges_records_without_the_lock() {
     assert_eq!(next().offset(), 3);
     delivery.polls.end_iteration(&iterator);
     assert_eq!((stored(&delivery, 0), position(&delivery)), (Some(3), 4));
-    delivery.redelivery.restart_after_loop(None);
+    delivery.redelivery.resume(None).unwrap();
     assert_eq!(offsets(&poll(&delivery, 2)), [(0, 3), (0, 4)], "the loop left record 3 unacknowledged");
+}
+
+#[test]
+fn by_default_a_loop_takes_a_record_without_the_lock_only_after_the_ack_of_the_previous_one() {
+    let (delivery, iterator) = (filled(CommitMode::Default), IteratorState::default());
+    delivery.redelivery.resume(Some(&iterator)).unwrap();
+    let Ok(Iteration::Item(first)) = delivery.polls.next_record(&iterator) else { panic!("no record") };
+    let lease = delivery.polls.lease(&iterator).unwrap();
+    assert_eq!(lease.claim(), None);
+    assert!(ack_without_lock(&first));
+    assert!(ack_without_lock(&lease.record(lease.claim().unwrap())));
+    assert_eq!(lease.record(lease.claim().unwrap()).offset(), 2);
+    assert_eq!(lease.claim(), None);
+
+    assert!(matches!(delivery.redelivery.resume(Some(&iterator)), Ok(Resumption::Close)));
+    assert!(delivery.lifecycle.fatal().unwrap().message().contains("offset 2 of t-0"));
+    assert_eq!(stored(&delivery, 0), Some(2));
+}
+
+/// Polls `count` records of which each is followed by a control record.
+fn poll_with_gaps(mode: CommitMode, count: u64) -> (Delivery, Batch) {
+    let delivery = Arc::new(Delivery::new(1, Some(topic()), 1 << 30, 500, usize::MAX, mode, Spelling::Snake));
+    install(&delivery, &[(0, 0)]);
+    for offset in (0..2 * count).step_by(2) {
+        push(&delivery, 0, epoch(&delivery, 0), offset..offset + 1).unwrap();
+    }
+    let batch = poll(&delivery, usize::MAX);
+    (Arc::into_inner(delivery).unwrap(), batch)
+}
+
+#[test]
+fn an_offset_without_a_record_is_not_unfinished() {
+    for mode in [CommitMode::Default, CommitMode::Manual] {
+        let (delivery, batch) = poll_with_gaps(mode, 3);
+        for index in 0..3 {
+            let offsets = delivery.offsets.of_records(batch.select([index]).slices()).unwrap();
+            assert_eq!(offsets[&tp(0)].offset, 2 * index as u64 + 1);
+        }
+    }
+}
+
+#[test]
+fn with_too_many_gaps_to_track_a_manual_commit_needs_offsets_but_a_default_one_does_not() {
+    let (delivery, batch) = poll_with_gaps(CommitMode::Manual, 70_000);
+    let error = delivery.offsets.of_records(batch.slices()).unwrap_err();
+    assert!(error.message().contains("commit the offset 139999 instead"), "{error}");
+    assert_eq!(delivery.offsets.of_explicit(&batch.next_offsets()).unwrap()[&tp(0)].offset, 139_999);
+
+    let (delivery, batch) = poll_with_gaps(CommitMode::Default, 70_000);
+    assert_eq!(delivery.offsets.of_records(batch.slices()).unwrap()[&tp(0)].offset, 139_999);
+}
+
+#[test]
+fn after_a_seek_back_a_commit_of_old_records_stops_at_the_first_that_it_does_not_name() {
+    let delivery = filled(CommitMode::Manual);
+    let batch = poll(&delivery, 10);
+    delivery.flow.seek(&tp(0), 2).unwrap();
+    let commit = |records: Batch| delivery.offsets.of_records(records.slices()).unwrap()[&tp(0)].offset;
+    assert_eq!(commit(batch.select([9])), 2);
+    assert_eq!(commit(batch.select([2, 3, 5])), 4);
+    assert_eq!(commit(batch), 10);
 }
 
 #[test]
@@ -73,7 +134,8 @@ fn a_run_starts_at_the_first_record_that_the_commit_mode_left_unfinished() {
         match mode {
             CommitMode::Auto => {}
             CommitMode::Manual => {
-                delivery.offsets.check_and_mark_submitted(&batch.select(0..2).fenced_offsets()).unwrap();
+                delivery.offsets.of_records(batch.select(0..4).slices()).unwrap();
+                delivery.offsets.set_committed(&tp(0), epoch(&delivery, 0), 2);
             }
             _ => drop(ack(&delivery, &batch.select((0..10).filter(|index| *index != 5))).unwrap()),
         }
@@ -228,7 +290,7 @@ fn a_requeued_record_that_the_log_has_deleted_does_not_block_commits() {
 
 #[test]
 fn without_a_group_a_run_continues_after_the_polled_records() {
-    let delivery = filled(CommitMode::Mixed);
+    let delivery = filled(CommitMode::Manual);
     poll(&delivery, 4);
     delivery.handlers.attach(RunOrder::ByOffset, false, None).unwrap();
     assert_eq!(position(&delivery), 4);

@@ -21,41 +21,6 @@ fn requeued_records_are_delivered_once_and_in_order() {
 }
 
 #[test]
-fn a_commit_of_all_excludes_undelivered_records() {
-    let delivery = delivery(1 << 20, false);
-    install(&delivery, &[(0, 0), (1, 0)]);
-    push(&delivery, 0, epoch(&delivery, 0), 0..6).unwrap();
-    push(&delivery, 1, epoch(&delivery, 1), 0..2).unwrap();
-    let offsets_of_all = |in_hand: &[&Batch]| -> Vec<_> {
-        let in_hand: Vec<_> = in_hand.iter().flat_map(|batch| batch.parts()).collect();
-        delivery
-            .offsets
-            .of_all(&in_hand, CommitOrigin::OtherCode)
-            .unwrap()
-            .into_values()
-            .map(|claim| claim.offset)
-            .collect()
-    };
-    let first = delivery.polls.try_next(3).unwrap().unwrap();
-    assert!(offsets_of_all(&[&first]).is_empty());
-    delivery.polls.requeue(&first);
-    assert!(offsets_of_all(&[]).is_empty(), "nothing was returned at all");
-    let first = delivery.polls.try_next(3).unwrap().unwrap();
-    let second = delivery.polls.try_next(10).unwrap().unwrap();
-    assert_eq!(
-        (offsets_of_all(&[&second]), offsets_of_all(&[]), offsets_of_all(&[&second, &first])),
-        (vec![3], vec![6, 2], vec![])
-    );
-    delivery.polls.requeue(&second);
-    assert_eq!((offsets_of_all(&[&second]), offsets_of_all(&[])), (vec![3], vec![3]));
-    delivery.polls.requeue(&first);
-    assert!(offsets_of_all(&[]).is_empty(), "regardless of the order of requeueing");
-    delivery.polls.try_next(10).unwrap().unwrap();
-    delivery.flow.seek(&tp(0), 5).unwrap();
-    assert_eq!(offsets_of_all(&[]), vec![2], "a partition is omitted after a seek");
-}
-
-#[test]
 fn a_requeued_batch_is_polled_again_and_not_stored() {
     let delivery = delivery(1 << 20, true);
     install(&delivery, &[(0, 0), (1, 0)]);
@@ -68,7 +33,7 @@ fn a_requeued_batch_is_polled_again_and_not_stored() {
     delivery.polls.requeue(&batch);
     drop(polling);
     assert_eq!((delivery.intake.counts().buffered_bytes, delivery.intake.counts().records), (before, 0));
-    assert!(delivery.offsets.of_all(&[], CommitOrigin::OtherCode).unwrap().is_empty());
+    assert!(delivery.offsets.of_finished().unwrap().is_empty());
     let _polling = delivery.polls.begin().unwrap();
     assert!(delivery.offsets.uncommitted(&topic()).is_empty(), "no offset is stored");
     let again = delivery.polls.try_next(6).unwrap().unwrap();

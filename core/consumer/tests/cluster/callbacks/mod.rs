@@ -69,7 +69,7 @@ async fn fail(_: Consumer, _: Vec<TopicPartition>) -> io::Result<()> {
 }
 
 async fn commit(consumer: Consumer, _: Vec<TopicPartition>) -> Result<()> {
-    consumer.commit(Commit::All, None).await
+    consumer.commit(&polled(&consumer), None).await
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -288,7 +288,6 @@ async fn a_poll_whose_caller_holds_the_lock_of_its_callback_returns_and_commits_
     };
     within_timeout("the poll", overtake).await;
     assert_eq!(log.count("on_revoked, called for t-0, t-1, has not returned within revocation_timeout_ms=200"), 1);
-    job.commit(Commit::All, None).await.unwrap();
     assert!(cluster.committed("g", "t").is_empty());
 
     drop(held);

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use cursus_consumer::{Commit, ErrorKind};
+use cursus_consumer::ErrorKind;
 use cursus_embedded::Compression;
 use cursus_wire::binary::frame::{Envelope, HEADER, Header, MAX_PAYLOAD, Status};
 use cursus_wire::binary::{CommandId, error};
@@ -45,7 +45,7 @@ async fn survives(command: &'static str, compression: &str, (name, damage): (&st
         consumer_with(&cluster, &[brokers.await, ("mode", mode.into()), ("compression", compression.into())]);
     let case = format!("wrong {name} in {command} with {compression}");
     assert_eq!(offsets(&consumer, 50).await, Vec::from_iter(0..50), "{case}");
-    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap();
     assert_eq!((cluster.committed("g", "t")[&0], consumer.statistics().corrupt_frames), (50, 1), "{case}");
     closed(&consumer).await;
     cluster.stop().await;
@@ -98,7 +98,7 @@ async fn reordered_responses_reach_their_own_requests() {
     let cluster = start(options(), 2, 5).await;
     let first = consumer(&cluster);
     offsets(&first, 5).await;
-    within_timeout("the commit", first.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", first.commit(&polled(&first), None)).await.unwrap();
     closed(&first).await;
     let held = Mutex::new(Vec::new());
     let brokers = proxy(&cluster, move |envelope: Envelope, payload: &Bytes| {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cursus_consumer::{Batch, Commit, Consumer, ErrorKind, Rebalance, Value};
+use cursus_consumer::{Batch, Consumer, ErrorKind, Rebalance, Value};
 use cursus_embedded::{Cluster, TransactionalWriter, WriteOutcome};
 
 use super::support::*;
@@ -179,7 +179,7 @@ async fn commits_and_transactions_cover_more_than_64_partitions() {
     let cluster = start(cooperative_options(), 70, 70).await;
     let consumer = member(&cluster, &[]);
     offsets(&consumer, 70).await;
-    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap();
     assert_eq!((received(&cluster, "BATCH_COMMIT"), cluster.committed("g", "t")), (2, cluster.end_offsets("t")));
     let (metadata, ownership) = consumer.group_metadata_with_ownership().unwrap();
     let mut writer = TransactionalWriter::new(cluster.brokers(), "x").unwrap();
@@ -316,7 +316,7 @@ async fn a_late_heartbeat_reply_does_not_restore_a_fenced_session() {
     let heartbeat = cluster.hold("HEARTBEAT");
     heartbeat.reached().await;
     cluster.fail_next("BATCH_COMMIT", 1, "group_epoch_mismatch").unwrap();
-    assert_eq!(consumer.commit(Commit::All, None).await.unwrap_err().kind(), ErrorKind::Rebalancing);
+    assert_eq!(consumer.commit(&polled(&consumer), None).await.unwrap_err().kind(), ErrorKind::Rebalancing);
     heartbeat.release();
     wait_until("the next assignment", &consumer, has(1)).await;
     assert_eq!(received(&cluster, "JOIN_GROUP"), 2, "the partition must come from a new join");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cursus_consumer::{Commit, ErrorKind};
+use cursus_consumer::ErrorKind;
 
 use super::support::*;
 use crate::common::*;
@@ -13,7 +13,7 @@ async fn a_commit_is_split_at_1024_partitions() {
     let consumer = consumer_with(&cluster, &[("fetch_wait_ms", 5_000u64.into())]);
     offsets(&consumer, 1_030).await;
     cluster.clear_requests();
-    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap();
     assert_eq!(received(&cluster, "BATCH_COMMIT"), 2);
     assert_eq!(cluster.committed("g", "t").values().sum::<u64>(), 1_030);
     closed(&consumer).await;
@@ -35,7 +35,7 @@ async fn a_failed_commit_is_unknown_only_if_it_may_have_been_appended() {
         cluster.fail_next("BATCH_COMMIT", 1, error).unwrap();
         cluster.fail_next("BATCH_COMMIT", 1, "NOT_OWNER").unwrap();
         assert_eq!(
-            within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap_err().kind(),
+            within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap_err().kind(),
             expected,
             "{error}"
         );

@@ -59,7 +59,7 @@ async fn the_warning_about_an_unlocated_loss_has_the_replay_command() {
     let cluster = start(options(), 1, 5).await;
     let first = consumer(&cluster);
     read(&first, &mut Seen::default(), 5).await;
-    first.commit(cursus_consumer::Commit::All, Some(TIMEOUT)).await.unwrap();
+    first.commit(&polled(&first), Some(TIMEOUT)).await.unwrap();
     closed(&first).await;
 
     cluster.lose_tail("t", 0, 3).unwrap();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cursus_consumer::{Commit, Consumer, ErrorKind, Value};
+use cursus_consumer::{Consumer, ErrorKind, Value};
 use cursus_embedded::Cluster;
 
 use super::{proxy::editing, support::*};
@@ -41,7 +41,7 @@ async fn members_share_all_topics_and_a_rebalance_fences_earlier_batches() {
     let cluster = two_topics().await;
     let first = member(&cluster, "multi_topic", &["t", "u"], &[]);
     offsets(&first, 20).await;
-    within_timeout("the commit", first.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", first.commit(&polled(&first), None)).await.unwrap();
     assert_eq!(
         ["t", "u"].map(|topic| cluster.committed("g", topic)),
         ["t", "u"].map(|topic| cluster.end_offsets(topic))
@@ -171,7 +171,7 @@ async fn the_registration_epoch_comes_from_a_partition_that_no_transaction_has_r
     cluster.fail_next("FETCH_OFFSET", 1, "invalid_partition").unwrap();
     let consumer = member(&cluster, "multi_topic", &["t", "u"], &[]);
     offsets(&consumer, 20).await;
-    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap();
     for (line, (topic, partition)) in
         requests(&cluster, "FETCH_OFFSET").iter().zip([("t", 0), ("t", 1), ("t", 2), ("u", 0)])
     {
@@ -210,7 +210,7 @@ async fn the_registration_epoch_of_a_recovering_coordinator_is_not_used() {
     });
     let consumer = member(&cluster, "multi_topic", &["t"], &[brokers.await]);
     offsets(&consumer, 5).await;
-    within_timeout("the commit", consumer.commit(Commit::All, None)).await.unwrap();
+    within_timeout("the commit", consumer.commit(&polled(&consumer), None)).await.unwrap();
     assert_eq!(cluster.committed("g", "t"), [(0, 5)].into());
     finish(&cluster, &[consumer]).await;
 }

@@ -126,6 +126,7 @@ fn a_day_of_deliveries_after_a_stuck_record_needs_few_ranges() {
 fn memory_is_bounded_if_nothing_is_finished() {
     // Every record is followed by a control record.
     let mut progress = delivered(0, (0..200_000).step_by(2));
+    progress.limit_open();
     assert!(progress.open.len() <= MAX_RANGES && progress.has_overflowed());
     progress.finish_committed(100_001);
     assert!(progress.has_overflowed(), "later offsets are still untracked");
