@@ -146,7 +146,7 @@ def test_the_replay_command_in_the_error_replaces_a_disabled_group(
     cluster.fill("orders", 3, 10)
     settings = {"brokers": cluster.brokers, "topic": "orders", "group_template": template, "commit_mode": "manual"}
     settings |= {"group_protocol": "cooperative", "heartbeat_interval_ms": 50}
-    with Consumer(group_id="a;b", commit_mode="manual", **settings) as member:
+    with Consumer(group_id="a;b", **settings) as member:
         member.commit(poll_records(member, 3), TIMEOUT)
         cluster.create_topic("orders", 2)
         with pytest.raises(GroupTopicMismatchError, match="partitions were added") as raised:
@@ -156,7 +156,7 @@ def test_the_replay_command_in_the_error_replaces_a_disabled_group(
     program, *arguments = shlex.split(str(raised.value).split("`")[1])
     assert program == "cursus-consumer"
     subprocess.run([sys.executable, "-m", "cursus_consumer", *arguments], check=True, timeout=TIMEOUT)
-    with Consumer(group_id="a;b-2", commit_mode="manual", **settings) as member:
+    with Consumer(group_id="a;b-2", **settings) as member:
         assert sorted((record.partition, record.offset) for record in poll_records(member, 2)) == [(0, 3), (1, 0)]
 
 

@@ -1,7 +1,5 @@
 """Runs the manual's example of a cooperative group."""
 
-from contextlib import suppress
-
 import pytest
 from conftest import MakeCluster
 from cursus_consumer import Record
@@ -10,7 +8,7 @@ from test_documentation import Enough, example_with, run_example
 pytestmark = pytest.mark.second_tier
 
 
-def test_close_commits_the_processed_records_in_on_revoked(make_cluster: MakeCluster) -> None:
+def test_close_commits_the_acknowledged_records(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(cooperative_groups=True)
     cluster.create_topic("orders", 1)
     cluster.fill("orders", 10, 10)
@@ -19,5 +17,5 @@ def test_close_commits_the_processed_records_in_on_revoked(make_cluster: MakeClu
         if record.offset == 7:
             raise Enough
 
-    run_example(example_with("def commit_revoked"), brokers=cluster.brokers, process=process, suppress=suppress)
+    run_example(example_with("member.ack"), brokers=cluster.brokers, process=process)
     assert cluster.committed("billing", "orders") == {0: 7}

@@ -10,7 +10,6 @@ import subprocess
 import sys
 import textwrap
 from collections.abc import Generator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 from pathlib import Path
@@ -130,7 +129,7 @@ def run_example(example: str, **given: object) -> dict[str, Any]:
 
 
 TESTED_SEPARATELY = re.compile(
-    "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|executor.map|commit_revoked"
+    "SIGTERM|consumer.run|tls|set_gauge|ConnectionError|cursus_fault|basicConfig|member.ack"
     "|register_metrics|serve_monitoring|health|def test_|multi_topic|fail_next|show_letter"
     "|logged_exception|def find|source_offset|del record.value|stop_signal"
     "|Retry-After|database_url|django|waited"  # in test_error_recipes.py
@@ -143,15 +142,16 @@ def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, gro
     if "from_arrow" in example and not hasattr(pandas.DataFrame, "from_arrow"):
         pytest.skip("needs pandas 3, which does not support Python 3.10")
     cluster.fill("orders", 40, 10)
-    consumer = make_consumer(commit_mode="ack" if "ack(" in example else "manual")
+    acks = "consumer.ack(" in example
+    consumer = make_consumer(commit_mode=None if acks else "manual")
     if "on_assigned" not in example:
         consumer.start(timeout=TIMEOUT)
-    processed: list[Record] = []
+    processed: list[Any] = []
     commits = "commit(" in example
 
     def process(record: Record) -> None:
         processed.append(record)
-        if "ack(" in example:
+        if acks:
             consumer.stop()
         elif not commits:
             raise Enough
@@ -174,8 +174,9 @@ def test_example_runs(cluster: EmbeddedCluster, make_consumer: MakeConsumer, gro
     assert bool(processed) == ("process(" in example)
     if commits:
         assert consumer.committed(processed[-1].partition) == processed[-1].offset + 1
-    if "ack(" in example:
-        assert cluster.committed(group, "orders") == {processed[0].partition: 1}
+    if acks:
+        [first] = processed
+        assert sum(cluster.committed(group, "orders").values()) == (len(first) if isinstance(first, list) else 1)
     if "offset_in_my_database" in example:
         assert poll_records(consumer, 1)[0].offset == 7
     names["consumer"].close()
@@ -441,7 +442,8 @@ def test_redrive_example_applies_one_groups_letters_without_overwriting_newer_da
             run_example(REDRIVE, process=process)
         assert dict(database.execute("SELECT id, status FROM orders")) == {b"a": b"shipped", b"b": b"paid"}
     assert (calls, cluster.end_offsets("orders")[0]) == ([0, 2, 3], 4)
-    [again] = [record.dead_letter() for record in make_consumer(topic="orders.failed-again", stop_at_end=True)]
+    reader = make_consumer(topic="orders.failed-again", stop_at_end=True, commit_mode="manual")
+    [again] = [record.dead_letter() for record in reader]
     assert again and (again.group, again.topic, again.offset) == ("billing", "orders", 3)
 
 
@@ -515,23 +517,6 @@ def process(record):
     assert not cluster.group("billing-redrive").members
 
 
-def fail_at_30(record: Record) -> None:
-    if record.offset == 30:
-        raise Enough
-
-
-def test_read_ahead_example_resumes_at_the_failed_chunk(cluster: EmbeddedCluster, make_consumer: MakeConsumer) -> None:
-    cluster.produce("orders", ["v"] * 100, partition=0)
-    consumer = make_consumer(commit_mode="ack", max_poll_records=10)
-    example = example_with("executor.map")
-    run_example(
-        example, consumer=consumer, process=fail_at_30, suppress=suppress, ThreadPoolExecutor=ThreadPoolExecutor
-    )
-    consumer.commit()
-    resumed = poll_records(consumer, 1)[0].offset
-    assert consumer.committed(0) == resumed and 20 < resumed <= 30
-
-
 def test_lag_example_exports_every_partition(cluster: EmbeddedCluster, consumer: Consumer) -> None:
     cluster.fill("orders", 40, 10)
     consumer.start(timeout=TIMEOUT)
@@ -576,8 +561,9 @@ def test_fixture_example_commits_everything(cursus_cluster: EmbeddedCluster, mak
         consumer = make_consumer(brokers=brokers, group_id="billing", auto_commit_interval_ms=50)
 
         def consume() -> None:
-            for _ in consumer:
+            for record in consumer:
                 service.processed += 1
+                consumer.ack(record)
 
         running = Background(consume)
         yield service

@@ -32,7 +32,7 @@ def on_threads():
         try:
             consumer.run(lambda _: time.sleep(0.001))
         except InvalidStateError as error:
-            print(error, len(list(consumer)))
+            print(error, len([consumer.ack(record) for record in consumer]))
 
 def with_shared_connection():
     client, server = socket.socketpair()

@@ -57,6 +57,7 @@ def serve(cluster, topics=("orders",), stop_after=None, **settings):
     with consumer:
         for record in consumer:
             processed.append((record.topic, record.partition, record.offset))
+            consumer.ack(record)
             if len(processed) == stop_after:
                 consumer.stop()
     return processed
