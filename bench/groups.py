@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compare classic and cooperative groups in one run: a rolling restart under load, then throughput.
 
-Each worker is a process with auto-commit. After a steady phase, the oldest worker is closed and replaced at a fixed
+Each worker is a process that acks batches. After a steady phase, the oldest worker is closed and replaced at a fixed
 interval. A record's partition counts as unmoved if a single worker consumed it during that record's interval.
 """
 
@@ -51,7 +51,6 @@ def rolling_restart(bench: str, brokers: str, protocol: str, arguments: argparse
 
     def start() -> "subprocess.Popen[str]":
         command = [bench, "worker", *source, f"--group={protocol}", f"--set=group_protocol={protocol}"]
-        command.append("--set=enable_auto_commit=true")
         return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
     workers, outputs = deque(start() for _ in range(arguments.workers)), []
