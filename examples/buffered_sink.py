@@ -2,7 +2,7 @@
 
     python examples/buffered_sink.py
 
-It flushes when the buffer is full, after five seconds, when no more records arrive, and before its partitions are revoked.
+It flushes when the buffer is full, after five seconds, after an empty poll, and before its partitions are revoked.
 """
 
 import time
