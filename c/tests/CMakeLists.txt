@@ -49,7 +49,8 @@ file(CONFIGURE OUTPUT functions.inc CONTENT "${functions}" @ONLY)
 include_directories(${CMAKE_CURRENT_BINARY_DIR})
 
 # Each test runs in its own process.
-set(sources arguments.cpp embedded.cpp environment.cpp events.cpp handlers.cpp handover.cpp lifecycle.cpp logging.cpp
+set(sources arguments.cpp embedded.cpp environment.cpp events.cpp finishing.cpp handlers.cpp handover.cpp lifecycle.cpp
+  logging.cpp
   monitoring.cpp polling.cpp processes.cpp promises.cpp protocols.cpp security.cpp signals.cpp stop.cpp testing.cpp
   threads.cpp versions.cpp)
 if(WIN32)

@@ -93,7 +93,7 @@ TEST(invalid_timeouts_strings_and_offsets_are_rejected) {
 
 TEST(a_call_after_its_deadline_does_not_wait) {
   cluster cluster(1);
-  cursus::consumer consumer(cluster.settings().set("commit_mode", "manual"));
+  cursus::consumer consumer(cluster.settings());
   consumer.start(time_limit);
   CHECK(consumer.poll(-1ms).empty() && consumer.poll_up_to(1, std::chrono::nanoseconds::min()).empty());
 

@@ -51,7 +51,7 @@ TEST(event_function_of_another_system_names_the_right_one) {
 
 TEST(the_event_fd_is_readable_until_a_poll_finds_nothing) {
   cluster cluster;
-  cursus::consumer consumer(cluster.settings());
+  cursus::consumer consumer(cluster.settings().set("commit_mode", "auto"));
   const auto fd = event_of(consumer);
   EQUAL(event_of(consumer), fd);
   for (int round = 0; round < 3; round++) {
@@ -72,7 +72,7 @@ TEST(the_event_fd_is_readable_until_a_poll_finds_nothing) {
 #ifdef __linux__
 TEST(edge_triggered_loop_is_woken_after_an_error) {
   cluster cluster;
-  cursus::consumer consumer(cluster.settings());
+  cursus::consumer consumer(cluster.settings().set("commit_mode", "auto"));
   const int waiting = epoll_create1(0);
   epoll_event event{};
   event.events = EPOLLIN | EPOLLET;

@@ -370,7 +370,10 @@ TEST(batches_are_limited_by_size_or_time) {
   options.max_wait = 1s;
   handling.run_batches([](auto &) { throw rejected("batch"); }, options,
                        [&](auto &batch, auto) { count(handling, batch); });
-  for (const auto &batch : looping.batches(3, 1s)) count(looping, batch);
+  for (const auto &batch : looping.batches(3, 1s)) {
+    count(looping, batch);
+    looping.ack_batch(batch);
+  }
   EQUAL(sizes, "4423331");
   EQUAL(cluster.committed(), 10u);
 }

@@ -80,39 +80,7 @@ void poll_until_empty(cursus::consumer &sink) {
 
 }  // namespace
 
-TEST(the_last_callback_commits_polled_records_unless_an_exception_causes_the_close) {
-  for (const bool throws : {false, true}) {
-    const sink_cluster cluster;
-    try {
-      cursus::consumer sink(cluster.settings());
-      sink.on_revoked([&](auto &) { sink.commit_all(); });
-      poll_until_empty(sink);
-      if (throws) throw failed_write();
-    } catch (const failed_write &) {
-    }
-    EQUAL(cluster.committed(), throws ? 0u : 20u);
-  }
-}
-
-TEST(a_consumer_that_is_created_during_unwinding_closes_normally) {
-  struct final_drain {
-    const sink_cluster &cluster;
-    ~final_drain() {
-      cursus::consumer sink(cluster.settings());
-      sink.on_revoked([&](auto &) { sink.commit_all(); });
-      poll_until_empty(sink);
-    }
-  };
-  const sink_cluster cluster;
-  try {
-    const final_drain drain{cluster};
-    throw failed_write();
-  } catch (const failed_write &) {
-  }
-  EQUAL(cluster.committed(), 20u);
-}
-
-TEST(the_records_of_a_failed_handover_are_not_committed_before_the_next_poll) {
+TEST(the_records_of_a_failed_handover_are_not_committed) {
   const sink_cluster cluster;
   cursus::consumer sink(cluster.settings()), other(cluster.settings());
   sink.on_revoked([](auto &) { throw failed_write(); });
@@ -125,9 +93,7 @@ TEST(the_records_of_a_failed_handover_are_not_committed_before_the_next_poll) {
     CHECK(false);
   } catch (const failed_write &) {
   }
-  try {
-    sink.commit_all();
-  } catch (const cursus::rebalancing_error &) {
-  }
+  sink.on_revoked(nullptr);
+  sink.close();
   EQUAL(cluster.committed(), 0u);
 }

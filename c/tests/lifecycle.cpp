@@ -17,7 +17,6 @@ TEST(calls_after_close_fail_but_state_remains_readable) {
   FAILS(CURSUS_ERR_CLOSED, "", consumer.commit_all());
   FAILS(CURSUS_ERR_CLOSED, "", consumer.commit_offsets({{0, 1}}));
   FAILS(CURSUS_ERR_CLOSED, "", consumer.commit_async(batch));
-  FAILS(CURSUS_ERR_CLOSED, "", consumer.ack(batch, 0));
   FAILS(CURSUS_ERR_CLOSED, "", consumer.owned(batch));
   FAILS(CURSUS_ERR_CLOSED, "", consumer.seek(0, 1));
   FAILS(CURSUS_ERR_CLOSED, "", consumer.pause({0}));
@@ -159,7 +158,7 @@ TEST(concurrent_polls_commits_and_closes) {
   cluster.fill(20'000);
   for (int round = 0; round < 5; round++) {
     cursus::settings settings = cluster.settings(std::to_string(round).c_str());
-    settings.set("enable_auto_commit", false).set("max_poll_records", 50);
+    settings.set("commit_mode", "ack").set("max_poll_records", 50);
     cursus::consumer consumer(settings);
     polled(consumer);
     const auto until_closed = [&](auto call) {

@@ -65,6 +65,7 @@ static void poll_once(cursus_consumer_t *consumer) {
   size_t count;
   const cursus_record_t *records = cursus_batch_records(batch, &count);
   for (size_t i = 0; i < count; i++) process(&records[i]);
+  SUCCEEDS(cursus_consumer_ack_batch(consumer, batch));
   cursus_batch_free(batch);
 }
 

@@ -63,7 +63,7 @@ TEST(network_example_waits_for_a_refused_connection) {
 TEST(partition_example_commits_each_part) {
   cluster cluster(2);
   cluster.fill(10);
-  cursus::consumer consumer(cluster.settings().set("commit_mode", "manual"));
+  cursus::consumer consumer(cluster.settings());
   int calls = 0;
   on_record = [&](const cursus::record &) { calls++; };
   while (calls < 10) process_by_partition(consumer, polled(consumer));

@@ -74,6 +74,7 @@ TEST(copies_slices_and_detached_records_outlive_the_batch_and_commit_like_it) {
     EQUAL(few[0].offset(), first + 1);
     EQUAL(few[1].value().size(), 10u);
   }
+  consumer.commit_offsets({{"t", 0, first + 1}}, time_limit);
   consumer.commit(detached, time_limit);
   EQUAL(consumer.committed(0, time_limit).value_or(0), first + 3);
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "slice 1 to 9 is out of range", slice.slice(1, 9));
@@ -85,12 +86,16 @@ TEST(leaving_an_iteration_redelivers_its_last_record) {
   cluster.fill(5);
   cursus::consumer consumer(cluster.settings());
   std::string seen;
-  for (const auto &record : consumer.records()) {
+  auto first = consumer.records();
+  for (const auto &record : first) {
     seen += std::to_string(record.offset());
     if (record.offset() == 2) break;
+    first.ack();
   }
-  for (const auto &record : consumer.records()) {
+  auto second = consumer.records();
+  for (const auto &record : second) {
     seen += std::to_string(record.offset());
+    second.ack();
     if (record.offset() == 4) consumer.close();
   }
   EQUAL(seen, "012234");
@@ -106,6 +111,7 @@ TEST(an_iteration_ends_with_close_and_may_outlive_its_consumer) {
     auto batches = consumer.batches();
     for (const auto &batch : batches) {
       seen += batch.size();
+      consumer.ack_batch(batch);
       if (seen == 10) closing = std::thread([&] { consumer.close(); });
     }
     closing.join();
@@ -119,9 +125,7 @@ TEST(an_iteration_ends_with_close_and_may_outlive_its_consumer) {
 TEST(iteration_supports_timeouts_and_acks) {
   cluster cluster(1);
   cluster.fill(3);
-  cursus::settings settings = cluster.settings();
-  settings.set("enable_auto_commit", false);
-  cursus::consumer consumer(settings);
+  cursus::consumer consumer(cluster.settings());
   {
     auto records = consumer.records();
     for (const auto &record : records) {
@@ -135,6 +139,7 @@ TEST(iteration_supports_timeouts_and_acks) {
   cursus::check(cursus_iteration_new(consumer.get(), &iteration));
   const cursus_record_t *record = nullptr;
   FAILS(CURSUS_ERR_TIMED_OUT, "no record", cursus::check(cursus_iteration_next_record(iteration, 5, &record)));
+  FAILS(CURSUS_ERR_INVALID_STATE, "no current record", cursus::check(cursus_iteration_ack(iteration)));
   cluster.fill(1);
   cursus::check(cursus_iteration_next_record(iteration, 20'000, &record));
   EQUAL(record->offset, 3u);
@@ -146,14 +151,17 @@ TEST(iteration_supports_timeouts_and_acks) {
 }
 
 TEST(a_counted_loop_reads_each_record_with_last) {
-  for (const char *mode : {"auto", "manual"}) {
+  for (const char *mode : {"", "auto"}) {
     cluster cluster(1);
     cluster.fill(10);
     cursus::consumer consumer(cluster.settings().set("commit_mode", mode));
     auto records = consumer.records();
     std::string seen;
     auto it = records.begin();
-    for (int count = 0; count < 4; count++, ++it) seen += shown(std::as_const(records).last()[0].offset());
+    for (int count = 0; count < 4; count++, ++it) {
+      seen += shown(std::as_const(records).last()[0].offset());
+      if (!*mode) records.ack();
+    }
     EQUAL(seen, "0123");
     consumer.commit_all(time_limit);
     EQUAL(cluster.committed(), 4u);
@@ -167,10 +175,12 @@ TEST(details_and_dead_letter_follow_an_increment) {
   auto records = consumer.records();
   auto it = records.begin();
   EQUAL(it->offset(), 0u);
+  records.ack();
   ++it;
   records.details();
   EQUAL(records.last()[0].offset(), 1u);
   EQUAL(it->offset(), 1u);
+  records.ack();
   ++it;
   CHECK(!records.dead_letter());
   EQUAL(records.last()[0].offset(), 2u);
@@ -180,13 +190,14 @@ TEST(last_is_the_record_that_was_read_after_a_loop_like_take) {
   for (const bool dereferences : {true, false}) {
     cluster cluster(1);
     cluster.fill(10);
-    cursus::consumer consumer(cluster.settings().set("commit_mode", "manual"));
+    cursus::consumer consumer(cluster.settings());
     auto records = consumer.records();
     std::string seen;
     for (std::uint64_t round = 1; round <= 2; round++) {
       auto it = records.begin();
       for (int count = 0; count < 3 && it != records.end(); count++, ++it) {
         seen += shown(dereferences ? it->offset() : records.last()[0].offset());
+        records.ack();
       }
       consumer.commit(records.last(), time_limit);
       EQUAL(cluster.committed(), round * 3);
@@ -198,12 +209,15 @@ TEST(last_is_the_record_that_was_read_after_a_loop_like_take) {
 TEST(details_and_dead_letter_take_no_record_after_a_loop_like_take) {
   cluster cluster(1);
   cluster.fill(6);
-  cursus::consumer consumer(cluster.settings().set("commit_mode", "manual"));
+  cursus::consumer consumer(cluster.settings());
   auto records = consumer.records();
   std::string seen;
   for (std::uint64_t round = 1; round <= 2; round++) {
     auto it = records.begin();
-    for (int count = 0; count < 3 && it != records.end(); count++, ++it) seen += shown(it->offset());
+    for (int count = 0; count < 3 && it != records.end(); count++, ++it) {
+      seen += shown(it->offset());
+      records.ack();
+    }
     records.details();
     CHECK(!records.dead_letter());
     consumer.commit_all(time_limit);
@@ -234,9 +248,11 @@ TEST(a_loop_that_changes_from_the_iterator_to_last_skips_no_record) {
   auto records = consumer.records();
   auto it = records.begin();
   std::string seen = shown(it->offset());
+  records.ack();
   for (int count = 0; count < 3; count++) {
     ++it;
     seen += shown(records.last()[0].offset());
+    records.ack();
   }
   EQUAL(seen, "0012");
   ++it;
@@ -257,6 +273,8 @@ TEST(batch_select_join_and_empty_batches) {
   EQUAL(few[0].offset(), 7u);
   EQUAL(few[1].offset(), 2u);
   EQUAL(few.next_offsets().at({"t", 0}), 8u);
+  FAILS(CURSUS_ERR_INVALID_STATE, "offset 0 of t-0 is unfinished", consumer.commit(joined.select({2, 4})));
+  consumer.commit(joined.select({0, 1, 3}), time_limit);
   consumer.commit(joined.select({2, 4}), time_limit);
   EQUAL(consumer.committed(0, time_limit).value_or(0), 5u);
   FAILS(CURSUS_ERR_INVALID_ARGUMENT, "record index 10 is out of range", joined.select({10}));

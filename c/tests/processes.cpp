@@ -32,8 +32,11 @@ TEST(in_a_fork_inherited_consumers_fail_and_new_ones_work) {
 
 /** Reads all ten records and leaves the consumer open. */
 static void read(cursus::consumer &consumer) {
-  for (std::size_t seen = 0; seen < 10;) seen += consumer.poll(time_limit).size();
-  consumer.poll(0s);
+  for (std::size_t seen = 0; seen < 10;) {
+    const cursus::batch batch = consumer.poll(time_limit);
+    seen += batch.size();
+    consumer.ack_batch(batch);
+  }
 }
 
 TEST(a_consumer_that_outlives_main_commits_and_leaves_when_it_is_destroyed) {
@@ -122,7 +125,7 @@ TEST(lost_brokers_do_not_kill_the_process) {
     settings.set("mode", mode);
     cursus::consumer consumer(settings);
     for (std::uint32_t round = 0; round < 6; round++) {
-      consumer.poll_up_to(1, time_limit);
+      consumer.ack_batch(consumer.poll_up_to(1, time_limit));
       cursus::check(cursus_embedded_kill_broker(cluster, round % 3));
       consumer.commit_all_async();
       cursus::check(cursus_embedded_restart_broker(cluster, round % 3));

@@ -249,13 +249,23 @@ static void peek_then_take_three(Range &range, const program &app) {
 template <void (*read)(cursus::iteration<cursus::record> &, const program &)>
 static void by_one_record_range(cursus::consumer &consumer, const program &app) {
   auto records = consumer.records();
-  until_closed(consumer, [&] { read(records, app); });
+  const program acknowledging{[&](const cursus::record &record) {
+    app(record);
+    records.ack();
+  }};
+  until_closed(consumer, [&] { read(records, acknowledging); });
 }
 
 template <void (*read)(cursus::iteration<cursus::batch> &, const program &)>
 static void by_one_batch_range(cursus::consumer &consumer, const program &app) {
   auto batches = consumer.batches();
-  until_closed(consumer, [&] { read(batches, app); });
+  cursus::batch latest;
+  program acknowledging{[&](const cursus::record &record) {
+    app(record);
+    consumer.ack(latest, record.offset() - latest[0].offset());
+  }};
+  acknowledging.latest = &latest;
+  until_closed(consumer, [&] { read(batches, acknowledging); });
 }
 
 TEST(no_unseen_record_is_committed) {
@@ -281,17 +291,21 @@ TEST(no_unseen_record_is_committed) {
 }
 
 TEST(a_commit_after_take_covers_no_unseen_record) {
-  for (const char *mode : {"auto", "manual"}) {
+  for (const char *mode : {"auto", "ack"}) {
     for (const bool keeps_range : {true, false}) {
       cluster cluster(1);
       cluster.fill(20);
       cursus::consumer consumer(cluster.settings().set("commit_mode", mode));
       std::uint64_t seen = 0;
-      const program app{[&](const cursus::record &record) { EQUAL(record.offset(), seen++); }};
       auto kept = consumer.records();
       for (int round = 0; round < 3; round++) {
         auto fresh = consumer.records();
-        take_three(keeps_range ? kept : fresh, app);
+        auto &records = keeps_range ? kept : fresh;
+        const program app{[&](const cursus::record &record) {
+          EQUAL(record.offset(), seen++);
+          if (mode == std::string("ack")) records.ack();
+        }};
+        take_three(records, app);
         if (round == 0) continue;
         consumer.commit_all();
         EQUAL(cluster.committed(), seen);
@@ -315,7 +329,10 @@ static std::vector<std::string> causes_of(const way &row, const std::string &val
   row.consume(consumer, app);
   cursus::consumer dead(cluster.settings("other").set("topic", "dead").set("stop_at_end", true));
   std::vector<std::string> causes;
-  for (const auto &batch : dead.batches(1)) causes.push_back(batch.dead_letter(0)->cause);
+  for (const auto &batch : dead.batches(1)) {
+    causes.push_back(batch.dead_letter(0)->cause);
+    dead.ack_batch(batch);
+  }
   EQUAL(causes.size(), errors.size());
   return causes;
 }
@@ -376,6 +393,7 @@ TEST(a_job_is_not_complete_if_its_final_flush_nacks) {
     consumer.on_revoked([&](auto &) { consumer.nack_batch(unwritten); });
     program app{[](const cursus::record &) {}};
     app.latest = &unwritten;
+    app.acknowledges = false;
     row.consume(consumer, app);
     CHECK(!consumer.reached_end());
   });

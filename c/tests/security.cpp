@@ -40,7 +40,11 @@ TEST(consume_and_commit_with_all_security_features) {
   const strict_cluster cluster;
   cursus::consumer consumer(cluster.with("hunter2"));
   std::size_t count = 0;
-  while (count < 10) count += consumer.poll(time_limit).size();
+  while (count < 10) {
+    const cursus::batch batch = consumer.poll(time_limit);
+    count += batch.size();
+    consumer.ack_batch(batch);
+  }
   // Rotate the token for new connections.
   consumer.set_auth_token("hunter3");
   cursus::check(cursus_embedded_set_user(cluster, "alice", "hunter3", nullptr));

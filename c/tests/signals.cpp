@@ -38,7 +38,7 @@ static void expect_stopped(cursus::consumer &consumer) { FAILS(CURSUS_ERR_CLOSED
 static void begin_hung_stop(cluster &cluster, cursus::consumer &consumer) {
   cluster.fill(1);
   consumer.stop_on_signals(cursus::forever);
-  polled(consumer);
+  consumer.ack_batch(polled(consumer));
   raise(SIGINT);
   std::this_thread::sleep_for(1010ms);
 }

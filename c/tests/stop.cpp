@@ -34,9 +34,18 @@ TEST(signal_during_a_record_commits_it_and_delivers_no_other) {
     if (style == "run") {
       consumer.run(process);
     } else if (style == "records") {
-      for (const auto &record : consumer.records()) process(record);
+      auto records = consumer.records();
+      for (const auto &record : records) {
+        process(record);
+        records.ack();
+      }
     } else {
-      FAILS(CURSUS_ERR_CLOSED, "", for (;;) process(consumer.poll_up_to(1)[0]));
+      const auto poll_one = [&] {
+        const cursus::batch batch = consumer.poll_up_to(1);
+        process(batch[0]);
+        consumer.ack_batch(batch);
+      };
+      FAILS(CURSUS_ERR_CLOSED, "", for (;;) poll_one());
       consumer.close();
     }
     EQUAL(handled, 5);
@@ -66,7 +75,7 @@ TEST(signals_can_interrupt_calls_that_hold_locks_or_allocate) {
   cluster.fill(1);
   cursus::consumer consumer(cluster.settings());
   // The stop waits for the next poll, so the consumer stays open meanwhile.
-  polled(consumer);
+  consumer.ack_batch(polled(consumer));
   stop_on_sigterm(consumer);
   std::atomic<bool> is_done = false;
   std::thread sender([&, receiver = pthread_self()] {
@@ -139,7 +148,7 @@ TEST(a_job_whose_final_flush_throws_has_not_reached_the_end) {
         if (is_run) {
           job.run([](const cursus::record &) {});
         } else {
-          for (const auto &record : job.records()) CHECK(record.offset() < 3);
+          for (const auto &batch : job.batches()) job.ack_batch(batch);
         }
         CHECK(!throws);
       } catch (const std::domain_error &) {

@@ -19,6 +19,8 @@ struct program {
   std::function<void(std::exception_ptr)> on_failure{};
   /** Loops store their latest records here, unless it is null. */
   cursus::batch *latest = nullptr;
+  /** Whether loops acknowledge what they have processed. */
+  bool acknowledges = true;
 
   void operator()(const cursus::record &record) const { process(record); }
   void operator()(const cursus::batch &batch) const {
@@ -51,8 +53,13 @@ inline void until_closed(cursus::consumer &consumer, const std::function<void()>
   }
 }
 
+inline void finish(cursus::consumer &consumer, const program &app, const cursus::batch &batch) {
+  app(batch);
+  if (app.acknowledges) consumer.ack_batch(batch);
+}
+
 inline void by_poll(cursus::consumer &consumer, const program &app) {
-  until_closed(consumer, [&] { app(consumer.poll()); });
+  until_closed(consumer, [&] { finish(consumer, app, consumer.poll()); });
 }
 
 inline void by_event(cursus::consumer &consumer, const program &app) {
@@ -63,7 +70,7 @@ inline void by_event(cursus::consumer &consumer, const program &app) {
     pollfd event{consumer.event_fd(), POLLIN, 0};
     ::poll(&event, 1, -1);
 #endif
-    app(consumer.poll(0s));
+    finish(consumer, app, consumer.poll(0s));
   });
 }
 
@@ -73,13 +80,14 @@ inline void by_records(cursus::consumer &consumer, const program &app) {
     for (const auto &record : records) {
       if (app.latest) *app.latest = records.last();
       app(record);
+      if (app.acknowledges) records.ack();
     }
   });
 }
 
 inline void by_batches(cursus::consumer &consumer, const program &app) {
   until_closed(consumer, [&] {
-    for (const auto &batch : consumer.batches()) app(batch);
+    for (const auto &batch : consumer.batches()) finish(consumer, app, batch);
   });
 }
 

@@ -3,14 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 
-import {
-  Batch,
-  ClosedError,
-  InvalidArgumentError,
-  InvalidStateError,
-  RebalancingError,
-  type Record,
-} from 'cursus-consumer'
+import { Batch, InvalidArgumentError, InvalidStateError, type Record } from 'cursus-consumer'
 
 import { committed, consume, range, startCluster } from './support.mjs'
 
@@ -79,7 +72,7 @@ void test('a record from before a nack cannot be acknowledged in place of its re
   assert.equal(await committed(cluster), 50)
 })
 
-void test('the next record in order fails for another consumer, after a rebalance and after close', async (t) => {
+void test('the next record in order fails for another consumer, and is ignored after a rebalance or close', async (t) => {
   const cluster = await startCluster(t, { records: 100 })
   const [consumer, stranger] = [consume(cluster, ACK), consume(cluster, { ...ACK, groupId: 'other' })]
   let rebalanced = false
@@ -89,10 +82,10 @@ void test('the next record in order fails for another consumer, after a rebalanc
       rebalanced = true
       await cluster.expireMember('g', consumer.groupMetadata().member)
       await cluster.waitFor(() => consumer.owned(Batch.from([record])).length === 0)
-      assert.throws(() => consumer.ack(record), RebalancingError)
+      consumer.ack(record)
     } else if (record.offset === 30n) {
       await consumer.close()
-      assert.throws(() => consumer.ack(record), ClosedError)
+      consumer.ack(record)
     } else consumer.ack(record)
   }
   assert.equal(await committed(cluster), 30)

@@ -9,13 +9,15 @@ import ts from 'typescript'
 
 import { consume, PACKAGE, startCluster } from './support.mjs'
 
-void test('a commit takes a batch, a record, offsets in any shape, or all', async (t) => {
+void test('a commit takes a batch, a record, or offsets in any shape', async (t) => {
   const cluster = await startCluster(t, { partitions: 2, records: 40 })
   const consumer = consume(cluster)
   const batch = await consumer.poll()
   const here = batch.at(0)!.topicPartition
   const committed = async () => (await consumer.committed(here)) ?? 0n
-  await consumer.commit(batch.at(2)!)
+  await consumer.commit(batch.at(0)!)
+  await assert.rejects(consumer.commit(batch.at(2)!), { code: 'ERR_INVALID_STATE', message: /offset 1 .* unfinished/ })
+  await consumer.commit([batch.at(2)!, batch.at(1)!])
   assert.equal(await committed(), 3n)
   await consumer.commit(new Map([[here, 4n]]))
   assert.equal(await committed(), 4n)
@@ -25,7 +27,8 @@ void test('a commit takes a batch, a record, offsets in any shape, or all', asyn
   assert.equal(await committed(), 6n)
   await consumer.commit(batch.slice(0, 8))
   assert.equal(await committed(), 8n)
-  await consumer.commit()
+  await assert.rejects(consumer.commit(), InvalidArgumentError)
+  await consumer.commit(batch)
   assert.equal(await committed(), consumer.position(here))
   assert.equal(batch.nextOffsets().get(here), consumer.position(here))
   await assert.rejects(consumer.commit({ [here.partition]: 1 }), OffsetRegressionError)
@@ -42,33 +45,27 @@ void test('a commit takes a batch, a record, offsets in any shape, or all', asyn
 })
 
 for (const method of ['commit', 'commitAsync'] as const) {
-  void test(`${method} with only undefined commits all polled records, and warns once`, async (t) => {
+  void test(`${method} with only undefined is a TypeError`, async (t) => {
     const cluster = await startCluster(t, { records: 3 })
-    const consumer = consume(cluster)
-    const emitWarning = t.mock.method(process, 'emitWarning', () => {})
+    const consumer = consume(cluster, { enableAutoCommit: undefined })
     const commit = async (...given: Parameters<typeof consumer.commit>) => {
       const result = consumer[method](...given)
       await ('result' in result ? result.result() : result)
     }
 
-    await consumer.start()
+    const batch = await consumer.poll()
+    consumer.ack(batch.at(0)!)
+    await assert.rejects(commit(undefined), { name: 'TypeError', message: /not undefined: skip the call/ })
+    assert.equal(await consumer.committed(0), undefined)
+
     await commit()
     await commit(undefined, { timeoutMs: 60_000 })
-    await commit(undefined, undefined)
-    assert.equal(emitWarning.mock.callCount(), 0)
-
-    const batch = await consumer.poll()
-    await commit(undefined)
-    await commit(undefined)
-    assert.equal(await consumer.committed(0), BigInt(batch.length))
-    assert.equal(emitWarning.mock.callCount(), 1)
-    assert.ok(String(emitWarning.mock.calls[0]!.arguments[0]).endsWith(`or call ${method}() to commit them all`))
+    assert.equal(await consumer.committed(0), 1n)
   })
 }
 
-void test('TypeScript deprecates only a commit whose one argument may be undefined', () => {
+void test('TypeScript accepts every form of a commit', () => {
   const supported = ['()', '(record)', '([record], {})', '({ 0: 1 })', '(undefined, {})', '(last, options)']
-  const deprecated = ['(last)', '(undefined)']
   const calls = (forms: string[]) => forms.flatMap((form) => [`consumer.commit${form}`, `consumer.commitAsync${form}`])
   const source = [
     "import type { Consumer, Record, TimeoutOptions } from 'cursus-consumer'",
@@ -78,7 +75,7 @@ void test('TypeScript deprecates only a commit whose one argument may be undefin
     'consumer.commit = (what, given) => original(what, given)',
     'consumer.commit = (...given) => original(...given)',
     'consumer.commit = async (_: Record, __: TimeoutOptions) => {}',
-    ...calls([...supported, ...deprecated]),
+    ...calls(supported),
   ].join('\n')
 
   const file = join(PACKAGE, 'program.mts')
@@ -95,8 +92,6 @@ void test('TypeScript deprecates only a commit whose one argument may be undefin
   })
   const lineOf = ({ start = 0 }: ts.Diagnostic) => source.split('\n')[source.slice(0, start).split('\n').length - 1]
   assert.deepEqual(service.getSemanticDiagnostics(file).map(lineOf), [])
-  const hints = service.getSuggestionDiagnostics(file).filter((hint) => hint.reportsDeprecated)
-  assert.deepEqual(hints.map(lineOf), calls(deprecated))
 })
 
 void test('commitAsync reports a failure only through result()', async (t) => {
@@ -140,7 +135,7 @@ void test('thousands of asynchronous commits are coalesced', async (t) => {
 
 void test('acks commit up to the first gap', async (t) => {
   const cluster = await startCluster(t, { records: 5 })
-  const consumer = consume(cluster, { autoCommitIntervalMs: 10 })
+  const consumer = consume(cluster, { commitMode: 'ack', autoCommitIntervalMs: 10 })
   const batch = await consumer.poll()
   for (const i of [3, 0, 1]) consumer.ack(batch.at(i)!)
   await cluster.waitForCommitted('g', 't', 0, 2)

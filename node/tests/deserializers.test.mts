@@ -27,7 +27,7 @@ void test('polls, loops and handlers deserialize their records', async (t) => {
   }
   const ids: number[] = []
   for await (const { value } of consumer) if (ids.push(value.id) === 1) break
-  await consumer.commit()
+  await consumer.commit({ 0: 2 })
   await consumer.run(({ value }) => {
     ids.push(value.id)
     if (value.id === 2) consumer.stop()

@@ -53,7 +53,7 @@ void test('a stream ends for a stage that acknowledges only then', { timeout: TI
   await pipeline(stream, async (source: AsyncIterable<Record>) => {
     const records = []
     for await (const record of source) records.push(record)
-    assert.ok(stream.ack(records))
+    stream.ack(records)
   })
   await consumer.close()
   assert.equal(await committed(cluster), 10)

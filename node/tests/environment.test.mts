@@ -157,7 +157,10 @@ void test('topics come from a file or a variable', async (t) => {
     t.after(() => job.close())
     const topics: string[] = []
     // The second job has the same group for refunds, which has committed its record.
-    for await (const record of job) topics.push(record.topic)
+    for await (const record of job) {
+      topics.push(record.topic)
+      job.ack(record)
+    }
     assert.deepEqual(topics.sort(), expected)
   }
 })

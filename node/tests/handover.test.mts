@@ -27,7 +27,7 @@ void test('a handover waits for the acks of a stream', async (t) => {
   const work = async (record: Record) => {
     started++
     await mayFinish.promise
-    return stream.ack(record)
+    stream.ack(record)
   }
   // One more than there are records, so that the stream keeps reading.
   const acks = stream.map(work, { concurrency: 101, highWaterMark: 101 } as object).toArray()
@@ -44,5 +44,5 @@ void test('a handover waits for the acks of a stream', async (t) => {
   const offsets = Array.from(await second.poll({ timeoutMs: TIMEOUT }), (record) => record.offset)
   assert.deepEqual(offsets, [50n])
   first.stop()
-  assert.deepEqual(await acks, Array(100).fill(true))
+  assert.equal((await acks).length, 100)
 })

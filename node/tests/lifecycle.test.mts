@@ -26,14 +26,12 @@ void test('calls after close fail, but state remains readable', async (t) => {
   const consumer = consume(cluster)
   const batch = await consumer.poll()
   await consumer.close()
-  const record = batch.at(0)!
   const calls: (() => unknown)[] = [
     () => consumer.start(),
     () => consumer.poll(),
     () => consumer.commit(),
     () => consumer.commit(batch),
     () => consumer.commitAsync(batch),
-    () => consumer.ack(record),
     () => consumer.seek(0, 0),
     () => consumer.pause(0),
     () => consumer.resume(0),

@@ -4,9 +4,9 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-import { MaxPollIntervalError } from 'cursus-consumer'
+import { MaxPollIntervalError, type Record } from 'cursus-consumer'
 
-import { committed, consume, runNode, startCluster, TIMEOUT } from './support.mjs'
+import { committed, consume, startCluster, TIMEOUT } from './support.mjs'
 
 for (const call of ['commit', 'result']) {
   void test(`a wait in ${call} does not count towards the poll interval`, async (t) => {
@@ -40,39 +40,17 @@ void test('a commit that is no longer awaited does not hide a stuck program', { 
   await assert.rejects(consumer.poll(), MaxPollIntervalError)
 })
 
-void test('with auto-commit, a poll after a lost race advises a timeout or signal', async (t) => {
-  const consumer = consume(await startCluster(t), { enableAutoCommit: true })
+void test('a poll after a lost race advises a timeout or signal', async (t) => {
+  const consumer = consume(await startCluster(t), { enableAutoCommit: undefined })
   await Promise.race([consumer.poll(), consumer.start()])
   await assert.rejects(consumer.poll(), { code: 'ERR_INVALID_STATE', message: /timeoutMs or signal/ })
 })
 
-const RACE = 'Promise.race([consumer.poll(), sleep(20)])'
-for (const [settings, poll, warnings] of [
-  ["commitMode: 'manual'", RACE, 1],
-  ['enableAutoCommit: false', RACE, 1],
-  ["commitMode: 'ack'", RACE, 0],
-  ["commitMode: 'manual'", 'consumer.poll({ timeoutMs: 20 })', 0],
-  ["commitMode: 'manual'", 'consumer.poll({ signal: AbortSignal.timeout(20) }).catch(() => {})', 0],
-] as const) {
-  void test(`with ${settings}, ${poll} warns ${warnings ? 'once' : 'of nothing'}`, async (t) => {
-    const cluster = await startCluster(t, { records: 1 })
-    const { code, out } = await runNode(`
-      import { setTimeout as sleep } from 'node:timers/promises'
-      import { Consumer } from 'cursus-consumer'
-      const consumer = new Consumer({ brokers: '${cluster.brokers.join()}', topic: 't', groupId: 'g', ${settings} })
-      const batch = await consumer.poll()
-      for (let i = 0; i < 4; i++) await ${poll}
-      await consumer.commit(batch)
-      await consumer.close()`)
-    assert.deepEqual([code, out.split('timeoutMs or signal').length - 1], [0, warnings], out)
-  })
-}
-
 void test("a job's revoked listener can commit after a wait", async (t) => {
   const cluster = await startCluster(t, { records: 5 })
   const job = consume(cluster, { commitMode: 'manual', stopAtEnd: true })
-  job.on('revoked', () => sleep(1).then(() => job.commit()))
-  const chunk = []
+  const chunk: Record[] = []
+  job.on('revoked', () => sleep(1).then(() => job.commit(chunk)))
   for await (const record of job) chunk.push(record)
   await assert.rejects(job.commit(chunk), { code: 'ERR_CLOSED', message: /maxWaitMs.*'revoked' listener/ })
   assert.deepEqual([job.reachedEnd, await committed(cluster)], [true, 5])

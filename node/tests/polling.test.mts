@@ -112,7 +112,7 @@ void test('auto-commit allows one poll or loop at a time', async (t) => {
   const first = consumer.poll({ signal: abort.signal })
   await assert.rejects(consumer.poll(), (error: Error) => {
     assert.ok(error instanceof InvalidStateError)
-    return error.message.includes('enableAutoCommit')
+    return error.message.includes('commitMode')
   })
   abort.abort()
   await assert.rejects(first, { name: 'AbortError' })

@@ -17,7 +17,7 @@ void test('a process ends by itself once its consumer is closed, and no earlier'
   const cluster = await startCluster(t, { records: 3 })
   const ended = await runNode(
     `${BEGIN}
-    await consumer.poll()
+    consumer.ack(await consumer.poll())
     // Only the consumer keeps the process alive during this wait.
     const polled = consumer.poll().catch((error) => error.code)
     setTimeout(async () => {
@@ -91,7 +91,7 @@ void test('process.exit works in any broker state', async (t) => {
     if (state === 'down') await killBrokers(cluster)
     const ended = await runNode(
       `${BEGIN}
-      void consumer.commitAsync()
+      void consumer.commitAsync([])
       void consumer.poll()
       void consumer.start()
       setTimeout(() => process.exit(7), 50)`,
@@ -152,7 +152,10 @@ void test('worker threads consume concurrently and can be terminated', async (t)
     const consumer = new Consumer({ ...workerData, topic: 't' })
     consumer.on('assigned', () => parentPort.postMessage('assigned'));
     (async () => {
-      for await (const record of consumer) parentPort.postMessage(record.value.toString())
+      for await (const record of consumer) {
+        parentPort.postMessage(record.value.toString())
+        consumer.ack(record)
+      }
     })()`
   const begin = (groupId: string) => {
     const worker = new Worker(source, { eval: true, workerData: { brokers: cluster.brokers, groupId } })
@@ -178,7 +181,7 @@ void test('worker threads consume concurrently and can be terminated', async (t)
 })
 
 for (const [name, program] of Object.entries({
-  loop: 'for await (const record of consumer) await work(record)',
+  loop: 'for await (const record of consumer) { await work(record); consumer.ack(record) }',
   run: 'await consumer.run(work)',
 })) {
   void test(`a terminated worker's ${name} commits its finished records and leaves the group`, async (t) => {
@@ -227,7 +230,11 @@ void test('buffer views outlive their batch and consumer', async (t) => {
     `${BEGIN}
     const values = await (async () => {
       const values = []
-      while (values.length < 1000) for (const record of await consumer.poll()) values.push(record.value)
+      while (values.length < 1000) {
+        const batch = await consumer.poll()
+        for (const record of batch) values.push(record.value)
+        consumer.ack(batch)
+      }
       return values
     })()
     await consumer.close()
@@ -271,8 +278,9 @@ void test('the consumer does not use the libuv thread pool', async (t) => {
     import { pbkdf2 } from 'node:crypto'
     // Occupy the pool's only thread.
     pbkdf2('a', 'b', 1e9, 64, 'sha512', () => {})
-    console.log((await consumer.poll({ timeoutMs: 20_000 })).length)
-    await consumer.commit()
+    const batch = await consumer.poll({ timeoutMs: 20_000 })
+    console.log(batch.length)
+    await consumer.commit(batch)
     await consumer.close()
     // A normal exit would wait for that thread.
     process.kill(process.pid, 'SIGKILL')`,

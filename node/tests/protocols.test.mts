@@ -107,7 +107,7 @@ void test('a revoked listener can commit during a cooperative close', async (t) 
 void test('a revoked listener can commit when a cooperative close ends an idle loop', async (t) => {
   const cluster = await start(t)
   const consumer = consume(cluster, COOPERATIVE)
-  consumer.on('revoked', () => consumer.commit())
+  consumer.on('revoked', () => consumer.commit({ 0: 5, 1: 5 }))
   await pollUntil(consumer, (count) => count === 10)
   await consumer.poll({ timeoutMs: 0 })
   const [next] = await Promise.all([consumer.records().next(), consumer.close()])

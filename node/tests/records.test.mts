@@ -154,6 +154,7 @@ void test('a record that was packed is committed like the one that was read', as
     assert.ok(copy.equals(record) && !copy.equals(made()))
     assert.ok(copy.value.buffer.byteLength <= 8, 'it keeps nothing but its own bytes')
   }
+  await consumer.commit({ 0: 2 })
   await consumer.commit(Record.unpack(structuredClone(record.pack())))
   assert.deepEqual([...(await cluster.committed('g', 't')).values()], [3n])
   assert.throws(() => Record.unpack(record.pack().subarray(1)), InvalidArgumentError)

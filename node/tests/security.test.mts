@@ -41,7 +41,7 @@ void test('consumes and commits with all security features, and after a token ro
   consumer.setAuthToken('hunter3')
   await cluster.setUser('alice', 'hunter3')
   await cluster.cutConnections()
-  await consumer.commit()
+  await consumer.commit({ 0: 10 })
   assert.deepEqual(await cluster.committed('g', 't'), new Map([[0, 10n]]))
   assert.throws(() => consumer.setAuthToken('hunter 4'), { code: 'ERR_INVALID_ARGUMENT', message: /^authToken is not/ })
   assert.throws(() => consumer.setAuthToken(4 as unknown as string), TypeError)

@@ -78,7 +78,10 @@ const PROGRAMS: [name: string, source: string, code: number | string, out: strin
     await untilListeners(0)
     consumer = create()
     consumer.stopOnSignals()
-    for await (const { offset } of consumer) if (offset === 1n) await deliver('SIGINT')`,
+    for await (const record of consumer) {
+      if (record.offset === 1n) await deliver('SIGINT')
+      consumer.ack(record)
+    }`,
     0,
     '',
     2,
@@ -108,7 +111,7 @@ const PROGRAMS: [name: string, source: string, code: number | string, out: strin
     'the end of a job restores the signals at once',
     `consumer = create({ stopAtEnd: true })
     consumer.stopOnSignals()
-    for await (const record of consumer);
+    for await (const record of consumer) consumer.ack(record)
     raise('SIGINT')`,
     'SIGINT',
     '',

@@ -61,7 +61,7 @@ void test('a loop that has ended no longer listens to its signal', async (t) => 
 void test('a revoked listener can commit during a stop', async (t) => {
   const cluster = await startCluster(t, { records: 10 })
   const consumer = consume(cluster)
-  consumer.on('revoked', () => consumer.commit())
+  consumer.on('revoked', () => consumer.commit({ 0: 5 }))
   for await (const record of consumer) if (record.offset === 4n) consumer.stop()
   assert.equal(await committed(cluster), 5)
 })

@@ -18,10 +18,11 @@ void test('a stream continues after a rebalance, without records of the old assi
       await cluster.expireMember('g', consumer.groupMetadata().member)
       await cluster.waitForMembers('g', 1, TIMEOUT)
     }
-    acks.push(`${record.offset} ${stream.ack(record)}`)
+    stream.ack(record)
+    acks.push(String(record.offset))
     if (record.offset === 2n) break
   }
-  assert.deepEqual(acks, ['0 false', '0 true', '1 true', '2 true'])
+  assert.deepEqual(acks, ['0', '0', '1', '2'])
   await consumer.close()
   assert.equal(await committed(cluster), 3)
 })
@@ -32,10 +33,10 @@ void test('a stop lets a collecting stage flush, then runs the listeners and clo
   consumer.on('revoked', () => Promise.reject(new Error('listener failed')))
   const [stream, collected] = [consumer.stream(), [] as Record[]]
   for await (const record of stream) if (collected.push(record) === 7) consumer.stop({ timeoutMs: 2 * TIMEOUT })
-  assert.equal(stream.ack(collected), true)
+  stream.ack(collected)
   await cluster.waitFor(() => consumer.state === 'closed', { timeoutMs: TIMEOUT })
   assert.equal(await committed(cluster), 7)
-  assert.equal(stream.ack(collected), false)
+  stream.ack(collected)
   await assert.rejects(consumer.close(), /listener failed/)
 })
 
@@ -69,10 +70,13 @@ void test('close ends a stream, and a fatal error destroys it', async (t) => {
 
 void test('a stream requires ack mode only in a group', async (t) => {
   const cluster = await startCluster(t, { records: 3 })
-  assert.throws(() => consume(cluster, { enableAutoCommit: true }).stream(), /set commitMode to ack/)
+  assert.throws(() => consume(cluster, { enableAutoCommit: undefined }).stream(), /set commitMode to ack/)
   const consumer = consume(cluster, { groupId: null, valueDeserializer: Number })
   consumer.assign([0])
   const [stream, values] = [consumer.stream(), [] as number[]]
-  for await (const record of stream) if (stream.ack(record) && values.push(record.value) === 3) break
+  for await (const record of stream) {
+    stream.ack(record)
+    if (values.push(record.value) === 3) break
+  }
   assert.deepEqual(values, range(0, 3))
 })

@@ -17,7 +17,7 @@ export interface Way {
   consume(consumer: Consumer, sink: Sink, options?: RunOptions<unknown>): Promise<void>
 }
 
-const AUTO = { enableAutoCommit: true }
+const DEFAULT = { enableAutoCommit: undefined }
 const ACK = { commitMode: 'ack' } as const
 const BATCHING = { maxRecords: 2 }
 
@@ -27,7 +27,7 @@ async function writeAll(records: Iterable<Record>, sink: Sink): Promise<void> {
 
 const LOOPS: { [name: string]: Way } = {
   poll: {
-    settings: AUTO,
+    settings: DEFAULT,
     async consume(consumer, sink) {
       for (;;) {
         const batch = await consumer.poll(BATCHING).catch((error: unknown) => {
@@ -38,13 +38,17 @@ const LOOPS: { [name: string]: Way } = {
           consumer.nack(batch)
           throw error
         })
+        consumer.ack(batch)
       }
     },
   },
   'record loop': {
-    settings: AUTO,
+    settings: DEFAULT,
     async consume(consumer, sink) {
-      for await (const record of consumer) await sink(record)
+      for await (const record of consumer) {
+        await sink(record)
+        consumer.ack(record)
+      }
     },
   },
   'loop that reads ahead': {
@@ -68,9 +72,12 @@ const LOOPS: { [name: string]: Way } = {
     },
   },
   'batch loop': {
-    settings: AUTO,
+    settings: DEFAULT,
     async consume(consumer, sink) {
-      for await (const batch of consumer.batches(BATCHING)) await writeAll(batch, sink)
+      for await (const batch of consumer.batches(BATCHING)) {
+        await writeAll(batch, sink)
+        consumer.ack(batch)
+      }
     },
   },
 }
@@ -95,7 +102,7 @@ const STREAMS: { [name: string]: Way } = {
         objectMode: true,
         write(record: Record, _, done) {
           writeAll([record], sink)
-            .then(() => void stream.ack(record))
+            .then(() => stream.ack(record))
             .then(() => done(), done)
         },
       })
@@ -119,11 +126,11 @@ const STREAMS: { [name: string]: Way } = {
 
 export const HANDLERS: { [name: string]: Way } = {
   'record handler': {
-    settings: AUTO,
+    settings: DEFAULT,
     consume: (consumer, sink, options) => consumer.run(sink, options),
   },
   'batch handler': {
-    settings: AUTO,
+    settings: DEFAULT,
     consume: (consumer, sink, options) =>
       consumer.runBatches((batch) => writeAll(batch, sink), { ...BATCHING, ...options }),
   },

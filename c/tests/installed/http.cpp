@@ -105,7 +105,11 @@ int main(int, char **arguments) {
   EQUAL(cluster.committed(), 3u);
   cursus::consumer dead(cluster.settings("reader").set("topic", "dead").set("stop_at_end", "true"));
   std::string letters;
-  for (const auto &letter : dead.records()) letters += letter.value();
+  auto records = dead.records();
+  for (const auto &letter : records) {
+    letters += letter.value();
+    records.ack();
+  }
   EQUAL(letters, "bad");
   return 0;
 }

@@ -71,6 +71,7 @@ int main(int, char **arguments) {
   for (const auto &batch : again.batches(1)) {
     const auto letter = batch.dead_letter(0).value();
     CHECK(letter.topic == "t" && letter.offset == 5 * count++ + 4 && letter.cause == "the order is empty");
+    again.ack_batch(batch);
   }
   EQUAL(count, 20u);
   return 0;

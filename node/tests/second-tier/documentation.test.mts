@@ -59,7 +59,7 @@ async function startOrders(t: TestContext): Promise<EmbeddedCluster> {
 
 function runFragment(cluster: EmbeddedCluster, code: string): Promise<ExitResult> {
   const setup = `const brokers = process.argv[1]
-    const consumer = new Consumer({ brokers, topic: 'orders', groupId: 'billing', commitMode: '${code.includes('.ack(') ? 'ack' : 'manual'}' })
+    const consumer = new Consumer({ brokers, topic: 'orders', groupId: 'billing', commitMode: ${code.includes('.stream(') ? "'ack'" : 'undefined'} })
     const print = (...values) => console.log(values.join(' '))
     const printNext = async (reader) => print((await reader.poll()).at(0).offset)
     const forget = () => {}, offsetInMyDatabase = async () => 7n
