@@ -225,11 +225,11 @@ impl Offsets {
         }
 
         check_group()?;
-        self.check_acknowledgeable(&inner, slices)?;
         if inner.run.is_some() {
             // In a run, only the handler's outcome counts.
             return Ok(Refetch::new());
         }
+        self.check_acknowledgeable(&inner, slices)?;
 
         for slice in slices {
             if is_current(&inner, slice) {
@@ -244,7 +244,7 @@ impl Offsets {
     }
 
     fn check_acknowledgeable(&self, inner: &Inner, slices: &[Slice]) -> Result<()> {
-        if inner.rule() == FinishRule::NextPoll || inner.mode_rule == FinishRule::Commit {
+        if !inner.mode_rule.allows_acks() {
             let current = self.describe_mode(inner.mode_rule);
             let mode = self.0.config.spelling.spell("commit_mode");
             let message = format!(

@@ -150,7 +150,7 @@ fn neither_an_ack_nor_a_commit_finishes_a_record_during_a_run() {
         let delivery = filled(mode);
         delivery.handlers.attach(RunOrder::ByOffset, true, None).unwrap();
         let call = start_call(&delivery, 0, 1);
-        assert_eq!(ack(&delivery, &call).is_ok(), mode != CommitMode::Manual);
+        ack(&delivery, &call).unwrap();
         assert_eq!(stored(&delivery, 0), None, "{mode:?}");
         assert!(delivery.offsets.of_records(call.slices()).unwrap().is_empty(), "{mode:?}");
         assert!(delivery.offsets.of_explicit(&call.next_offsets()).unwrap().is_empty(), "{mode:?}");
