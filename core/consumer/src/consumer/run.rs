@@ -70,7 +70,7 @@ impl Consumer {
     ///
     /// Records of one partition are handled one at a time and in order; partitions run concurrently. A record is
     /// processed when its handler returns `Ok`. Processed records are committed every `auto_commit_interval_ms`, sooner
-    /// after a rebalance, and at close, regardless of `enable_auto_commit`. The run starts at each partition's first
+    /// after a rebalance, and at close, in every commit mode. The run starts at each partition's first
     /// record that is unfinished under the commit mode. With auto-commit, it finishes the last poll's records as the
     /// next poll would.
     ///

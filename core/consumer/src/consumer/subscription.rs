@@ -18,7 +18,7 @@ impl Consumer {
     ///
     /// After it returns, no record of a removed topic is delivered, and the remaining topics continue uninterrupted.
     /// Records of a removed topic can be committed until the rebalance listener has handled the revocation, for at most
-    /// `revocation_timeout_ms`. Those marked as processed are committed automatically.
+    /// `revocation_timeout_ms`. Acknowledged records are committed automatically.
     ///
     /// If a topic does not exist, the consumer waits for it and logs a warning. If it is the only topic
     /// that the group can read, the consumer closes with [`ErrorKind::UnknownTopic`].

@@ -100,7 +100,7 @@ fn commits(evidence: &Evidence<'_>) -> String {
     let rate = window.commits as f64 / window.time.as_secs_f64();
     format!(
         "The poll loop spends {} of its time waiting for commits, of which it makes {} per second{}.{} Commit less often, \
-         such as once for each batch, or leave it to auto-commit.",
+         such as once for each batch, or remove the commit mode and call ack instead.",
         percent(window.commit_time_share()),
         rounded(rate),
         evidence.arrivals(),
