@@ -95,8 +95,6 @@ def one_by_one(consumer: Consumer, records: int) -> None:
         records -= len(batch)
 
 
-
-
 def iterate(consumer: Consumer, records: int) -> None:
     """Iterate over the consumer, and read and acknowledge every record."""
     for record in consumer:
@@ -187,8 +185,6 @@ def bad_records(retries: int, consumer: Consumer, records: int) -> None:
         max_consecutive_failures=0,
         dead_letter_topic=f"{consumer.assignment()[0].topic}.failed",
     )
-
-
 
 
 async def async_iterate(consumer: AsyncConsumer, records: int) -> None:
