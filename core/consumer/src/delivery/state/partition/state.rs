@@ -165,8 +165,10 @@ impl PartitionState {
         self.progress.confirm_committing(offset);
         if self.commits.is_since_seek(offset) {
             self.progress.finish_committed(offset);
-            // Records that have not left the buffer are delivered despite the commit, so their skips must stay.
-            self.progress.forget_skipped(0..offset.min(self.progress.dequeued_end()));
+            // Records that have not left the buffer are delivered despite the commit, so their skips must stay. The position
+            // passes a skipped record at once, and can therefore be ahead of the fetcher.
+            let passed = self.progress.dequeued_end().min(self.fetched);
+            self.progress.forget_skipped(0..offset.min(passed));
         }
     }
 }
@@ -215,4 +217,21 @@ impl PartitionSnapshot {
 pub(crate) struct Start {
     pub(crate) position: u64,
     pub(crate) committed: Option<u64>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_keeps_the_skip_of_a_record_that_is_still_to_be_fetched() {
+        let mut state = PartitionState::default();
+        state.progress.skip(1);
+        state.fetched = 1;
+        state.progress.deliver(0..1, Instant::now());
+        assert_eq!(state.progress.position(), 2);
+
+        state.confirm_commit(2);
+        assert_eq!(state.progress.unskipped(&(1..4)).first(), Some(&(2..4)));
+    }
 }
