@@ -26,6 +26,7 @@ void test('calls after close fail, but state remains readable', async (t) => {
   const consumer = consume(cluster)
   const batch = await consumer.poll()
   await consumer.close()
+  const record = batch.at(0)!
   const calls: (() => unknown)[] = [
     () => consumer.start(),
     () => consumer.poll(),
