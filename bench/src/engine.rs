@@ -12,13 +12,12 @@ use crate::{Result, Source};
 /// An empty poll of this length fails the benchmark.
 const POLL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The settings of a consumer that only reads.
+/// The settings of a consumer in the default commit mode.
 pub(crate) fn settings(source: &Source, group: &str, more: &[String]) -> Result<Settings> {
     let mut values = vec![
         ("brokers", source.brokers.clone().into()),
         ("topic", source.topic.as_str().into()),
         ("group_id", group.into()),
-        ("enable_auto_commit", false.into()),
         ("fetch_batch_size", u64::from(source.batch).into()),
     ];
     for setting in more {
@@ -57,11 +56,13 @@ async fn read(consumer: &Consumer, records: u64, touch: bool, idle: Duration) ->
     meter.stop(read - start)
 }
 
+/// Returns an acknowledged batch.
 async fn poll(consumer: &Consumer) -> Result<Batch> {
     let batch = consumer.poll(Some(POLL_TIMEOUT)).await?;
     if batch.is_empty() {
         return Err(format!("no records within {POLL_TIMEOUT:?}: {:?}", consumer.statistics()).into());
     }
+    consumer.ack_batch(&batch)?;
     Ok(batch)
 }
 

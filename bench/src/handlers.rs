@@ -22,9 +22,9 @@ static DONE: Notify = Notify::const_new();
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Workload {
-    /// The record loop.
+    /// The record loop, acknowledging each record.
     Iterate,
-    /// The same in `ack` mode, acknowledging each record.
+    /// The same in `ack` mode.
     Ack,
     /// The record loop, parsing each value.
     Parse,
@@ -54,7 +54,7 @@ impl Workload {
     pub(crate) fn settings(self) -> Vec<String> {
         match self {
             Self::Ack => vec!["commit_mode=ack".into()],
-            _ => vec!["enable_auto_commit=true".into()],
+            _ => Vec::new(),
         }
     }
 
@@ -76,15 +76,13 @@ pub(crate) fn run(settings: Settings, records: u64, workload: Workload) -> Resul
     let engine = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let consumer = Consumer::new(settings, Environment::on(engine.handle().clone()));
     Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let left =
-            if workload == Workload::Tasks { records } else { records - first_batch(&consumer, workload).await? };
+        let left = if workload == Workload::Tasks { records } else { records - first_batch(&consumer).await? };
         let meter = Meter::start()?;
         if workload == Workload::Metrics {
             scrape(consumer.clone());
         }
         let count = match workload {
-            Workload::Iterate => iterate(&consumer, left, |_| Ok(())).await?,
-            Workload::Ack => iterate(&consumer, left, |record| Ok(consumer.ack(record)?)).await?,
+            Workload::Iterate | Workload::Ack => iterate(&consumer, left, |_| Ok(())).await?,
             Workload::Parse => iterate(&consumer, left, |record| Ok(parse(record.value())?)).await?,
             Workload::BatchHandler => handle_batches(&consumer, left).await?,
             Workload::Tasks => tasks(left).await,
@@ -97,11 +95,9 @@ pub(crate) fn run(settings: Settings, records: u64, workload: Workload) -> Resul
 }
 
 /// Finishes the first batch, which is not measured, and returns its size.
-async fn first_batch(consumer: &Consumer, workload: Workload) -> Result<u64> {
+async fn first_batch(consumer: &Consumer) -> Result<u64> {
     let batch = consumer.poll(None).await?;
-    if workload == Workload::Ack {
-        consumer.ack_batch(&batch)?;
-    }
+    consumer.ack_batch(&batch)?;
     Ok(batch.len() as u64)
 }
 
@@ -121,6 +117,7 @@ async fn iterate(consumer: &Consumer, count: u64, process: impl Fn(&Record) -> R
         let record = records.next().await?.ok_or("the consumer was closed")?;
         black_box(record.value());
         process(&record)?;
+        consumer.ack(&record)?;
     }
     Ok(count)
 }

@@ -20,7 +20,8 @@ pub(crate) fn run(settings: Settings, time: Duration) -> Result<Value> {
         consumer.start(Some(Duration::from_secs(30))).await?;
         let begun = Instant::now();
         while begun.elapsed() < BEFORE {
-            consumer.poll(Some(Duration::from_millis(100))).await?;
+            let batch = consumer.poll(Some(Duration::from_millis(100))).await?;
+            consumer.ack_batch(&batch)?;
         }
         let (meter, begun) = (Meter::start()?, Instant::now());
         let mut took = Vec::new();
@@ -29,6 +30,7 @@ pub(crate) fn run(settings: Settings, time: Duration) -> Result<Value> {
             let now = now();
             let sent = |value: &[u8]| value.first_chunk().map_or(now, |sent| u64::from_be_bytes(*sent));
             took.extend(batch.iter().map(|record| now.saturating_sub(sent(record.value()))));
+            consumer.ack_batch(&batch)?;
         }
         let measured = meter.stop(took.len() as u64)?;
         took.sort_unstable();

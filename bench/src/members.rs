@@ -21,7 +21,7 @@ pub(crate) fn run(settings: &Settings, count: usize) -> Result<Value> {
         // Every member must keep polling, because each join rebalances the group.
         let polling = join_all(members.iter().map(|member| async move {
             while member.state() != State::Closed {
-                let _ = member.poll(None).await;
+                let _ = member.poll(None).await.and_then(|batch| member.ack_batch(&batch));
             }
         }));
         let all = async {

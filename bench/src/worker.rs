@@ -23,6 +23,7 @@ pub(crate) fn run(settings: Settings) -> Result<Vec<[u64; 4]>> {
                 let sent = record.value().first_chunk().map_or(polled, |sent| u64::from_be_bytes(*sent));
                 [record.partition().partition.into(), record.offset(), sent, polled]
             }));
+            consumer.ack_batch(&batch)?;
         }
         // A rebalance can fence this commit. Its records then count as duplicates.
         let _ = consumer.commit(Commit::All, None).await;

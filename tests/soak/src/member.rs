@@ -37,20 +37,20 @@ static RECEIVED: AtomicUsize = AtomicUsize::new(0);
 pub(crate) enum Style {
     /// Polls, and commits each batch.
     Commit,
-    /// Polls, under auto-commit.
-    Auto,
+    /// Polls, and acknowledges each batch.
+    Ack,
     /// Handles record by record.
     Run,
 }
 
 impl Style {
     /// The group has one member of each style.
-    pub(crate) const ALL: [Self; 3] = [Self::Commit, Self::Auto, Self::Run];
+    pub(crate) const ALL: [Self; 3] = [Self::Commit, Self::Ack, Self::Run];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Commit => "commit",
-            Self::Auto => "auto",
+            Self::Ack => "ack",
             Self::Run => "run",
         }
     }
@@ -80,7 +80,6 @@ pub(crate) fn run(member: &Member) -> Result<ExitCode> {
         ("group_id", GROUP.into()),
         ("consumer_id", member.style.name().into()),
         ("mode", member.mode.as_str().into()),
-        ("enable_auto_commit", (member.style == Style::Auto).into()),
     ])?;
     tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?.block_on(async {
         let consumer = Arc::new(Consumer::new(settings, Environment::current()));
@@ -93,7 +92,7 @@ pub(crate) fn run(member: &Member) -> Result<ExitCode> {
         });
         let worked = match member.style {
             Style::Commit => commit_each(&consumer, &raised).await,
-            Style::Auto => poll_on(&consumer, &raised).await,
+            Style::Ack => ack_each(&consumer, &raised).await,
             Style::Run => handle(&consumer).await,
         };
         consumer.close(None).await;
@@ -139,11 +138,14 @@ async fn commit_each(consumer: &Consumer, raised: &Raised) -> Result<()> {
     }
 }
 
-/// Polls with auto-commit, where each poll marks the previous batch as processed.
-async fn poll_on(consumer: &Consumer, raised: &Raised) -> Result<()> {
+/// Leaves the commits to the consumer's timer.
+async fn ack_each(consumer: &Consumer, raised: &Raised) -> Result<()> {
     loop {
         match poll(consumer).await {
-            Ok(batch) => process(&batch)?,
+            Ok(batch) => {
+                process(&batch)?;
+                consumer.ack_batch(&batch)?;
+            }
             Err(error) if can_continue(&error, raised)? => {}
             Err(_) => return Ok(()),
         }
