@@ -38,7 +38,7 @@ static void expect_stopped(cursus::consumer &consumer) { FAILS(CURSUS_ERR_CLOSED
 static void begin_hung_stop(cluster &cluster, cursus::consumer &consumer) {
   cluster.fill(1);
   consumer.stop_on_signals(cursus::forever);
-  consumer.ack_batch(polled(consumer));
+  polled(consumer);
   raise(SIGINT);
   std::this_thread::sleep_for(1010ms);
 }
@@ -226,7 +226,7 @@ TEST(signals_later_reach_the_previous_handler_of_sigint_but_not_of_sigterm) {
   EQUAL(own_handler_calls.load(), 1);
   expect_stopped(consumer);
   consumer.close();
-  EQUAL(cluster.committed(), 1u);
+  EQUAL(cluster.committed(), 0u);
   CHECK(action_of(SIGINT).sa_handler == SIG_DFL);
 }
 

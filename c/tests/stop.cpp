@@ -75,7 +75,7 @@ TEST(signals_can_interrupt_calls_that_hold_locks_or_allocate) {
   cluster.fill(1);
   cursus::consumer consumer(cluster.settings());
   // The stop waits for the next poll, so the consumer stays open meanwhile.
-  consumer.ack_batch(polled(consumer));
+  const cursus::batch batch = polled(consumer);
   stop_on_sigterm(consumer);
   std::atomic<bool> is_done = false;
   std::thread sender([&, receiver = pthread_self()] {
@@ -84,6 +84,7 @@ TEST(signals_can_interrupt_calls_that_hold_locks_or_allocate) {
   });
   while (!is_done) EQUAL(cursus_stats_records(consumer.stats().get()), 1u);
   sender.join();
+  consumer.ack_batch(batch);
   FAILS(CURSUS_ERR_CLOSED, "", consumer.poll());
   consumer.close();
   EQUAL(cluster.committed(), 1u);

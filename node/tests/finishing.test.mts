@@ -80,7 +80,7 @@ void test('a program that continues after a failed commit of a record receives t
   await cluster.expireMember('g', consumer.groupMetadata().member)
   await cluster.waitFor(() => batch.owned().length === 0)
   await assert.rejects(consumer.commit(batch.at(1)!), RebalancingError)
-  assert.equal((await consumer.records().next()).value?.offset, 1n)
+  assert.equal(((await consumer.records().next()).value as Record).offset, 1n)
 })
 
 void test('the next poll starts with the unfinished records after a result has timed out', async (t) => {

@@ -340,7 +340,6 @@ export class Consumer<K = Buffer, V = Buffer>
    * `InvalidArgumentError`. Pass `undefined` only together with options: `commit(undefined)` is a `TypeError`.
    */
   // Both overloads have both parameters, so that a wrapper or test double with one signature fits them.
-  // eslint-disable-next-line @typescript-eslint/unified-signatures -- the forms have different documentation
   commit(what?: Records | Offsets, options?: TimeoutOptions): Promise<void>
   async commit(what?: Records | Offsets, options: TimeoutOptions = {}): Promise<void> {
     if (what === undefined && arguments.length === 1) throw undefinedCommitError('commit')
@@ -376,7 +375,6 @@ export class Consumer<K = Buffer, V = Buffer>
    */
   commitAsync(what: Records | Offsets, options?: TimeoutOptions): PendingCommit
   /** Start a commit of the records that are already finished. */
-  // eslint-disable-next-line @typescript-eslint/unified-signatures -- the forms have different documentation
   commitAsync(what?: Records | Offsets, options?: TimeoutOptions): PendingCommit
   commitAsync(what?: Records | Offsets, options: TimeoutOptions = {}): PendingCommit {
     if (what === undefined && arguments.length === 1) throw undefinedCommitError('commitAsync')
