@@ -217,11 +217,15 @@ impl Offsets {
             return Ok(Refetch::new());
         }
         if are_failed(&inner, slices) {
+            let mut refetch = Refetch::new();
             for slice in slices {
-                inner.buffer.skip(slice);
+                if is_current(&inner, slice) {
+                    inner.buffer.skip(slice);
+                    refetch.push((slice.partition.clone(), slice.epoch));
+                }
             }
             inner.request_wake_up();
-            return Ok(slices.iter().map(|slice| (slice.partition.clone(), slice.epoch)).collect());
+            return Ok(refetch);
         }
 
         check_group()?;
@@ -397,12 +401,11 @@ fn reread_limits(inner: &Inner, slices: &[Slice]) -> BTreeMap<AssignmentEpoch, u
     limits
 }
 
-/// Whether these are all copies that the last run, which has ended, failed on.
+/// Whether these are all copies that the last run, which has ended, failed on. Those of revoked partitions may have been.
 fn are_failed(inner: &Inner, slices: &[Slice]) -> bool {
     let has_failed = |slice: &Slice| {
-        let Some(state) = inner.buffer.get(&slice.partition) else { return false };
-        let has_failed_at = |offset| state.progress.has_failed(offset, slice.seek_epoch);
-        state.epoch == slice.epoch && slice.record_offsets().all(has_failed_at)
+        let has_failed_at = |offset| inner.buffer[&slice.partition].progress.has_failed(offset, slice.seek_epoch);
+        !is_current(inner, slice) || slice.record_offsets().all(has_failed_at)
     };
     !slices.is_empty() && inner.check_pollable().is_ok() && slices.iter().all(has_failed)
 }
